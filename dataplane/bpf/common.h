@@ -363,6 +363,30 @@ struct {
 	__type(value, __u32);
 } port_devices SEC(".maps");
 
+/*
+ * Each CPU's state, and its room for structures that are too large for the stack. They share one map, because a program
+ * may use only 64.
+ */
+enum { CPU_PACKET, CPU_TUNNEL, CPU_FLOW, CPU_FLOW_SAMPLES, CPU_MAPPING, CPU_ROUTES, CPU_ENTRIES };
+
+struct cpu_entry {
+	__u64 words[24];
+};
+
+struct {
+	__uint(type, BPF_MAP_TYPE_PERCPU_ARRAY);
+	__uint(max_entries, CPU_ENTRIES);
+	__type(key, __u32);
+	__type(value, struct cpu_entry);
+} cpu_entries SEC(".maps");
+
+#define per_cpu(entry, type)                                                       \
+	({                                                                         \
+		_Static_assert(sizeof(type) <= sizeof(struct cpu_entry), "too large"); \
+		__u32 at = (entry);                                                \
+		(type *)bpf_map_lookup_elem(&cpu_entries, &at);                    \
+	})
+
 static __always_inline int drop_xdp(__u32 reason)
 {
 	count_drop(reason);

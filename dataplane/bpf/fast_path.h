@@ -43,13 +43,6 @@ struct packet {
 	__u16 control_port; /* access port of a control frame that has yet to be policed; otherwise 0 */
 };
 
-struct {
-	__uint(type, BPF_MAP_TYPE_PERCPU_ARRAY);
-	__uint(max_entries, 1);
-	__type(key, __u32);
-	__type(value, struct packet);
-} packet_scratch SEC(".maps");
-
 /* Adds the packet's flow to the cache after a miss. */
 static __always_inline void cache_packet(struct packet *packet, bool is_up)
 {
@@ -481,7 +474,7 @@ static __always_inline int forward_down(struct xdp_md *ctx, struct cached_down *
 /* Handles a frame from the core that is addressed to a virtual MAC. */
 static __always_inline int fast_down(struct xdp_md *ctx, bool is_ipv6, bool is_steered)
 {
-	struct packet *packet = only_entry(&packet_scratch);
+	struct packet *packet = per_cpu(CPU_PACKET, struct packet);
 	void *end = (void *)(long)ctx->data_end, *ip = ip_header(ctx);
 	struct transport u = {};
 	struct cache_key *key;

@@ -129,14 +129,6 @@ struct {
 	__uint(pinning, LIBBPF_PIN_BY_NAME);
 } flow_events SEC(".maps");
 
-/* The current packet, which is too large for the stack. */
-struct {
-	__uint(type, BPF_MAP_TYPE_PERCPU_ARRAY);
-	__uint(max_entries, 1);
-	__type(key, __u32);
-	__type(value, struct flow_packet);
-} flow_scratch SEC(".maps");
-
 /* A session that has used up its share of the table. */
 struct over_share {
 	__u64 refused; /* packets */
@@ -156,17 +148,10 @@ struct samples {
 	__u32 count;
 };
 
-struct {
-	__uint(type, BPF_MAP_TYPE_PERCPU_ARRAY);
-	__uint(max_entries, 1);
-	__type(key, __u32);
-	__type(value, struct samples);
-} flow_samples SEC(".maps");
-
 /* Returns this CPU's samples if it may look up another packet although there are no rules; otherwise NULL. */
 static __always_inline struct samples *samples_left(__u32 tick)
 {
-	struct samples *samples = only_entry(&flow_samples);
+	struct samples *samples = per_cpu(CPU_FLOW_SAMPLES, struct samples);
 
 	if (!samples)
 		return NULL;
@@ -187,8 +172,7 @@ static __always_inline bool take_sample(__u32 tick)
 
 static __always_inline struct flow_packet *new_flow_packet(void)
 {
-	__u32 zero = 0;
-	struct flow_packet *p = bpf_map_lookup_elem(&flow_scratch, &zero);
+	struct flow_packet *p = per_cpu(CPU_FLOW, struct flow_packet);
 
 	if (p)
 		*p = (struct flow_packet){ .tick = now_tick() };

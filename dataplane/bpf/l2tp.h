@@ -27,13 +27,6 @@ struct tunnel_packet {
 	__u8 offset;	 /* of its payload in the frame */
 };
 
-struct {
-	__uint(type, BPF_MAP_TYPE_PERCPU_ARRAY);
-	__uint(max_entries, 1);
-	__type(key, __u32);
-	__type(value, struct tunnel_packet);
-} tunnel_scratch SEC(".maps");
-
 /* Whether a frame has an IPv4 packet for the tunnels' endpoint. */
 static __always_inline bool is_for_lns(struct xdp_md *ctx, const struct lns *lns)
 {
@@ -48,7 +41,7 @@ static __always_inline bool is_for_lns(struct xdp_md *ctx, const struct lns *lns
 static __noinline struct tunnel_packet *parse_tunnel(struct xdp_md *ctx)
 {
 	void *data = (void *)(long)ctx->data, *end = (void *)(long)ctx->data_end;
-	struct tunnel_packet *t = only_entry(&tunnel_scratch);
+	struct tunnel_packet *t = per_cpu(CPU_TUNNEL, struct tunnel_packet);
 	struct iphdr *ip = ip_header(ctx);
 	__be16 *at = data + L2TP_AT;
 	struct transport u = {};
@@ -143,7 +136,7 @@ static __always_inline int from_tunnel(struct xdp_md *ctx, const struct lns *lns
 	verdict = leave_tunnel(ctx, t, lns->slot);
 	if (verdict != XDP_REDIRECT)
 		return verdict;
-	packet = only_entry(&packet_scratch);
+	packet = per_cpu(CPU_PACKET, struct packet);
 	if (!packet)
 		return drop_xdp(DROP_NO_ROOM);
 	p = (struct parsed){

@@ -295,13 +295,6 @@ struct new_mapping {
 	struct search search;
 };
 
-struct {
-	__uint(type, BPF_MAP_TYPE_PERCPU_ARRAY);
-	__uint(max_entries, 1);
-	__type(key, __u32);
-	__type(value, struct new_mapping);
-} nat_scratch SEC(".maps");
-
 static __always_inline __be16 port_at(const struct search *s, __u32 position)
 {
 	return bpf_htons((__u16)(s->firsts >> position / s->size * 16) + position % s->size);
@@ -401,7 +394,7 @@ static __always_inline bool claim_shared(struct mapping_event *t, const struct b
 /* Creates a mapping, preferably on `port`, and returns its outside port, or 0 if none is free. */
 __noinline __u32 nat_new(struct block *block, struct endpoint *e, struct counters *counters, __u32 port)
 {
-	struct new_mapping *new = only_entry(&nat_scratch);
+	struct new_mapping *new = per_cpu(CPU_MAPPING, struct new_mapping);
 	struct mapping_event *t;
 
 	if (!new || !block || !e || !counters || (e->effect & EFFECT_ERROR))

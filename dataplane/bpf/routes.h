@@ -56,13 +56,6 @@ struct spare_routes {
 	struct route6 ipv6;
 };
 
-struct {
-	__uint(type, BPF_MAP_TYPE_PERCPU_ARRAY);
-	__uint(max_entries, 1);
-	__type(key, __u32);
-	__type(value, struct spare_routes);
-} spare_routes SEC(".maps");
-
 /* Generation counter that the daemon increments when routes, rules, links or neighbours change. */
 struct {
 	__uint(type, BPF_MAP_TYPE_ARRAY);
@@ -88,7 +81,7 @@ static __always_inline void *route_entry(bool is_ipv6, __u64 hash)
 
 	if (entry)
 		return entry;
-	spare = only_entry(&spare_routes);
+	spare = per_cpu(CPU_ROUTES, struct spare_routes);
 	return !spare ? NULL : is_ipv6 ? (void *)&spare->ipv6 : (void *)&spare->ipv4;
 }
 

@@ -81,7 +81,7 @@ static __always_inline int from_access(struct xdp_md *ctx, bool is_steered, bool
 		return drop_xdp(DROP_MALFORMED);
 	if (!is_steered && steer(ctx, &p, is_linear))
 		return XDP_REDIRECT;
-	packet = only_entry(&packet_scratch);
+	packet = per_cpu(CPU_PACKET, struct packet);
 	if (!packet)
 		return drop_xdp(DROP_NO_ROOM);
 	if (!find_session(ctx, &p, packet, NULL))

@@ -1,6 +1,6 @@
-//! Checks the stack that each program needs, from the compiled objects.
+//! Checks the stack and the maps that each program needs, from the compiled objects.
 //!
-//! Linux 6.1 rounds each function's frame up to 32 bytes, and allows a call chain 512. Newer kernels accept more, so a
+//! Linux 6.1 rounds each function's frame up to 32 bytes, and allows a call chain 512 and a program 64 maps. Newer kernels accept more, so a
 //! program can load on the build host and fail on Debian 12.
 
 use aya_obj::Object;
@@ -9,11 +9,13 @@ use std::collections::BTreeSet;
 
 /// The limit, with room for one more function.
 const STACK_BYTES_MAX: u32 = 448;
+const MAPS_MAX: usize = 64;
 const FRAME_UNIT_BYTES: u32 = 32;
 const FRAME_POINTER: u8 = 10;
 // Opcodes and instruction classes, RFC 9669 §3.
 const MOV_REGISTER: u8 = 0xbf;
 const ADD_IMMEDIATE: u8 = 0x07;
+const LOAD_WIDE: u8 = 0x18;
 const CALL: u8 = 0x85;
 const CALL_LOCAL: u8 = 1;
 const CLASS_MASK: u8 = 0x07;
@@ -73,4 +75,24 @@ fn every_program_leaves_room_on_the_stack() {
         }
     }
     assert!(deepest_bytes > 256, "the analysis has missed frames or calls");
+}
+
+#[test]
+fn every_program_uses_at_most_64_maps() {
+    let mut object = Object::parse(super::loader::OBJECT).unwrap();
+    let sections = object.functions.keys().map(|(section, _)| *section).collect();
+    let maps = std::mem::take(&mut object.maps);
+    let numbered = maps.iter().zip(1..).map(|((name, map), fd)| (name.as_str(), fd, map));
+    object.relocate_maps(numbered, &sections).unwrap();
+    object.relocate_calls(&sections).unwrap();
+    let mut most = 0;
+    for (name, program) in &object.programs {
+        let instructions = &object.functions[&program.function_key()].instructions;
+        let loads = instructions.iter().filter(|at| at.code == LOAD_WIDE && at.src_reg() != 0);
+        let used = BTreeSet::from_iter(loads.map(|load| load.imm)).len();
+        println!("{name}: {used} maps");
+        assert!(used <= MAPS_MAX, "{name} uses {used} maps");
+        most = most.max(used);
+    }
+    assert!(most > MAPS_MAX / 2, "the analysis has missed maps");
 }
