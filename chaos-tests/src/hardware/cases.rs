@@ -2,8 +2,9 @@
 
 use anyhow::{Result, ensure};
 
-/// Arguments of the kernel tests. These two measure latency and throughput, which emulation distorts.
-pub(super) const KERNEL_TESTS_FILTER: &str = "--skip loaded_latency:: --skip scale::";
+/// Arguments of the kernel tests. These measure latency and throughput, which emulation distorts.
+pub(super) const KERNEL_TESTS_FILTER: &str =
+    "--skip loaded_latency:: --skip limit_comparison:: --skip scale::";
 
 /// A Debian release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

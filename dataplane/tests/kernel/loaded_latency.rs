@@ -44,7 +44,7 @@ impl Measurement {
     }
 }
 
-fn host<T: Send + 'static>(
+pub(crate) fn host<T: Send + 'static>(
     namespace: &str,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> JoinHandle<T> {
@@ -56,13 +56,13 @@ fn host<T: Send + 'static>(
 }
 
 /// Sends until the peer closes the connection.
-fn send(mut stream: TcpStream) {
+pub(crate) fn send(mut stream: TcpStream) {
     let data = vec![0; 16 << 10];
     while stream.write_all(&data).is_ok() {}
 }
 
 /// Counts bytes over a window.
-fn count(mut stream: TcpStream) -> (u64, Duration) {
+pub(crate) fn count(mut stream: TcpStream, [settle, window]: [Duration; 2]) -> (u64, Duration) {
     let mut data = vec![0; 64 << 10];
     let (begin, mut from, mut bytes) = (boottime_now(), None::<Tick>, 0);
     loop {
@@ -70,11 +70,11 @@ fn count(mut stream: TcpStream) -> (u64, Duration) {
         assert!(received > 0, "the connection ended");
         let now = boottime_now();
         match from {
-            None if now.since(begin) >= SETTLE => from = Some(now),
+            None if now.since(begin) >= settle => from = Some(now),
             None => {}
             Some(from) => {
                 bytes += u64::try_from(received).unwrap();
-                if now.since(from) >= WINDOW {
+                if now.since(from) >= window {
                     return (bytes, now.since(from));
                 }
             }
@@ -83,7 +83,7 @@ fn count(mut stream: TcpStream) -> (u64, Duration) {
 }
 
 /// Sends probes back to back; returns the round-trip times and the number lost.
-fn probe(stop: &AtomicBool) -> (Vec<u128>, usize) {
+pub(crate) fn probe(stop: &AtomicBool) -> (Vec<u128>, usize) {
     let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
     socket.connect((SERVER, UDP_PORT)).unwrap();
     socket.set_read_timeout(Some(LOST)).unwrap();
@@ -112,7 +112,7 @@ fn probe(stop: &AtomicBool) -> (Vec<u128>, usize) {
     (answers, lost)
 }
 
-fn echo(stop: &AtomicBool) {
+pub(crate) fn echo(stop: &AtomicBool) {
     let socket = UdpSocket::bind((SERVER, UDP_PORT)).unwrap();
     socket.set_read_timeout(Some(LOST)).unwrap();
     let mut buf = [0; 4];
@@ -136,7 +136,7 @@ fn measure([subscriber, core]: [String; 2], is_down: bool) -> Measurement {
     let (from, to) = if is_down { (server, client) } else { (client, server) };
     let sender = std::thread::spawn(move || send(from));
     let probes = host(&subscriber, move || probe(&stop_probing));
-    let (bytes, within) = count(to);
+    let (bytes, within) = count(to, [SETTLE, WINDOW]);
     stop.store(true, Ordering::Relaxed);
     let (rtts_us, lost) = probes.join().unwrap();
     answers.join().unwrap();

@@ -22,6 +22,7 @@ mod ipsec;
 mod ipv6;
 mod l2tp;
 mod lab;
+mod limit_comparison;
 mod loaded_latency;
 mod losses;
 mod nat;
