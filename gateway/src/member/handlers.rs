@@ -115,10 +115,7 @@ impl Member {
                 respond(&r, &())
             }
             Request::Mappings(r) => respond(&r, &self.nat_sync.on_batch(context, &r)?),
-            Request::RuleHits => {
-                let plane = context.dataplane.as_ref().ok_or(HandlerError::NoDataplane)?;
-                respond(&request::RuleHits, &plane.rule_hits().await?)
-            }
+            Request::RuleHits => respond(&request::RuleHits, &self.rule_hits().await?),
             Request::LoggedPackets(r) => respond(&r, &self.firewall_log.newest(r.limit)),
             Request::Tunnel(r) => respond(&r, &self.tunnels.status(&r.name, context).await),
             Request::Ipsec => respond(&request::Ipsec, &self.tunnels.ipsec(context).await),
@@ -129,6 +126,11 @@ impl Member {
             Request::RestartService(r) => respond(&r, &self.services.restart(&r.name)),
             Request::Uplinks { about } => self.handle_uplinks(about).await,
         }
+    }
+
+    async fn rule_hits(&self) -> Result<dataplane::RuleHits, HandlerError> {
+        let plane = self.context.dataplane.as_ref().ok_or(HandlerError::NoDataplane)?;
+        Ok(plane.rule_hits().await?)
     }
 
     async fn extend_hold(&self, request: &request::ExtendHold) -> Result<(), hold::HoldError> {
