@@ -50,13 +50,16 @@ impl Members {
         let (rates, guaranteed) = (directions(limit.rate), self.guaranteed_bps);
         let shortfall = self.shortfall_bps(limit);
         let all = [(1, "rate_down", "download"), (0, "rate_up", "upload")].into_iter();
-        all.filter_map(move |(direction, key, word)| {
-            (shortfall[direction] > 0).then(|| {
+        all.filter(move |(direction, ..)| shortfall[*direction] > 0).map(
+            move |(direction, key, word)| {
                 let (rate, sum) = (rate_text(rates[direction]), rate_text(guaranteed[direction]));
-                let why = format!("its members are guaranteed {sum} of {word}, but it has {rate}");
-                (direction, key, why)
-            })
-        })
+                (
+                    direction,
+                    key,
+                    format!("its members are guaranteed {sum} of {word}, but it has {rate}"),
+                )
+            },
+        )
     }
 
     /// Returns a warning if the limit cannot keep its members' guarantees.
