@@ -427,6 +427,31 @@ fn ipv6_rows(s: &SubscriberDetail) -> Vec<(&'static str, String)> {
     rows
 }
 
+fn authorisation_rows(s: &SubscriberDetail) -> Vec<(&'static str, String)> {
+    let Some(authorisation) = &s.authorisation else { return Vec::new() };
+    let limits =
+        [("session", authorisation.session_timeout_s), ("idle", authorisation.idle_timeout_s)];
+    let limits = limits.iter().filter_map(|(what, s)| Some(format!("{what} {} s", (*s)?)));
+    let mut all = vec![
+        ("accounted as", authorisation.username.clone()),
+        ("timeouts", or_dash(limits.reduce(|a, b| format!("{a}, {b}")))),
+    ];
+    all.extend(authorisation.timeout_at.map(|at| ("times out at", time(at))));
+    all.extend(authorisation.volume.map(|volume| ("volume", volume.to_string())));
+    let lists = [
+        ("filters", &authorisation.filters),
+        ("routes", &authorisation.routes),
+        ("services", &authorisation.services),
+    ];
+    all.extend(
+        lists
+            .into_iter()
+            .filter(|(_, list)| !list.is_empty())
+            .map(|(what, list)| (what, list.join(", "))),
+    );
+    all
+}
+
 fn show(s: &SubscriberDetail) -> String {
     let mut all = vec![
         ("id", s.id.to_string()),
@@ -476,26 +501,7 @@ fn show(s: &SubscriberDetail) -> String {
     all.extend(line.into_iter().filter_map(|(what, name)| Some((what, name.clone()?))));
     all.extend(s.shared_limit.iter().flat_map(crate::limit::session_rows));
     all.extend(s.router_mac.map(|mac| ("behind router", mac.to_string())));
-    if let Some(authorisation) = &s.authorisation {
-        let limits =
-            [("session", authorisation.session_timeout_s), ("idle", authorisation.idle_timeout_s)];
-        let limits = limits.iter().filter_map(|(what, s)| Some(format!("{what} {} s", (*s)?)));
-        all.push(("accounted as", authorisation.username.clone()));
-        all.push(("timeouts", or_dash(limits.reduce(|a, b| format!("{a}, {b}")))));
-        all.extend(authorisation.timeout_at.map(|at| ("times out at", time(at))));
-        all.extend(authorisation.volume.map(|volume| ("volume", volume.to_string())));
-        let lists = [
-            ("filters", &authorisation.filters),
-            ("routes", &authorisation.routes),
-            ("services", &authorisation.services),
-        ];
-        all.extend(
-            lists
-                .into_iter()
-                .filter(|(_, list)| !list.is_empty())
-                .map(|(what, list)| (what, list.join(", "))),
-        );
-    }
+    all.extend(authorisation_rows(s));
     all.extend(ipv6_rows(s));
     all.push(("revision", format!("{} (created at {})", s.modified_revision, s.created_revision)));
     output::pairs(&all)
