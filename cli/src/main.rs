@@ -13,6 +13,7 @@ mod config_import;
 mod error;
 mod events;
 mod firewall;
+mod flow_export;
 mod format;
 mod global;
 mod group;
@@ -20,6 +21,7 @@ mod ids;
 mod key;
 mod l2tp;
 mod lease;
+mod limit;
 mod login;
 mod machine;
 mod mail;
@@ -104,6 +106,7 @@ async fn run(cli: Cli) -> Result<(), CliError> {
         Command::L2tp(command) => l2tp::run(&cli.global, command).await,
         Command::Lease(command) => lease::run(&cli.global, command).await,
         Command::Plan(command) => plan::run(&cli.global, command).await,
+        Command::Limit(command) => limit::run(&cli.global, command).await,
         Command::Pool(command) => pool::run(&cli.global, command).await,
         Command::Nat(command) => nat::run(&cli.global, command).await,
         Command::Policy(command) => policy::run(&cli.global, command).await,
@@ -121,6 +124,7 @@ async fn run(cli: Cli) -> Result<(), CliError> {
         Command::Events(command) => events::run(&cli.global, command).await,
         Command::Webhook(command) => webhook::run(&cli.global, command).await,
         Command::Ca(command) => ca::run(&cli.global, command).await,
+        Command::FlowExport(command) => flow_export::run(&cli.global, command).await,
         Command::Mail(command) => mail::run(&cli.global, command).await,
         Command::Acme(command) => acme::run(&cli.global, command).await,
         Command::Ids(command) => ids::run(&cli.global, command).await,

@@ -48,7 +48,7 @@ const JOIN_COMMANDS: [&str; 2] = ["cluster add", "cluster join"];
 
 /// Name and arguments of each command, in an order in which all succeed. `DIR` is a temporary directory; `ID` and
 /// `VERSION` come from the previous command's response.
-const COMMANDS: [(&str, &str); 172] = [
+const COMMANDS: &[(&str, &str)] = &[
     ("login", "--username ann --password correct\u{a0}horse"),
     ("version", ""),
     ("top", "--once"),
@@ -80,6 +80,11 @@ const COMMANDS: [(&str, &str); 172] = [
     ("plan set", "basic --down 10M --up 2M"),
     ("group set-address", "south 10.0.0.2"),
     ("plan list", ""),
+    ("limit set", "tower --down 100M --user user0@dev"),
+    ("limit list", ""),
+    ("limit show", "tower"),
+    ("limit members", "tower"),
+    ("limit delete", "tower"),
     ("routing neighbors", ""),
     ("routing announced", ""),
     ("node ports", "bng1"),
@@ -196,6 +201,7 @@ const COMMANDS: [(&str, &str); 172] = [
     ("config import", "DIR/accel-ppp.conf"),
     ("config edit", ""),
     ("config discard", ""),
+    ("flow-export status", ""),
     ("acme list", ""),
     ("ids status", ""),
     ("ids alerts", "--new"),
@@ -258,7 +264,7 @@ async fn every_command_prints_json_with_the_json_flag() {
         documents(name, &out);
     }
     let mut before = Value::Null;
-    for (name, arguments) in COMMANDS {
+    for &(name, arguments) in COMMANDS {
         let argv = argv(name, arguments, &dir, &before);
         let argv: Vec<_> = argv.iter().map(|word| &**word).chain(["--json"]).collect();
         before = documents(name, &site.with_stdin(&argv, "a long password\n")).remove(0);

@@ -95,6 +95,7 @@ impl Member {
             Request::Line(r) => respond(&r, &history.local_day(&r.name)),
             Request::Lines(r) => respond(&r, &history.days_after(&r.after)),
             Request::Forwarding(r) => respond(&r, &ForwardingStatus::local(context, r.session)),
+            Request::LimitLoads => respond(&request::LimitLoads, &self.limit_loads.latest()),
             Request::Refusals => respond(&request::Refusals, &self.counters.refused.list()),
             Request::RadiusServers => respond(&request::RadiusServers, &self.radius.status()),
             Request::RadiusRelay(r) => respond(&r, &self.radius.relay(&r).await),
@@ -114,19 +115,22 @@ impl Member {
                 respond(&r, &())
             }
             Request::Mappings(r) => respond(&r, &self.nat_sync.on_batch(context, &r)?),
-            Request::RuleHits => {
-                let plane = context.dataplane.as_ref().ok_or(HandlerError::NoDataplane)?;
-                respond(&request::RuleHits, &plane.rule_hits().await?)
-            }
+            Request::RuleHits => respond(&request::RuleHits, &self.rule_hits().await?),
             Request::LoggedPackets(r) => respond(&r, &self.firewall_log.newest(r.limit)),
             Request::Tunnel(r) => respond(&r, &self.tunnels.status(&r.name, context).await),
             Request::Ipsec => respond(&request::Ipsec, &self.tunnels.ipsec(context).await),
             Request::Services => respond(&request::Services, &self.services.list().await),
             Request::IdsStatus => respond(&request::IdsStatus, &self.services.ids()),
+            Request::FlowExport => respond(&request::FlowExport, &self.flow_export.borrow()),
             Request::Routing => respond(&request::Routing, &self.services.routing()),
             Request::RestartService(r) => respond(&r, &self.services.restart(&r.name)),
             Request::Uplinks { about } => self.handle_uplinks(about).await,
         }
+    }
+
+    async fn rule_hits(&self) -> Result<dataplane::RuleHits, HandlerError> {
+        let plane = self.context.dataplane.as_ref().ok_or(HandlerError::NoDataplane)?;
+        Ok(plane.rule_hits().await?)
     }
 
     async fn extend_hold(&self, request: &request::ExtendHold) -> Result<(), hold::HoldError> {

@@ -63,7 +63,7 @@ pub async fn diagnose(member: &Member) -> Diagnosis {
     all
 }
 
-/// A check that sends packets, or that nothing but an operator would change.
+/// A check that sends packets, that looks at all sessions, or that nothing but an operator would change.
 #[derive(Clone, Copy)]
 enum ActiveCheck {
     ReturnPaths,
@@ -72,11 +72,19 @@ enum ActiveCheck {
     Mail,
     Nics,
     Snmp,
+    Limits,
 }
 
 impl ActiveCheck {
-    const ALL: [Self; 6] =
-        [Self::ReturnPaths, Self::Radius, Self::OperatorLogin, Self::Mail, Self::Nics, Self::Snmp];
+    const ALL: [Self; 7] = [
+        Self::ReturnPaths,
+        Self::Radius,
+        Self::OperatorLogin,
+        Self::Mail,
+        Self::Nics,
+        Self::Snmp,
+        Self::Limits,
+    ];
 
     fn source(self) -> &'static str {
         match self {
@@ -86,6 +94,7 @@ impl ActiveCheck {
             Self::Mail => "mail test",
             Self::Nics => "NICs",
             Self::Snmp => "SNMP test",
+            Self::Limits => "shared limits",
         }
     }
 
@@ -109,6 +118,7 @@ impl ActiveCheck {
             Self::Mail => Vec::from_iter(mail(member).await),
             Self::Nics => nics(member).await,
             Self::Snmp => snmp::check(context).await,
+            Self::Limits => limits(member).await,
         };
         found.notes = outcomes
             .iter()
@@ -138,7 +148,7 @@ impl Schedule {
         let operator_login = settings.config.operator_login.clone();
         let is_due = |check: &ActiveCheck| match check {
             _ if context.health.has(check.source()) => true,
-            ActiveCheck::ReturnPaths | ActiveCheck::Snmp => true,
+            ActiveCheck::ReturnPaths | ActiveCheck::Limits | ActiveCheck::Snmp => true,
             ActiveCheck::Radius => radius != self.radius || is_radius_in_doubt(member),
             ActiveCheck::OperatorLogin => operator_login != self.operator_login,
             ActiveCheck::Mail => mail != self.mail,
@@ -280,6 +290,21 @@ async fn mail(member: &Member) -> Option<Outcome> {
         let next_step = format!("{error}. The Raft leader sends the notices, so every member must reach the server.");
         HealthCheck::Services.warning(format!("{name} cannot send email"), next_step)
     }))
+}
+
+/// The result is the same on every member, so only the leader runs this.
+async fn limits(member: &Member) -> Vec<Outcome> {
+    let state = member.context.store.state();
+    if running(&state).config.limits.is_empty() || !crate::cluster::job::leads(&member.context) {
+        return Vec::new();
+    }
+    match gateway::settings::scan(move || crate::subscribers::limits::survey::check(&state)).await {
+        Ok((note, problems)) => problems.into_iter().map(Err).chain([Ok(note)]).collect(),
+        Err(error) => vec![Err(HealthCheck::Limits.warning(
+            "The check of the shared limits did not finish",
+            format!("Cause: {error}. Report a bug."),
+        ))],
+    }
 }
 
 async fn nics(member: &Member) -> Vec<Outcome> {
