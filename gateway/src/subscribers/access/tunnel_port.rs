@@ -74,6 +74,14 @@ impl Queue {
     fn lock(&self) -> MutexGuard<'_, FairQueue<(u64, Datagram), Sender>> {
         self.datagrams.lock().unwrap_or_else(PoisonError::into_inner)
     }
+
+    fn take(&self) -> Vec<Datagram> {
+        let mut datagrams = self.lock();
+        let mut batch: Vec<_> = std::iter::from_fn(|| datagrams.pop()).take(BATCH).collect();
+        // A PPP frame that overtakes its ICCN is dropped.
+        batch.sort_unstable_by_key(|(number, _)| *number);
+        batch.into_iter().map(|(_, datagram)| datagram).collect()
+    }
 }
 
 struct Open {
@@ -236,12 +244,23 @@ impl TunnelPort {
 
     /// Returns some datagrams, without waiting.
     pub(super) fn take(&self) -> Vec<Datagram> {
-        let Some(mut datagrams) = self.open.as_ref().map(|open| open.queue.lock()) else {
-            return Vec::new();
-        };
-        let mut batch: Vec<_> = std::iter::from_fn(|| datagrams.pop()).take(BATCH).collect();
-        // A PPP frame that overtakes its ICCN is dropped.
-        batch.sort_unstable_by_key(|(number, _)| *number);
-        batch.into_iter().map(|(_, datagram)| datagram).collect()
+        self.open.as_ref().map(|open| open.queue.take()).unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_ppp_frame_does_not_overtake_the_control_messages_before_it() {
+        let queue =
+            Queue { datagrams: Mutex::new(FairQueue::new(DATAGRAMS_MAX)), arrived: Notify::new() };
+        let lac = SocketAddr::from(([192, 0, 2, 7], PORT));
+        let senders = [Sender::Control(1), Sender::Control(1), Sender::Control(1), Sender::Ppp(1)];
+        for (number, sender) in (0..).zip(senders) {
+            assert!(queue.lock().push(sender, (number.into(), (lac, vec![number]))).is_none());
+        }
+        assert_eq!(queue.take(), [0, 1, 2, 3].map(|number| (lac, vec![number])));
     }
 }
