@@ -227,7 +227,7 @@ impl Dataplane {
 mod tests {
     use super::*;
 
-    fn limit(name: impl ToString, parent: Option<usize>) -> SharedLimit {
+    fn limit(name: usize, parent: Option<usize>) -> SharedLimit {
         let parent = parent.map(|parent| parent.to_string());
         SharedLimit { name: name.to_string(), parent, rate: Rate::default() }
     }
