@@ -1,9 +1,12 @@
 //! Conversion of the replicated state to API types.
 
+mod limits;
 mod search;
 pub(crate) mod terms;
 
-use crate::subscribers::limits;
+pub use limits::limit_members;
+
+use crate::subscribers::limits::of_session;
 use api::types::{
     self, AuthorisationInfo, ClusterStatus, GroupHold, GroupNodeStatus, GroupStatus, Ipv6Info,
     NatBlockInfo, NodeStatus, RaftState, SessionCounts, SessionType, SubscriberDetail,
@@ -131,7 +134,7 @@ pub(crate) fn state_name(s: &Session) -> &'static str {
     }
 }
 
-pub(crate) fn summary(state: &State, member: &Member, s: &Session) -> SubscriberSummary {
+fn summary(state: &State, member: &Member, s: &Session) -> SubscriberSummary {
     let (counters, [bps_out, bps_in]) =
         (member.traffic.known(s.id), member.line_history.rate(s.id));
     SubscriberSummary {
@@ -206,7 +209,7 @@ pub fn subscriber(
         pool: s.pool.clone(),
         vlan_outer: s.attachment.vlans.outer,
         plan: s.policy.plan.clone(),
-        shared_limit: limits::of_session(state, s, serving.limited_by.unwrap_or_default()),
+        shared_limit: of_session(state, s, serving.limited_by.unwrap_or_default()),
         restricted: s.policy.restriction.map(|why| why.label().to_owned()),
         over_quota: s.policy.is_over_quota,
         sources: terms::sources(state, s),

@@ -3,13 +3,10 @@
 pub(crate) mod congestion;
 pub(crate) mod survey;
 
-use crate::monitoring::view;
 use api::ApiError;
-use api::types::SubscriberQuery;
 use api::types::config::{LimitNode, LimitTree};
 use api::types::limits::{
-    LimitDetail, LimitList, LimitMember, LimitMemberList, LimitMemberQuery, LimitStatus,
-    LimitTraffic, LimitedBy, SessionLimit, UnknownLimit,
+    LimitDetail, LimitList, LimitStatus, LimitTraffic, LimitedBy, SessionLimit, UnknownLimit,
 };
 use congestion::History;
 use futures::future::join_all;
@@ -34,7 +31,7 @@ fn directions(rate: Rate) -> [u64; 2] {
     [rate.up_bps, rate.down_bps]
 }
 
-fn find<'a>(tree: &'a LimitTree, name: &str) -> Result<&'a LimitNode, ApiError> {
+pub(crate) fn find<'a>(tree: &'a LimitTree, name: &str) -> Result<&'a LimitNode, ApiError> {
     tree.get(name).ok_or_else(|| ApiError::not_found(format!("shared limit {name}")))
 }
 
@@ -159,35 +156,6 @@ pub async fn detail(
         })
     })
     .await?
-}
-
-/// Returns a page of the sessions in a limit and below it. It may look at all sessions.
-///
-/// # Errors
-/// There is no such limit.
-pub fn members(
-    member: &Member,
-    state: &State,
-    name: &str,
-    query: LimitMemberQuery,
-) -> Result<LimitMemberList, ApiError> {
-    let tree = limit_tree(state);
-    let subtree = find(&tree, name)?.subtree();
-    let size = SubscriberQuery { limit: query.limit, ..SubscriberQuery::default() }.limit();
-    let mut all = state.sessions_after(query.after).filter_map(|session| {
-        let (limit, matched_by) = tree.of_session(session)?;
-        let guaranteed = session.policy.guaranteed.unwrap_or_default();
-        subtree.contains(&limit.position).then(|| LimitMember {
-            session: view::summary(state, member, session),
-            limit: limit.name.clone(),
-            matched_by,
-            guaranteed_down_bps: guaranteed.down_bps,
-            guaranteed_up_bps: guaranteed.up_bps,
-        })
-    });
-    let members = Vec::from_iter(all.by_ref().take(usize::try_from(size).unwrap_or(usize::MAX)));
-    let next = all.next().and(members.last()).map(|last| last.session.id);
-    Ok(LimitMemberList { count: members.len(), members, next })
 }
 
 /// Returns a session's limit. `limited_by` is what its active node reports for the upload and the download.

@@ -7,6 +7,7 @@ use api::types::{Envelope, ErrorBody};
 use axum::extract::State;
 use gateway::settings::scan;
 use management::auth::caller::Meta;
+use management::monitoring::view::limit_members;
 use management::service::Api;
 use management::subscribers::limits;
 use std::sync::Arc;
@@ -68,7 +69,7 @@ pub async fn list_limit_members(
 ) -> ApiResult<LimitMemberList> {
     let state = api.read(level).await?;
     let (meta, member) = (Meta::at(state.applied()), Arc::clone(api.member()?));
-    let page = scan(move || limits::members(&member, &state, &name, query)).await??;
+    let page = scan(move || limit_members(&member, &state, &name, query)).await??;
     Ok(Enveloped(page, meta))
 }
 
