@@ -211,6 +211,7 @@ pub(crate) async fn run(global: &Global, command: ConfigCommand) -> Result<(), C
 }
 
 /// Commits these values, and nothing else. If they are invalid, the candidate stays as it was.
+/// A null value deletes its path.
 pub(crate) async fn commit_values(
     client: &Client,
     values: Vec<(String, Value)>,
@@ -231,7 +232,11 @@ pub(crate) async fn commit_values(
     }
     let commit = async {
         for (path, value) in values {
-            client.config_set(&SetRequest { path, value }).await?;
+            if value.is_null() {
+                client.config_delete(&DeleteRequest { path }).await?;
+            } else {
+                client.config_set(&SetRequest { path, value }).await?;
+            }
         }
         warn_before_commit(client).await;
         client.config_commit(&CommitRequest { comment, confirm_s: None }).await

@@ -16,7 +16,7 @@ async fn limits_are_set_shown_and_deleted() {
     run("limit set sector.1 --remove --user nobody");
     let stored: Value = serde_json::from_str(&run("config show --json")).unwrap();
     let want = json!({ "parent": "tower", "rate_down": "200mbit", "usernames": ["user0@dev", "user1@dev"] });
-    assert_eq!(stored["limits"]["sector.1"], want);
+    assert_eq!(stored["data"]["config"]["limits"]["sector.1"], want);
     assert!(run("session show user0@dev").contains("sector.1 (by username), in tower"));
     assert!(run("limit show tower").contains("1G down, 300M up"));
     assert_eq!(
