@@ -33,6 +33,11 @@ pub(crate) fn measured_rate(bps: u64) -> String {
     }
 }
 
+/// Formats a sum of rates or a guarantee, where 0 is none.
+pub(crate) fn amount(bps: u64) -> String {
+    or_dash((bps > 0).then(|| rate(bps)))
+}
+
 /// Formats a byte count with a decimal unit.
 pub(crate) fn bytes(count: u64) -> String {
     if is_csv() {

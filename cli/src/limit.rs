@@ -3,7 +3,7 @@
 mod set;
 
 use crate::error::CliError;
-use crate::format::{bytes, hours, measured_rate, or_dash, rate};
+use crate::format::{amount, bytes, hours, measured_rate, or_dash, rate};
 use crate::global::Global;
 use crate::{config, output};
 use api::Client;
@@ -11,7 +11,7 @@ use api::model::SessionId;
 use api::types::config::path;
 use api::types::limits::{
     CONGESTION_DAYS, LimitDetail, LimitList, LimitMember, LimitMemberQuery, LimitStatus,
-    LimitTraffic, SessionLimit,
+    LimitTraffic,
 };
 use clap::Subcommand;
 use serde_json::Value;
@@ -129,11 +129,6 @@ fn table(limits: &[LimitStatus], top: usize) -> String {
     output::rows(&table)
 }
 
-/// Formats a sum of rates or a guarantee, where 0 is none.
-fn amount(bps: u64) -> String {
-    or_dash((bps > 0).then(|| rate(bps)))
-}
-
 fn show(LimitDetail { limit, children, days, .. }: &LimitDetail) -> String {
     let both = |format: fn(&LimitTraffic) -> String| {
         format!("{} down, {} up", format(&limit.down), format(&limit.up))
@@ -210,23 +205,4 @@ async fn members(json: bool, client: &Client, name: &str) -> Result<(), CliError
         }
         query.after = answer.data.next;
     }
-}
-
-/// Returns the rows of `session show` for a member of a limit.
-pub(crate) fn session_rows(limit: &SessionLimit) -> Vec<(&'static str, String)> {
-    let above = String::from_iter(limit.parents.iter().map(|parent| format!(", in {parent}")));
-    let membership = format!("{} (by {}){above}", limit.name, limit.matched_by.text());
-    let mut rows = vec![("shared limit", membership)];
-    let (down, up) = (limit.guaranteed_down_bps, limit.guaranteed_up_bps);
-    if down > 0 || up > 0 {
-        rows.push(("guaranteed", format!("{} down, {} up", amount(down), amount(up))));
-    }
-    for (direction, by) in [("download", &limit.down_limited_by), ("upload", &limit.up_limited_by)]
-    {
-        rows.extend(by.as_ref().map(|by| {
-            let bps = measured_rate(by.rate_bps);
-            ("slowed", format!("{direction} to {bps}, because {} is full", by.limit))
-        }));
-    }
-    rows
 }

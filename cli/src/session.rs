@@ -1,7 +1,8 @@
 //! `bngctl session`: lists, shows, disconnects and rate-limits subscriber sessions.
 
 mod past;
-pub(crate) mod troubleshooting;
+pub(crate) mod shared_limit;
+mod troubleshooting;
 
 use crate::error::CliError;
 use crate::format::{bytes, measured_rate, or_dash, rate, time};
@@ -499,7 +500,7 @@ fn show(s: &SubscriberDetail) -> String {
         ("remote id", &s.remote_id),
     ];
     all.extend(line.into_iter().filter_map(|(what, name)| Some((what, name.clone()?))));
-    all.extend(s.shared_limit.iter().flat_map(crate::limit::session_rows));
+    all.extend(s.shared_limit.iter().flat_map(shared_limit::rows));
     all.extend(s.router_mac.map(|mac| ("behind router", mac.to_string())));
     all.extend(authorisation_rows(s));
     all.extend(ipv6_rows(s));
