@@ -1,8 +1,8 @@
 //! `bngctl session`: lists, shows, disconnects and rate-limits subscriber sessions.
 
 mod past;
-pub(crate) mod shared_limit;
-mod troubleshooting;
+mod shared_limit;
+pub(crate) mod troubleshooting;
 
 use crate::error::CliError;
 use crate::format::{bytes, measured_rate, or_dash, rate, time};

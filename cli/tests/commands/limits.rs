@@ -12,10 +12,10 @@ async fn limits_are_set_shown_and_deleted() {
     let fails = |code, line: &str| site.fails(code, &Vec::from_iter(line.split(' ')));
     run("limit set tower --down 1G --up 300M");
     run("limit set sector.1 --parent tower --down 200M --user user0@dev");
-    run("limit set sector.1 --user user1@dev --user nobody");
+    run("limit set sector.1 --user user2@dev --user nobody");
     run("limit set sector.1 --remove --user nobody");
     let stored: Value = serde_json::from_str(&run("config show --json")).unwrap();
-    let want = json!({ "parent": "tower", "rate_down": "200mbit", "usernames": ["user0@dev", "user1@dev"] });
+    let want = json!({ "parent": "tower", "rate_down": "200mbit", "usernames": ["user0@dev", "user2@dev"] });
     assert_eq!(stored["data"]["config"]["limits"]["sector.1"], want);
     assert!(run("session show user0@dev").contains("sector.1 (by username), in tower"));
     assert!(run("limit show tower").contains("1G down, 300M up"));
