@@ -13,7 +13,8 @@ use serde_json::{Value, json};
 use std::fs;
 
 const COLLECTORS: [(&str, &str); 2] = [("ipfix", "4739"), ("netflow_v9", "2055")];
-const PAYLOAD_BYTES: u64 = 200;
+/// Large enough that the nodes' own probes add little to the port counters.
+const PAYLOAD_BYTES: u64 = 1400;
 const IP_BYTES: u64 = PAYLOAD_BYTES + 28;
 
 fn start_collector((name, port): (&str, &str)) -> Result<Process> {
@@ -78,7 +79,7 @@ impl Site {
             Ok(())
         };
         until("iperf3 listens", TIMEOUT, || has_socket("tdm-core", "-ltn")).await?;
-        let command = format!("iperf3 -c {TARGET} -u --bidir -b 1600K -l {PAYLOAD_BYTES} -t 20 -J");
+        let command = format!("iperf3 -c {TARGET} -u --bidir -b 22400K -l {PAYLOAD_BYTES} -t 20 -J");
         let _client =
             Process::start(&self.client.ns, "iperf", &Vec::from_iter(command.split(' ')))?;
         until("the first flows arrive", TIMEOUT, || {
@@ -106,7 +107,7 @@ impl Site {
         });
         self.set(
             "flow_export",
-            json!({ "collectors": collectors, "sampling": 5, "interval_s": 1 }),
+            json!({ "collectors": collectors, "sampling": 10, "interval_s": 1 }),
         )
         .await?;
         checks.note(
