@@ -13,6 +13,7 @@ use crate::settings::{RUNNING, cluster_access, running, wanted_firewall};
 use crate::subscribers::counters::last::LastCounts;
 use crate::vpn::wireguard;
 use alias_members::AliasMembers;
+use api::types::config::SnmpConfig;
 use api::types::zone;
 use dataplane::{
     Dataplane, DataplaneError, Drift, GroupConfig, Ipv6Route, NasAddress, PoolRoute,
@@ -291,7 +292,7 @@ impl<P: Plane> Programmer<P> {
             }),
             lns: crate::subscribers::access::lns_endpoint(state),
             inspected: config.ids.inspected(),
-            snmp: crate::services::snmpd::access(&config.snmp, state),
+            snmp: snmp_access(&config.snmp, state),
         };
         self.dataplane.set_services(&services).await?;
         let mut firewall = match wanted_firewall(state) {
@@ -431,6 +432,16 @@ fn is_interface_error(error: &DataplaneError) -> bool {
         error,
         DataplaneError::InterfaceMissing { .. } | DataplaneError::InterfaceRecreated { .. }
     )
+}
+
+/// Returns the hosts that may reach the SNMP agents, or `None` if those are disabled.
+fn snmp_access(config: &SnmpConfig, state: &State) -> Option<dataplane::SnmpAccess> {
+    let data_nodes = state.nodes().filter(|node| node.role == model::NodeRole::Data);
+    config.enabled.then(|| dataplane::SnmpAccess {
+        agents: data_nodes.map(|node| node.raft_addr.ip()).collect(),
+        port: SnmpConfig::PORT,
+        allowed: config.allowed_networks(),
+    })
 }
 
 /// Returns whether a change replaces the running configuration.

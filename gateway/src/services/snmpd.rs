@@ -7,8 +7,8 @@ use crate::context::NodeContext;
 use agentx::Oid;
 use api::types::Configuration;
 use api::types::config::{SnmpConfig, SnmpReceiverConfig, SnmpUserConfig};
-use dataplane::{PortCounters, SnmpAccess, Tool};
-use model::{NodeId, NodeRole, Secret};
+use dataplane::{PortCounters, Tool};
+use model::{NodeId, Secret};
 use raft_store::State;
 use sha2::{Digest as _, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
@@ -119,17 +119,6 @@ pub fn engine_id(state: &State, node: NodeId) -> Vec<u8> {
     let cluster = state.cluster_id().map_or("", |id| &id.0);
     let hash = Sha256::new().chain_update(cluster).chain_update(node.0.to_be_bytes()).finalize();
     [&[0x80, 0x00, 0x1f, 0x88, 5], &hash[..12]].concat()
-}
-
-/// Returns who may reach the agents, or `None` if they are disabled.
-#[must_use]
-pub fn access(config: &SnmpConfig, state: &State) -> Option<SnmpAccess> {
-    let data_nodes = state.nodes().filter(|node| node.role == NodeRole::Data);
-    config.enabled.then(|| SnmpAccess {
-        agents: data_nodes.map(|node| node.raft_addr.ip()).collect(),
-        port: SnmpConfig::PORT,
-        allowed: config.allowed_networks(),
-    })
 }
 
 /// What distinguishes one node's agent.
