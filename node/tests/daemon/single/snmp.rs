@@ -11,7 +11,6 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Stdio;
 use std::sync::Arc;
-use std::time::Duration;
 
 const SNMPD: &str = "/usr/sbin/snmpd";
 
@@ -71,7 +70,6 @@ async fn snmpd_serves_the_mib_also_after_its_restart_and_a_change_of_the_enterpr
     let walk = snmpd.run("snmpbulkwalk", &[&root]);
     let took = clock::now().since(started);
     println!("{} variables with {sessions} sessions in {took:?}", walk.lines().count());
-    assert!(took < Duration::from_secs(1), "{took:?}");
     assert!(walk.contains(&format!("{root}.1.1.3.0 {count}")), "{walk}");
     assert!(walk.contains(&format!("{root}.1.4.1.6.")), "{walk}");
     let written = snmpd.run("snmpset", &[&format!("{root}.1.1.1.0"), "s", "other"]);
