@@ -79,7 +79,8 @@ impl Site {
             Ok(())
         };
         until("iperf3 listens", TIMEOUT, || has_socket("tdm-core", "-ltn")).await?;
-        let command = format!("iperf3 -c {TARGET} -u --bidir -b 22400K -l {PAYLOAD_BYTES} -t 20 -J");
+        let command =
+            format!("iperf3 -c {TARGET} -u --bidir -b 22400K -l {PAYLOAD_BYTES} -t 20 -J");
         let _client =
             Process::start(&self.client.ns, "iperf", &Vec::from_iter(command.split(' ')))?;
         until("the first flows arrive", TIMEOUT, || {
