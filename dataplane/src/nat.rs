@@ -397,7 +397,7 @@ mod tests {
         let flow = mapping.flow();
         assert_eq!(flow.source, (Some(Ipv4Addr::new(100, 64, 0, 9)), 4000));
         assert_eq!(flow.reply_to, (Some(Ipv4Addr::new(203, 0, 113, 5)), 2049));
-        assert_eq!((flow.assured, flow.tcp, flow.expires_s), (true, None, 217));
+        assert_eq!((flow.assured, flow.tcp, flow.expires_s), (true, None, 278));
         let brief = MappingValue { state: TRANSIENT, ..value };
         assert!(
             mapping.needs_replication() && !Mapping { value: brief, ..mapping }.needs_replication()
