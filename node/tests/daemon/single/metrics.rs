@@ -11,7 +11,8 @@ const KERNEL_ONLY: [&str; 2] = ["tandem_conntrack_", "tandem_flow_table_"];
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_released_metric_keeps_its_name_type_labels_and_integer_values() {
     let servers = json!({ "a": { "address": "127.0.0.1", "port": 9, "secret": "shared with it" } });
-    let site = Site::start(&[("radius.accounting.servers", servers)]).await;
+    let nas = ("radius.nas_address", json!("192.0.2.1"));
+    let site = Site::start(&[("radius.accounting.servers", servers), nas]).await;
     let text = site.client().await.metrics().await.unwrap();
     let is_simulated = |line: &&str| !KERNEL_ONLY.iter().any(|prefix| line.starts_with(prefix));
     for line in RELEASED.lines().filter(is_simulated) {
