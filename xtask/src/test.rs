@@ -30,8 +30,8 @@ const STAGES: &[&[&[Step]]] = &[
     &[&[Step::new("unit tests", steps::unit)]],
     // A user-mode Linux guest has one CPU, and the hardware lab has no deadlines.
     &[
-        &[Step::new("kernel", steps::kernel), Step::new("powercut", steps::powercut)],
-        &[Step::new("hardware", steps::hardware)],
+        &[Step::new("kernel", steps::kernel)],
+        &[Step::new("hardware", steps::hardware), Step::new("powercut", steps::powercut)],
     ],
     // These fail when they are short of CPU time.
     &[&[
@@ -70,6 +70,7 @@ const LONG: &[Step] = &[
     Step::new("long: limits", steps::long_limits),
     Step::new("long: model", steps::long_model),
     Step::new("long: planted bugs", steps::planted_bugs),
+    Step::new("long: planted model bugs", steps::planted_model_bugs),
     Step::new("long: chaos", steps::long_chaos),
     Step::new("long: console", steps::long_console),
     Step::new("long: powercut", steps::long_powercut),

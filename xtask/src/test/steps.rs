@@ -195,9 +195,13 @@ pub(super) fn planted_bugs(notes: &mut Notes) -> Result<Done> {
     Ok(Done::Passed(format!("{bugs} found")))
 }
 
-/// Checks that the reference model finds no difference, and that it finds its planted bugs.
+/// Checks that the reference model finds no difference.
 pub(super) fn reference_model(notes: &mut Notes) -> Result<Done> {
-    run_logged(&mut host::idle_command(model::binary()?), notes)?;
+    run_logged(&mut host::idle_command(model::binary()?), notes)
+}
+
+/// Checks that the reference model finds its planted bugs.
+pub(super) fn planted_model_bugs(notes: &mut Notes) -> Result<Done> {
     run_logged(host::idle_command(model::binary()?).arg("--bugs"), notes)
 }
 
