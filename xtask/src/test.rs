@@ -22,6 +22,7 @@ const ALONE: &[Step] = &[
     Step::new("lab: demo", steps::demo),
     Step::new("lab: storm", steps::storm),
     Step::new("lab: access", steps::access),
+    Step::new("lab: limits", steps::limits),
     Step::new("lab: chaos", steps::chaos),
 ];
 
@@ -55,7 +56,6 @@ const STAGES: &[&[&[Step]]] = &[
             Step::new("lab: routed", steps::routed),
             Step::new("lab: addons", steps::addons),
             Step::new("lab: site", steps::site),
-            Step::new("lab: limits", steps::limits),
         ],
     ],
 ];
