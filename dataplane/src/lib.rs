@@ -59,7 +59,7 @@ pub use netfilter::snmp::SnmpAccess;
 pub use qos::Shaped;
 pub use routing::static_routes::{INTERGROUP_TABLE, RoutesReport, StaticRoutes};
 pub use routing::uplinks;
-pub use shared_limits::{LIMIT_DEPTH_MAX, LimitId, LimitLoad, SHARED_LIMITS_MAX, SharedLimit};
+pub use shared_limits::{LimitId, LimitLoad, SharedLimit};
 pub use sys::clock::boottime_now;
 pub use sys::monitor::{ExternalChanges, Monitor};
 pub use sys::ntp::clock_is_synchronised;

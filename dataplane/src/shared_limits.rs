@@ -4,14 +4,9 @@ use crate::config::SessionEntry;
 use crate::error::DataplaneError;
 use crate::sys::mutex::lock;
 use crate::{Dataplane, Inner, boottime_now};
-use model::{Rate, SessionId};
+use model::{LIMIT_DEPTH_MAX, LIMITS_MAX, Rate, SessionId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU16;
-
-/// Maximum number of shared limits.
-pub const SHARED_LIMITS_MAX: usize = 8191;
-/// Maximum number of limits from a session to the root of their tree.
-pub const LIMIT_DEPTH_MAX: usize = 8;
 
 /// A rate that several sessions share.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,7 +29,7 @@ impl LimitId {
     }
 
     fn all() -> impl Iterator<Item = Self> {
-        (1..).filter_map(NonZeroU16::new).map(Self).take(SHARED_LIMITS_MAX)
+        (1..).filter_map(NonZeroU16::new).map(Self).take(LIMITS_MAX)
     }
 }
 
@@ -241,9 +236,9 @@ mod tests {
         let (first, second) = (set(0..2).unwrap(), set(1..3).unwrap());
         assert_eq!(first["1"], second["1"]);
         assert!(first.values().all(|id| *id != second["2"]));
-        let full = set(2..2 + SHARED_LIMITS_MAX).unwrap();
-        assert_eq!(BTreeSet::from_iter(full.values()).len(), SHARED_LIMITS_MAX);
-        assert!(set(0..SHARED_LIMITS_MAX + 1).is_err());
+        let full = set(2..2 + LIMITS_MAX).unwrap();
+        assert_eq!(BTreeSet::from_iter(full.values()).len(), LIMITS_MAX);
+        assert!(set(0..LIMITS_MAX + 1).is_err());
     }
 
     #[test]

@@ -1,7 +1,11 @@
-//! Parser for human-readable bit rates.
+//! Parser for human-readable bit rates, and the bounds of rates.
 
 /// The highest accepted rate in bits per second. Anything higher is assumed to be a typo.
 pub const RATE_BPS_MAX: u64 = 1_000_000_000_000;
+/// Maximum number of shared limits.
+pub const LIMITS_MAX: usize = 8191;
+/// Maximum number of levels in a tree of shared limits.
+pub const LIMIT_DEPTH_MAX: usize = 8;
 /// A unitless number below this is rejected: it probably means megabits, not bits.
 const UNITLESS_MIN: u64 = 1000;
 

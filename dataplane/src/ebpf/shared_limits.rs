@@ -1,7 +1,8 @@
 //! The tree of shared limits (`bpf/shared_limits.h`), in a memory-mapped eBPF array.
 
 use super::shared_array::{Atomics, SharedArray};
-use crate::shared_limits::{LimitId, LimitLoad, LimitNode, SHARED_LIMITS_MAX, Share};
+use crate::shared_limits::{LimitId, LimitLoad, LimitNode, Share};
+use model::LIMITS_MAX;
 use model::Tick;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU32, AtomicU64};
@@ -9,7 +10,7 @@ use std::sync::atomic::{AtomicU32, AtomicU64};
 /// `LIMIT_ENTRIES`: both directions of each ID.
 pub(super) const VIEWS_PER_CPU: u32 = 16_384;
 const ENTRIES: usize = VIEWS_PER_CPU as usize;
-const _: () = assert!(ENTRIES == 2 * (SHARED_LIMITS_MAX + 1));
+const _: () = assert!(ENTRIES == 2 * (LIMITS_MAX + 1));
 /// Only packets adjust a share, so one that is older than this belongs to an idle limit.
 const SHARE_VALID_NS: u64 = 1_000_000_000;
 
@@ -43,7 +44,7 @@ fn indexes(id: Option<LimitId>) -> [u32; 2] {
 impl LimitMap {
     /// Returns a limit's entries, upstream and downstream.
     fn entries(&self, id: LimitId) -> [&Entry; 2] {
-        indexes(Some(id)).map(|at| self.0.get(at).expect("an ID is at most SHARED_LIMITS_MAX"))
+        indexes(Some(id)).map(|at| self.0.get(at).expect("an ID is at most LIMITS_MAX"))
     }
 
     /// Resets the state and the counters for a new limit.

@@ -1,16 +1,11 @@
 //! The shared limits of the running configuration.
 
 use super::{RUNNING, parsed, running};
-use api::types::config::{LIMIT_DEPTH_MAX, LIMITS_MAX, LimitTree};
+use api::types::config::LimitTree;
 use model::Collection;
 use raft_store::State;
 use std::convert::Infallible;
 use std::sync::{Arc, LazyLock};
-
-const _: () = assert!(
-    LIMITS_MAX <= dataplane::SHARED_LIMITS_MAX && LIMIT_DEPTH_MAX <= dataplane::LIMIT_DEPTH_MAX,
-    "the data plane holds every tree that a commit accepts"
-);
 
 /// Returns the tree of shared limits. It is compiled once for each version of the configuration.
 #[must_use]

@@ -14,10 +14,6 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use utoipa::ToSchema;
 
-/// Maximum number of shared limits.
-pub const LIMITS_MAX: usize = 8191;
-/// Maximum number of levels in a tree of shared limits.
-pub const LIMIT_DEPTH_MAX: usize = 8;
 const NOT_A_NETWORK: &str = "is not an IP address or network";
 
 /// A rate that several subscribers share, such as that of a wireless sector or a PON port. While it is full, its

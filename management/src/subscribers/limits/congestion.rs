@@ -145,7 +145,7 @@ pub(crate) async fn record(context: NodeContext, loads: Arc<LimitLoads>) {
 mod tests {
     use super::*;
     use crate::config::tests::{cluster, run, write};
-    use api::types::config::LIMITS_MAX;
+    use model::LIMITS_MAX;
     use raft_store::{Command, Reply};
     use serde_json::json;
 

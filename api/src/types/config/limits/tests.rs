@@ -1,6 +1,7 @@
 use super::*;
 use crate::types::config::problems::error_paths;
 use crate::types::limits::LimitMatch;
+use model::LIMITS_MAX;
 use model::l2tp::CallId;
 use model::{
     AgentIds, Attachment, Authorisation, GroupId, MacAddr, PortId, PppSession, PppTransport, Rate,

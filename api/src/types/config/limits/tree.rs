@@ -1,11 +1,12 @@
 //! The tree of shared limits, compiled from the configuration.
 
+use super::LimitConfig;
 use super::members::Members;
-use super::{LIMIT_DEPTH_MAX, LIMITS_MAX, LimitConfig};
 use crate::types::FieldError;
 use crate::types::config::problems::Problems;
 use crate::types::config::{NOT_A_NAME, is_plain_name};
 use crate::types::limits::LimitMatch;
+use model::{LIMIT_DEPTH_MAX, LIMITS_MAX};
 use model::{Rate, Session, Subscriber, parse_rate};
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -1,5 +1,5 @@
 use super::*;
-use crate::types::config::{LIMIT_DEPTH_MAX, LIMITS_MAX};
+use model::{LIMIT_DEPTH_MAX, LIMITS_MAX};
 
 const NETWORK: &str = include_str!("../samples/network.json");
 const DEVICES: &str = include_str!("../samples/ShapedDevices.csv");
