@@ -61,6 +61,7 @@ fn stale_address(entry: &NeighbourMessage) -> Option<IpAddr> {
     })
 }
 
+/// Tries every stale entry, and returns the first error.
 async fn verify(handle: &Handle, interfaces: &[String]) -> Result<(), DataplaneError> {
     let ports: Vec<u32> = interfaces.iter().filter_map(|name| Links::index(name).ok()).collect();
     let mut all = handle.neighbours().get().execute().boxed();
@@ -71,11 +72,13 @@ async fn verify(handle: &Handle, interfaces: &[String]) -> Result<(), DataplaneE
         let port = Some(entry.header.ifindex).filter(|port| ports.contains(port));
         stale.extend(port.zip(stale_address(&entry)));
     }
+    let mut result = Ok(());
     for (port, address) in stale {
         // NTF_USE acts like a packet from the stack, and leaves the entry's address and state to the kernel.
         let request = handle.neighbours().add(port, address).state(NeighbourState::None);
         let used = request.flags(NeighbourFlags::Use).replace().execute().await;
-        used.map_err(|e| failed(format!("verify the neighbour {address}"), &e))?;
+        result =
+            result.and(used.map_err(|e| failed(format!("verify the neighbour {address}"), &e)));
     }
-    Ok(())
+    result
 }
