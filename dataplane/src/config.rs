@@ -450,7 +450,7 @@ pub struct Services {
     pub lns: Option<LnsEndpoint>,
     /// Subscriber networks whose forwarded packets are copied to [`Services::INSPECTION_GROUP`].
     pub inspected: BTreeSet<ipnet::IpNet>,
-    /// Who may reach the SNMP agents, while they are enabled.
+    /// The networks that may reach the SNMP agents, while they are enabled.
     pub snmp: Option<crate::SnmpAccess>,
 }
 

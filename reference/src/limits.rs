@@ -37,7 +37,7 @@ pub(crate) struct Limits {
     pub(crate) has_port: bool,
 }
 
-/// What a limit can match of a subscriber's session.
+/// The attributes of a session that a limit can match.
 pub(crate) struct Identity {
     pub(crate) named: Option<Named>,
     pub(crate) has_username: bool,

@@ -37,7 +37,7 @@ pub struct FlowExporter {
     pub collectors: Vec<FlowCollectorStatus>,
 }
 
-/// What a node has sent to one collector. UDP does not confirm that it has arrived.
+/// A node's counters for one collector. UDP does not confirm that datagrams have arrived.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FlowCollectorStatus {
     /// Its name in `flow_export.collectors`.

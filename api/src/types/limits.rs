@@ -112,7 +112,7 @@ pub struct LimitDetail {
     pub unreachable: Vec<String>,
 }
 
-/// What has made a session the member of a limit, from the strongest to the weakest.
+/// The attribute that has matched a session to a limit, from the strongest to the weakest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum LimitMatch {
@@ -155,7 +155,7 @@ pub struct LimitMember {
     pub session: super::SubscriberSummary,
     /// Its lowest limit.
     pub limit: String,
-    /// What has made it a member of that.
+    /// The attribute that has matched that limit.
     pub matched_by: LimitMatch,
     /// Its guaranteed download rate in bits per second; 0 is none.
     pub guaranteed_down_bps: u64,
@@ -207,7 +207,7 @@ pub struct SessionLimit {
     pub name: String,
     /// The limits above that, nearest first.
     pub parents: Vec<String>,
-    /// What has made it a member.
+    /// The attribute that has matched.
     pub matched_by: LimitMatch,
     /// Its guaranteed download rate in bits per second; 0 is none.
     pub guaranteed_down_bps: u64,

@@ -121,7 +121,7 @@ pub fn engine_id(state: &State, node: NodeId) -> Vec<u8> {
     [&[0x80, 0x00, 0x1f, 0x88, 5], &hash[..12]].concat()
 }
 
-/// What distinguishes one node's agent.
+/// The settings that differ between the nodes' agents.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Agent {
     address: IpAddr,

@@ -11,7 +11,7 @@ use std::time::Duration;
 /// Time for which a problem must last before it is reported: longer than one round of the health checks.
 const PROBLEM_DELAY: Duration = Duration::from_secs(7);
 
-/// What this node has reported.
+/// The states that this node has reported.
 #[derive(Debug)]
 pub(super) struct Traps {
     /// Earlier takeovers are not reported.

@@ -45,7 +45,7 @@ impl Columns {
     }
 }
 
-/// What makes a device the member of a limit.
+/// The key by which a limit lists a device.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Member {
     Network(IpNet),
