@@ -27,13 +27,14 @@ async fn change(client: &Client, session: SessionId, rate: u64) -> Revision {
 
 /// Writes until the changes after `old` have left the retained history.
 async fn expire_history(store: &Store, old: Revision) {
-    let op = DocumentOp::Put {
+    // The history is bounded in bytes, so the longest keys fill it soonest.
+    let op = |n| DocumentOp::Put {
         collection: Collection::Ticket,
-        key: DocKey::FromRevision,
+        key: DocKey::Named(format!("{n:0255}")),
         value: vec![],
         expect: Expect::Any,
     };
-    let batch = DocumentBatch::from(vec![op; DocumentBatch::OPS_MAX]);
+    let batch = DocumentBatch::from(Vec::from_iter((0..DocumentBatch::OPS_MAX).map(op)));
     while store.changes(old).is_ok() {
         let some = (0..16).map(|_| store.propose(Command::Documents(batch.clone())));
         for outcome in join_all(some).await {
