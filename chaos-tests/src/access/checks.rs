@@ -3,7 +3,7 @@
 use crate::lab::cluster::eventually;
 use crate::scenario::judge;
 use anyhow::Result;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use std::fmt;
 use std::time::Duration;
 
@@ -93,6 +93,22 @@ impl Checks {
         } else {
             println!("\n{self}, {} s", took.as_secs());
         }
+        self.judge()
+    }
+
+    /// Prints the summary and the run's `figures` as one line of JSON, which lists the checks unless they were printed.
+    ///
+    /// # Errors
+    /// Returns an error if a check failed.
+    pub(crate) fn report_with(
+        &self,
+        mut figures: Map<String, Value>,
+        took: Duration,
+    ) -> Result<()> {
+        if let Value::Object(summary) = self.json(took) {
+            figures.extend(summary.into_iter().filter(|(key, _)| self.quiet || key != "checks"));
+        }
+        println!("{}", Value::Object(figures));
         self.judge()
     }
 

@@ -15,7 +15,7 @@ use dataplane::boottime_now;
 use delay::DelayLine;
 use model::MacAddr;
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 use testbed::track::precise;
@@ -148,12 +148,8 @@ pub async fn run(args: LimitsArgs) -> Result<()> {
         checks.note("run", "the scenario completed", outcome.map(|()| String::new()));
     }
     let worst = json!(measured.into_iter().reduce(Sharing::worst));
-    let mut result = worst.as_object().cloned().unwrap_or_default();
-    if let Value::Object(summary) = checks.json(boottime_now().since(started)) {
-        result.extend(summary.into_iter().filter(|(key, _)| args.json || key != "checks"));
-    }
-    println!("{}", Value::Object(result));
-    checks.judge()
+    checks
+        .report_with(worst.as_object().cloned().unwrap_or_default(), boottime_now().since(started))
 }
 
 async fn scenario(

@@ -149,11 +149,7 @@ pub async fn run(args: L2tpArgs) -> Result<()> {
         let outcome = scenario(args, &mut checks, &mut result).await;
         checks.note("run", "the scenario completed", outcome.map(|()| String::new()));
     }
-    if let Value::Object(summary) = checks.json(boottime_now().since(started)) {
-        result.extend(summary.into_iter().filter(|(key, _)| args.json || key != "checks"));
-    }
-    println!("{}", Value::Object(result));
-    checks.judge()
+    checks.report_with(result, boottime_now().since(started))
 }
 
 async fn scenario(

@@ -181,11 +181,7 @@ pub async fn run(args: RoutedArgs) -> Result<()> {
         let outcome = scenario(args, &mut checks, &mut result).await;
         checks.note("run", "the scenario completed", outcome.map(|()| String::new()));
     }
-    let mut line = checks.json(boottime_now().since(started));
-    line.as_object_mut().context("no object")?.retain(|key, _| args.json || key != "checks");
-    line.as_object_mut().context("no object")?.extend(result);
-    println!("{line}");
-    checks.judge()
+    checks.report_with(result, boottime_now().since(started))
 }
 
 /// Measures the same subscribers on a shared segment, and leaves fresh nodes.
