@@ -4,8 +4,8 @@
 mod addons;
 mod first_day;
 mod host_management;
+mod noc;
 mod services;
-mod snmp;
 mod vpn;
 
 use crate::lab::cluster::{PASSWORD, eventually, user_name};

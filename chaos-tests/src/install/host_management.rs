@@ -60,7 +60,11 @@ pub(super) struct Admin<'a> {
 
 impl<'a> Admin<'a> {
     pub(super) fn of(machine: &'a Machine) -> Result<Self> {
-        let login = json!({ "username": "admin", "password": ADMIN_PASSWORD });
+        Self::with_password(machine, "admin", ADMIN_PASSWORD)
+    }
+
+    pub(super) fn with_password(machine: &'a Machine, user: &str, password: &str) -> Result<Self> {
+        let login = json!({ "username": user, "password": password });
         let answer =
             Self { machine, token: String::new() }.request("POST", "auth/login", &login)?;
         Ok(Self { machine, token: field(&answer, "/access_token")? })

@@ -161,6 +161,8 @@ impl Site {
         self.vpn(admin).await?;
         self.addons(admin).await?;
         self.snmp(admin).await?;
+        self.flow_export(admin).await?;
+        self.operator_login(admin).await?;
         self.reinstall(&nodes[1], &peers)?;
         flowing(subscribers).await?;
         self.restart_bgp(&peers).await?;

@@ -34,6 +34,11 @@ const NEW_SETTINGS: &[(u32, &str, &str)] = &[
     (11, "dhcp.routed_ipv6_only", "true"),
     (11, "pppoe.mtu", "1480"),
     (11, "radius.on_unusable", "restrict"),
+    (12, "l2tp.mtu", "1400"),
+    (13, "flow_export.sampling", "500"),
+    (13, "limits.tower.description", "north"),
+    (13, "operator_login.require_service_type", "false"),
+    (13, "snmp.location", "rack"),
 ];
 
 /// The users whose creation a node has acknowledged, as they must read back.

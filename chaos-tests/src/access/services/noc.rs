@@ -1,7 +1,7 @@
 //! The tools of a network operations centre: flow export to nfdump, SNMP, and operators' login at FreeRADIUS.
 
-mod flows;
-mod operators;
+pub(crate) mod flows;
+pub(crate) mod operators;
 mod snmp;
 
 use super::core::behind_nat;
@@ -22,7 +22,7 @@ const NEEDED: [(&str, &str); 8] = [
     ("snmptrapd", "snmptrapd"),
 ];
 /// The servers' address on the management network.
-const SERVER: &str = "10.255.0.254";
+pub(crate) const SERVER: &str = "10.255.0.254";
 
 /// Runs the scenario on the lab network.
 ///
@@ -41,13 +41,13 @@ pub async fn run(args: ServicesArgs) -> Result<()> {
 }
 
 impl Site {
-    /// Waits until a check has one problem for each of so many nodes, all about the server named `dead`.
-    async fn reports_dead_server(&self, check: HealthCheck, nodes: usize) -> Result<String> {
+    /// Waits until a check has so many problems, all about a server with `dead` in its name.
+    async fn reports_dead_server(&self, check: HealthCheck, count: usize) -> Result<String> {
         eventually("the dead server is reported", TIMEOUT, || async {
             let mut problems = self.cluster.status().await?.problems;
             problems.retain(|problem| problem.check == check);
             ensure!(
-                problems.len() == nodes && problems.iter().all(|one| one.cause.contains("dead")),
+                problems.len() == count && problems.iter().all(|one| one.cause.contains("dead")),
                 "{problems:?}"
             );
             Ok(String::new())

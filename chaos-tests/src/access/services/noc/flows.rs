@@ -17,14 +17,15 @@ const COLLECTORS: [(&str, &str); 2] = [("ipfix", "4739"), ("netflow_v9", "2055")
 const PAYLOAD_BYTES: u64 = 1400;
 const IP_BYTES: u64 = PAYLOAD_BYTES + 28;
 
-fn start_collector((name, port): (&str, &str)) -> Result<Process> {
+/// Starts an nfcapd with this name and port.
+pub(crate) fn start_collector((name, port): (&str, &str)) -> Result<Process> {
     let dir = format!("{WORK_DIR}/{name}");
     fs::create_dir_all(&dir)?;
     Process::start("tdm-ops", name, &["nfcapd", "-b", SERVER, "-p", port, "-t", "2", "-w", &dir])
 }
 
 /// Returns a collector's UDP records that match a filter, each as its fields.
-fn records(collector: &str, filter: &str, fields: &str) -> Result<Vec<Vec<String>>> {
+pub(crate) fn records(collector: &str, filter: &str, fields: &str) -> Result<Vec<Vec<String>>> {
     let (dir, filter) = (format!("{WORK_DIR}/{collector}"), format!("proto udp and {filter}"));
     let text = run("nfdump", &["-q", "-N", "-R", &dir, "-o", &format!("fmt:{fields}"), &filter])?;
     let rows = text.lines().filter(|line| line.contains('|'));
@@ -103,6 +104,7 @@ impl Site {
             COLLECTORS.into_iter().map(start_collector).collect::<Result<Vec<_>>>()?;
         let collectors = json!({
             "dead": { "address": SERVER, "port": 9 },
+            "host-dead": { "address": "10.255.0.77" },
             "ipfix": { "address": SERVER, "usernames": true },
             "netflow": { "address": SERVER, "protocol": "netflow_v9" },
         });
@@ -113,8 +115,8 @@ impl Site {
         .await?;
         checks.note(
             "flows",
-            "both data nodes report a dead collector",
-            self.reports_dead_server(HealthCheck::FlowExport, DATA_NODES).await,
+            "both data nodes report a closed port and a host that is off",
+            self.reports_dead_server(HealthCheck::FlowExport, 2 * DATA_NODES).await,
         );
         let report = self.traffic_across_failover().await?;
         for (name, _) in COLLECTORS {

@@ -13,7 +13,7 @@ use model::Secret;
 use serde_json::json;
 use std::fs;
 
-const SECRET: &str = "shared-with-staff";
+pub(crate) const SECRET: &str = "shared-with-staff";
 const WITNESS: usize = DATA_NODES;
 
 /// The user `otto` is asked for a code after the password.
@@ -62,7 +62,8 @@ const ACCOUNTS: [(&str, &str, &str, Option<&str>); 7] = [
     ("otto", "Administrative-User", "Mikrotik-Group = full", Some("admin")),
 ];
 
-fn start_server() -> Result<FreeRadius> {
+/// Starts a FreeRADIUS with the [`ACCOUNTS`], whose password is `right`.
+pub(crate) fn start_server() -> Result<FreeRadius> {
     FreeRadius::start(|dir| {
         let users = ACCOUNTS.map(|(name, service, other, _)| {
             format!("{name} Cleartext-Password := right\n\tService-Type = {service},\n\t{other}\n")
@@ -129,6 +130,19 @@ impl Site {
             "login",
             "a known user needs no quorum",
             gets_role("otto", WITNESS, Some("admin")).await,
+        );
+        let (password, code) = (Some(Secret::new("right")), Some(Secret::new("424242")));
+        let request = TotpLoginRequest {
+            username: Some("otto".into()),
+            password,
+            code,
+            ..TotpLoginRequest::default()
+        };
+        let answer = client_of(WITNESS, TIMEOUT)?.totp_login(&request).await;
+        checks.note(
+            "login",
+            "nor with password and code together",
+            answer.map(|_| String::new()).map_err(Into::into),
         );
         Ok(())
     }

@@ -6,7 +6,7 @@ use crate::access::clients::inside;
 use crate::access::services::{GATEWAY, Site, TIMEOUT, add_user};
 use crate::lab::cluster::{DATA_NODES, eventually};
 use crate::lab::netns::run;
-use crate::lab::topology::{WORK_DIR, mgmt, node_ns};
+use crate::lab::topology::{TARGET, WORK_DIR, mgmt, node_ns};
 use crate::lab::wholesale::Process;
 use anyhow::{Context as _, Result, bail, ensure};
 use api::ReadLevel;
@@ -15,8 +15,10 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;
+use std::time::Duration;
 
 const OPS: &str = "tdm-ops";
+const COMMUNITY: &str = "lab#community";
 const V2C: &str = "-v2c -c lab#community";
 const V3: &str = "-v3 -l authPriv -u noc -a SHA-256 -A auth\"password -x AES -X privacy-password";
 const SESSIONS: &str = ".1.3.6.1.4.1.9.9.150.1.1.1";
@@ -102,6 +104,33 @@ fn start_receiver(status: &SnmpStatus) -> Result<Process> {
     Process::start(OPS, "snmptrapd", &command)
 }
 
+/// Returns an SNMPv2c GetBulkRequest for 50 variables of enterprise 32473 (RFC 3416 §3).
+fn bulk_request() -> Vec<u8> {
+    let field = |tag: u8, value: &[u8]| {
+        [&[tag, u8::try_from(value.len()).expect("the request is short")], value].concat()
+    };
+    let variable = [field(6, &[0x2b, 6, 1, 4, 1, 0x81, 0xfd, 0x59]), field(5, &[])].concat();
+    let variables = field(0x30, &field(0x30, &variable));
+    let pdu = [field(2, &[1]), field(2, &[0]), field(2, &[50]), variables].concat();
+    field(0x30, &[field(2, &[1]), field(4, COMMUNITY.as_bytes()), field(0xa5, &pdu)].concat())
+}
+
+/// Sends a node 10,000 requests a second for three seconds, and returns the number of responses.
+async fn flood(node: usize) -> Result<usize> {
+    let socket = tokio::net::UdpSocket::bind((SERVER, 0)).await?;
+    socket.connect((mgmt(node), 161)).await?;
+    let (request, mut response, mut responses) = (bulk_request(), [0; 1], 0);
+    let mut ticks = tokio::time::interval(Duration::from_millis(10));
+    for _ in 0..300 {
+        ticks.tick().await;
+        for _ in 0..100 {
+            socket.send(&request).await?;
+            responses += usize::from(socket.try_recv(&mut response).is_ok());
+        }
+    }
+    Ok(responses)
+}
+
 impl Poller {
     /// Compares one counter, summed over the nodes. Packets that the failover has lost may or may not have been counted.
     fn compare(&self, after: &[[u64; 4]], counter: usize, report: &Value) -> Result<String> {
@@ -151,7 +180,7 @@ impl Site {
             "enabled": true,
             // Subscribers must get no answer even if their networks are listed.
             "allowed": [SERVER, "100.64.0.0/10", "203.0.113.0/24", "2001:db8::/32"],
-            "community": "lab#community",
+            "community": COMMUNITY,
             "users": { "noc": { "auth_password": "auth\"password", "privacy_password": "privacy-password" } },
             "receivers": { "v2c": { "address": SERVER, "community": "traps" }, "v3": { "address": SERVER, "user": "noc" } },
         });
@@ -172,6 +201,21 @@ impl Site {
         let dropped = format!("ip daddr {} udp dport 161 counter packets 1 ", mgmt(1 - active));
         ensure!(rules.contains(&dropped), "the request for the standby was not dropped on entry");
         Ok(String::new())
+    }
+
+    /// Checks that a flood of requests costs the subscriber no ping, and the active node neither its group nor its agent.
+    async fn withstands_flood(&self) -> Result<String> {
+        let active = self.cluster.owner().await?;
+        let mut pings = inside(&self.client.ns);
+        pings.args(["fping", "-q", "-c", "150", "-p", "20", "-t", "200", &TARGET.to_string()]);
+        let pings = tokio::task::spawn_blocking(move || pings.output());
+        let responses = flood(active.0).await?;
+        let pings = String::from_utf8(pings.await??.stderr)?;
+        let text = format!("{responses} responses; {}", pings.trim());
+        ensure!(responses > 0 && pings.contains("150/150/0%"), text);
+        ensure!(self.cluster.owner().await? == active, "the group has moved");
+        until("the agent answers", TIMEOUT, || has_session(active.0).map(drop)).await?;
+        Ok(text)
     }
 
     /// Checks the counters against iperf3's report, the traps, and the credentials.
@@ -201,6 +245,7 @@ impl Site {
         ] {
             note(&format!("{what} is refused"), is_refused(ns, security, &host, message));
         }
+        note("a flood of requests does no harm", self.withstands_flood().await);
         let status = self.cluster.request(async |c| c.snmp_status(ReadLevel::Local).await).await?;
         let works = status.agents.iter().all(|agent| {
             let is_steady = |service: &api::types::service::ServiceInfo| {
