@@ -23,10 +23,13 @@
 #define SHARE_MIN (SHARE_FULL >> 14)
 #define LOAD_FULL 1024ll
 
-#define ADJUST_NS (10 * MS)
+/* A limit is adjusted once in a period, which is long enough for a few packets at its rate. */
+#define PERIOD_MIN_NS (10 * MS)
+#define PERIOD_MAX_NS (250 * MS)
+#define PERIOD_BYTES (4 * 1514)
 #define LIMIT_IDLE_NS (1000 * MS) /* after this long without a packet, the share is full again */
-#define QUEUE_TARGET_NS (30 * MS)
-#define QUEUE_CAP_NS (100 * MS) /* above it, only members that have used little of their share pass */
+#define QUEUE_TARGET_PERIODS 3
+#define QUEUE_CAP_PERIODS 10 /* above it, only members that have used little of their share pass */
 
 /* A batch has the bytes of this time at the slowest limit's rate. It ends early at either bound. */
 #define BATCH_NS (4 * MS)
@@ -36,6 +39,9 @@
 /* A member's bucket holds this time at its share, and a few packets. With more, the share would oscillate. */
 #define SHARE_DEPTH_NS (100 * MS)
 #define SHARE_DEPTH_BYTES_MIN (4 * 1514)
+
+/* Every member keeps 1/64 of its slowest limit, up to this rate, even if others' guarantees fill that limit. */
+#define FLOOR_BPS_MAX 32000
 
 /* For meter_share(): the session's own rate is enforced later, by its queue. Its `peak` is in the lower bits. */
 #define QUEUED 0x10000
@@ -89,25 +95,25 @@ static __always_inline __s64 clamped(__s64 value, __s64 min, __s64 max)
 }
 
 /* Moves the share towards a full load with a short queue. One CPU does so for each period. */
-static __always_inline void adjust_share(struct shared_limit *limit, __u64 rate_bps, __u64 now)
+static __always_inline void adjust_share(struct shared_limit *limit, __u64 rate_bps, __s64 period_ns, __u64 now)
 {
-	__u64 last_ns = *(volatile __u64 *)&limit->adjusted_ns, period_ns = now - last_ns, offered_ns;
-	__s64 share = limit->share, load = limit->load, queue_ns, error;
+	__u64 last_ns = *(volatile __u64 *)&limit->adjusted_ns, passed_ns = now - last_ns, offered_ns, queue_ns;
+	__s64 share = limit->share, load = limit->load, error;
 
-	if ((__s64)period_ns < ADJUST_NS || __sync_val_compare_and_swap(&limit->adjusted_ns, last_ns, now) != last_ns)
+	if ((__s64)passed_ns < period_ns || __sync_val_compare_and_swap(&limit->adjusted_ns, last_ns, now) != last_ns)
 		return;
 	offered_ns = (__u64)__sync_lock_test_and_set(&limit->offered, 0) * (BYTE_NS >> 3) / rate_bps << 3;
-	if (period_ns > LIMIT_IDLE_NS) {
+	if (passed_ns > LIMIT_IDLE_NS) {
 		limit->share = SHARE_FULL;
 		limit->load = 0;
 		return;
 	}
 	if (share < SHARE_FULL)
-		limit->congested_ns += period_ns;
-	load += (clamped(offered_ns / (period_ns / LOAD_FULL), 0, 8 * LOAD_FULL) - load) >> 2;
-	queue_ns = clamped(limit->tat_ns - now, 0, 2 * QUEUE_CAP_NS);
-	/* A queue of 2^31 ns, two seconds, weighs as much as a full load. */
-	error = LOAD_FULL - load - ((queue_ns - QUEUE_TARGET_NS) >> 21);
+		limit->congested_ns += passed_ns;
+	load += (clamped(offered_ns / (passed_ns / LOAD_FULL), 0, 8 * LOAD_FULL) - load) >> 2;
+	queue_ns = clamped(limit->tat_ns - now, 0, 2 * QUEUE_CAP_PERIODS * period_ns);
+	/* A queue of about 200 periods weighs as much as a full load. */
+	error = LOAD_FULL - load - (__s64)(5 * queue_ns / (__u64)period_ns) + 5 * QUEUE_TARGET_PERIODS;
 	/* An error of a full load changes the share by an eighth. */
 	share += (share * clamped(error, -2 * LOAD_FULL, LOAD_FULL) >> 13) + (error > 0);
 	limit->share = clamped(share, SHARE_MIN, SHARE_FULL);
@@ -118,7 +124,7 @@ static __always_inline void adjust_share(struct shared_limit *limit, __u64 rate_
 __noinline int charge_limit(struct limit_view *view, __u32 at, __u64 now)
 {
 	struct shared_limit *limit = bpf_map_lookup_elem(&shared_limits, &at);
-	__u64 rate_bps, tat_ns, kbps;
+	__u64 rate_bps, tat_ns, period_ns, kbps;
 
 	if (!view || !limit)
 		return 0;
@@ -129,14 +135,15 @@ __noinline int charge_limit(struct limit_view *view, __u32 at, __u64 now)
 	if (!rate_bps)
 		return limit->parent;
 	__sync_fetch_and_add(&limit->offered, view->bytes + view->capped_bytes);
+	period_ns = clamped(PERIOD_BYTES * BYTE_NS / rate_bps, PERIOD_MIN_NS, PERIOD_MAX_NS);
 	tat_ns = *(volatile __u64 *)&limit->tat_ns;
 	if (tat_ns < now)
 		__sync_val_compare_and_swap(&limit->tat_ns, tat_ns, now);
 	/* The members that pass a capped limit must not run up a debt for the others. */
-	if (tat_ns < now + 2 * QUEUE_CAP_NS)
+	if (tat_ns < now + 2 * QUEUE_CAP_PERIODS * period_ns)
 		__sync_fetch_and_add(&limit->tat_ns, view->bytes * BYTE_NS / rate_bps);
-	adjust_share(limit, rate_bps, now);
-	view->is_capped |= limit->tat_ns > now + QUEUE_CAP_NS;
+	adjust_share(limit, rate_bps, period_ns, now);
+	view->is_capped |= limit->tat_ns > now + QUEUE_CAP_PERIODS * period_ns;
 	if (limit->share < view->share)
 		view->share = limit->share;
 	kbps = (rate_bps >> 10) + 1;
@@ -154,7 +161,7 @@ static __always_inline void end_batch(struct limit_view *view, __u32 at, __u64 n
 		at = charge_limit(view, at, now);
 	view->bytes = view->capped_bytes = view->dropped = 0;
 	view->batch_bytes = clamped((__u64)view->slowest_kbps * (BATCH_NS / MS) >> 3, 1, BATCH_BYTES_MAX);
-	view->due_ns = now + (view->is_capped ? ADJUST_NS : BATCH_AGE_MAX_NS);
+	view->due_ns = now + (view->is_capped ? PERIOD_MIN_NS : BATCH_AGE_MAX_NS);
 }
 
 /* Polices a packet of a session whose limits are full, or that has a queue. */
@@ -166,6 +173,7 @@ static __always_inline int police_share(struct limit_view *view, const struct ra
 	__u64 guaranteed_bps = (__u64)rate->guaranteed << rate->guaranteed_shift;
 	/* A session without a rate weighs as much as its slowest limit. */
 	__u64 bps = rate->bps ? rate->bps : (__u64)view->slowest_kbps << 10;
+	__u64 floor_bps = clamped((__u64)view->slowest_kbps << 4, 1, FLOOR_BPS_MAX);
 	__s64 depth_ns, left_ns;
 
 	if (!policer)
@@ -174,6 +182,8 @@ static __always_inline int police_share(struct limit_view *view, const struct ra
 		bps = ((bps >> 4) * view->share >> (SHARE_BITS - 4)) + 1;
 	else if ((__u16)queued)
 		bps = bps * (__u16)queued >> 8;
+	if (bps < floor_bps)
+		bps = floor_bps;
 	if (bps < guaranteed_bps)
 		bps = guaranteed_bps;
 	depth_ns = clamped(SHARE_DEPTH_BYTES_MIN * BYTE_NS / bps, SHARE_DEPTH_NS, LIMIT_IDLE_NS);

@@ -8,6 +8,9 @@ use model::{LIMIT_DEPTH_MAX, LIMITS_MAX, Rate, SessionId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU16;
 
+/// `FLOOR_BPS_MAX`.
+const FLOOR_BPS_MAX: u64 = 32_000;
+
 /// A rate that several sessions share.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SharedLimit {
@@ -148,9 +151,9 @@ impl LimitTree {
         let (share, name) =
             limiting().map(|(id, (name, _))| (shares(*id, name)[direction], name)).min()?;
         let plan_bps = Some(of(session.rate)).filter(|bps| *bps > 0);
-        let weight_bps =
-            plan_bps.or_else(|| limiting().map(|(_, (_, node))| of(node.rate)).min())?;
-        let bps = share.of(weight_bps).max(of(session.guaranteed));
+        let slowest_bps = limiting().map(|(_, (_, node))| of(node.rate)).min()?;
+        let floor_bps = (slowest_bps / 64).min(FLOOR_BPS_MAX).max(of(session.guaranteed));
+        let bps = share.of(plan_bps.unwrap_or(slowest_bps)).max(floor_bps).min(slowest_bps);
         (share < Share::FULL && plan_bps.is_none_or(|plan| bps < plan)).then(|| (name.clone(), bps))
     }
 }

@@ -80,7 +80,7 @@ fn a_subscriber_behind_nat_talks_to_another_site_by_its_private_address() {
                 why.lines().last().unwrap_or_default()
             );
         }
-        let [client, site] = lab.make_hosts("0ms").unwrap();
+        let [client, site] = lab.make_hosts(None).unwrap();
         keys(&format!("-n {site} "), [ends[1], ends[0]]).unwrap();
         ip(&format!("-n {site} route add {ENDPOINT} via {CORE_ADDRESS}")).unwrap();
         dataplane::wireguard::set_endpoint_address(Some(ENDPOINT)).await.unwrap();

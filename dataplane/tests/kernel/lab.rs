@@ -323,7 +323,7 @@ impl Lab {
 
     /// Configures both ends as real IP hosts: an IPoE subscriber, and a server whose packets are delayed by `delay`.
     /// Returns their namespaces.
-    pub(crate) fn make_hosts(&self, delay: &str) -> Result<[String; 2], String> {
+    pub(crate) fn make_hosts(&self, delay: Option<&str>) -> Result<[String; 2], String> {
         let Names { client, core, .. } = &self.names;
         let hosts = [
             (client, "sub0", CLIENT_MAC, ADDRESS, 16, GATEWAY, "default"),
@@ -336,9 +336,11 @@ impl Lab {
             ip(&format!("-n {host} route add {network} via {gateway}"))?;
         }
         ip(&format!("-n {core} addr add {SERVER}/32 dev net0"))?;
-        let slow =
-            format!("netns exec {core} tc qdisc add dev net0 root netem delay {delay} limit 10000");
-        ip(&slow)?;
+        if let Some(delay) = delay {
+            ip(&format!(
+                "netns exec {core} tc qdisc add dev net0 root netem delay {delay} limit 10000"
+            ))?;
+        }
         Ok([client.clone(), core.clone()])
     }
 

@@ -1,4 +1,4 @@
-//! Compares a shared limit with a tree of HTB classes and CAKE, under real TCP. Needs netem and CAKE.
+//! Compares a shared limit with a tree of HTB classes and CAKE, under real TCP. That needs netem and CAKE.
 
 use crate::frame::Encap;
 use crate::lab::{ADDRESS, Lab, SERVER, Setup, ip, run_nft_optional, session};
@@ -94,7 +94,7 @@ fn a_limit_and_an_htb_tree_both_share_by_plan() {
             Setup { fast: !is_tree, ..Setup::default() },
             async move |lab: &mut Lab| {
                 lab.open_fence();
-                let Ok(ends) = lab.make_hosts("20ms") else {
+                let Ok(ends) = lab.make_hosts(Some("20ms")) else {
                     println!("SKIPPED: this kernel has no netem");
                     return;
                 };
@@ -129,4 +129,29 @@ fn a_limit_and_an_htb_tree_both_share_by_plan() {
             },
         );
     }
+}
+
+#[test]
+fn tcp_fills_a_slow_limit() {
+    const KBPS: u32 = 512;
+    run_nft_optional("slow", Setup::default(), async |lab: &mut Lab| {
+        lab.open_fence();
+        let [subscriber, core] = lab.make_hosts(None).unwrap();
+        let tower = SharedLimit { name: "tower".to_owned(), parent: None, rate: download(KBPS) };
+        let limit = lab.dp().set_shared_limits(&[tower]).unwrap().into_values().next();
+        lab.put(SessionEntry { limit, rate: download(10_000), ..entry(0) }).await;
+        let measure = move || {
+            let listener = host(&subscriber, || TcpListener::bind(("0.0.0.0", PORT)).unwrap());
+            let listener = listener.join().unwrap();
+            host(&core, || send(TcpStream::connect((ADDRESS, PORT)).unwrap()));
+            count(listener.accept().unwrap().0, [Duration::from_secs(3), Duration::from_secs(5)])
+        };
+        let (bytes, within) = tokio::task::spawn_blocking(measure).await.unwrap();
+        let goodput = f64::from(u32::try_from(bytes).unwrap())
+            / 125.0
+            / within.as_secs_f64()
+            / f64::from(KBPS);
+        println!("MEASURED: goodput {goodput:.2} of the limit");
+        assert!((0.6..1.3).contains(&goodput), "{goodput}");
+    });
 }

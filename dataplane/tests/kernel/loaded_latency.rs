@@ -164,7 +164,7 @@ fn a_loaded_session_keeps_its_rate_and_low_latency() {
                     println!("SKIPPED: this kernel has no {kind}");
                     return;
                 }
-                let Ok(ends) = lab.make_hosts(DELAY) else {
+                let Ok(ends) = lab.make_hosts(Some(DELAY)) else {
                     println!("SKIPPED: this kernel has no netem");
                     return;
                 };

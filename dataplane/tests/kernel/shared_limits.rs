@@ -121,6 +121,33 @@ fn a_guarantee_holds_and_open_flows_follow_a_changed_limit() {
 }
 
 #[test]
+fn a_light_member_loses_nothing_while_a_guarantee_fills_the_limit() {
+    run("floor", Setup::default(), async |lab: &mut Lab| {
+        site::open(lab).await;
+        let (flood, [(light, _), _]) =
+            (open_flow(lab, PRIVATE).await, open_flow(lab, NEIGHBOUR).await);
+        let limit = Some(lab.dp().set_shared_limits(&[limit("olt", None, 3000)]).unwrap()["olt"]);
+        let rate = kbit(5000);
+        lab.put(SessionEntry { limit, rate, guaranteed: kbit(4000), ..PRIVATE.entry() }).await;
+        lab.put(SessionEntry { limit, rate, ..NEIGHBOUR.entry() }).await;
+        let end = |of: Host| SocketAddr::new(of.address(false), 4000);
+        let small = Tuple::udp(end(light), end(Host::Core)).packet_of(0, 56);
+        let mut pace = tokio::time::interval(Duration::from_millis(2));
+        // The share reaches its minimum within two seconds. The light member sends 13 kbit/s.
+        for tick in 0..3000 {
+            pace.tick().await;
+            flood[0].0.send(lab, &flood[0].1);
+            if tick % 25 == 0 {
+                light.send(lab, &small);
+            }
+        }
+        assert_eq!(lab.dp().counters(light.entry().id).unwrap().dropped_up, 0);
+        let allowed = [PRIVATE, light].map(|host| lab.dp().limited_by(host.entry().id)[0].clone());
+        assert_eq!(allowed.map(|by| by.unwrap().1), [3_000_000, 32_000]);
+    });
+}
+
+#[test]
 fn exempt_networks_pass_rates_and_limits_and_are_billed() {
     for shaper in [Shaper::Policer, Shaper::Htb] {
         run_both_paths("exempt", Setup { shaper, ..Setup::default() }, async |lab: &mut Lab| {
