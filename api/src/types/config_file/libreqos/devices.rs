@@ -100,10 +100,16 @@ impl<'a> Limits<'a> {
                 .map(unknown)
                 .map_or(Ok(None), Err);
         };
-        if let Some((name, _)) = self.candidate.limits.get_key_value(&limit_name(&node)) {
+        let described = self.by_node.get(node.as_str()).map(Vec::as_slice);
+        // A similar node may have had the plain name first.
+        if let Some((name, limit)) = self.candidate.limits.get_key_value(&limit_name(&node))
+            && described.is_none_or(|all| {
+                all.contains(&&**name) || (*name == node && limit.description.is_empty())
+            })
+        {
             return Ok(Some(name));
         }
-        match self.by_node.get(node.as_str()).map(Vec::as_slice) {
+        match described {
             Some([only]) => Ok(Some(*only)),
             Some([first, second, ..]) => Err(format!(
                 "{node:?} may be {first} or {second}, so these devices are in no limit: write the limit's name instead"

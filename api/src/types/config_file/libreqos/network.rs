@@ -2,11 +2,11 @@
 
 use super::super::site::{Origin, Site, UNSUPPORTED, keyword};
 use super::json::{self, Lines};
-use super::{description, limit_name, normalised, with_suffix};
+use super::{description, limit_name, name_and_id, normalised, with_suffix};
 use crate::error::ApiError;
 use crate::table::title_key;
 use crate::types::Configuration;
-use crate::types::config::rate_text;
+use crate::types::config::{LimitConfig, rate_text};
 use crate::types::libreqos::megabits;
 use crate::types::syntax::{file_error, invalid_line};
 use model::{LIMIT_DEPTH_MAX, LIMITS_MAX};
@@ -57,6 +57,7 @@ struct Reader<'a> {
     site: &'a mut Site,
     /// Number of nodes for each name of a limit.
     names: BTreeMap<String, usize>,
+    ids: BTreeSet<String>,
     count: usize,
 }
 
@@ -113,6 +114,7 @@ impl Reader<'_> {
                 (None, _) => self.skip(&key, value, UNSUPPORTED),
             }
         }
+        self.ids.extend(id.clone());
         let height = 1 + children.iter().map(|child| child.height).max().unwrap_or(0);
         let mut node = Node { line, name, id, rates: [UNLIMITED; 2], children, height };
         for (at, rate) in rates.into_iter().enumerate().filter(|_| !is_virtual) {
@@ -150,15 +152,51 @@ struct Writer<'a> {
     candidate: &'a Configuration,
     site: &'a mut Site,
     names: BTreeMap<String, usize>,
+    /// The IDs in the file.
+    ids: BTreeSet<String>,
+    /// The candidate's limits by the IDs of their nodes.
+    by_id: BTreeMap<&'a str, &'a str>,
     added: BTreeSet<String>,
 }
 
 impl Writer<'_> {
+    /// Returns the limit that an earlier import has made for a node, which would be named `plain` or `suffixed`.
+    fn earlier_name(
+        &self,
+        node: &Node,
+        parent: Option<&String>,
+        [plain, suffixed]: [&str; 2],
+    ) -> Option<String> {
+        let limits = &self.candidate.limits;
+        let own = description(plain, &node.name, node.id.as_deref()).unwrap_or_default();
+        let is_plain =
+            |limit: &LimitConfig| limit.description == own && limit.parent.as_ref() == parent;
+        let by_id = node.id.as_deref().and_then(|id| self.by_id.get(id).copied());
+        let names = [
+            by_id,
+            limits.contains_key(suffixed).then_some(suffixed),
+            limits.get(plain).is_some_and(is_plain).then_some(plain),
+        ];
+        names.into_iter().flatten().find(|name| !self.added.contains(*name)).map(str::to_owned)
+    }
+
     /// Returns a name that no other node has. With a suffix, it does not depend on the order of the file.
-    fn unique_name(&mut self, node: &Node, path: &str) -> Result<String, ApiError> {
+    fn unique_name(
+        &mut self,
+        node: &Node,
+        path: &str,
+        parent: Option<&String>,
+    ) -> Result<String, ApiError> {
         let mut name = limit_name(&node.name);
-        if self.names.get(&name).is_some_and(|count| *count > 1) {
-            name = with_suffix(&name, node.id.as_deref().unwrap_or(path));
+        let suffixed = with_suffix(&name, node.id.as_deref().unwrap_or(path));
+        let holder =
+            self.candidate.limits.get(&name).and_then(|limit| name_and_id(&limit.description));
+        if let Some(earlier) = self.earlier_name(node, parent, [&name, &suffixed]) {
+            name = earlier;
+        } else if self.names.get(&name).is_some_and(|count| *count > 1)
+            || holder.is_some_and(|(_, id)| self.ids.contains(id))
+        {
+            name = suffixed;
             self.site.note(format!(
                 "Line {}: {:?} has the name of another node, or a similar one, and becomes {name}.",
                 node.line, node.name
@@ -186,7 +224,8 @@ impl Writer<'_> {
     /// that parent cannot be full before a limit above it, and then at the last level.
     fn add(&mut self, node: &Node, place: &Place) -> Result<(), ApiError> {
         let path = format!("{}\n{}", place.path, node.name);
-        let (name, rates) = (self.unique_name(node, &path)?, lower(node.rates, place.cap));
+        let (name, rates) =
+            (self.unique_name(node, &path, place.parent.as_ref())?, lower(node.rates, place.cap));
         self.write(&name, node, rates, place.parent.as_ref());
         let (depth, above) = (place.depth + 1, lower(place.above, rates));
         let is_too_deep = place.depth + node.height > LIMIT_DEPTH_MAX;
@@ -217,15 +256,25 @@ pub(super) fn read(text: &str, candidate: &Configuration, site: &mut Site) -> Re
     // This also bounds the depth of the recursion.
     serde_json::from_str::<Value>(text)
         .map_err(|error| file_error(format!("is not valid JSON: {error}")))?;
-    let mut reader = Reader { lines: Lines::of(text), site, names: BTreeMap::new(), count: 0 };
+    let mut reader = Reader {
+        lines: Lines::of(text),
+        site,
+        names: BTreeMap::new(),
+        ids: BTreeSet::new(),
+        count: 0,
+    };
     let nodes = reader.nodes(json::members(text).unwrap_or_default())?;
     if nodes.is_empty() {
         return Err(file_error(
             "has no nodes. A flat network needs no shared limits: import only its ShapedDevices.csv",
         ));
     }
-    let Reader { site, names, .. } = reader;
-    let mut writer = Writer { candidate, site, names, added: BTreeSet::new() };
+    let Reader { site, names, ids, .. } = reader;
+    let limits = candidate.limits.iter();
+    let by_id = limits
+        .filter_map(|(name, limit)| Some((name_and_id(&limit.description)?.1, name.as_str())))
+        .collect();
+    let mut writer = Writer { candidate, site, names, ids, by_id, added: BTreeSet::new() };
     let none = [UNLIMITED; 2];
     let top = Place { parent: None, depth: 0, above: none, cap: none, path: String::new() };
     nodes.iter().try_for_each(|node| writer.add(node, &top))?;

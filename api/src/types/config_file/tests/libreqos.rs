@@ -1,5 +1,6 @@
 use super::*;
 use model::{LIMIT_DEPTH_MAX, LIMITS_MAX};
+use std::collections::BTreeSet;
 
 const NETWORK: &str = include_str!("../samples/network.json");
 const DEVICES: &str = include_str!("../samples/ShapedDevices.csv");
@@ -94,6 +95,36 @@ fn equal_similar_and_foreign_names_stay_apart() {
     assert_eq!(limits.len(), 8);
     assert_eq!([1, 2, 3, 4, 5].map(parent_of), [Some("A"), Some("B"), Some("A"), Some("B"), None]);
     assert_skipped(&report, &[("Parent Node", "\"North\" may be North-")]);
+}
+
+#[test]
+fn a_node_keeps_its_limit_when_similar_ones_come_and_go_and_when_only_its_id_stays() {
+    let network = |nodes: &[(&str, Option<&str>)]| {
+        let with_id = |(name, id): &(&str, Option<&str>)| {
+            let mut node = node(10, Value::Null);
+            node["id"] = json!(id);
+            ((*name).to_owned(), node)
+        };
+        Value::from_iter(nodes.iter().map(with_id)).to_string()
+    };
+    let limit_of = |tree: &Value, parent: &str| {
+        let tree = then(tree.clone(), format!("{HEADER}{}", device(parent, "10.0.0.1"))).0;
+        let mut limits = tree["limits"].as_object().unwrap().iter();
+        limits.find(|(_, limit)| limit["networks"].is_array()).unwrap().0.clone()
+    };
+    let (one, similar) = (("AP 1", None), ("AP-1", None));
+    for (before, after) in [
+        (&[one][..], &[one, similar][..]),
+        (&[similar], &[similar, one]),
+        (&[one, similar], &[one]),
+        (&[("Old", Some("7"))], &[("New", Some("7")), ("Old", Some("8"))]),
+    ] {
+        let first = valid(&network(before)).0;
+        let second = then(first.clone(), network(after)).0;
+        let limits = BTreeSet::from_iter(after.iter().map(|(name, _)| limit_of(&second, name)));
+        assert_eq!(limit_of(&second, after[0].0), limit_of(&first, before[0].0), "{after:?}");
+        assert_eq!(limits.len(), after.len(), "{after:?}");
+    }
 }
 
 #[test]
