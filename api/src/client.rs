@@ -105,6 +105,9 @@ pub enum ClientError {
         /// Reason why it is invalid.
         reason: String,
     },
+    /// A name cannot be part of a URL's path.
+    #[error("{0:?} is not a valid name")]
+    Name(String),
     /// The trust anchor or the TLS set-up is unusable.
     #[error("TLS set-up: {0}")]
     Tls(String),
@@ -180,6 +183,7 @@ impl ClientError {
             Self::Api { body, .. } => Some(&body.code),
             Self::NoUrl
             | Self::Url { .. }
+            | Self::Name(_)
             | Self::Tls(_)
             | Self::Unreachable { .. }
             | Self::Timeout { .. }
@@ -405,6 +409,10 @@ impl Client {
     }
 
     async fn send(&self, call: Call<'_>) -> Result<RawResponse, ClientError> {
+        // A URL drops these segments, so the request would go to another resource.
+        if let Some(name) = call.path.iter().find(|name| matches!(**name, "." | "..")) {
+            return Err(ClientError::Name((*name).to_owned()));
+        }
         let started = Instant::now();
         let mut last = String::new();
         loop {

@@ -150,7 +150,7 @@ impl CliError {
 
 fn client_code(e: &ClientError) -> u8 {
     match e {
-        ClientError::NoUrl | ClientError::Url { .. } => code::USAGE,
+        ClientError::NoUrl | ClientError::Url { .. } | ClientError::Name(_) => code::USAGE,
         ClientError::Unreachable { .. } => code::UNAVAILABLE,
         ClientError::Timeout { .. } | ClientError::Broken { .. } => code::UNKNOWN_OUTCOME,
         ClientError::CodeNeeded { .. } => code::UNAUTHORISED,

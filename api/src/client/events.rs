@@ -199,6 +199,7 @@ fn is_retryable(failed: &ClientError) -> bool {
         ClientError::Api { status, .. } => matches!(status, 503 | 504),
         ClientError::NoUrl
         | ClientError::Url { .. }
+        | ClientError::Name(_)
         | ClientError::Tls(_)
         | ClientError::CodeNeeded { .. }
         | ClientError::Foreign { .. } => false,
