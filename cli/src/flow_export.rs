@@ -4,6 +4,7 @@ use crate::error::CliError;
 use crate::format::{or_dash, time};
 use crate::global::Global;
 use crate::output;
+use api::ReadLevel;
 use api::types::flow_export::{FlowExportNode, FlowExportStatus};
 use clap::Subcommand;
 
@@ -19,7 +20,7 @@ pub(crate) enum FlowExportCommand {
 
 pub(crate) async fn run(global: &Global, command: FlowExportCommand) -> Result<(), CliError> {
     let FlowExportCommand::Status = command;
-    let answer = global.client()?.flow_export_status().await?;
+    let answer = global.client()?.flow_export_status(ReadLevel::Local).await?;
     output::answer(global.json, &answer, table)?;
     if !global.json {
         remarks(&answer.data).into_iter().for_each(output::notice);

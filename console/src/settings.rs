@@ -174,7 +174,7 @@ async fn page(user: &User, params: &Params, pagination: &Pagination) -> Result<P
         _ => (None, None),
     };
     let flow_export = match params.at.as_str() {
-        "flow_export" => user.get("/api/v1/flow-export/status").await.ok(),
+        "flow_export" => user.get("/api/v1/flow-export/status?consistency=local").await.ok(),
         _ => None,
     };
     Ok(Page {

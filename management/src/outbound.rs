@@ -2,11 +2,15 @@
 
 use api::ApiError;
 use axum::http;
+use nix::sys::socket::{setsockopt, sockopt};
 use reqwest::{Certificate, Client, ClientBuilder, RequestBuilder, Response, StatusCode};
 use serde::de::DeserializeOwned;
 use std::error::Error as _;
 use std::fmt::Display;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
+use tokio::net::UdpSocket;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum size of a response from an API.
@@ -130,9 +134,19 @@ pub(crate) fn one_line(text: &str) -> String {
 }
 
 /// Returns a UDP socket that is connected to a server.
-pub(crate) async fn udp_to(server: std::net::SocketAddr) -> std::io::Result<tokio::net::UdpSocket> {
-    let socket =
-        tokio::net::UdpSocket::bind(if server.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).await?;
+pub(crate) async fn udp_to(server: SocketAddr) -> io::Result<UdpSocket> {
+    let any =
+        if server.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    udp_from(any, server).await
+}
+
+/// Like [`udp_to`], with a source address. The socket reports all ICMP errors: by default, Linux ignores an unreachable host.
+pub(crate) async fn udp_from(source: IpAddr, server: SocketAddr) -> io::Result<UdpSocket> {
+    let socket = UdpSocket::bind((source, 0)).await?;
+    match source {
+        IpAddr::V4(_) => setsockopt(&socket, sockopt::Ipv4RecvErr, &true)?,
+        IpAddr::V6(_) => setsockopt(&socket, sockopt::Ipv6RecvErr, &true)?,
+    }
     socket.connect(server).await.map(|()| socket)
 }
 

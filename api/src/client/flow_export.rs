@@ -1,6 +1,7 @@
 //! Client call for flow export.
 
 use super::{Answer, Call, Client, ClientError};
+use crate::ReadLevel;
 use crate::types::flow_export::FlowExportStatus;
 use reqwest::Method;
 
@@ -9,7 +10,11 @@ impl Client {
     ///
     /// # Errors
     /// [`ClientError`].
-    pub async fn flow_export_status(&self) -> Result<Answer<FlowExportStatus>, ClientError> {
-        self.enveloped(Call::new(Method::GET, &["api", "v1", "flow-export", "status"])).await
+    pub async fn flow_export_status(
+        &self,
+        level: ReadLevel,
+    ) -> Result<Answer<FlowExportStatus>, ClientError> {
+        self.enveloped(Call::new(Method::GET, &["api", "v1", "flow-export", "status"]).level(level))
+            .await
     }
 }

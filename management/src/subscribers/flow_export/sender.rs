@@ -2,7 +2,7 @@
 
 use super::NAME;
 use super::encoder::Datagram;
-use crate::outbound::udp_to;
+use crate::outbound::{udp_from, udp_to};
 use api::types::config::FlowCollectorConfig;
 use api::types::flow_export::FlowCollectorStatus;
 use gateway::clock;
@@ -70,11 +70,7 @@ async fn connect(config: &FlowCollectorConfig) -> io::Result<UdpSocket> {
     let mut error = io::Error::other("this node has none of the collector's source_addresses");
     for source in &config.source_addresses {
         // With ip_nonlocal_bind, another node's IPv4 address is refused only by `connect`.
-        let socket = async {
-            let socket = UdpSocket::bind((*source, 0)).await?;
-            socket.connect(to).await.map(|()| socket)
-        };
-        match socket.await {
+        match udp_from(*source, to).await {
             Ok(socket) => return Ok(socket),
             Err(other) if other.kind() == io::ErrorKind::AddrNotAvailable => {}
             Err(other) => error = other,

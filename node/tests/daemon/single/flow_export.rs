@@ -2,6 +2,7 @@
 
 use crate::support::accounting::eventually;
 use crate::support::site::Site;
+use api::ReadLevel;
 use serde_json::json;
 use std::net::IpAddr;
 use tokio::net::UdpSocket;
@@ -25,7 +26,7 @@ async fn a_node_sends_from_the_source_address_that_it_has_and_reports_errors() {
         (collectors.iter().filter(|one| one.datagrams + one.errors > 0).count() == 2).then_some(())
     })
     .await;
-    let mut status = site.client().await.flow_export_status().await.unwrap().data;
+    let mut status = site.client().await.flow_export_status(ReadLevel::Local).await.unwrap().data;
     let collectors = status.nodes.remove(0).exporter.unwrap().collectors;
     let (good, sourceless) = (&collectors[0], &collectors[1]);
     let source = IpAddr::from([127, 0, 0, 9]);
