@@ -25,7 +25,10 @@ pub(super) async fn check(context: &NodeContext) -> Vec<Outcome> {
         return all;
     }
     let allowed = snmp.allowed_networks();
-    if !allowed.is_empty() && allowed.iter().all(|net| net.addr().is_ipv4() != own.is_ipv4()) {
+    let only_sends_traps = |user| snmp.receivers.values().any(|to| to.user.as_ref() == Some(user));
+    let is_polled =
+        !allowed.is_empty() || snmp.community.is_some() || !snmp.users.keys().all(only_sends_traps);
+    if is_polled && allowed.iter().all(|net| net.addr().is_ipv4() != own.is_ipv4()) {
         all.push(Err(HealthCheck::Snmp.warning(
             format!("No host can poll {node} by SNMP"),
             format!(

@@ -2,7 +2,7 @@
 
 use crate::monitoring::samples::{GroupSample, PoolSample, Samples};
 use agentx::{Notification, Objects, Oid, Value, VarBind};
-use api::types::problem::{Problem, ProblemSeverity};
+use api::types::problem::{HealthCheck, Problem, ProblemSeverity};
 use gateway::services::snmpd::{CISCO_ACTIVE_SESSIONS, PortColumn};
 use model::{MoveReason, SessionCounts};
 use raft_store::{Takeover, hash_name};
@@ -147,8 +147,12 @@ impl Mib {
         self.scalars(&mut objects, NODE, own.into_iter().chain(sessions.map(Value::gauge)));
         let count =
             |severity| problems.iter().filter(|one| one.severity == severity).count() as u64;
+        // The health check notices that well before Raft gives up on a leader.
+        let is_quorum_lost = problems.iter().any(|one| {
+            one.check == HealthCheck::Quorum && one.severity == ProblemSeverity::Critical
+        });
         let cluster = [
-            Value::truth(quorum.has_leader),
+            Value::truth(quorum.has_leader && !is_quorum_lost),
             Value::truth(quorum.is_leader),
             Value::gauge(quorum.term),
             Value::truth(quorum.is_forwarding_without),
