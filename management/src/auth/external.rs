@@ -7,6 +7,18 @@ use raft_store::State;
 /// Precedes the provider's name and the user's immutable ID there.
 pub(super) const OAUTH_MARKER: &str = "oauth:";
 pub(super) const RADIUS_MARKER: &str = "radius:";
+/// The marker of a RADIUS user whose last login has answered an Access-Challenge.
+pub(super) const CHALLENGED_MARKER: &str = "radius:challenged";
+
+/// The rule of [`is_valid_name`].
+pub const NAME_RULE: &str = "must be 1 to 64 characters from a-z, A-Z, 0-9, '.', '_', '@' and '-'";
+
+/// Whether a user or a role may have this name.
+#[must_use]
+pub fn is_valid_name(name: &str) -> bool {
+    (1..=64).contains(&name.len())
+        && name.bytes().all(|b| b.is_ascii_alphanumeric() || b"._@-".contains(&b))
+}
 
 /// A user as an identity provider or a RADIUS server knows it.
 #[derive(Clone, Debug)]
@@ -37,7 +49,7 @@ impl<'a> Authority<'a> {
         let hash = user.password_hash.expose();
         match hash.strip_prefix(OAUTH_MARKER).and_then(|rest| rest.split_once(':')) {
             Some((provider, _)) => Self::Oauth(provider),
-            None if hash == RADIUS_MARKER => Self::Radius,
+            None if hash.starts_with(RADIUS_MARKER) => Self::Radius,
             None => Self::Local,
         }
     }
@@ -63,6 +75,19 @@ impl<'a> Authority<'a> {
             Self::Radius => running(state).config.operator_login.is_enabled(),
         }
     }
+}
+
+/// Whether an identity with this marker is that of the user.
+#[must_use]
+pub fn is_same_account(user: &ApiUser, marker: &Secret) -> bool {
+    user.password_hash == *marker
+        || (Authority::of(user) == Authority::Radius && marker.expose().starts_with(RADIUS_MARKER))
+}
+
+/// Whether a user logs in with a code, which this cluster or a RADIUS server checks.
+#[must_use]
+pub fn has_second_factor(user: &ApiUser) -> bool {
+    user.has_totp() || user.password_hash.expose() == CHALLENGED_MARKER
 }
 
 /// Whether a user can administer the cluster while no other system responds.

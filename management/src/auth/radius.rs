@@ -1,8 +1,12 @@
 //! Operators' login by RADIUS. Each node sends from its own address, so a login needs no active group.
 
-use super::external::{Authority, Identity, RADIUS_MARKER, users_named};
+use super::external::{
+    Authority, CHALLENGED_MARKER, Identity, NAME_RULE, RADIUS_MARKER, is_valid_name, users_named,
+};
 use crate::outbound::one_line;
-use ::radius::operator::{Exchange, Login, Response, has_value, subscriber_attribute};
+use ::radius::operator::{
+    Exchange, Login, Response, has_value, is_possible_value, subscriber_attribute,
+};
 use ::radius::{
     AttributeId, Attributes, DropReason, EncodeError, PACKET_OCTETS_MAX, attr, describe,
 };
@@ -10,13 +14,16 @@ use api::ApiError;
 use api::types::FieldError;
 use api::types::config::{OperatorLoginConfig, RadiusServerConfig};
 use api::types::trace::{RadiusTest, RadiusTestOutcome, RadiusTestRequest};
+use gateway::clock;
 use gateway::context::NodeContext;
 use gateway::settings::running;
-use model::Secret;
+use model::{Secret, Tick};
 use raft_store::State;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tracing::warn;
@@ -25,6 +32,11 @@ use tracing::warn;
 const RETRANSMIT_INTERVAL: Duration = Duration::from_millis(1500);
 /// Logins that wait for a dead server must leave request slots for the others.
 static WAITING: Semaphore = Semaphore::const_new(64);
+
+/// A server that has failed is tried last for this long.
+const DEAD_TIME: Duration = Duration::from_secs(60);
+/// The servers that have failed, by name, each with the end of its dead time.
+static DEAD: Mutex<BTreeMap<String, Tick>> = Mutex::new(BTreeMap::new());
 
 /// Why a server has given no valid response.
 #[derive(Debug, thiserror::Error)]
@@ -77,17 +89,23 @@ pub enum Step {
 #[must_use]
 pub fn is_responsible(state: &State, name: &str) -> bool {
     running(state).config.operator_login.is_enabled()
+        && is_valid_name(name)
         && state.api_user(name).map_or_else(
             || users_named(state, name).next().is_none(),
             |user| user.enabled && Authority::of(user) == Authority::Radius,
         )
 }
 
-/// Returns an error for each role whose attribute is unknown.
+/// Returns an error for each role whose attribute is unknown, or cannot have that value.
 pub(crate) fn config_errors(config: &OperatorLoginConfig) -> impl Iterator<Item = FieldError> {
-    config.roles.iter().filter(|rule| AttributeId::parse(&rule.attribute).is_none()).map(|rule| {
-        let why = format!("{:?} is not in the dictionary: give its number, or 26.VENDOR.NUMBER for a vendor's attribute", rule.attribute);
-        FieldError::new("operator_login.roles", why)
+    config.roles.iter().filter_map(|rule| {
+        let (attribute, value) = (&rule.attribute, &rule.value);
+        let why = match AttributeId::parse(attribute) {
+            None => format!("{attribute:?} is not in the dictionary: give its number, or 26.VENDOR.NUMBER for a vendor's attribute"),
+            Some(id) if is_possible_value(id, value) => return None,
+            Some(_) => format!("{attribute} is an integer: give the number of {value:?}"),
+        };
+        Some(FieldError::new("operator_login.roles", why))
     })
 }
 
@@ -133,6 +151,15 @@ async fn ask(
     tokio::time::timeout(timeout, response).await.unwrap_or(Err(error))
 }
 
+/// Returns the servers by name, with those that have just failed at the end.
+fn in_order(config: &OperatorLoginConfig) -> Vec<(&String, &RadiusServerConfig)> {
+    let mut dead = DEAD.lock().unwrap_or_else(PoisonError::into_inner);
+    dead.retain(|_, until| clock::now() < *until);
+    let mut servers = Vec::from_iter(&config.servers);
+    servers.sort_by_key(|(name, _)| dead.get(*name).copied());
+    servers
+}
+
 fn login_of(context: &NodeContext, username: &str, password: &Secret) -> Login {
     Login {
         username: username.to_owned(),
@@ -165,7 +192,7 @@ pub async fn log_in(
         calling_station: from.map(|from| from.to_canonical().to_string()).unwrap_or_default(),
         ..login_of(context, username, password)
     };
-    for (name, server) in &config.servers {
+    for (name, server) in in_order(&config) {
         if challenge.is_some_and(|challenge| challenge.server != *name) {
             continue;
         }
@@ -175,7 +202,8 @@ pub async fn log_in(
                     warn!(event = "TANDEM-LOGIN-NO-ROLE", user = username, server = name, %why, "an Access-Accept gives no role");
                     ApiError::BadCredentials
                 })?;
-                let (role, marker) = (role.to_owned(), Secret::new(RADIUS_MARKER));
+                let marker = if challenge.is_some() { CHALLENGED_MARKER } else { RADIUS_MARKER };
+                let (role, marker) = (role.to_owned(), Secret::new(marker));
                 return Ok(Step::Accepted(Identity { username: login.username, role, marker }));
             }
             Ok(Response::Challenge { prompt, state }) => {
@@ -188,7 +216,10 @@ pub async fn log_in(
                 return Err(ApiError::BadCredentials);
             }
             Err(error) => {
-                warn!(event = "TANDEM-LOGIN-SERVER-DOWN", server = name, %error, "a RADIUS server for operators has failed")
+                warn!(event = "TANDEM-LOGIN-SERVER-DOWN", server = name, %error, "a RADIUS server for operators has failed");
+                DEAD.lock()
+                    .unwrap_or_else(PoisonError::into_inner)
+                    .insert(name.clone(), clock::now() + DEAD_TIME);
             }
         }
     }
@@ -214,7 +245,7 @@ pub fn server<'a>(
     })
 }
 
-/// Sends a login to one server, and describes the result. Only an account with a role counts as accepted.
+/// Sends a login to one server, and describes the result. Only an account that could log in counts as accepted.
 ///
 /// # Errors
 /// There is no such server.
@@ -228,7 +259,7 @@ pub async fn test(
     let (name, server) = server(&config, request.server.as_deref())?;
     let login = login_of(context, &request.username, &request.password);
     let mut remarks = Vec::new();
-    let (outcome, result) =
+    let (mut outcome, result) =
         match ask(server, &login, timeout_max.min(Duration::from_secs(config.timeout_s.into())))
             .await
         {
@@ -251,7 +282,12 @@ pub async fn test(
         };
     remarks.push(format!("Server {name}: {result}."));
     if outcome == Accepted && !is_responsible(&context.store.state(), &request.username) {
-        remarks.push("A user here has this name, and is disabled, spelled otherwise or not of RADIUS. So the login would fail.".to_owned());
+        let why = match is_valid_name(&request.username) {
+            true => "belongs to a user here that is disabled, spelled otherwise or not of RADIUS",
+            false => NAME_RULE,
+        };
+        remarks.push(format!("The login would fail, since the name {why}."));
+        outcome = Rejected;
     }
     Ok(RadiusTest { outcome, remarks, exchange: Vec::new() })
 }

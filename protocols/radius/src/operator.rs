@@ -13,11 +13,20 @@ const ADMINISTRATIVE: u32 = 6;
 const NAS_PROMPT: u32 = 7;
 const PORT_VIRTUAL: u32 = 5;
 /// Only subscribers' accounts have these.
-const OF_SUBSCRIBERS: [AttributeId; 5] = [
+const OF_SUBSCRIBERS: [AttributeId; 14] = [
     attr::FRAMED_PROTOCOL,
     attr::FRAMED_IP_ADDRESS,
     attr::FRAMED_POOL,
+    attr::FRAMED_ROUTE,
+    attr::FRAMED_IPV6_ADDRESS,
+    attr::FRAMED_IPV6_PREFIX,
+    attr::FRAMED_IPV6_POOL,
+    attr::FRAMED_IPV6_ROUTE,
     attr::DELEGATED_IPV6_PREFIX,
+    attr::DELEGATED_IPV6_PREFIX_POOL,
+    attr::STATEFUL_IPV6_ADDRESS_POOL,
+    attr::MIKROTIK_DELEGATED_IPV6_POOL,
+    attr::TANDEM_LIMIT,
     attr::MIKROTIK_RATE_LIMIT,
 ];
 
@@ -118,6 +127,13 @@ pub fn subscriber_attribute(accept: &Attributes) -> Option<AttributeId> {
     found.map(|(id, _)| id)
 }
 
+/// Whether [`has_value`] can ever hold: the dictionary has no names for an integer's values.
+#[must_use]
+pub fn is_possible_value(id: AttributeId, wanted: &str) -> bool {
+    definition(id).is_none_or(|row| row.value != ValueType::Integer)
+        || wanted.parse::<u32>().is_ok()
+}
+
 /// Whether an attribute has exactly this text or, if it may be an integer, this decimal number.
 #[must_use]
 pub fn has_value(accept: &Attributes, id: AttributeId, wanted: &str) -> bool {
@@ -170,6 +186,10 @@ mod tests {
         ] {
             assert_eq!(has_value(&accept, id, value), want, "{id} {value}");
         }
+        assert_eq!(
+            ["7", "NAS-Prompt-User"].map(|value| is_possible_value(attr::SERVICE_TYPE, value)),
+            [true, false]
+        );
         assert_eq!(subscriber_attribute(&accept), None);
         accept.push(attr::SERVICE_TYPE, &2_u32);
         assert_eq!(subscriber_attribute(&accept), Some(attr::SERVICE_TYPE));

@@ -19,23 +19,14 @@ pub use management::auth::password::hash_user;
 
 use crate::http::routes::Routes;
 use api::ApiError;
+use management::auth::external::{NAME_RULE, is_valid_name};
 
 /// Maximum number of attempts when a write conflicts with a concurrent one.
 const ATTEMPTS_MAX: u64 = 4;
-/// Maximum length of a user or role name.
-const NAME_CHARS_MAX: usize = 64;
 
 /// Validates the name of a new user or role.
 fn check_name(field: &str, name: &str) -> Result<(), ApiError> {
-    let fits = (1..=NAME_CHARS_MAX).contains(&name.len())
-        && name.bytes().all(|b| b.is_ascii_alphanumeric() || b"._@-".contains(&b));
-    if fits {
-        return Ok(());
-    }
-    let message = format!(
-        "must be 1 to {NAME_CHARS_MAX} characters from a-z, A-Z, 0-9, '.', '_', '@' and '-'"
-    );
-    Err(ApiError::invalid(field, message))
+    if is_valid_name(name) { Ok(()) } else { Err(ApiError::invalid(field, NAME_RULE)) }
 }
 
 pub(crate) fn routes() -> Routes {

@@ -15,7 +15,7 @@ async fn check_server(context: &NodeContext, server: &str) -> Option<Outcome> {
     let fault = match test.outcome {
         RadiusTestOutcome::Rejected => return Some(Ok(format!("the {what} answers"))),
         RadiusTestOutcome::Accepted => "gives a role to a user that does not exist, when asked by",
-        RadiusTestOutcome::NoResponse => "does not answer",
+        RadiusTestOutcome::NoResponse => "gives no valid response to",
     };
     Some(Err(HealthCheck::OperatorLogin
         .warning(format!("The {what} {fault} {}", context.config.name), remarks)))

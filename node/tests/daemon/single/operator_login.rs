@@ -114,6 +114,43 @@ async fn a_challenge_is_answered_in_one_or_two_steps_and_is_no_token() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_challenge_counts_as_2fa_but_not_for_tokens_without_it() {
+    let (site, _) = site().await;
+    let users =
+        async |token: &str| site.call(token, "GET", "auth/users", &[], &Value::Null).await.status;
+    let (ann_without, bob) = (site.token("ann", "full").await, site.token("bob", "full").await);
+    let login = json!({ "username": "ann", "password": "ask", "code": "123" });
+    let ann =
+        site.call("", "POST", "auth/totp/login", &[], &login).await.body["access_token"].take();
+    let (ann, required) = (ann.as_str().unwrap(), json!({ "require_totp": true }));
+    assert_eq!(site.call(ann, "PUT", "auth/settings", &[], &required).await.status, 200);
+    assert_eq!([users(ann).await, users(&ann_without).await, users(&bob).await], [200, 401, 403]);
+    assert_eq!(users(&site.token("ann", "full").await).await, 403);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_removed_users_token_stays_invalid_when_the_name_returns() {
+    let (site, _) = site().await;
+    let (admin, password) = (site.token("admin", "tandem-dev").await, "A-long-local-passw0rd");
+    let local = json!({ "username": "vic", "password": password, "role": "admin" });
+    let mut removed = Vec::<String>::new();
+    for is_local in [false, false, true, true, false] {
+        if is_local {
+            assert_eq!(site.call(&admin, "POST", "auth/users", &[], &local).await.status, 201);
+        }
+        let token = site.token("vic", if is_local { password } else { "read" }).await;
+        for old in &removed {
+            assert_eq!(site.call(old, "GET", "auth/me", &[], &Value::Null).await.status, 401);
+        }
+        assert_eq!(
+            site.call(&admin, "DELETE", "auth/users/vic", &[], &Value::Null).await.status,
+            200
+        );
+        removed.push(token);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn its_keys_expire_and_a_local_administrator_stays() {
     let (site, _) = site().await;
     let token = site.token("ann", "full").await;
@@ -142,6 +179,11 @@ async fn its_keys_expire_and_a_local_administrator_stays() {
         .await
         .body;
     assert!(test["data"]["remarks"].to_string().contains("no Service-Type"), "{test}");
+    let test =
+        call("POST", "auth/radius/test", json!({ "username": "o'neil", "password": "full" }))
+            .await
+            .body;
+    assert_eq!(test["data"]["outcome"], "rejected", "{test}");
     site.set(&[("operator_login", json!({}))]).await;
     assert_eq!(call("GET", "auth/me", Value::Null).await.status, 401);
 }

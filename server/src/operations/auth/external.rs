@@ -1,12 +1,12 @@
 //! The users of identity providers and RADIUS servers.
 
-use super::users::{change_user, user_json};
+use super::users::{change_user, new_user, user_json};
 use super::{check_name, records};
 use crate::operations::dhcp::caught_up;
 use api::{ApiError, ReadLevel};
 use management::audit::{Actor, AuditEvent};
 use management::auth::caller::{Meta, Origin};
-use management::auth::external::Identity;
+use management::auth::external::{Identity, is_same_account};
 use management::service::Api;
 use model::{ApiRole, ApiUser};
 use raft_store::Expect;
@@ -35,7 +35,7 @@ pub(super) async fn user_of(
     }
     let (role, known) = (ApiRole::new(&role), state.api_user(&username));
     let (user, expect, action) = match known {
-        Some(user) if user.password_hash != marker => {
+        Some(user) if !is_same_account(user, &marker) => {
             return Err(ApiError::denied(format!(
                 "The name {username} belongs to another account"
             )));
@@ -43,11 +43,17 @@ pub(super) async fn user_of(
         Some(user) if !user.enabled => {
             return Err(ApiError::denied(format!("The user {username} is disabled")));
         }
+        // Tokens from a login without a challenge must not gain from one with it.
+        Some(user) if user.password_hash != marker => {
+            let generation = user.generation.saturating_add(1);
+            let changed = ApiUser { role, password_hash: marker, generation, ..user.clone() };
+            (changed, Expect::Revision(user.modified), "user.update")
+        }
         Some(user) if user.role == role => return Ok(user.clone()),
         Some(user) => {
             (ApiUser { role, ..user.clone() }, Expect::Revision(user.modified), "user.update")
         }
-        None => (ApiUser::new(username.clone(), marker, role), Expect::Absent, "user.create"),
+        None => (new_user(api, username.clone(), marker, role), Expect::Absent, "user.create"),
     };
     let audit = AuditEvent::new(action, format!("user/{username}"))
         .before(known.map(user_json).unwrap_or_default())

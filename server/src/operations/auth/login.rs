@@ -4,7 +4,7 @@ use super::attempt::Attempt;
 use super::external::user_of;
 use super::records::{self, FamilyDoc};
 use super::sessions::{self, RefreshText, keys, tokens};
-use super::users::{add_user, user_json};
+use super::users::{add_user, new_user, user_json};
 use super::{ATTEMPTS_MAX, check_name, totp};
 use crate::http::extract::{ApiResult, Body, Enveloped, Flat, Message, OptionalBody, TokenOf};
 use crate::http::router::App;
@@ -43,7 +43,7 @@ async fn check_password(
 ) -> Result<Checked, ApiError> {
     let (context, name) = (&api.member()?.context, &request.username);
     let state = context.store.state();
-    if check_name("username", name).is_ok() && radius::is_responsible(&state, name) {
+    if radius::is_responsible(&state, name) {
         return Ok(
             match radius::log_in(context, name, &request.password, None, origin.address).await? {
                 Step::Accepted(identity) => Checked::User(
@@ -200,7 +200,10 @@ async fn start_session_with_code(
             return answer_radius(api, attempt, (username, challenge), code, origin).await;
         }
         FirstStep::Password(request) => {
-            attempt.uncounted(api.read(ReadLevel::Linearizable)).await?;
+            // A RADIUS server's own code needs no quorum.
+            if !radius::is_responsible(&api.member()?.context.store.state(), &request.username) {
+                attempt.uncounted(api.read(ReadLevel::Linearizable)).await?;
+            }
             match check_password(api, attempt, request, origin).await? {
                 Checked::User(user, _) => *user,
                 Checked::Challenged(challenge, _) => {
@@ -363,7 +366,7 @@ async fn register_user(
     }
     let role = if is_first { ApiRole::admin() } else { ApiRole::new(ApiRole::VIEWER) };
     let hash = api.hasher.hash(request.password).await?;
-    let user = ApiUser::new(request.username, hash, role);
+    let user = new_user(api, request.username, hash, role);
     let actor = Actor::unauthenticated(&user.username, "", origin);
     let audit = AuditEvent::new("user.register", format!("user/{}", user.username));
     let audit = audit.after(user_json(&user));

@@ -4,7 +4,7 @@ use api::types::AuthSettings;
 use api::{BuiltinRole, PermissionSet, builtin_role, support_role};
 pub(super) use gateway::settings::document::{delete, put, read};
 use management::auth::caller::{CredentialRef, Identity};
-use management::auth::external::Authority;
+use management::auth::external::{Authority, has_second_factor};
 use model::{ApiUser, Collection, Revision, UnixMs};
 use raft_store::{DocumentOp, Expect, State};
 use serde::{Deserialize, Serialize};
@@ -120,7 +120,7 @@ pub(super) fn built_in(state: &State, name: &str) -> Option<BuiltinRole> {
 
 /// Returns whether 2FA is required and this user has not set it up.
 pub(super) fn lacks_totp(state: &State, user: &ApiUser) -> bool {
-    !user.has_totp() && settings(state).0.require_totp
+    !has_second_factor(user) && settings(state).0.require_totp
 }
 
 /// Returns a user's identity with its current permissions.

@@ -9,9 +9,10 @@ use api::{ApiError, ReadLevel, builtin_role};
 use axum::extract::State;
 use management::audit::{Actor, AuditEvent, Write};
 use management::auth::caller::{Caller, Meta};
+use management::auth::external::has_second_factor;
 use management::cluster::version::Subject;
 use management::service::Api;
-use model::{ApiRole, ApiUser, Collection, Revision};
+use model::{ApiRole, Collection, Revision};
 use raft_store::Expect;
 use serde_json::Value;
 use std::sync::Arc;
@@ -70,7 +71,7 @@ pub async fn update_auth_settings(
         actor.check_precondition(&subject, version)?;
         let new = request.apply(&old).map_err(|errors| ApiError::Invalid { errors })?;
         if new.require_totp && !old.require_totp {
-            let has_2fa = state.api_user(&caller.username).is_some_and(ApiUser::has_totp);
+            let has_2fa = state.api_user(&caller.username).is_some_and(has_second_factor);
             if !has_2fa {
                 let message = "set up 2FA for your own account first";
                 return Err(ApiError::invalid("require_totp", message));

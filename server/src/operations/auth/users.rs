@@ -47,6 +47,11 @@ pub(super) fn change_user(user: ApiUser, expect: Expect) -> Command {
     Command::ChangeApiUser { username, user: Some(Box::new(user)), expect }
 }
 
+/// Returns a new user. Its generation differs from those of a removed user with that name, whose tokens must stay invalid.
+pub(super) fn new_user(api: &Api, name: String, password_hash: Secret, role: ApiRole) -> ApiUser {
+    ApiUser { generation: api.now().0, ..ApiUser::new(name, password_hash, role) }
+}
+
 fn not_found(id: &str) -> ApiError {
     ApiError::not_found(format!("user {id}"))
 }
@@ -209,7 +214,7 @@ pub async fn create_user(
     let length_min = records::settings(&state).0.password_min_length;
     let hash = new_hash(&api.hasher, request.password, request.password_hash, length_min).await?;
     let hash = hash.ok_or_else(|| ApiError::invalid("password", "is missing"))?;
-    let user = ApiUser::new(request.username, hash, ApiRole::new(role));
+    let user = new_user(&api, request.username, hash, ApiRole::new(role));
     let audit = AuditEvent::new("user.create", format!("user/{}", user.username));
     let audit = audit.after(user_json(&user));
     Ok((StatusCode::CREATED, add_user(&api, &(&caller).into(), user, audit, ops).await?))
