@@ -75,7 +75,12 @@ pub(crate) async fn run(global: &Global, command: LimitCommand) -> Result<(), Cl
         LimitCommand::Members { name } => return members(json, &client, &name).await,
         LimitCommand::Set(args) => return set::run(json, &client, *args).await,
         LimitCommand::Delete { name } => {
-            let name = client.limit(&name).await?.data.limit.name;
+            if let Some(child) = client.limit(&name).await?.data.children.first() {
+                return Err(CliError::Refused(format!(
+                    "{name} has limits below it, such as {}; delete them first, or give them another --parent",
+                    child.name
+                )));
+            }
             let values = vec![(path(&["limits", &name]), Value::Null)];
             let answer = config::commit_values(&client, values, format!("limit {name} deleted"));
             return output::answer(json, &answer.await?, config::committed);

@@ -69,9 +69,20 @@ pub(crate) fn rate_input(bps: u64) -> String {
     }
 }
 
-/// Formats a rate limit, where 0 means unlimited.
+/// Formats a rate limit without rounding; 0 means unlimited.
 pub(crate) fn limit(bps: u64) -> String {
-    if bps == 0 { "unlimited".to_owned() } else { rate(bps) }
+    let all = bps.to_string();
+    let (digits, thousands) = (all.trim_end_matches('0'), (all.len() - 1) / 3);
+    match (
+        digits.split_at_checked(all.len() - 3 * thousands),
+        ["", "k", "M", "G", "T"].get(thousands),
+    ) {
+        _ if bps == 0 => "unlimited".to_owned(),
+        (Some((whole, part)), Some(unit)) if digits.len() > 2 && !part.is_empty() => {
+            format!("{whole}.{part} {unit}bit/s")
+        }
+        _ => rate(bps),
+    }
 }
 
 /// Formats a volume, such as `1.4 GB`.
@@ -108,6 +119,10 @@ mod tests {
         assert_eq!(
             [0, 900, 1000, 7_900_000_000, 100_000_000, u64::MAX].map(rate),
             ["0 bit/s", "900 bit/s", "1.0 kbit/s", "7.9 Gbit/s", "100 Mbit/s", "18446744 Tbit/s"]
+        );
+        assert_eq!(
+            [0, 512, 2_500_000, 12_500_000, 2_125_000, 120_000_000].map(limit),
+            ["unlimited", "512 bit/s", "2.5 Mbit/s", "12.5 Mbit/s", "2.125 Mbit/s", "120 Mbit/s"]
         );
         assert_eq!(bytes(1_440_000_000), "1.4 GB");
         assert_eq!(

@@ -18,7 +18,7 @@ mod firewall;
 mod interfaces;
 mod l2tp;
 mod levels;
-mod limits;
+pub(crate) mod limits;
 mod pending;
 mod permissions;
 mod pool_order;

@@ -22,7 +22,7 @@ pub use super::syntax::line_error;
 pub use fields::Field;
 
 use super::FieldError;
-use super::import::{ImportColumn, ImportQuery};
+use super::import::{ImportColumn, ImportQuery, Sample};
 use super::local_user::LocalUserRequest;
 use super::syntax::{file_error, invalid_line};
 use crate::error::ApiError;
@@ -66,6 +66,8 @@ pub struct CustomerFile {
     pub errors: Vec<FieldError>,
     /// Number of rows left out.
     pub skipped: usize,
+    /// The reasons for rows that are left out although no option says so.
+    pub warnings: Sample,
     /// Name of the encoding.
     pub encoding: String,
     /// The columns and their meanings.
@@ -216,6 +218,11 @@ impl CustomerFile {
     fn read_rows(&mut self, rows: &[Row], columns: &Columns, options: &Options) {
         for row in rows {
             match cells::customer(row, rows, columns, options) {
+                Ok(Some(CustomerRow { line, username, .. })) if username.is_empty() => {
+                    self.skipped += 1;
+                    self.warnings
+                        .push(|| format!("line {line} is left out: it has no MAC address"));
+                }
                 Ok(Some(new)) => self.rows.push(new),
                 Ok(None) => self.skipped += 1,
                 Err(errors) => self.errors.extend(errors),

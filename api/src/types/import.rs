@@ -58,7 +58,7 @@ pub struct ImportReport {
     pub encoding: String,
     /// Titles of the ignored columns.
     pub unused: Vec<String>,
-    /// Number of rows left out: by the option `states`, or because they are for another service such as L2TP.
+    /// Number of rows left out: by the option `states`, because they are for another service such as L2TP, or as `warnings` says.
     #[serde(default)]
     pub skipped: usize,
     /// The file's columns and their meanings.
@@ -76,6 +76,9 @@ pub struct ImportReport {
     /// Plans of the file that are not configured, and so set no rate.
     #[serde(default)]
     pub unknown_plans: Sample,
+    /// Devices of LibreQoS that are left out, and shared limits that cannot keep their customers' guarantees afterwards.
+    #[serde(default)]
+    pub warnings: Sample,
     /// With `preview`, the errors that would fail the import; at most 100.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub errors: Vec<FieldError>,

@@ -3,9 +3,11 @@
 use crate::error::CliError;
 use crate::{config, output};
 use api::Client;
-use api::model::parse_rate;
+use api::model::{IpNet, MacAddr, fold_name, parse_rate};
 use api::types::config::{LimitConfig, NOT_A_NAME, is_plain_name, path, rate_text};
+use api::types::local_user::customer_name;
 use serde_json::json;
+use std::net::IpAddr;
 
 #[derive(clap::Args)]
 pub(crate) struct SetArgs {
@@ -46,6 +48,16 @@ pub(crate) struct SetArgs {
     remove: bool,
 }
 
+/// Returns the same text for all spellings of a MAC address, network or port.
+fn canonical(text: &str) -> String {
+    let network = text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
+    match (network, text.parse::<MacAddr>()) {
+        (Ok(network), _) => network.trunc().to_string(),
+        (_, Ok(mac)) => mac.to_string(),
+        (Err(_), Err(_)) => fold_name(text).into_owned(),
+    }
+}
+
 impl SetArgs {
     fn apply(self, limit: &mut LimitConfig) -> Result<(), CliError> {
         for (bps, rate) in [(self.down, &mut limit.rate_down), (self.up, &mut limit.rate_up)] {
@@ -63,18 +75,19 @@ impl SetArgs {
                 *text = given;
             }
         }
-        for (given, list) in [
-            (self.port, &mut limit.ports),
-            (self.circuit_id, &mut limit.circuit_ids),
-            (self.user, &mut limit.usernames),
-            (self.mac, &mut limit.macs),
-            (self.network, &mut limit.networks),
+        for (given, list, key) in [
+            (self.port, &mut limit.ports, canonical as fn(&str) -> String),
+            (self.circuit_id, &mut limit.circuit_ids, str::to_owned),
+            (self.user, &mut limit.usernames, |name| customer_name(&fold_name(name))),
+            (self.mac, &mut limit.macs, canonical),
+            (self.network, &mut limit.networks, canonical),
         ] {
             for member in given {
-                match (list.contains(&member), self.remove) {
+                let own = key(&member);
+                match (list.iter().any(|other| key(other) == own), self.remove) {
                     (false, false) => list.push(member),
                     (true, false) => {}
-                    (true, true) => list.retain(|other| *other != member),
+                    (true, true) => list.retain(|other| key(other) != own),
                     (false, true) => {
                         let at = path(&["limits", &self.name]);
                         let why = format!(

@@ -117,6 +117,7 @@ fn summary(report: &ImportReport) -> String {
         names("suspended or restricted", &report.suspended),
         names("changed", &report.updated),
         names("plans that are not configured, and so set no rate", &report.unknown_plans),
+        names("warnings", &report.warnings),
         (encoding != "UTF-8")
             .then(|| format!("read as {encoding}: check names with accented letters")),
         (!unused.is_empty()).then(|| format!("ignored columns: {}", unused.join(", "))),

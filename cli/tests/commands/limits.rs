@@ -13,7 +13,8 @@ async fn limits_are_set_shown_and_deleted() {
     run("limit set tower --down 1G --up 300M");
     run("limit set sector.1 --parent tower --down 200M --user user0@dev");
     run("limit set sector.1 --user user2@dev --user nobody");
-    run("limit set sector.1 --remove --user nobody");
+    run("limit set sector.1 --mac 02AA.0000.0004 --network 192.0.2.7");
+    run("limit set sector.1 --remove --user NOBODY --mac 02:aa:00:00:00:04 --network 192.0.2.7/32");
     let stored: Value = serde_json::from_str(&run("config show --json")).unwrap();
     let want = json!({ "parent": "tower", "rate_down": "200mbit", "usernames": ["user0@dev", "user2@dev"] });
     assert_eq!(stored["data"]["config"]["limits"]["sector.1"], want);
@@ -25,7 +26,8 @@ async fn limits_are_set_shown_and_deleted() {
     );
     assert!(fails(6, "limit set tower --parent sector.1").contains("cycle"));
     assert!(fails(6, "limit set tower --remove --user ann").contains("does not list"));
-    assert!(fails(6, "limit delete tower").contains("there is no limit"));
+    assert!(fails(6, "limit delete tower").contains("such as sector.1"));
+    assert!(fails(2, "limit show ..").contains("not a valid name"));
     fails(5, "limit delete mast");
     run("limit delete sector.1");
     assert!(!run("session show user0@dev").contains("shared limit"));
@@ -71,7 +73,8 @@ async fn libreqos_devices_become_customers_with_their_guarantees() {
     let site = Site::start().await;
     let network = r#"{"Água Fria": {"downloadBandwidthMbps": 99.5, "uploadBandwidthMbps": 20}}"#;
     let devices = "\u{feff}Circuit ID,Parent Node,MAC,Download Min Mbps,Upload Min Mbps,Download Max Mbps,Upload Max Mbps,sqm\n\
-        1,Água Fria,02:00:00:00:07:01,2.125,1,50,10,cake\n# moved\n2,Água Fria,02:00:00:00:07:02,2.125,1,50,10,\n";
+        1,Água Fria,02:00:00:00:07:01,2.125,1,50,10,cake\n# moved\n2,Água Fria,02:00:00:00:07:02,2.125,1,50,10,\n\
+        3,Água Fria,,2.125,1,50,10,\n";
     let (network, devices) =
         (site.file("network.json", network), site.file("devices.csv", devices));
     site.ok(&["subscriber", "import", &site.file("old.csv", "mac,plan\n02:00:00:00:07:02,gold\n")]);
@@ -83,8 +86,16 @@ async fn libreqos_devices_become_customers_with_their_guarantees() {
     site.ok(&["config", "commit"]);
     let report = site.ok(&["subscriber", "import", &devices]);
     assert!(report.contains("customers who have another plan"), "{report}");
+    assert!(report.contains("line 5 is left out: it has no MAC address"), "{report}");
     let plans = site.ok(&["subscriber", "list", "--csv", "--columns", "user,plan"]);
     assert!(plans.contains("07:01,libreqos-min-2125kbit-1mbit\n02:00:00:00:07:02,gold"), "{plans}");
     let refusal = site.fails(6, &["limit", "set", "Agua-Fria", "--down", "2M"]);
     assert!(refusal.contains("guaranteed 2125kbit"), "{refusal}");
+
+    site.ok(&["limit", "set", "Agua-Fria", "--down", "3M", "--user", "02-00-00-00-07-03"]);
+    let more = site.file("more.csv", "mac,plan\n02:00:00:00:07:03,libreqos-min-2125kbit-1mbit\n");
+    let excess = "its members are guaranteed 4250kbit";
+    let (report, (.., warnings)) =
+        (site.ok(&["subscriber", "import", &more]), site.run(&["limit", "list"]));
+    assert!(report.contains(excess) && warnings.contains(excess), "{report}\n{warnings}");
 }

@@ -31,12 +31,13 @@ struct Preview {
 
 impl Preview {
     fn lists(&self) -> impl Iterator<Item = (&'static str, &Sample)> {
-        let ImportReport { let_in, suspended, updated, unknown_plans, .. } = &self.report;
+        let ImportReport { let_in, suspended, updated, unknown_plans, warnings, .. } = &self.report;
         let lists = [
             ("Let in", let_in),
             ("Suspended or restricted", suspended),
             ("Changed", updated),
             ("Plans that are not configured, and so set no rate", unknown_plans),
+            ("Warnings", warnings),
         ];
         lists.into_iter().filter(|(_, list)| list.count > 0)
     }

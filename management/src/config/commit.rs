@@ -310,6 +310,9 @@ impl ConfigStore {
         // A missing daemon must not block a rollback.
         let mut warnings = if is_rollback { missing.unwrap_or_default() } else { missing? };
         warnings.extend(super::affected::new_warnings(state, &compiled));
+        if compiled.config.limits != settings::running(state).config.limits {
+            warnings.extend(super::limits::unknown_ports(&self.context, &compiled.config));
+        }
         let Compiled { config, commands, .. } = compiled;
         let changes = store::masked_changes(&before, &plan.tree);
         let keep = usize::try_from(config.archive.versions).unwrap_or(usize::MAX);

@@ -1,12 +1,13 @@
-//! Validation of shared limits against the customers.
+//! Validation of shared limits against the customers and the ports.
 
 use super::stored::{self, CONFIRM, Confirm};
 use super::tree::Tree;
 use crate::subscribers::limits::survey::Survey;
 use api::types::config::{LimitNode, LimitTree, path};
 use api::types::{Configuration, FieldError};
+use gateway::context::NodeContext;
 use gateway::settings::limit_tree;
-use model::Collection;
+use model::{Collection, Line};
 use raft_store::State;
 
 /// Maximum number of errors, as for the rest of the configuration.
@@ -33,8 +34,8 @@ pub(super) fn guarantee_errors(
         return Vec::new();
     }
     let (old_tree, (new_tree, _)) = (limit_tree(before), LimitTree::compile(&config.limits));
-    let (old, new) =
-        (Survey::of_customers(before, &old_tree), Survey::of_customers(after, &new_tree));
+    let [old, new] = [(before, &*old_tree), (after, &new_tree)]
+        .map(|(state, tree)| Survey::of_customers(state.subscribers(), state, tree));
     let mut errors = Vec::new();
     for limit in new_tree.limits() {
         let shortfall =
@@ -48,4 +49,22 @@ pub(super) fn guarantee_errors(
     }
     errors.truncate(ERRORS_MAX);
     errors
+}
+
+/// Names the limits' access ports that this node lacks. Port numbers are the same on all data nodes; a witness knows none.
+pub(crate) fn unknown_ports(context: &NodeContext, config: &Configuration) -> Vec<FieldError> {
+    let own = Vec::from_iter(context.access_ports().map(|access| access.port));
+    let is_unknown = |text: &&String| {
+        !own.is_empty() && text.parse::<Line>().is_ok_and(|line| !own.contains(&line.port.0))
+    };
+    let ports = config.limits.iter().flat_map(|(name, limit)| {
+        limit.ports.iter().filter(is_unknown).map(move |port| {
+            let why = format!(
+                "{} has no access port {port}, so that matches nobody",
+                context.config.name
+            );
+            FieldError::new(path(&["limits", name, "ports"]), why)
+        })
+    });
+    ports.take(ERRORS_MAX).collect()
 }

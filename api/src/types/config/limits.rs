@@ -79,6 +79,19 @@ impl RateExemptConfig {
         let all = self.networks.iter().filter_map(|text| Some(network(text)?.trunc()));
         BTreeSet::from_iter(all).into_iter().collect()
     }
+
+    /// Names the networks that are larger than any one organisation's.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<FieldError> {
+        let is_large = |net: &IpNet| net.prefix_len() < if net.addr().is_ipv4() { 8 } else { 16 };
+        let warning = |net| {
+            let why = format!(
+                "{net} is much of the Internet, for which no subscriber has a rate any more"
+            );
+            FieldError::new("rate_exempt.networks", why)
+        };
+        self.parsed().into_iter().filter(is_large).map(warning).collect()
+    }
 }
 
 impl Configuration {

@@ -393,7 +393,8 @@ pub(super) fn may_be_password(row: &Row, at: usize, columns: &[Column], rows: &[
         && rows.iter().filter(|other| other.cell(at) == row.cell(at)).nth(1).is_none()
 }
 
-/// Returns the customer in one of `rows`; `None` if the row is left out.
+/// Returns the customer in one of `rows`; `None` if the row is left out. A device of LibreQoS, for which the MAC address
+/// is optional, may have no username.
 pub(super) fn customer(
     row: &Row,
     rows: &[Row],
@@ -413,7 +414,7 @@ pub(super) fn customer(
         let message = if is_secret { error.without_value() } else { error.to_string() };
         line_error(row.line, &columns[at].title, message)
     }));
-    if username.is_empty() && errors.is_empty() {
+    if username.is_empty() && errors.is_empty() && guarantee.is_none() {
         errors.push(line_error(
             row.line,
             "username",

@@ -292,14 +292,22 @@ async fn mail(member: &Member) -> Option<Outcome> {
     }))
 }
 
-/// The result is the same on every member, so only the leader runs this.
+/// Each data node checks the ports. The rest is the same on every member, so only the leader checks it.
 async fn limits(member: &Member) -> Vec<Outcome> {
     let state = member.context.store.state();
-    if running(&state).config.limits.is_empty() || !crate::cluster::job::leads(&member.context) {
-        return Vec::new();
+    let settings = running(&state);
+    let ports = crate::config::limits::unknown_ports(&member.context, &settings.config);
+    let ports = ports.into_iter().take(1).map(|port| {
+        let next_step = format!("{}: {}. Correct or remove it.", port.path, port.message);
+        Err(HealthCheck::Limits.warning("A shared limit names an unknown access port", next_step))
+    });
+    if settings.config.limits.is_empty() || !crate::cluster::job::leads(&member.context) {
+        return ports.collect();
     }
     match gateway::settings::scan(move || crate::subscribers::limits::survey::check(&state)).await {
-        Ok((note, problems)) => problems.into_iter().map(Err).chain([Ok(note)]).collect(),
+        Ok((note, problems)) => {
+            problems.into_iter().map(Err).chain(ports).chain([Ok(note)]).collect()
+        }
         Err(error) => vec![Err(HealthCheck::Limits.warning(
             "The check of the shared limits did not finish",
             format!("Cause: {error}. Report a bug."),

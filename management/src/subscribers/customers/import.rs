@@ -1,6 +1,7 @@
 //! Compares a customer file with the existing customers.
 
 use super::{Change, exists, name_to_store, record};
+use crate::subscribers::limits::survey::Survey;
 use api::types::FieldError;
 use api::types::customer_file::{
     CustomerFile, CustomerRow, ERRORS_MAX, Field, PresentColumns, line_error,
@@ -8,6 +9,7 @@ use api::types::customer_file::{
 use api::types::import::ImportReport;
 use api::types::libreqos::{guarantee_plan, is_guarantee_plan};
 use api::types::local_user::{LocalUser, LocalUserRequest, UserState};
+use gateway::settings::limit_tree;
 use model::{Rate, Subscriber};
 use raft_store::{LEVEL_PLANS, State};
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,6 +30,8 @@ pub struct ImportPlan {
     lines: BTreeMap<String, u64>,
     unknown_plans: BTreeSet<String>,
     plans: BTreeMap<String, Option<String>>,
+    /// The new and changed customers by name, if there are shared limits.
+    planned: Option<BTreeMap<String, Subscriber>>,
 }
 
 /// Whether a plan, or each of its pools, puts its customers in the walled garden.
@@ -82,18 +86,34 @@ impl ImportPlan {
         if state.level() < LEVEL_PLANS {
             drop_contacts(&mut file);
         }
-        let CustomerFile { rows, errors, skipped, encoding, columns, unused, present_columns } =
-            file;
+        let CustomerFile {
+            rows,
+            errors,
+            skipped,
+            warnings,
+            encoding,
+            columns,
+            unused,
+            present_columns,
+        } = file;
         let ignored = columns.iter().filter(|c| c.field.as_deref() == Some(Field::Skip.name()));
         let unused = ignored
             .map(|c| c.title.clone())
             .filter(|title| !title.is_empty())
             .chain(unused)
             .collect();
-        let report =
-            ImportReport { encoding, unused, skipped, columns, errors, ..Default::default() };
+        let report = ImportReport {
+            encoding,
+            unused,
+            skipped,
+            warnings,
+            columns,
+            errors,
+            ..Default::default()
+        };
+        let planned = (!limit_tree(state).limits().is_empty()).then(BTreeMap::new);
         let (mut plan, total) =
-            (Self { report, plans: plan_spellings(state), ..Self::default() }, rows.len());
+            (Self { report, plans: plan_spellings(state), planned, ..Self::default() }, rows.len());
         for (done, row) in rows.into_iter().enumerate() {
             if plan.report.errors.len() >= ERRORS_MAX {
                 break;
@@ -106,7 +126,21 @@ impl ImportPlan {
             plan.report.errors.extend(errors.map(|e| line_error(line, &e.path, e.message)));
         }
         plan.report.errors.truncate(ERRORS_MAX);
+        plan.check_guarantees(state);
         plan
+    }
+
+    /// Names the shared limits whose customers are guaranteed more than their rate after the import.
+    fn check_guarantees(&mut self, state: &State) {
+        let Some(planned) = self.planned.take() else { return };
+        let others = state.subscribers().filter(|old| !planned.contains_key(&old.username));
+        let tree = limit_tree(state);
+        let survey = Survey::of_customers(others.chain(planned.values()), state, &tree);
+        for limit in tree.limits() {
+            for (.., why) in survey.members(limit).excesses(limit) {
+                self.report.warnings.push(|| format!("limit {} ({why})", limit.name));
+            }
+        }
     }
 
     fn add(
@@ -174,6 +208,9 @@ impl ImportPlan {
             return Ok(());
         }
         self.count(existing.as_ref(), &new);
+        if let Some(planned) = &mut self.planned {
+            planned.insert(username.clone(), new.clone());
+        }
         // A disabled batch user is exported as suspended, and enabling it must remain enough to let it in.
         let wanted = request
             .state

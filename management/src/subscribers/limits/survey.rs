@@ -4,7 +4,7 @@ use super::directions;
 use api::types::config::{LimitNode, LimitTree, rate_text};
 use api::types::problem::{HealthCheck, Problem};
 use gateway::settings::limit_tree;
-use model::{NodeId, Rate};
+use model::{NodeId, Rate, Subscriber};
 use raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,6 +19,8 @@ pub(crate) struct Members {
     pub(super) guaranteed_bps: [u64; 2],
     /// The active nodes of their groups.
     pub(super) nodes: BTreeSet<NodeId>,
+    /// The guarantees of the customers that these limits list, whether or not they are online.
+    listed_bps: [u64; 2],
 }
 
 impl Members {
@@ -64,7 +66,8 @@ impl Members {
 
     /// Returns a warning if the limit cannot keep its members' guarantees.
     pub(super) fn excess_guarantee(&self, limit: &LimitNode) -> Option<String> {
-        self.excesses(limit).next().map(|(.., why)| why)
+        let listed = Self { guaranteed_bps: self.listed_bps, ..Self::default() };
+        self.excesses(limit).chain(listed.excesses(limit)).next().map(|(.., why)| why)
     }
 }
 
@@ -93,13 +96,21 @@ impl Survey {
             let guaranteed = session.policy.guaranteed.unwrap_or_default();
             survey.add(tree.upwards(limit), [session.rate, guaranteed], node);
         }
+        let listed = Self::of_customers(state.subscribers(), state, tree);
+        for (members, listed) in survey.members.iter_mut().zip(listed.members) {
+            members.listed_bps = listed.guaranteed_bps;
+        }
         survey
     }
 
     /// Counts the customers that have a guarantee and that a limit lists, whether or not they are online.
-    pub(crate) fn of_customers(state: &State, tree: &LimitTree) -> Self {
+    pub(crate) fn of_customers<'a>(
+        customers: impl Iterator<Item = &'a Subscriber>,
+        state: &State,
+        tree: &LimitTree,
+    ) -> Self {
         let mut survey = Self::empty(tree);
-        for customer in state.subscribers().filter(|customer| !customer.is_suspended) {
+        for customer in customers.filter(|customer| !customer.is_suspended) {
             let Some(plan) = state.plans().get(&customer.plan) else { continue };
             let Some(guaranteed) = plan.guaranteed else { continue };
             let Some(limit) = tree.of_customer(customer) else { continue };

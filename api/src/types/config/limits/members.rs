@@ -4,6 +4,7 @@ use super::{LimitConfig, LimitNode};
 use crate::types::FieldError;
 use crate::types::config::{network, path};
 use crate::types::limits::LimitMatch;
+use crate::types::local_user::customer_name;
 use model::{IpNet, Line, MacAddr, PortId, Session, Subscriber, VlanSet, Vlans, fold_name};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -37,6 +38,11 @@ fn claim<K: Ord>(index: &mut BTreeMap<K, usize>, key: K, position: usize) -> Res
 
 fn non_empty(text: &str) -> Result<&str, Fault> {
     if text.is_empty() { Err(Fault::Invalid("must not be empty".to_owned())) } else { Ok(text) }
+}
+
+/// Returns the same text for all spellings of a username, which may be a MAC address.
+fn name_key(name: &str) -> String {
+    customer_name(&fold_name(name))
 }
 
 fn port(text: &str) -> Result<PortId, Fault> {
@@ -91,7 +97,7 @@ impl Members {
     }
 
     fn add_username(&mut self, text: &str, position: usize) -> Result<(), Fault> {
-        claim(&mut self.usernames, non_empty(&fold_name(text))?.to_owned(), position)
+        claim(&mut self.usernames, non_empty(&name_key(text))?.to_owned(), position)
     }
 
     fn add_mac(&mut self, text: &str, position: usize) -> Result<(), Fault> {
@@ -136,11 +142,17 @@ impl Members {
     }
 
     fn of_name(&self, name: &str) -> Option<usize> {
-        self.usernames.get(&*fold_name(name)).copied()
+        let key = (!self.usernames.is_empty()).then(|| name_key(name))?;
+        self.usernames.get(&key).copied()
     }
 
-    /// Returns the limit with the longest network that contains `own`.
+    /// Returns the limit with the first network in `own`, such as a host's address, or else the longest one around it.
     fn of_network(&self, own: IpNet) -> Option<usize> {
+        if let Some((_, position)) =
+            self.networks.range(own.trunc()..).next().filter(|(net, _)| own.contains(*net))
+        {
+            return Some(*position);
+        }
         let mut lens = self.network_lens.range(..=own.prefix_len()).rev();
         lens.find_map(|len| self.networks.get(&IpNet::new(own.addr(), *len).ok()?.trunc()).copied())
     }

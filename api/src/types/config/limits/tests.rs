@@ -201,3 +201,23 @@ fn the_largest_tree_finds_each_of_its_members() {
     limits.extend([limit(LIMITS_MAX)]);
     assert_eq!(LimitTree::compile(&limits).1[0].path, "limits");
 }
+
+#[test]
+fn only_a_very_large_exempt_network_is_warned_about() {
+    for (network, count) in
+        [("0.0.0.0/0", 1), ("2000::/3", 1), ("10.0.0.0/8", 0), ("2001:db8::/32", 0)]
+    {
+        let exempt = RateExemptConfig { networks: vec![network.to_owned()] };
+        assert_eq!(exempt.warnings().len(), count, "{network}");
+    }
+}
+
+#[test]
+fn an_address_in_a_sessions_network_makes_it_a_member() {
+    for (network, is_member) in
+        [("203.0.113.10", true), ("203.0.113.7", false), ("203.0.113.16", false)]
+    {
+        let tree = tree(&json!({ "a": { "networks": [network] } }));
+        assert_eq!(limit_of(&tree, &session()).is_some(), is_member, "{network}");
+    }
+}

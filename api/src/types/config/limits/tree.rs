@@ -152,7 +152,9 @@ fn parent_error(name: &str, configs: &Configs) -> Option<String> {
     let parent_of = |name: &str| configs.get(name)?.parent.as_deref();
     let parent = parent_of(name)?;
     if !configs.contains_key(parent) {
-        return Some(format!("there is no limit {parent:?}"));
+        return Some(format!(
+            "there is no limit {parent:?}: add or keep it, or choose another parent"
+        ));
     }
     let chain = std::iter::successors(Some(parent), |name| parent_of(name));
     let above = Vec::from_iter(chain.take(LIMIT_DEPTH_MAX + 1));
