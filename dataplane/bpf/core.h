@@ -28,14 +28,26 @@ static __noinline int is_return_probe(struct __sk_buff *skb)
 	return magic == bpf_htonl(RETURN_PROBE_MAGIC);
 }
 
-/* Sends a packet from the core port's egress to its ingress. */
+/* Sends a packet from the core port's egress to its ingress. Generic XDP sees it there, and so it loses its source MAC. */
 static __always_inline int to_ingress(struct __sk_buff *skb, __u32 mark)
 {
+	__u64 none = 0;
+
+	if (is_set(COUNTS_PORTS))
+		bpf_skb_store_bytes(skb, ETH_ALEN, &none, ETH_ALEN, 0);
 	skb->mark = mark;
 	return bpf_redirect(skb->ifindex, BPF_F_INGRESS);
 }
 
-/* The same, addressed to a group. */
+/* Whether a frame comes from to_ingress(), and so is no traffic of the port. */
+static __always_inline bool is_reinjected(const struct ethhdr *eth)
+{
+	const mac_word *source = (const void *)eth->h_source;
+
+	return !(source[0] | source[1] | source[2]);
+}
+
+/* Like to_ingress(), addressed to a group. */
 static __always_inline int reinject(struct __sk_buff *skb, const struct group *group, __u32 mark)
 {
 	if (bpf_skb_store_bytes(skb, 0, group->vmac, ETH_ALEN, 0))

@@ -371,7 +371,7 @@ int core_ingress(struct __sk_buff *skb)
 	copy_mac((__u8 *)&handoff, eth.h_source);
 	if ((eth.h_source[0] & MAC_GROUP_BIT) && is_set(CORE_XDP))
 		return follow_core_xdp(skb, &handoff);
-	if (!is_set(CORE_XDP))
+	if (!is_set(CORE_XDP) && !is_reinjected(&eth))
 		count_skb(skb, false);
 	if (is_return_probe(skb))
 		return TC_ACT_SHOT;
@@ -513,9 +513,10 @@ static __always_inline int receive_core(struct xdp_md *ctx, bool is_linear)
 	struct ethhdr *eth = (void *)(long)ctx->data;
 	bool is_relayed;
 
-	count_xdp(ctx, ctx->ingress_ifindex, false);
 	if ((void *)(eth + 1) > (void *)(long)ctx->data_end)
 		return XDP_PASS;
+	if (!is_reinjected(eth))
+		count_xdp(ctx, ctx->ingress_ifindex, false);
 	if (eth->h_source[0] & MAC_GROUP_BIT)
 		return drop_xdp(DROP_MALFORMED);
 	is_relayed = is_set(ROUTED) && end_relay(ctx);

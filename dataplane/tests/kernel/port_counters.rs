@@ -1,8 +1,8 @@
 //! The totals of the ports.
 
 use crate::frame::ACK;
-use crate::lab::{Lab, Setup, run};
-use crate::site::{self, Host, PRIVATE, Tuple, forward};
+use crate::lab::{Lab, Setup, run, run_both_paths};
+use crate::site::{self, Host, NEIGHBOUR, PRIVATE, Tuple, forward};
 use dataplane::{SessionEntry, Shaper, XdpMode};
 use model::Rate;
 
@@ -53,4 +53,19 @@ fn each_forwarded_frame_counts_once_on_every_path_and_across_a_restart() {
             assert_eq!(totals(lab), [[0; 4]; 2]);
         });
     }
+}
+
+#[test]
+fn packets_that_the_node_feeds_into_the_core_port_are_not_counted() {
+    run_both_paths("reinjected", Setup::default(), async |lab: &mut Lab| {
+        site::open(lab).await;
+        let reply = forward(lab, Tuple::udp(PRIVATE.at(4000), Host::Core.at(53)), 0).await.reply();
+        lab.dp().set_port_counting(true).unwrap();
+        site::fragments(&reply.packet_of(0, 2000), 7)
+            .iter()
+            .for_each(|part| Host::Core.send(lab, part));
+        lab.wait("the fragments arrive", || !site::arrived(lab).is_empty()).await;
+        forward(lab, Tuple::udp(NEIGHBOUR.at(4000), reply.to), 0).await;
+        assert_eq!(lab.dp().port_counters()[1].packets_in, 2);
+    });
 }
