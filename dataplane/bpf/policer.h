@@ -19,7 +19,7 @@ enum { METER_PASS, METER_CONGESTED, METER_DROP };
 struct policer {
 	__u64 peak_tat_ns; /* the second bucket of a session with a burst */
 	__u64 marked;	   /* the backlog at the last mark, plus a fraction of the time */
-	__u64 share_tat_ns; /* the bucket for its share of a full limit */
+	__u64 share_bucket; /* for its share of a full limit (shared_limits.h) */
 };
 
 struct {

@@ -23,10 +23,15 @@
 #define SHARE_MIN (SHARE_FULL >> 14)
 #define LOAD_FULL 1024ll
 
-/* A limit is adjusted once in a period, which is long enough for a few packets at its rate. */
+/*
+ * A limit is adjusted once in a period. That is long enough for a few packets at its rate, and a tenth of the time that its
+ * members' buckets hold: they delay the effect of a share by that much, so a faster controller would oscillate.
+ */
 #define PERIOD_MIN_NS (10 * MS)
 #define PERIOD_MAX_NS (250 * MS)
 #define PERIOD_BYTES (4 * 1514)
+#define PERIODS_PER_BUCKET 10
+#define AVERAGED 8 /* samples in the moving average of the members' periods */
 #define LIMIT_IDLE_NS (1000 * MS) /* after this long without a packet, the share is full again */
 #define QUEUE_TARGET_PERIODS 3
 #define QUEUE_CAP_PERIODS 10 /* above it, only members that have used little of their share pass */
@@ -36,9 +41,13 @@
 #define BATCH_BYTES_MAX 65536
 #define BATCH_AGE_MAX_NS (50 * MS)
 
-/* A member's bucket holds this time at its share, and a few packets. With more, the share would oscillate. */
-#define SHARE_DEPTH_NS (100 * MS)
+/* A member's bucket holds a tenth of a second at its share, and a few packets. With more, the share would oscillate. */
+#define SHARE_DEPTHS_PER_S 10
 #define SHARE_DEPTH_BYTES_MIN (4 * 1514)
+#define SHARE_DEPTH_BYTES_MAX (1 << 30)
+/* A bucket's time is counted in units of 1,024 ns. */
+#define BUCKET_TIME_SHIFT 10
+#define BUCKET_SECOND (1000 * MS >> BUCKET_TIME_SHIFT)
 
 /* Every member keeps 1/64 of its slowest limit, up to this rate, even if others' guarantees fill that limit. */
 #define FLOOR_BPS_MAX 32000
@@ -57,7 +66,8 @@ struct shared_limit {
 	__u32 parent;  /* its entry, or 0 */
 	__u32 offered; /* bytes within the members' shares since the adjustment */
 	__u32 share;
-	__u32 load; /* moving average of `offered`, in parts of LOAD_FULL of the rate */
+	__u16 load;	  /* moving average of `offered`, in parts of LOAD_FULL of the rate */
+	__u16 periods_ms; /* moving average of the views' period_ms, times AVERAGED */
 };
 
 struct {
@@ -77,7 +87,8 @@ struct limit_view {
 	__u32 share;
 	__u32 slowest_kbps;
 	__u16 dropped;
-	__u16 is_capped;
+	__u8 is_capped;
+	__u8 period_ms; /* that suits the member of the last packet; 0 unless a limit is full */
 };
 
 /* Has a part for every CPU that is present. Those that are added later use the first. */
@@ -135,7 +146,12 @@ __noinline int charge_limit(struct limit_view *view, __u32 at, __u64 now)
 	if (!rate_bps)
 		return limit->parent;
 	__sync_fetch_and_add(&limit->offered, view->bytes + view->capped_bytes);
+	if (limit->share == SHARE_FULL)
+		limit->periods_ms = 0;
+	else if (view->period_ms)
+		limit->periods_ms += view->period_ms - limit->periods_ms / AVERAGED;
 	period_ns = clamped(PERIOD_BYTES * BYTE_NS / rate_bps, PERIOD_MIN_NS, PERIOD_MAX_NS);
+	period_ns = clamped(limit->periods_ms * (MS / AVERAGED), period_ns, PERIOD_MAX_NS);
 	tat_ns = *(volatile __u64 *)&limit->tat_ns;
 	if (tat_ns < now)
 		__sync_val_compare_and_swap(&limit->tat_ns, tat_ns, now);
@@ -159,9 +175,29 @@ static __always_inline void end_batch(struct limit_view *view, __u32 at, __u64 n
 	view->is_capped = false;
 	for (int depth = 0; at && depth < LIMIT_DEPTH_MAX; depth++)
 		at = charge_limit(view, at, now);
-	view->bytes = view->capped_bytes = view->dropped = 0;
+	view->bytes = view->capped_bytes = view->dropped = view->period_ms = 0;
 	view->batch_bytes = clamped((__u64)view->slowest_kbps * (BATCH_NS / MS) >> 3, 1, BATCH_BYTES_MAX);
 	view->due_ns = now + (view->is_capped ? PERIOD_MIN_NS : BATCH_AGE_MAX_NS);
+}
+
+/*
+ * Like police_rate(), but returns bytes. The bucket has the time of its last packet, and below that its backlog in bytes.
+ * A backlog in time would have been charged at an earlier share, and so would delay the effect of a new one.
+ */
+static __always_inline __s64 police_backlog(__u64 *bucket, __u32 bytes, __u64 bps, __s64 depth_bytes, __u64 now)
+{
+	/* Retry on contention. After the last attempt the packet passes uncharged. */
+	for (int i = 0; i < 4; i++) {
+		__u64 old = *(volatile __u64 *)bucket;
+		/* Another CPU may have read the clock a little later. */
+		__u32 time = now >> BUCKET_TIME_SHIFT, passed = time - (old >> 32) + BUCKET_SECOND;
+		__u64 drained = (__u64)clamped((__s64)passed - BUCKET_SECOND, 0, 8 * BUCKET_SECOND) * (bps >> 3) / BUCKET_SECOND;
+		__s64 backlog = (__u32)old > drained ? (__u32)old - drained : 0;
+
+		if (backlog > depth_bytes || __sync_val_compare_and_swap(bucket, old, (__u64)time << 32 | (backlog + bytes)) == old)
+			return depth_bytes - backlog;
+	}
+	return depth_bytes;
 }
 
 /* Polices a packet of a session whose limits are full, or that has a queue. */
@@ -171,10 +207,11 @@ static __always_inline int police_share(struct limit_view *view, const struct ra
 	struct policer *policer = bpf_map_lookup_elem(&policers, &at);
 	bool is_full = view->share < SHARE_FULL || view->is_capped;
 	__u64 guaranteed_bps = (__u64)rate->guaranteed << rate->guaranteed_shift;
+	__u64 slowest_bps = (__u64)view->slowest_kbps << 10, floor_bps = clamped(slowest_bps >> 6, 1, FLOOR_BPS_MAX);
 	/* A session without a rate weighs as much as its slowest limit. */
-	__u64 bps = rate->bps ? rate->bps : (__u64)view->slowest_kbps << 10;
-	__u64 floor_bps = clamped((__u64)view->slowest_kbps << 4, 1, FLOOR_BPS_MAX);
-	__s64 depth_ns, left_ns;
+	__u64 bps = rate->bps ? rate->bps : slowest_bps;
+	__s64 depth, left;
+	__u64 depth_ns;
 
 	if (!policer)
 		return METER_PASS;
@@ -186,16 +223,23 @@ static __always_inline int police_share(struct limit_view *view, const struct ra
 		bps = floor_bps;
 	if (bps < guaranteed_bps)
 		bps = guaranteed_bps;
-	depth_ns = clamped(SHARE_DEPTH_BYTES_MIN * BYTE_NS / bps, SHARE_DEPTH_NS, LIMIT_IDLE_NS);
-	left_ns = police_rate(&policer->share_tat_ns, bytes, bps, depth_ns, now);
+	/* Otherwise a member with a fast plan would count as light, and pass the cap, until the share has fallen. */
+	if (is_full && bps > slowest_bps)
+		bps = slowest_bps;
+	depth = clamped(bps / (8 * SHARE_DEPTHS_PER_S), SHARE_DEPTH_BYTES_MIN, SHARE_DEPTH_BYTES_MAX);
+	left = police_backlog(&policer->share_bucket, bytes, bps, depth, now);
 	/* What exceeds the plan is for the queue to drop, and is no load of the limit. */
-	if (left_ns < 0 && !is_full)
+	if (left < 0 && !is_full)
 		return METER_PASS;
-	if (left_ns >= 0 && !(view->is_capped && left_ns < depth_ns - (depth_ns >> 2))) {
+	if (left >= 0 && !(view->is_capped && left < depth - (depth >> 2))) {
 		view->bytes += bytes;
-		return is_full ? pass_or_mark(at, depth_ns, left_ns, now) : METER_PASS;
+		if (!is_full)
+			return METER_PASS;
+		depth_ns = depth * BYTE_NS / bps;
+		view->period_ms = clamped(depth_ns / (PERIODS_PER_BUCKET * MS), 1, PERIOD_MAX_NS / MS);
+		return pass_or_mark(at, depth_ns, left * BYTE_NS / bps, now);
 	}
-	if (left_ns >= 0)
+	if (left >= 0)
 		view->capped_bytes += bytes;
 	if (!++view->dropped) {
 		view->dropped--;

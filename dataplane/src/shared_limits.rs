@@ -138,7 +138,7 @@ impl LimitTree {
         std::iter::successors(first, |(_, (_, node))| self.0.get_key_value(&node.parent?))
     }
 
-    /// Returns the limit that holds one direction of a session below its plan, and the rate that it allows.
+    /// Returns the limit that holds one direction of a session noticeably below its plan, and the rate that it allows.
     fn limited_by(
         &self,
         session: &SessionEntry,
@@ -151,10 +151,13 @@ impl LimitTree {
         let (share, name) =
             limiting().map(|(id, (name, _))| (shares(*id, name)[direction], name)).min()?;
         let plan_bps = Some(of(session.rate)).filter(|bps| *bps > 0);
-        let slowest_bps = limiting().map(|(_, (_, node))| of(node.rate)).min()?;
+        let (slowest_bps, slowest) =
+            limiting().map(|(_, (name, node))| (of(node.rate), name)).min()?;
         let floor_bps = (slowest_bps / 64).min(FLOOR_BPS_MAX).max(of(session.guaranteed));
-        let bps = share.of(plan_bps.unwrap_or(slowest_bps)).max(floor_bps).min(slowest_bps);
-        (share < Share::FULL && plan_bps.is_none_or(|plan| bps < plan)).then(|| (name.clone(), bps))
+        let bps = share.of(plan_bps.unwrap_or(slowest_bps)).max(floor_bps);
+        let (name, bps) = if bps > slowest_bps { (slowest, slowest_bps) } else { (name, bps) };
+        (share < Share::FULL && plan_bps.is_none_or(|plan| bps < plan - plan / 20))
+            .then(|| (name.clone(), bps))
     }
 }
 

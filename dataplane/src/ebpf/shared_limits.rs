@@ -26,7 +26,7 @@ pub(super) struct Entry {
     parent: AtomicU32,
     offered: AtomicU32,
     share: AtomicU32,
-    load: AtomicU32,
+    load_and_periods: AtomicU32,
 }
 
 const _: () = assert!(size_of::<Entry>() == 64);

@@ -121,22 +121,27 @@ fn a_guarantee_holds_and_open_flows_follow_a_changed_limit() {
 }
 
 #[test]
-fn a_light_member_loses_nothing_while_a_guarantee_fills_the_limit() {
+fn a_light_member_loses_nothing_while_guarantees_fill_the_limit() {
     run("floor", Setup::default(), async |lab: &mut Lab| {
         site::open(lab).await;
-        let (flood, [(light, _), _]) =
-            (open_flow(lab, PRIVATE).await, open_flow(lab, NEIGHBOUR).await);
+        let ([first, _], [second, _]) =
+            (open_flow(lab, PRIVATE).await, open_flow(lab, PUBLIC_HOST).await);
+        let light = NEIGHBOUR;
         let limit = Some(lab.dp().set_shared_limits(&[limit("olt", None, 3000)]).unwrap()["olt"]);
         let rate = kbit(5000);
-        lab.put(SessionEntry { limit, rate, guaranteed: kbit(4000), ..PRIVATE.entry() }).await;
+        for host in [PRIVATE, PUBLIC_HOST] {
+            lab.put(SessionEntry { limit, rate, guaranteed: kbit(4000), ..host.entry() }).await;
+        }
         lab.put(SessionEntry { limit, rate, ..NEIGHBOUR.entry() }).await;
         let end = |of: Host| SocketAddr::new(of.address(false), 4000);
         let small = Tuple::udp(end(light), end(Host::Core)).packet_of(0, 56);
         let mut pace = tokio::time::interval(Duration::from_millis(2));
-        // The share reaches its minimum within two seconds. The light member sends 13 kbit/s.
+        // The light member sends 13 kbit/s.
         for tick in 0..3000 {
             pace.tick().await;
-            flood[0].0.send(lab, &flood[0].1);
+            for (host, packet) in [&first, &second] {
+                host.send(lab, packet);
+            }
             if tick % 25 == 0 {
                 light.send(lab, &small);
             }
@@ -144,6 +149,52 @@ fn a_light_member_loses_nothing_while_a_guarantee_fills_the_limit() {
         assert_eq!(lab.dp().counters(light.entry().id).unwrap().dropped_up, 0);
         let allowed = [PRIVATE, light].map(|host| lab.dp().limited_by(host.entry().id)[0].clone());
         assert_eq!(allowed.map(|by| by.unwrap().1), [3_000_000, 32_000]);
+    });
+}
+
+#[test]
+fn forty_members_with_few_packets_each_fill_a_limit() {
+    run("forty", Setup::default(), async |lab: &mut Lab| {
+        site::open(lab).await;
+        let limit = Some(lab.dp().set_shared_limits(&[limit("olt", None, 8000)]).unwrap()["olt"]);
+        let hosts = Vec::from_iter((4..44).map(Host::Subscriber));
+        for host in &hosts {
+            lab.put(SessionEntry { limit, rate: kbit(5000), ..host.entry() }).await;
+        }
+        // Each offers 300 kbit/s.
+        let mut pace = tokio::time::interval(Duration::from_millis(33));
+        let mut period = async || {
+            let bytes = || lab.dp().shared_limit_loads()["olt"][0].bytes;
+            let (start, before) = (boottime_now(), bytes());
+            while boottime_now().since(start) < Duration::from_secs(3) {
+                pace.tick().await;
+                for host in &hosts {
+                    host.send(
+                        lab,
+                        &Tuple::udp(host.at(4000), Host::Core.at(53)).packet_of(0, PAYLOAD_BYTES),
+                    );
+                }
+            }
+            (bytes() - before) * 8 / u64::try_from(boottime_now().since(start).as_millis()).unwrap()
+        };
+        let (_settling, kbps) = (period().await, period().await);
+        println!("MEASURED: {kbps} of 8000 kbit/s");
+        assert!((6000..9000).contains(&kbps), "{kbps}");
+    });
+}
+
+#[test]
+fn a_slow_limit_holds_from_the_start_against_fast_plans() {
+    run("slow-start", Setup::default(), async |lab: &mut Lab| {
+        site::open(lab).await;
+        let packets = open_flows(lab).await;
+        let limit = Some(lab.dp().set_shared_limits(&[limit("olt", None, 256)]).unwrap()["olt"]);
+        for host in HOSTS {
+            lab.put(SessionEntry { limit, rate: kbit(100_000), ..host.entry() }).await;
+        }
+        for kbps in overload(lab, &packets).await {
+            assert!(kbps.iter().sum::<u64>() < 400, "{kbps:?}");
+        }
     });
 }
 

@@ -1,0 +1,44 @@
+//! Runs the controller of `bpf/shared_limits.h` in virtual time, with more members than a lab can have.
+
+#![expect(clippy::unwrap_used, reason = "a test; the lint only exempts functions marked as tests")]
+
+use std::process::Command;
+
+const SOURCE: &str = env!("CARGO_MANIFEST_DIR");
+const PROGRAM: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/limit-control");
+
+fn output(command: &mut Command) -> String {
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+#[test]
+fn a_limit_settles_at_its_rate_with_few_or_many_members() {
+    let mut clang = Command::new(std::env::var("CLANG").unwrap_or_else(|_| "clang".to_owned()));
+    clang.current_dir(SOURCE).args(["-O2", "-Ibpf", "-include", "tests/limit_control/common.h"]);
+    output(clang.args(["tests/limit_control/simulation.c", "-lm", "-o", PROGRAM]));
+    for row in [
+        // The limit, the members, their plan and their traffic, in kbit/s.
+        "8000 40 5000 constant 300",
+        "8000 40 5000 poisson 300",
+        "8000 40 5000 tcp 0",
+        "20000 100 20000 poisson 1000",
+        "100000 20 50000 constant 20000",
+        "100000 20 50000 tcp 0",
+        "100000 200 100000 poisson 600",
+        "100000 500 50000 tcp 0",
+        "100000 1000 50000 constant 150",
+        "100000 1000 50000 poisson 200",
+        "10000 1 50000 tcp 0",
+        "1000 4 10000 tcp 0",
+        "512 1 10000 tcp 0",
+    ] {
+        let text = output(Command::new(PROGRAM).args(row.split(' ')));
+        let figures =
+            Vec::from_iter(text.split_whitespace().map(|figure| figure.parse::<f64>().unwrap()));
+        let [utilisation, worst_second, fairness, light_losses] = figures.try_into().unwrap();
+        assert!((0.9..=1.02).contains(&utilisation) && worst_second > 0.5, "{row}: {text}");
+        assert!(fairness >= 0.95 && light_losses < 1.0, "{row}: {text}");
+    }
+}
