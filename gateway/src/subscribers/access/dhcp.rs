@@ -442,7 +442,7 @@ impl DhcpAccess {
     }
 }
 
-/// Returns a client's session if it goes on, and updates its line's rates. Otherwise ends it, and returns its ID.
+/// Returns a client's session if it goes on, and updates its line. Otherwise ends it, and returns its ID.
 fn continuing_session<'a>(
     wire: &mut Wire,
     host: &Attachment,

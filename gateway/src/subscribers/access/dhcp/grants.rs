@@ -3,7 +3,7 @@
 use super::LEASE_S_MIN;
 use crate::subscribers::access::host_logins::lease_of;
 use crate::subscribers::access::login::Grant;
-use dhcp::wire::{Message, code};
+use dhcp::wire::{Message, MessageType, code};
 use dhcp::{ClientKey, Commit};
 use model::{
     AgentIds, Attachment, DhcpClient, DownReason, GroupService, Pool, Session, SessionId,
@@ -180,7 +180,7 @@ pub(super) fn reauthorisation(
     })
 }
 
-/// Returns the operation that stores a message's option 82, if the line's rates differ from those of its session.
+/// Returns the operation that stores a message's option 82, if its line or that line's rates differ from the session's.
 pub(super) fn line_change(session: &Session, payload: &[u8], state: &State) -> Option<SessionOp> {
     let message = Message::decode(payload).ok().filter(|_| state.level() >= LEVEL_SOURCES)?;
     let relay_info = message.options.get(code::RELAY_INFO)?;
@@ -191,6 +191,14 @@ pub(super) fn line_change(session: &Session, payload: &[u8], state: &State) -> O
         })
     };
     let has_changed = old.line_bps().into_iter().zip(new.line_bps()).any(differs);
-    (has_changed && old.circuit_id == new.circuit_id)
+    let client = DhcpClient { relay_info, ..DhcpClient::at(session.attachment, &session.kind)? };
+    // With RADIUS, another line starts another session. A renewal may have bypassed the access node, and a neighbour must
+    // not take a session away from the line for which its address is reserved.
+    let follows = session.authorisation.is_none()
+        && message.kind == MessageType::Request
+        && !new.circuit_id.is_empty()
+        && (message.ciaddr.is_unspecified() || old.circuit_id.is_empty())
+        && !state.is_reserved_for_other(session.address, Some(&client));
+    (if old.circuit_id == new.circuit_id { has_changed } else { follows })
         .then(|| SessionOp::SetRelayInfo { session: session.id, relay_info: relay_info.to_vec() })
 }
