@@ -275,6 +275,9 @@ impl Daemon {
         }
         if let Some(member) = self.member.get() {
             member.context.store.clone().shutdown().await;
+            if matches!(ended, Err(DaemonError::Restart(_))) {
+                gateway::services::snmpd::stop_unit(&member.context).await;
+            }
         }
         self.live.save(&self.config.data_dir);
         ended

@@ -121,6 +121,17 @@ pub fn engine_id(state: &State, node: NodeId) -> Vec<u8> {
     [&[0x80, 0x00, 0x1f, 0x88, 5], &hash[..12]].concat()
 }
 
+/// Stops the unit before `bngd` executes itself again. systemd stops it only when the process ends, and a node that is then
+/// out of service would keep an agent whose credentials can no longer be changed.
+pub async fn stop_unit(context: &NodeContext) {
+    if has_units()
+        && super::has_managed_services(context)
+        && let Err(error) = super::systemctl(&["stop", SNMP.unit]).await
+    {
+        tracing::warn!(%error, "cannot stop snmpd");
+    }
+}
+
 /// The settings that differ between the nodes' agents.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Agent {
