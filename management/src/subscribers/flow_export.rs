@@ -10,7 +10,7 @@ use api::types::config::FlowExportConfig;
 use api::types::flow_export::FlowExporter;
 use api::types::problem::{HealthCheck, Problem};
 use dataplane::Dataplane;
-use encoder::{Datagram, Encoder};
+use encoder::Encoder;
 use gateway::clock;
 use gateway::context::NodeContext;
 use gateway::member::Member;
@@ -39,16 +39,14 @@ struct Exporter {
     counters: Arc<EventCounters>,
     status: watch::Sender<FlowExporter>,
     interval: Duration,
-    /// One for each collector.
-    encoders: Vec<Encoder>,
     flows: Flows,
     due: Tick,
     lost_at: Option<Tick>,
 }
 
 impl Exporter {
-    /// Reads the samples. Returns each collector's datagrams if an export is due. Blocks.
-    fn poll(&mut self, is_last: bool) -> Vec<Vec<Datagram>> {
+    /// Reads the samples. Returns the flows if an export is due. Blocks.
+    fn poll(&mut self, is_last: bool) -> Option<Arc<Flows>> {
         let ((samples, lost), now) = (self.plane.take_samples(), clock::wall());
         table::add(&mut self.flows, &samples, &self.plane, &self.context.store.state(), now);
         self.counters.add_many(NAME, "samples", samples.len() as u64);
@@ -59,12 +57,12 @@ impl Exporter {
         });
         self.lost_at = self.lost_at.max((lost > 0).then(clock::now));
         if !is_last && clock::now() < self.due && self.flows.len() < FLOWS_MAX {
-            return Vec::new();
+            return None;
         }
         self.due = clock::now() + self.interval;
         let flows = std::mem::take(&mut self.flows);
         self.counters.add_many(NAME, "flows", flows.len() as u64);
-        self.encoders.iter_mut().map(|encoder| encoder.encode(&flows, now)).collect()
+        Some(Arc::new(flows))
     }
 
     fn problems(&self, collectors: &[Progress]) -> Vec<Problem> {
@@ -74,7 +72,7 @@ impl Exporter {
             let error = failed_at.filter(is_recent).and(status.last_error.as_ref())?;
             Some(check.warning(
                 format!("{node} cannot send flows to {}", status.name),
-                format!("Cause: {error}. Check the collector, its port and the route to it."),
+                format!("Cause: {error}. Check the collector, its port and source addresses, and the route to it."),
             ))
         });
         let lost = self.lost_at.filter(is_recent).map(|_| {
@@ -97,7 +95,9 @@ impl Exporter {
     async fn run(mut self, config: &FlowExportConfig) -> io::Result<()> {
         self.plane.set_sampling(config.sampling.into()).map_err(io::Error::other)?;
         let senders = Vec::from_iter(config.collectors.iter().map(|(name, collector)| {
-            Sender::start(name, collector.clone(), self.counters.clone())
+            let encoder =
+                Encoder::new(collector, config.sampling.into(), self.context.me, clock::wall());
+            Sender::start(name, collector.clone(), encoder, self.counters.clone())
         }));
         let (mut ticks, mut is_last) = (tokio::time::interval(POLL_INTERVAL), false);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -109,11 +109,13 @@ impl Exporter {
             if is_last {
                 self.plane.set_sampling(0).map_err(io::Error::other)?;
             }
-            let exports;
-            (exports, self) =
-                tokio::task::spawn_blocking(move || (self.poll(is_last), self)).await?;
-            for (sender, export) in senders.iter().zip(exports) {
-                sender.queue(export).await?;
+            let flows;
+            (flows, self) = tokio::task::spawn_blocking(move || (self.poll(is_last), self)).await?;
+            if let Some(flows) = flows {
+                futures::future::try_join_all(
+                    senders.iter().map(|sender| sender.queue(flows.clone())),
+                )
+                .await?;
             }
             self.report(senders.iter().map(|sender| sender.progress.borrow().clone()).collect());
         }
@@ -146,14 +148,12 @@ async fn run(
         drop(state);
         let now = clock::wall();
         status.send_replace(FlowExporter { since: now.as_secs(), ..FlowExporter::default() });
-        let encoder = |collector| Encoder::new(collector, config.sampling.into(), context.me, now);
         let exporter = Exporter {
             context: context.clone(),
             plane: plane.clone(),
             counters: counters.clone(),
             status: status.clone(),
             interval: Duration::from_secs(config.interval_s.into()),
-            encoders: config.collectors.values().map(encoder).collect(),
             flows: Flows::new(),
             due: Tick::ZERO,
             lost_at: None,

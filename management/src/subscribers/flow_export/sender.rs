@@ -1,7 +1,8 @@
-//! Paces the datagrams for one collector in a task of its own, so that samples are read meanwhile.
+//! Encodes and paces the datagrams for one collector in a task of its own, so that samples are read meanwhile.
 
 use super::NAME;
-use super::encoder::Datagram;
+use super::encoder::{Datagram, Encoder};
+use super::table::Flows;
 use crate::outbound::{udp_from, udp_to};
 use api::types::config::FlowCollectorConfig;
 use api::types::flow_export::FlowCollectorStatus;
@@ -29,7 +30,7 @@ pub(super) struct Progress {
 
 /// The handle of a collector's task. Once it is dropped, the task sends what is queued and ends.
 pub(super) struct Sender {
-    queue: mpsc::Sender<Vec<Datagram>>,
+    queue: mpsc::Sender<Arc<Flows>>,
     pub(super) progress: watch::Receiver<Progress>,
 }
 
@@ -37,18 +38,19 @@ impl Sender {
     pub(super) fn start(
         name: &str,
         config: FlowCollectorConfig,
+        encoder: Encoder,
         counters: Arc<EventCounters>,
     ) -> Self {
         let (name, address) = (name.to_owned(), config.socket());
         let status = FlowCollectorStatus { name, address, ..FlowCollectorStatus::default() };
         let (report, progress) = watch::channel(Progress { status, failed_at: None });
         let (queue, exports) = mpsc::channel(QUEUED_MAX);
-        tokio::spawn(Task { config, socket: None, counters, report }.run(exports));
+        tokio::spawn(Task { config, socket: None, counters, report }.run(encoder, exports));
         Self { queue, progress }
     }
 
-    /// Queues the datagrams of one export.
-    pub(super) async fn queue(&self, export: Vec<Datagram>) -> io::Result<()> {
+    /// Queues the flows of one export.
+    pub(super) async fn queue(&self, export: Arc<Flows>) -> io::Result<()> {
         self.queue.send(export).await.map_err(|_| io::Error::other("a collector's task has ended"))
     }
 
@@ -127,9 +129,12 @@ impl Task {
             self.socket.as_ref().and_then(|socket| Some(socket.local_addr().ok()?.ip()));
     }
 
-    async fn run(mut self, mut exports: mpsc::Receiver<Vec<Datagram>>) {
+    async fn run(mut self, mut encoder: Encoder, mut exports: mpsc::Receiver<Arc<Flows>>) {
         let mut progress = self.report.borrow().clone();
-        while let Some(export) = exports.recv().await {
+        while let Some(flows) = exports.recv().await {
+            let encode = move || (encoder.encode(&flows, clock::wall()), encoder);
+            let Ok((export, same)) = tokio::task::spawn_blocking(encode).await else { return };
+            encoder = same;
             for burst in export.chunks(BURST) {
                 self.send_burst(burst, &mut progress).await;
                 self.report.send_replace(progress.clone());
@@ -151,12 +156,13 @@ mod tests {
             port: Some(collector.local_addr().unwrap().port()),
             ..FlowCollectorConfig::default()
         };
-        let sender = Sender::start("a", config, Arc::default());
-        let export = vec![Datagram { bytes: vec![0; 8], flows: 3 }; 4 * BURST];
-        sender.queue(export.clone()).await.unwrap();
-        sender.queue(export).await.unwrap();
+        let encoder = || Encoder::new(&config, 1, model::NodeId(1), clock::wall());
+        let templates = encoder().encode(&Flows::new(), clock::wall()).len() as u64;
+        let sender = Sender::start("a", config.clone(), encoder(), Arc::default());
+        sender.queue(Arc::default()).await.unwrap();
+        sender.queue(Arc::default()).await.unwrap();
         assert_eq!(sender.progress.borrow().status.datagrams, 0, "the reader has not waited");
         let status = sender.finish().await.status;
-        assert_eq!((status.datagrams, status.records, status.errors), (256, 768, 0));
+        assert_eq!((status.datagrams, status.records, status.errors), (2 * templates, 0, 0));
     }
 }
