@@ -96,10 +96,16 @@ pub fn is_local_admin(user: &ApiUser) -> bool {
     user.enabled && user.role.is_admin() && Authority::of(user) == Authority::Local
 }
 
-/// Returns the users whose name differs from this one at most by case, which many RADIUS servers ignore.
+/// Returns the users that a RADIUS server may take for this name. Many ignore its case, and strip the provider's realm.
 pub(super) fn users_named<'a>(
     state: &'a State,
     name: &'a str,
 ) -> impl Iterator<Item = &'a ApiUser> {
-    state.api_users().filter(move |user| user.username.eq_ignore_ascii_case(name))
+    fn account(name: &str) -> &str {
+        name.split_once('@').map_or(name, |(account, _)| account)
+    }
+    state.api_users().filter(move |user| match Authority::of(user) {
+        Authority::Radius => account(&user.username).eq_ignore_ascii_case(account(name)),
+        Authority::Local | Authority::Oauth(_) => user.username.eq_ignore_ascii_case(name),
+    })
 }

@@ -80,6 +80,8 @@ pub struct Challenge {
 pub enum Step {
     /// The operator has a role.
     Accepted(Identity),
+    /// The password is right, but gives no role. The client must not learn that, since it may be a subscriber's.
+    WithoutRole,
     /// The server asks for more, with this prompt.
     Challenged(Challenge, String),
 }
@@ -172,8 +174,7 @@ fn login_of(context: &NodeContext, username: &str, password: &Secret) -> Login {
 /// Sends a password, or the answer to a challenge. The first server that responds decides.
 ///
 /// # Errors
-/// [`ApiError::BadCredentials`] after a reject, and also without a role, so that it tells nothing about a subscriber's
-/// password. [`ApiError::Upstream`] if no server responds.
+/// [`ApiError::BadCredentials`] after a reject. [`ApiError::Upstream`] if no server responds.
 pub async fn log_in(
     context: &NodeContext,
     username: &str,
@@ -198,10 +199,13 @@ pub async fn log_in(
         }
         match ask(server, &login, Duration::from_secs(config.timeout_s.into())).await {
             Ok(Response::Accept(accept)) => {
-                let role = role_of(&config, &accept).map_err(|why| {
-                    warn!(event = "TANDEM-LOGIN-NO-ROLE", user = username, server = name, %why, "an Access-Accept gives no role");
-                    ApiError::BadCredentials
-                })?;
+                let role = match role_of(&config, &accept) {
+                    Ok(role) => role,
+                    Err(why) => {
+                        warn!(event = "TANDEM-LOGIN-NO-ROLE", user = username, server = name, %why, "an Access-Accept gives no role");
+                        return Ok(Step::WithoutRole);
+                    }
+                };
                 let marker = if challenge.is_some() { CHALLENGED_MARKER } else { RADIUS_MARKER };
                 let (role, marker) = (role.to_owned(), Secret::new(marker));
                 return Ok(Step::Accepted(Identity { username: login.username, role, marker }));
@@ -245,7 +249,7 @@ pub fn server<'a>(
     })
 }
 
-/// Sends a login to one server, and describes the result. Only an account that could log in counts as accepted.
+/// Sends a login to the named server, or to the first that responds, and describes the result. Only an account that could log in counts as accepted.
 ///
 /// # Errors
 /// There is no such server.
@@ -256,30 +260,33 @@ pub async fn test(
 ) -> Result<RadiusTest, ApiError> {
     use RadiusTestOutcome::{Accepted, NoResponse, Rejected};
     let config = running(&context.store.state()).config.operator_login.clone();
-    let (name, server) = server(&config, request.server.as_deref())?;
+    let (mut name, first) = server(&config, request.server.as_deref())?;
     let login = login_of(context, &request.username, &request.password);
-    let mut remarks = Vec::new();
-    let (mut outcome, result) =
-        match ask(server, &login, timeout_max.min(Duration::from_secs(config.timeout_s.into())))
-            .await
-        {
-            Ok(Response::Accept(accept)) => {
-                let shown = accept.iter().filter(|(id, _)| *id != attr::MESSAGE_AUTHENTICATOR);
-                remarks.extend(shown.map(|(id, value)| format!("{id} = {}", describe(id, value))));
-                match role_of(&config, &accept) {
-                    Ok(role) => (Accepted, format!("Access-Accept, which gives the role {role}")),
-                    Err(why) => (Rejected, format!("Access-Accept, but {why}")),
-                }
+    let (timeout, mut remarks) =
+        (timeout_max.min(Duration::from_secs(config.timeout_s.into())), Vec::new());
+    let mut response = ask(first, &login, timeout).await;
+    for (next, server) in config.servers.iter().skip(1).filter(|_| request.server.is_none()) {
+        let Err(error) = response else { break };
+        remarks.push(format!("Server {name}: {error}."));
+        (name, response) = (next, ask(server, &login, timeout).await);
+    }
+    let (mut outcome, result) = match response {
+        Ok(Response::Accept(accept)) => {
+            let shown = accept.iter().filter(|(id, _)| *id != attr::MESSAGE_AUTHENTICATOR);
+            remarks.extend(shown.map(|(id, value)| format!("{id} = {}", describe(id, value))));
+            match role_of(&config, &accept) {
+                Ok(role) => (Accepted, format!("Access-Accept, which gives the role {role}")),
+                Err(why) => (Rejected, format!("Access-Accept, but {why}")),
             }
-            Ok(Response::Challenge { prompt, .. }) => (
-                Rejected,
-                format!("Access-Challenge {prompt:?}, which only a real login can answer"),
-            ),
-            Ok(Response::Reject) => {
-                (Rejected, "Access-Reject, so its address and shared secret are correct".to_owned())
-            }
-            Err(error) => (NoResponse, error.to_string()),
-        };
+        }
+        Ok(Response::Challenge { prompt, .. }) => {
+            (Rejected, format!("Access-Challenge {prompt:?}, which only a real login can answer"))
+        }
+        Ok(Response::Reject) => {
+            (Rejected, "Access-Reject, so its address and shared secret are correct".to_owned())
+        }
+        Err(error) => (NoResponse, error.to_string()),
+    };
     remarks.push(format!("Server {name}: {result}."));
     if outcome == Accepted && !is_responsible(&context.store.state(), &request.username) {
         let why = match is_valid_name(&request.username) {

@@ -187,7 +187,9 @@ pub async fn test_operator_login(
     let settings = running(&state);
     let (name, _) = radius::server(&settings.config.operator_login, request.server.as_deref())?;
     let details = json!({ "server": name, "operator": true });
-    let meta = audit(&api, &caller, "troubleshooting.radius", &request.username, details).await?;
+    let event = AuditEvent::new("troubleshooting.radius", format!("user/{}", request.username))
+        .after(details);
+    let meta = Meta::at(api.commit(&(&caller).into(), Vec::new(), event).await?.revision);
     Ok(Enveloped(radius::test(&api.member()?.context, &request, Duration::MAX).await?, meta))
 }
 

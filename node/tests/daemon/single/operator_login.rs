@@ -75,6 +75,7 @@ async fn only_an_operators_account_with_a_name_of_its_own_gets_in() {
         ("bob", "\0", None, false),
         ("ann", "radius:", None, true),
         ("ANN", "full", None, false),
+        ("Ann@isp.net", "full", None, false),
         ("ann ", "full", None, false),
         ("admin", "full", None, false),
         ("Admin", "full", None, false),
@@ -126,6 +127,22 @@ async fn a_challenge_counts_as_2fa_but_not_for_tokens_without_it() {
     assert_eq!(site.call(ann, "PUT", "auth/settings", &[], &required).await.status, 200);
     assert_eq!([users(ann).await, users(&ann_without).await, users(&bob).await], [200, 401, 403]);
     assert_eq!(users(&site.token("ann", "full").await).await, 403);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_login_without_a_role_ends_the_users_logins_and_suspends_its_keys() {
+    let (site, _) = site().await;
+    let users =
+        async |token: &str| site.call(token, "GET", "auth/users", &[], &Value::Null).await.status;
+    let token = site.token("ann", "full").await;
+    let key = site.client().await.with_token(Secret::new(&*token));
+    let request = serde_json::from_value(json!({ "name": "a" })).unwrap();
+    let key = key.clone().with_token(key.create_api_key(&request).await.unwrap().data.key);
+    assert_eq!((log_in(&site, "ann", "wrong").await.status, users(&token).await), (401, 200));
+    assert_eq!((log_in(&site, "ann", "gold").await.status, users(&token).await), (401, 401));
+    assert!(key.users().await.is_err());
+    site.token("ann", "full").await;
+    assert!(key.users().await.is_ok());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -6,10 +6,36 @@ use crate::operations::dhcp::caught_up;
 use api::{ApiError, ReadLevel};
 use management::audit::{Actor, AuditEvent};
 use management::auth::caller::{Meta, Origin};
-use management::auth::external::{Identity, is_same_account};
+use management::auth::external::{Authority, Identity, is_same_account};
 use management::service::Api;
 use model::{ApiRole, ApiUser};
 use raft_store::Expect;
+
+/// The role of a user to whom its RADIUS server gives none. No role can have this name.
+const NO_ROLE: &str = "(none)";
+
+/// Ends the logins of a RADIUS user that has lost its role, if there is one. Its API keys lose their permissions.
+pub(super) async fn withdraw_role(api: &Api, username: &str, origin: &Origin) {
+    let Ok(state) = api.member().map(|member| member.context.store.state()) else { return };
+    let has_role =
+        |user: &&ApiUser| Authority::of(user) == Authority::Radius && user.role.as_str() != NO_ROLE;
+    let Some(user) = state.api_user(username).filter(has_role) else { return };
+    let (role, generation) = (ApiRole::new(NO_ROLE), user.generation.saturating_add(1));
+    let changed = ApiUser { role, generation, ..user.clone() };
+    let audit = AuditEvent::new("user.update", format!("user/{username}"))
+        .before(user_json(user))
+        .after(user_json(&changed));
+    let (actor, command) = (
+        Actor::unauthenticated(username, "", origin),
+        change_user(changed, Expect::Revision(user.modified)),
+    );
+    match api.commit(&actor, command, audit).await {
+        Ok(committed) => drop(caught_up(api, Meta::at(committed.revision)).await),
+        Err(error) => {
+            tracing::warn!(user = username, %error, "cannot withdraw the role of a user; disable it")
+        }
+    }
+}
 
 /// Returns the user of an identity. Creates it at its first login, and gives it its current role.
 pub(super) async fn user_of(

@@ -1,7 +1,7 @@
 //! Login, 2FA login, token refresh, logout and registration.
 
 use super::attempt::Attempt;
-use super::external::user_of;
+use super::external::{user_of, withdraw_role};
 use super::records::{self, FamilyDoc};
 use super::sessions::{self, RefreshText, keys, tokens};
 use super::users::{add_user, new_user, user_json};
@@ -50,6 +50,10 @@ async fn check_password(
                     attempt.uncounted(user_of(api, identity, origin)).await?.into(),
                     None,
                 ),
+                Step::WithoutRole => {
+                    withdraw_role(api, name, origin).await;
+                    return Err(ApiError::BadCredentials);
+                }
                 Step::Challenged(challenge, prompt) => Checked::Challenged(challenge, prompt),
             },
         );
@@ -179,6 +183,10 @@ async fn answer_radius(
     let identity = match radius::log_in(context, name, code, Some(challenge), origin.address).await
     {
         Ok(Step::Accepted(identity)) => identity,
+        Ok(Step::WithoutRole) => {
+            withdraw_role(api, name, origin).await;
+            return Err(ApiError::BadCode);
+        }
         // Some servers repeat their challenge after a wrong code.
         Ok(Step::Challenged(..)) | Err(ApiError::BadCredentials) => return Err(ApiError::BadCode),
         Err(error) => return Err(error),
