@@ -5,6 +5,7 @@ use crate::format::{or_dash, time, yes_no};
 use crate::global::Global;
 use crate::login::new_password;
 use crate::output;
+use api::Client;
 use api::model::Secret;
 use api::types::{UserCreate, UserInfo, UserUpdate};
 use clap::Subcommand;
@@ -49,7 +50,23 @@ pub(crate) enum UserCommand {
         /// The new role.
         role: String,
     },
+    /// Keep a user from logging in, and refuse their tokens and API keys.
+    ///
+    /// Example: bngctl user disable oli
+    Disable {
+        /// Login name.
+        name: String,
+    },
+    /// Let a disabled user log in again.
+    ///
+    /// Example: bngctl user enable oli
+    Enable {
+        /// Login name.
+        name: String,
+    },
     /// Remove a user with their API keys and tokens.
+    ///
+    /// A user of RADIUS or single sign-on is created again at the next login; use `disable` to keep them out.
     ///
     /// Example: bngctl user remove oli
     Remove {
@@ -85,20 +102,49 @@ pub(crate) async fn run(global: &Global, command: UserCommand) -> Result<(), Cli
         }
         UserCommand::Role { name, role } => {
             let request = UserUpdate { role: Some(role), ..UserUpdate::default() };
-            output::answer(json, &client.update_user(&name, &request).await?, |user| {
+            let answer = client.update_user(&name, &request).await?;
+            note_external(&answer.data, "sets the role again at the next login");
+            output::answer(json, &answer, |user| {
                 format!("user {} has role {}", user.username, user.role)
             })
         }
+        UserCommand::Disable { name } => set_enabled(json, &client, &name, false).await,
+        UserCommand::Enable { name } => set_enabled(json, &client, &name, true).await,
         UserCommand::Remove { name } => {
-            output::answer(json, &client.delete_user(&name).await?, |done| {
-                format!("user {} removed", done.id)
-            })
+            // The caller may be allowed to remove users but not to list them.
+            let users = client.users().await.map(|answer| answer.data.users).unwrap_or_default();
+            let answer = client.delete_user(&name).await?;
+            if let Some(user) = users.iter().find(|user| user.username == name) {
+                note_external(
+                    user,
+                    "creates the user again at the next login, unlike after `bngctl user disable`",
+                );
+            }
+            output::answer(json, &answer, |done| format!("user {} removed", done.id))
         }
     }
 }
 
+fn note_external(user: &UserInfo, effect: &str) {
+    if user.auth_provider != "local" {
+        output::notice(format!("note: {} {effect}", user.auth_provider));
+    }
+}
+
+async fn set_enabled(
+    json: bool,
+    client: &Client,
+    name: &str,
+    is_enabled: bool,
+) -> Result<(), CliError> {
+    let request = UserUpdate { enabled: Some(is_enabled), ..UserUpdate::default() };
+    output::answer(json, &client.update_user(name, &request).await?, |user| {
+        format!("user {} is {}", user.username, if user.enabled { "enabled" } else { "disabled" })
+    })
+}
+
 fn table(users: &[UserInfo]) -> String {
-    let mut table = output::table(&["USER", "ROLE", "ENABLED", "2FA", "ADDED"])
+    let mut table = output::table(&["USER", "ROLE", "ENABLED", "2FA", "ADDED", "LOGIN"])
         .csv_title("2FA", "SECOND FACTOR");
     for user in users {
         table.add_row([
@@ -107,6 +153,7 @@ fn table(users: &[UserInfo]) -> String {
             yes_no(user.enabled).to_owned(),
             yes_no(user.totp_enabled).to_owned(),
             or_dash(user.created_at.map(time)),
+            user.auth_provider.clone(),
         ]);
     }
     output::rows(&table)

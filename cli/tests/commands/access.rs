@@ -11,13 +11,14 @@ async fn users_roles_and_keys_are_listed_made_and_removed() {
     let passwd = site.with_stdin(&["user", "passwd", "eve"], "another password\n");
     assert_output(&passwd, "user eve has a new password; existing logins are revoked");
     assert_output(&site.ok(&["user", "role", "eve", "viewer"]), "user eve has role viewer");
+    assert_output(&site.ok(&["user", "disable", "eve"]), "user eve is disabled");
     assert_table(
         &site.ok(&["user", "list"]),
         &[],
         "
-USER  ROLE  ENABLED  2FA  ADDED
-ann  admin  yes  no  *
-eve  viewer  yes  no  *",
+USER  ROLE  ENABLED  2FA  ADDED  LOGIN
+ann  admin  yes  no  *  local
+eve  viewer  no  no  *  local",
     );
     assert_table(
         &site.ok(&["audit", "--limit", "2"]),

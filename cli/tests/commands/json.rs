@@ -57,6 +57,8 @@ const COMMANDS: &[(&str, &str)] = &[
     ("user add", "oli"),
     ("user passwd", "oli"),
     ("user role", "oli viewer"),
+    ("user disable", "oli"),
+    ("user enable", "oli"),
     ("user list", ""),
     ("user remove", "oli"),
     ("role list", ""),

@@ -32,8 +32,8 @@ more: --before 7-1",
         (
             &["user", "list"],
             "
-USER  ROLE    ENABLED  2FA  ADDED
-tom   viewer  yes      yes  2023-11-14T22:13:20Z",
+USER  ROLE    ENABLED  2FA  ADDED                 LOGIN
+tom   viewer  yes      yes  2023-11-14T22:13:20Z  local",
         ),
         (
             &["policy", "waiting"],

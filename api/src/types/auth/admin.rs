@@ -21,7 +21,7 @@ pub struct UserInfo {
     pub enabled: bool,
     /// Whether 2FA is enabled.
     pub totp_enabled: bool,
-    /// Always `local`.
+    /// `local`, `radius`, or the name of a single sign-on provider.
     pub auth_provider: String,
     /// Creation time (Unix seconds); null if unknown.
     pub created_at: Option<u64>,
