@@ -47,7 +47,6 @@ const STAGES: &[&[&[Step]]] = &[
             Step::new("lab: radius", steps::radius),
             Step::new("lab: console", steps::console),
             Step::new("lab: core", steps::core),
-            Step::new("lab: l2tp", steps::l2tp),
             Step::new("lab: noc", steps::noc),
         ],
         &[
@@ -56,6 +55,7 @@ const STAGES: &[&[&[Step]]] = &[
             Step::new("lab: routed", steps::routed),
             Step::new("lab: addons", steps::addons),
             Step::new("lab: site", steps::site),
+            Step::new("lab: l2tp", steps::l2tp),
         ],
     ],
 ];
