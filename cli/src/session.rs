@@ -379,7 +379,7 @@ fn shaper(s: &SubscriberDetail) -> String {
 fn traffic(bytes: u64, packets: u64, dropped: u64) -> String {
     match dropped {
         0 => format!("{bytes} bytes, {packets} packets"),
-        _ => format!("{bytes} bytes, {packets} packets, {dropped} dropped (rate limit)"),
+        _ => format!("{bytes} bytes, {packets} packets, {dropped} dropped (rate or shared limit)"),
     }
 }
 

@@ -89,8 +89,11 @@ async fn libreqos_devices_become_customers_with_their_guarantees() {
     assert!(report.contains("line 5 is left out: it has no MAC address"), "{report}");
     let plans = site.ok(&["subscriber", "list", "--csv", "--columns", "user,plan"]);
     assert!(plans.contains("07:01,libreqos-min-2125kbit-1mbit\n02:00:00:00:07:02,gold"), "{plans}");
-    let refusal = site.fails(6, &["limit", "set", "Agua-Fria", "--down", "2M"]);
-    assert!(refusal.contains("guaranteed 2125kbit"), "{refusal}");
+    let (code, out, warnings) = site.run(&["limit", "set", "Agua-Fria", "--down", "2M"]);
+    assert!(
+        code == 0 && format!("{out}{warnings}").contains("guaranteed 2125kbit"),
+        "{out}{warnings}"
+    );
 
     site.ok(&["limit", "set", "Agua-Fria", "--down", "3M", "--user", "02-00-00-00-07-03"]);
     let more = site.file("more.csv", "mac,plan\n02:00:00:00:07:03,libreqos-min-2125kbit-1mbit\n");

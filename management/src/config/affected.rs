@@ -51,7 +51,12 @@ pub(super) fn new_warnings(state: &State, compiled: &Compiled) -> Vec<FieldError
     let new = all(after, config).into_iter().filter(|warning| !known.contains(warning));
     let deletion = deletion_warning(&running.assignment_log, &config.assignment_log, state);
     let tunnels = super::l2tp::tunnel_warnings(state, after, &config.l2tp);
-    new.chain(deletion).chain(core_warnings(state, after)).chain(tunnels).collect()
+    let guarantees = super::limits::shortfalls(config, state, after, |_| true);
+    new.chain(deletion)
+        .chain(core_warnings(state, after))
+        .chain(tunnels)
+        .chain(guarantees)
+        .collect()
 }
 
 fn core_of(group: &Group) -> Option<ipnet::Ipv4Net> {

@@ -4,10 +4,11 @@ use super::stored::{self, CONFIRM, Confirm};
 use super::tree::Tree;
 use crate::subscribers::limits::survey::Survey;
 use api::types::config::{LimitNode, LimitTree, path};
+use api::types::libreqos::is_guarantee_plan;
 use api::types::{Configuration, FieldError};
 use gateway::context::NodeContext;
 use gateway::settings::limit_tree;
-use model::{Collection, Line};
+use model::{Collection, Line, Subscriber};
 use raft_store::State;
 
 /// Maximum number of errors, as for the rest of the configuration.
@@ -23,19 +24,32 @@ fn is_rollback(tree: &Tree, state: &State) -> bool {
 
 /// Returns an error for each rate that is below the guarantees of the customers in its limit and in those below.
 ///
-/// Customers are added without a commit, so a limit may be short already. That blocks only a commit that makes it worse.
+/// The guarantees from LibreQoS do not count: their import replaces them only after the commit of the new rates.
 pub(super) fn guarantee_errors(
     (tree, config): (&Tree, &Configuration),
     before: &State,
     after: &State,
 ) -> Vec<FieldError> {
+    let errors = shortfalls(config, before, after, |customer| !is_guarantee_plan(&customer.plan));
+    if errors.is_empty() || is_rollback(tree, before) { Vec::new() } else { errors }
+}
+
+/// Names the rates that are below the guarantees of the customers that `counts` selects.
+///
+/// Customers are added without a commit, so a limit may be short already. It is named only if the commit makes that worse.
+pub(super) fn shortfalls(
+    config: &Configuration,
+    before: &State,
+    after: &State,
+    counts: fn(&&Subscriber) -> bool,
+) -> Vec<FieldError> {
     let has_guarantees = after.plans().plans.iter().any(|plan| plan.guaranteed.is_some());
-    if config.limits.is_empty() || !has_guarantees || is_rollback(tree, before) {
+    if config.limits.is_empty() || !has_guarantees {
         return Vec::new();
     }
     let (old_tree, (new_tree, _)) = (limit_tree(before), LimitTree::compile(&config.limits));
     let [old, new] = [(before, &*old_tree), (after, &new_tree)]
-        .map(|(state, tree)| Survey::of_customers(state.subscribers(), state, tree));
+        .map(|(state, tree)| Survey::of_customers(state.subscribers().filter(counts), state, tree));
     let mut errors = Vec::new();
     for limit in new_tree.limits() {
         let shortfall =

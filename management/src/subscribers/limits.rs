@@ -102,7 +102,10 @@ impl Report {
 
     fn status(&self, limit: &LimitNode) -> LimitStatus {
         let (members, config) = (self.survey.members(limit), &self.settings.config);
-        let warnings = [members.split(limit, &self.state), members.excess_guarantee(limit)];
+        let warnings = [
+            members.split(limit, &self.state),
+            members.excess_guarantee(limit).or_else(|| members.exhausted(limit)),
+        ];
         LimitStatus {
             name: limit.name.clone(),
             description: config

@@ -13,6 +13,7 @@ use gateway::settings::limit_tree;
 use model::{Rate, Subscriber};
 use raft_store::{LEVEL_PLANS, State};
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
 
 /// Rows between two reports of progress.
 const PROGRESS_ROWS: usize = 1000;
@@ -28,6 +29,8 @@ pub struct ImportPlan {
     pub suspended: BTreeSet<String>,
     /// The line of each customer, to find one that is listed twice.
     lines: BTreeMap<String, u64>,
+    /// The lines whose address another customer has now, with that customer.
+    taken: Vec<(u64, Ipv4Addr, String)>,
     unknown_plans: BTreeSet<String>,
     plans: BTreeMap<String, Option<String>>,
     /// The new and changed customers by name, if there are shared limits.
@@ -64,7 +67,11 @@ fn differences(old: &Subscriber, new: &Subscriber) -> String {
         ("password", old.password != new.password),
         ("state", (old.is_suspended, old.is_restricted) != (new.is_suspended, new.is_restricted)),
         (
-            if new.rate.is_some() { "plan, which its own rates override" } else { "plan" },
+            if new.rate.is_some() && !is_guarantee_plan(&new.plan) {
+                "plan, which its own rates override"
+            } else {
+                "plan"
+            },
             old.plan != new.plan,
         ),
         ("rates", old.rate != new.rate),
@@ -125,9 +132,22 @@ impl ImportPlan {
             let errors = plan.add(state, row, present_columns).err().into_iter().flatten();
             plan.report.errors.extend(errors.map(|e| line_error(line, &e.path, e.message)));
         }
+        plan.check_addresses();
         plan.report.errors.truncate(ERRORS_MAX);
         plan.check_guarantees(state);
         plan
+    }
+
+    /// Reports the addresses that belong to customers outside the file.
+    fn check_addresses(&mut self) {
+        for (line, address, holder) in &self.taken {
+            let why = format!(
+                "{address} belongs to the customer {holder}: remove or change that one first"
+            );
+            self.report.errors.extend(
+                (!self.lines.contains_key(holder)).then(|| line_error(*line, "address", why)),
+            );
+        }
     }
 
     /// Names the shared limits whose customers are guaranteed more than their rate after the import.
@@ -208,6 +228,10 @@ impl ImportPlan {
             return Ok(());
         }
         self.count(existing.as_ref(), &new);
+        let holder = new.address.and_then(|address| Some((address, state.reserved_for(address)?)));
+        let holder =
+            holder.filter(|(_, holder)| *holder != username && state.customer(holder).is_some());
+        self.taken.extend(holder.map(|(address, holder)| (line, address, holder.to_owned())));
         if let Some(planned) = &mut self.planned {
             planned.insert(username.clone(), new.clone());
         }

@@ -64,6 +64,14 @@ impl Members {
         )
     }
 
+    /// Returns a warning if the guarantees are exactly the limit's rate.
+    pub(super) fn exhausted(&self, limit: &LimitNode) -> Option<String> {
+        let mut rates = directions(limit.rate).into_iter().zip(self.guaranteed_bps);
+        rates.any(|(rate, guaranteed)| rate > 0 && rate == guaranteed).then(|| {
+            "its members' guarantees take its whole rate, and can leave the others almost nothing".to_owned()
+        })
+    }
+
     /// Returns a warning if the limit cannot keep its members' guarantees.
     pub(super) fn excess_guarantee(&self, limit: &LimitNode) -> Option<String> {
         let listed = Self { guaranteed_bps: self.listed_bps, ..Self::default() };

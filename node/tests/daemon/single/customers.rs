@@ -52,9 +52,12 @@ async fn a_customer_import_is_all_or_nothing() {
     assert_eq!(state().subscriber("jürgen").unwrap().rate, user.rate);
 
     let clash = "user,password,ip\na,x,100.64.200.7\nb,x,192.0.2.1\n";
-    assert_eq!(import_errors(&client, clash.as_bytes()).await, ["line 3, address"]);
+    assert_eq!(
+        import_errors(&client, clash.as_bytes()).await,
+        ["line 3, address", "line 2, address"]
+    );
     let taken = import(&client, clash.replace("192.0.2.1", "").as_bytes(), false).await;
-    assert!(taken.unwrap_err().to_string().contains("\"a\""), "the error names the customer");
+    assert!(taken.unwrap_err().to_string().contains("customer 02:00:00:00:00:aa"));
     assert_eq!(state().subscribers().count(), before + 2);
 }
 

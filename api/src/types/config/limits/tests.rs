@@ -68,7 +68,7 @@ fn the_strongest_match_decides_a_sessions_limit() {
         ("port", json!({ "ports": ["port1"] }), LimitMatch::Port),
     ];
     let others = json!({
-        "usernames": ["an"], "networks": ["100.64.3.8/29", "203.0.113.9"], "ports": ["port1"],
+        "usernames": ["an"], "networks": ["100.64.3.8/29", "203.0.113.17"], "ports": ["port1"],
         "circuit_ids": ["olt1 0/3/70", "0/3"], "vlans": "20,199,201",
     });
     let mut limits = Map::from_iter([("others".to_owned(), others)]);

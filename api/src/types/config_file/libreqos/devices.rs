@@ -153,7 +153,14 @@ impl Reader<'_> {
         let mac = Member::mac(self.columns.cell(row, "mac"));
         self.site.customers += usize::from(mac.is_some());
         self.without_mac += usize::from(mac.is_none());
-        if members.is_empty() { Vec::from_iter(mac) } else { members }
+        if members.is_empty() {
+            return Vec::from_iter(mac);
+        }
+        // A limit that lists it from an earlier file would outrank the addresses.
+        if let Some(mac) = mac {
+            self.members.entry(mac).or_default();
+        }
+        members
     }
 
     fn read_guarantee(&mut self, row: &Row) {

@@ -159,6 +159,15 @@ fn a_later_file_moves_devices_and_keeps_other_settings() {
 }
 
 #[test]
+fn a_device_that_gets_an_address_leaves_the_limit_that_has_its_mac() {
+    let row =
+        |parent, address| format!("{HEADER},,,,{parent},02:00:00:00:00:09,{address},,1,1,9,9,");
+    let tree = then(valid(NETWORK).0, row("Valley", "")).0;
+    assert_eq!(tree["limits"]["Valley"]["macs"], json!(["02:00:00:00:00:09"]));
+    assert_eq!(then(tree, row("Hill Site", "10.0.0.1")).0["limits"]["Valley"]["macs"], Value::Null);
+}
+
+#[test]
 fn faulty_rows_are_reported_by_line() {
     let rows = "1,,,,Valley,,10.0.0.1,,1,1,9,9,\n1,,,,Hill Site,,10.0.0.1,,1,1,9,9,\n2,,,,Valley,,10.0.0.256,,slow,1,9,9,\n3,,,,Valley\n";
     let (tree, report) = then(valid(NETWORK).0, format!("{HEADER}{rows}"));
