@@ -273,14 +273,18 @@ impl Daemon {
             }
             Err(_) => self.hand_over().await,
         }
+        self.shut_down(matches!(ended, Err(DaemonError::Restart(_)))).await;
+        ended
+    }
+
+    async fn shut_down(&self, is_restart: bool) {
         if let Some(member) = self.member.get() {
             member.context.store.clone().shutdown().await;
-            if matches!(ended, Err(DaemonError::Restart(_))) {
+            if is_restart {
                 gateway::services::snmpd::stop_unit(&member.context).await;
             }
         }
         self.live.save(&self.config.data_dir);
-        ended
     }
 
     /// Resumes the cluster membership stored in the data directory. A concurrent init or join waits for the lock; one

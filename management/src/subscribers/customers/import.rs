@@ -138,6 +138,18 @@ impl ImportPlan {
         plan
     }
 
+    /// Keeps what the checks of the whole file need of a new or changed customer.
+    fn keep_for_checks(&mut self, state: &State, line: u64, new: &Subscriber) {
+        if let Some(address) = new.address
+            && let Some(holder) = state.reserved_for(address).filter(|name| *name != new.username)
+        {
+            self.taken.push((line, address, holder.to_owned()));
+        }
+        if let Some(planned) = &mut self.planned {
+            planned.insert(new.username.clone(), new.clone());
+        }
+    }
+
     /// Reports the addresses that belong to customers outside the file.
     fn check_addresses(&mut self) {
         for (line, address, holder) in &self.taken {
@@ -228,13 +240,7 @@ impl ImportPlan {
             return Ok(());
         }
         self.count(existing.as_ref(), &new);
-        let holder = new.address.and_then(|address| Some((address, state.reserved_for(address)?)));
-        let holder =
-            holder.filter(|(_, holder)| *holder != username && state.customer(holder).is_some());
-        self.taken.extend(holder.map(|(address, holder)| (line, address, holder.to_owned())));
-        if let Some(planned) = &mut self.planned {
-            planned.insert(username.clone(), new.clone());
-        }
+        self.keep_for_checks(state, line, &new);
         // A disabled batch user is exported as suspended, and enabling it must remain enough to let it in.
         let wanted = request
             .state
