@@ -24,13 +24,13 @@
 #define LOAD_FULL 1024ll
 
 /*
- * A limit is adjusted once in a period. That is long enough for a few packets at its rate, and a tenth of the time that its
+ * A limit is adjusted once in a period. That is long enough for a few packets at its rate, and an eighth of the time that its
  * members' buckets hold: they delay the effect of a share by that much, so a faster controller would oscillate.
  */
 #define PERIOD_MIN_NS (10 * MS)
 #define PERIOD_MAX_NS (250 * MS)
 #define PERIOD_BYTES (4 * 1514)
-#define PERIODS_PER_BUCKET 10
+#define PERIODS_PER_BUCKET 8
 #define AVERAGED 8 /* samples in the moving average of the members' periods */
 #define LIMIT_IDLE_NS (1000 * MS) /* after this long without a packet, the share is full again */
 #define QUEUE_TARGET_PERIODS 3
@@ -47,6 +47,7 @@
 #define SHARE_DEPTH_BYTES_MAX (1 << 30)
 /* A bucket's time is counted in units of 1,024 ns. */
 #define BUCKET_TIME_SHIFT 10
+#define BUCKET_LEVEL_SHIFT 25 /* leaves room for a GSO packet in the smallest bucket */
 #define BUCKET_SECOND (1000 * MS >> BUCKET_TIME_SHIFT)
 
 /* Every member keeps 1/64 of its slowest limit, up to this rate, even if others' guarantees fill that limit. */
@@ -181,8 +182,9 @@ static __always_inline void end_batch(struct limit_view *view, __u32 at, __u64 n
 }
 
 /*
- * Like police_rate(), but returns bytes. The bucket has the time of its last packet, and below that its backlog in bytes.
- * A backlog in time would have been charged at an earlier share, and so would delay the effect of a new one.
+ * Like police_rate(), but returns bytes. The bucket has the time of its last packet, and below that its backlog as a part of its
+ * depth, so that a new share leaves it as full as it was. A backlog in time would block a slow member long after its share has
+ * risen, and one in bytes would turn each change of a fast member's depth into a burst.
  */
 static __always_inline __s64 police_backlog(__u64 *bucket, __u32 bytes, __u64 bps, __s64 depth_bytes, __u64 now)
 {
@@ -192,9 +194,11 @@ static __always_inline __s64 police_backlog(__u64 *bucket, __u32 bytes, __u64 bp
 		/* Another CPU may have read the clock a little later. */
 		__u32 time = now >> BUCKET_TIME_SHIFT, passed = time - (old >> 32) + BUCKET_SECOND;
 		__u64 drained = (__u64)clamped((__s64)passed - BUCKET_SECOND, 0, 8 * BUCKET_SECOND) * (bps >> 3) / BUCKET_SECOND;
-		__s64 backlog = (__u32)old > drained ? (__u32)old - drained : 0;
+		__u64 before = (__u64)(__u32)old * depth_bytes >> BUCKET_LEVEL_SHIFT;
+		__s64 backlog = before > drained ? before - drained : 0;
+		__u32 level = ((__u64)(backlog + bytes) << BUCKET_LEVEL_SHIFT) / (__u64)depth_bytes;
 
-		if (backlog > depth_bytes || __sync_val_compare_and_swap(bucket, old, (__u64)time << 32 | (backlog + bytes)) == old)
+		if (backlog > depth_bytes || __sync_val_compare_and_swap(bucket, old, (__u64)time << 32 | level) == old)
 			return depth_bytes - backlog;
 	}
 	return depth_bytes;
