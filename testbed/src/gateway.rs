@@ -73,8 +73,10 @@ pub struct Variant {
     pub logins_per_s: u32,
     /// Number of routes to the core besides the default route.
     pub routes: u32,
-    /// Whether Tandem has a tree of shared limits, samples packets and counts the ports' frames.
+    /// Whether Tandem has a tree of shared limits and samples packets.
     pub is_monitored: bool,
+    /// Whether Tandem counts the ports' frames, as it does for SNMP.
+    pub counts_ports: bool,
 }
 
 /// Traffic direction: upstream or downstream.
@@ -250,6 +252,7 @@ impl Gateway {
         if self.variant.is_monitored {
             monitor(&plane, &mut sessions)?;
         }
+        plane.set_port_counting(self.variant.counts_ports)?;
         plane.reconcile(&sessions).await?;
         plane.set_fence(GROUP, boottime_now() + FENCE)?;
         Ok(plane)
@@ -326,7 +329,7 @@ impl Gateway {
     }
 }
 
-/// Spreads sessions over the lowest level of a tree of limits that are never full, and turns on sampling and port counters.
+/// Spreads sessions over the lowest level of a tree of limits that are never full, and turns on sampling.
 fn monitor(plane: &Dataplane, sessions: &mut [SessionEntry]) -> Result<()> {
     let name = |level: usize, n: usize| format!("{level}-{}", n % LIMITS[level]);
     let limit = |level: usize, n| SharedLimit {
@@ -339,8 +342,7 @@ fn monitor(plane: &Dataplane, sessions: &mut [SessionEntry]) -> Result<()> {
     for (n, session) in sessions.iter_mut().enumerate() {
         session.limit = ids.get(&name(LIMITS.len() - 1, n)).copied();
     }
-    plane.set_sampling(SAMPLING)?;
-    Ok(plane.set_port_counting(true)?)
+    Ok(plane.set_sampling(SAMPLING)?)
 }
 
 /// Returns `ip` commands for /24s that are spread over the unicast addresses, except the /8s that the gateway uses.

@@ -69,6 +69,7 @@ const CAKE: &str = "Tandem, PPPoE, NAT, cake";
 const PROVIDER_PLAIN: &str = "plain kernel routing, provider";
 const PROVIDER: &str = "Tandem, provider";
 const LIMITS: &str = "Tandem, provider, limits, sampling";
+const SNMP: &str = "Tandem, provider, the same, SNMP";
 const BUSY_PLAIN: &str = "plain kernel routing, busy";
 const BUSY: &str = "Tandem, busy";
 const NFT_NEW_FLOWS: &str = "kernel, port blocks, new flows";
@@ -109,10 +110,13 @@ fn variants(
         logins_per_s: 0,
         routes: 0,
         is_monitored: false,
+        counts_ports: false,
     })
     .to_vec();
     let base = all.iter().find(|variant| variant.name == PROVIDER).copied();
-    all.extend(base.map(|base| Variant { name: LIMITS, is_monitored: true, ..base }));
+    for (name, counts_ports) in [(LIMITS, false), (SNMP, true)] {
+        all.extend(base.map(|base| Variant { name, is_monitored: true, counts_ports, ..base }));
+    }
     for (base, name, logins_per_s) in
         [(PROVIDER_PLAIN, BUSY_PLAIN, 0), (PROVIDER, BUSY, BUSY_LOGINS_PER_S)]
     {

@@ -75,6 +75,7 @@ pub(super) fn run(subscribers: usize) -> Result<Forwarding> {
         flows_each: 1,
         logins_per_s: 0,
         is_monitored: false,
+        counts_ports: false,
         routes: 0,
     };
     let mut drops = Drops::load().context("cannot load an eBPF program")?;

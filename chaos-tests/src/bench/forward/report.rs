@@ -2,14 +2,14 @@
 
 use super::{
     BUSY, BUSY_PLAIN, CAKE, Costs, LIMITS, NEW_FLOWS, NFT_NAT, NFT_NEW_FLOWS, PLAIN, PROVIDER,
-    PROVIDER_PLAIN, TANDEM_IPOE_NAT, TANDEM_L2TP_NAT, TANDEM_PPPOE, TANDEM_PPPOE_NAT,
+    PROVIDER_PLAIN, SNMP, TANDEM_IPOE_NAT, TANDEM_L2TP_NAT, TANDEM_PPPOE, TANDEM_PPPOE_NAT,
 };
 use serde::Serialize;
 use std::collections::BTreeMap;
 use testbed::gateway::Direction::{self, Down, Up};
 
 /// Rows by the start of their keys.
-const ROWS: [(&str, &str); 12] = [
+const ROWS: [(&str, &str); 13] = [
     ("plain_", PLAIN),
     ("nft_nat_", NFT_NAT),
     ("pppoe_", TANDEM_PPPOE),
@@ -22,6 +22,7 @@ const ROWS: [(&str, &str); 12] = [
     ("l2tp_nat_", TANDEM_L2TP_NAT),
     ("cake_", CAKE),
     ("limits_", LIMITS),
+    ("snmp_", SNMP),
 ];
 /// Rows without a downstream direction, by their keys.
 const UPSTREAM_ROWS: [(&str, &str); 2] =
