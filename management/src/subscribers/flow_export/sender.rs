@@ -146,23 +146,47 @@ impl Task {
 
 #[cfg(test)]
 mod tests {
+    use super::super::table::Record;
     use super::*;
+    use dataplane::SampledFlow;
 
     #[tokio::test]
-    async fn an_export_is_queued_at_once_and_counted_as_it_is_sent() {
+    async fn exports_of_several_bursts_are_queued_at_once_and_arrive_whole() {
+        const FLOWS: u16 = 1000;
         let collector = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         let config = FlowCollectorConfig {
             address: "127.0.0.1".to_owned(),
             port: Some(collector.local_addr().unwrap().port()),
             ..FlowCollectorConfig::default()
         };
+        let flow = |port| SampledFlow {
+            source: ([100, 64, 0, 1], port).into(),
+            destination: ([192, 0, 2, 1], 53).into(),
+            protocol: 17,
+            class: 0,
+            input: 1,
+            output: 2,
+            is_down: false,
+        };
+        let flows =
+            Arc::new(Flows::from_iter((0..FLOWS).map(|port| (flow(port), Record::default()))));
         let encoder = || Encoder::new(&config, 1, model::NodeId(1), clock::wall());
-        let templates = encoder().encode(&Flows::new(), clock::wall()).len() as u64;
+        let datagrams = 2 * encoder().encode(&flows, clock::wall()).len();
+        assert!(datagrams > 2 * BURST, "{datagrams}");
         let sender = Sender::start("a", config.clone(), encoder(), Arc::default());
-        sender.queue(Arc::default()).await.unwrap();
-        sender.queue(Arc::default()).await.unwrap();
+        sender.queue(flows.clone()).await.unwrap();
+        sender.queue(flows).await.unwrap();
         assert_eq!(sender.progress.borrow().status.datagrams, 0, "the reader has not waited");
+        let receive = async {
+            for _ in 0..datagrams {
+                collector.recv(&mut [0; 1500]).await.unwrap();
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(60), receive).await.unwrap();
         let status = sender.finish().await.status;
-        assert_eq!((status.datagrams, status.records, status.errors), (2 * templates, 0, 0));
+        assert_eq!(
+            (status.datagrams, status.records, status.errors),
+            (datagrams as u64, 2 * u64::from(FLOWS), 0)
+        );
     }
 }
