@@ -74,7 +74,7 @@ pub use ids::{
 pub use ipsec::{IpsecConfig, IpsecTunnelConfig};
 pub use ipv6::Ipv6Config;
 pub use l2tp::{L2tpConfig, LacConfig};
-pub use limits::{LimitConfig, LimitNode, LimitTree, RateExemptConfig};
+pub use limits::{LimitConfig, LimitNode, LimitTree, RateExemptConfig, username_key};
 pub use mail::{MailConfig, MailEvent, MailTls};
 pub use node::{InterfaceConfig, InterfaceLabel, NodeConfig, VlanConfig};
 pub use ntp::{TimeConfig, TimeSourceConfig, network};

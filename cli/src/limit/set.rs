@@ -3,11 +3,12 @@
 use crate::error::CliError;
 use crate::{config, output};
 use api::Client;
-use api::model::{IpNet, MacAddr, fold_name, parse_rate};
-use api::types::config::{LimitConfig, NOT_A_NAME, is_plain_name, path, rate_text};
-use api::types::local_user::customer_name;
+use api::model::{MacAddr, fold_name, parse_rate};
+use api::types::config::{
+    LimitConfig, NOT_A_NAME, is_plain_name, network, path, rate_text, username_key,
+};
 use serde_json::json;
-use std::net::IpAddr;
+use std::collections::BTreeSet;
 
 #[derive(clap::Args)]
 pub(crate) struct SetArgs {
@@ -50,12 +51,9 @@ pub(crate) struct SetArgs {
 
 /// Returns the same text for all spellings of a MAC address, network or port.
 fn canonical(text: &str) -> String {
-    let network = text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
-    match (network, text.parse::<MacAddr>()) {
-        (Ok(network), _) => network.trunc().to_string(),
-        (_, Ok(mac)) => mac.to_string(),
-        (Err(_), Err(_)) => fold_name(text).into_owned(),
-    }
+    let as_mac = || Some(text.parse::<MacAddr>().ok()?.to_string());
+    let as_network = network(text).map(|network| network.trunc().to_string());
+    as_network.or_else(as_mac).unwrap_or_else(|| fold_name(text).into_owned())
 }
 
 impl SetArgs {
@@ -78,24 +76,20 @@ impl SetArgs {
         for (given, list, key) in [
             (self.port, &mut limit.ports, canonical as fn(&str) -> String),
             (self.circuit_id, &mut limit.circuit_ids, str::to_owned),
-            (self.user, &mut limit.usernames, |name| customer_name(&fold_name(name))),
+            (self.user, &mut limit.usernames, username_key),
             (self.mac, &mut limit.macs, canonical),
             (self.network, &mut limit.networks, canonical),
         ] {
-            for member in given {
-                let own = key(&member);
-                match (list.iter().any(|other| key(other) == own), self.remove) {
-                    (false, false) => list.push(member),
-                    (true, false) => {}
-                    (true, true) => list.retain(|other| key(other) != own),
-                    (false, true) => {
-                        let at = path(&["limits", &self.name]);
-                        let why = format!(
-                            "the limit does not list {member:?}; see `bngctl config show {at}`"
-                        );
-                        return Err(CliError::Refused(why));
-                    }
-                }
+            let mut listed = BTreeSet::from_iter(list.iter().map(|member| key(member)));
+            if !self.remove {
+                list.extend(given.into_iter().filter(|member| listed.insert(key(member))));
+            } else if let Some(member) = given.iter().find(|member| !listed.remove(&key(member))) {
+                let at = path(&["limits", &self.name]);
+                let why =
+                    format!("the limit does not list {member:?}; see `bngctl config show {at}`");
+                return Err(CliError::Refused(why));
+            } else {
+                list.retain(|member| listed.contains(&key(member)));
             }
         }
         Ok(())

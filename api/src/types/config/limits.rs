@@ -5,6 +5,7 @@ mod members;
 mod tests;
 mod tree;
 
+pub use members::username_key;
 pub use tree::{LimitNode, LimitTree};
 
 use super::{Configuration, is_default, network};

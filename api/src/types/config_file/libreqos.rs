@@ -13,6 +13,7 @@ use crate::types::Configuration;
 use crate::types::config::is_plain_name;
 use crate::types::libreqos::shaped_devices;
 use sha2::{Digest as _, Sha256};
+use std::collections::BTreeMap;
 
 /// Maximum length of a derived name, without its suffix.
 const STEM_BYTES_MAX: usize = 56;
@@ -78,4 +79,12 @@ fn description(limit: &str, node: &str, id: Option<&str>) -> Option<String> {
 /// Returns the node's name and ID, if a description has both.
 fn name_and_id(description: &str) -> Option<(&str, &str)> {
     description.strip_suffix(']')?.rsplit_once(" [")
+}
+
+/// Returns the names of the limits by the IDs of their nodes.
+fn limits_by_id(config: &Configuration) -> BTreeMap<&str, &str> {
+    let limits = config.limits.iter();
+    limits
+        .filter_map(|(name, limit)| Some((name_and_id(&limit.description)?.1, name.as_str())))
+        .collect()
 }

@@ -41,7 +41,8 @@ fn non_empty(text: &str) -> Result<&str, Fault> {
 }
 
 /// Returns the same text for all spellings of a username, which may be a MAC address.
-fn name_key(name: &str) -> String {
+#[must_use]
+pub fn username_key(name: &str) -> String {
     customer_name(&fold_name(name))
 }
 
@@ -97,7 +98,7 @@ impl Members {
     }
 
     fn add_username(&mut self, text: &str, position: usize) -> Result<(), Fault> {
-        claim(&mut self.usernames, non_empty(&name_key(text))?.to_owned(), position)
+        claim(&mut self.usernames, non_empty(&username_key(text))?.to_owned(), position)
     }
 
     fn add_mac(&mut self, text: &str, position: usize) -> Result<(), Fault> {
@@ -142,7 +143,7 @@ impl Members {
     }
 
     fn of_name(&self, name: &str) -> Option<usize> {
-        let key = (!self.usernames.is_empty()).then(|| name_key(name))?;
+        let key = (!self.usernames.is_empty()).then(|| username_key(name))?;
         self.usernames.get(&key).copied()
     }
 

@@ -1,17 +1,16 @@
 //! `ShapedDevices.csv`: a row for each device, with its circuit, parent node, addresses and rates.
 
 use super::super::site::{Origin, Site, UNSUPPORTED};
-use super::{limit_name, name_and_id, normalised};
+use super::{limit_name, limits_by_id, name_and_id, normalised};
 use crate::error::ApiError;
 use crate::table::{Row, Table, title_key};
 use crate::types::Configuration;
-use crate::types::config::rate_text;
+use crate::types::config::{network, rate_text};
 use crate::types::libreqos::{guarantee_plan, megabits};
 use crate::types::syntax::{file_error, invalid_line};
 use ipnet::IpNet;
 use model::{MacAddr, Rate};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 
 /// The normalised titles of all versions, without `mbps`, that this or the customer import reads, or that only label a row.
 const KNOWN: &str = "id circuitid circuitname deviceid devicename hostname ap parentnode parentnodeid anchornodeid mac ipv4 ipv6 \
@@ -54,8 +53,7 @@ enum Member {
 
 impl Member {
     fn network(text: &str) -> Option<Self> {
-        let network = text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
-        Some(Self::Network(network.ok()?.trunc()))
+        Some(Self::Network(network(text)?.trunc()))
     }
 
     fn mac(text: &str) -> Option<Self> {
@@ -72,12 +70,11 @@ struct Limits<'a> {
 
 impl<'a> Limits<'a> {
     fn of(candidate: &'a Configuration) -> Self {
-        let mut this = Self { candidate, by_node: BTreeMap::new(), by_id: BTreeMap::new() };
+        let mut this = Self { candidate, by_node: BTreeMap::new(), by_id: limits_by_id(candidate) };
         for (name, limit) in &candidate.limits {
             this.by_node.entry(&limit.description).or_default().push(name);
-            if let Some((node, id)) = name_and_id(&limit.description) {
+            if let Some((node, _)) = name_and_id(&limit.description) {
                 this.by_node.entry(node).or_default().push(name);
-                this.by_id.insert(id, name);
             }
         }
         this

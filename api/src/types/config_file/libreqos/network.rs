@@ -2,7 +2,7 @@
 
 use super::super::site::{Origin, Site, UNSUPPORTED, keyword};
 use super::json::{self, Lines};
-use super::{description, limit_name, name_and_id, normalised, with_suffix};
+use super::{description, limit_name, limits_by_id, name_and_id, normalised, with_suffix};
 use crate::error::ApiError;
 use crate::table::title_key;
 use crate::types::Configuration;
@@ -270,10 +270,7 @@ pub(super) fn read(text: &str, candidate: &Configuration, site: &mut Site) -> Re
         ));
     }
     let Reader { site, names, ids, .. } = reader;
-    let limits = candidate.limits.iter();
-    let by_id = limits
-        .filter_map(|(name, limit)| Some((name_and_id(&limit.description)?.1, name.as_str())))
-        .collect();
+    let by_id = limits_by_id(candidate);
     let mut writer = Writer { candidate, site, names, ids, by_id, added: BTreeSet::new() };
     let none = [UNLIMITED; 2];
     let top = Place { parent: None, depth: 0, above: none, cap: none, path: String::new() };
