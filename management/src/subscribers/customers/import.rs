@@ -62,12 +62,14 @@ fn plan_spellings(state: &State) -> BTreeMap<String, Option<String>> {
 }
 
 /// Returns the names of the fields that differ.
-fn differences(old: &Subscriber, new: &Subscriber) -> String {
+fn differences(state: &State, old: &Subscriber, new: &Subscriber) -> String {
+    let plan = state.plans().get(&new.plan);
+    let has_plan_rate = plan.is_none_or(|plan| plan.down_bps.or(plan.up_bps).is_some());
     let fields = [
         ("password", old.password != new.password),
         ("state", (old.is_suspended, old.is_restricted) != (new.is_suspended, new.is_restricted)),
         (
-            if new.rate.is_some() && !is_guarantee_plan(&new.plan) {
+            if new.rate.is_some() && has_plan_rate {
                 "plan, which its own rates override"
             } else {
                 "plan"
@@ -239,7 +241,7 @@ impl ImportPlan {
             self.report.unchanged += 1;
             return Ok(());
         }
-        self.count(existing.as_ref(), &new);
+        self.count(state, existing.as_ref(), &new);
         self.keep_for_checks(state, line, &new);
         // A disabled batch user is exported as suspended, and enabling it must remain enough to let it in.
         let wanted = request
@@ -278,12 +280,12 @@ impl ImportPlan {
         }
     }
 
-    fn count(&mut self, old: Option<&Subscriber>, new: &Subscriber) {
+    fn count(&mut self, state: &State, old: Option<&Subscriber>, new: &Subscriber) {
         let (report, name) = (&mut self.report, &new.username);
         match old {
             Some(old) => {
                 report.changed += 1;
-                report.updated.push(|| format!("{name} ({})", differences(old, new)));
+                report.updated.push(|| format!("{name} ({})", differences(state, old, new)));
             }
             None => report.added += 1,
         }
