@@ -118,6 +118,9 @@ impl Survey {
         tree: &LimitTree,
     ) -> Self {
         let mut survey = Self::empty(tree);
+        if state.plans().plans.iter().all(|plan| plan.guaranteed.is_none()) {
+            return survey;
+        }
         for customer in customers.filter(|customer| !customer.is_suspended) {
             let Some(plan) = state.plans().get(&customer.plan) else { continue };
             let Some(guaranteed) = plan.guaranteed else { continue };
