@@ -291,7 +291,7 @@ impl Site {
         self.browser.fill("Download rate", "7M").await?;
         self.browser.fill("Upload rate", "3M").await?;
         self.browser.press("Set rate").await?;
-        self.browser.wait_for_text("7.0 Mbit/s down, 3.0 Mbit/s up").await?;
+        self.browser.wait_for_text("7 Mbit/s down, 3 Mbit/s up").await?;
         let SubscriberSummary { rate_down, rate_up, .. } = self.session().await?;
         ensure!((rate_down, rate_up) == (7_000_000, 3_000_000), "got {rate_down}/{rate_up}");
         Ok(String::new())

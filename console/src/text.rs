@@ -71,18 +71,11 @@ pub(crate) fn rate_input(bps: u64) -> String {
 
 /// Formats a rate limit without rounding; 0 means unlimited.
 pub(crate) fn limit(bps: u64) -> String {
-    let all = bps.to_string();
-    let (digits, thousands) = (all.trim_end_matches('0'), (all.len() - 1) / 3);
-    match (
-        digits.split_at_checked(all.len() - 3 * thousands),
-        ["", "k", "M", "G", "T"].get(thousands),
-    ) {
-        _ if bps == 0 => "unlimited".to_owned(),
-        (Some((whole, part)), Some(unit)) if digits.len() > 2 && !part.is_empty() => {
-            format!("{whole}.{part} {unit}bit/s")
-        }
-        _ => rate(bps),
-    }
+    let Some(digits) = bps.checked_ilog10() else { return "unlimited".to_owned() };
+    let thousands = (digits / 3).min(4);
+    let (unit, prefix) = (1000_u64.pow(thousands), ["", "k", "M", "G", "T"][thousands as usize]);
+    let number = format!("{}.{:02$}", bps / unit, bps % unit, 3 * thousands as usize);
+    format!("{} {prefix}bit/s", number.trim_end_matches('0').trim_end_matches('.'))
 }
 
 /// Formats a volume, such as `1.4 GB`.

@@ -28,7 +28,7 @@ async fn the_console_adds_a_limit_and_shows_it_with_its_members() {
         json!(["olt1, pon 1 ", "olt2"])
     );
     for (path, want, unwanted) in [
-        ("/limits?search=agua", "of 1.0 Gbit/s", "/limits/north"),
+        ("/limits?search=agua", "of 1 Gbit/s", "/limits/north"),
         ("/limits?congested=true&search=%3Cb%3E", "No limit matches", "<b>"),
         ("/limits/tower", "<td>north</td><td>username</td>", "<b>"),
         ("/customer/user0@dev", "north (by username), in tower", "slowed"),
