@@ -165,8 +165,8 @@ pub async fn test_radius_login(
 
 /// Test an operator's login at a RADIUS server
 ///
-/// This node sends the request to one server of `operator_login`. The outcome is `accepted` only with a role. Nobody is
-/// logged in.
+/// This node sends the request to the named server of `operator_login`, or else to each until one responds. The outcome is
+/// `accepted` only with a role. Nobody is logged in.
 #[utoipa::path(
     post, path = "/api/v1/auth/radius/test", tag = "auth",
     request_body = RadiusTestRequest,
