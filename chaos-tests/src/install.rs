@@ -152,6 +152,7 @@ impl Site {
         ensure!(kept.kept == kept.sessions, "{kept:?}");
         self.hang().await?;
         self.damaged_store().await?;
+        self.removal().await?;
         self.purge()?;
         Ok(kept.kept)
     }

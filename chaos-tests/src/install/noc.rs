@@ -1,7 +1,7 @@
 //! SNMP, flow export and operators' login under the package's units.
 
 use super::host_management::Admin;
-use super::{Site, TIMEOUT};
+use super::{Site, TIMEOUT, ctl};
 use crate::access::checks::until;
 use crate::access::clients::is_installed;
 use crate::access::services::noc::{SERVER, flows, operators};
@@ -11,10 +11,14 @@ use serde_json::json;
 
 const UNIT: &str = "tandem-snmp";
 
+fn has_snmp() -> bool {
+    ["snmpd", "snmpget"].into_iter().all(is_installed)
+}
+
 impl Site {
     /// Polls the last data node, and checks that its snmpd stops and returns with its daemon.
     pub(super) async fn snmp(&self, admin: &Admin<'_>) -> Result<()> {
-        if !["snmpd", "snmpget"].into_iter().all(is_installed) {
+        if !has_snmp() {
             println!("SKIPPED: snmpd or snmp is not installed, so the unit did not run");
             return Ok(());
         }
@@ -39,6 +43,23 @@ impl Site {
         until("the subagent answers again", TIMEOUT, answers).await?;
         self.wait("the node is back", |_| true).await?;
         self.print("snmpd runs as a unit, and stops and returns with bngd");
+        Ok(())
+    }
+
+    /// Removes the last data node, whose snmpd must not stay with credentials that can no longer be changed.
+    pub(super) async fn removal(&self) -> Result<()> {
+        let machine = &self.machines[DATA_NODES - 1];
+        let runs = |is_wanted: bool| {
+            let pid = machine.property(UNIT, "MainPID")?;
+            ensure!((pid != "0") == is_wanted, "its PID is {pid}");
+            Ok(())
+        };
+        if has_snmp() {
+            until("snmpd runs", TIMEOUT, || runs(true)).await?;
+        }
+        ctl(&self.machines[0], &["cluster", "remove", "bng2"])?;
+        until("snmpd stops on the removed node", TIMEOUT, || runs(false)).await?;
+        self.print("a data node is removed, and runs no snmpd");
         Ok(())
     }
 
