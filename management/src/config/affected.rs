@@ -56,6 +56,7 @@ pub(super) fn new_warnings(state: &State, compiled: &Compiled) -> Vec<FieldError
         .chain(core_warnings(state, after))
         .chain(tunnels)
         .chain(guarantees)
+        .chain(super::limits::departures(config, state))
         .collect()
 }
 

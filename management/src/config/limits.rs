@@ -1,4 +1,4 @@
-//! Validation of shared limits against the customers and the ports.
+//! Validation of shared limits against the customers, the sessions and the ports.
 
 use super::stored::{self, CONFIRM, Confirm};
 use super::tree::Tree;
@@ -7,9 +7,10 @@ use api::types::config::{LimitNode, LimitTree, path};
 use api::types::libreqos::is_guarantee_plan;
 use api::types::{Configuration, FieldError};
 use gateway::context::NodeContext;
-use gateway::settings::limit_tree;
+use gateway::settings::{limit_tree, running};
 use model::{Collection, Line, Subscriber};
 use raft_store::State;
+use std::collections::BTreeMap;
 
 /// Maximum number of errors, as for the rest of the configuration.
 const ERRORS_MAX: usize = 100;
@@ -63,6 +64,27 @@ pub(super) fn shortfalls(
     }
     errors.truncate(ERRORS_MAX);
     errors
+}
+
+/// Counts the sessions that leave each limit, for example because RADIUS names one that is deleted.
+pub(super) fn departures(config: &Configuration, state: &State) -> Vec<FieldError> {
+    let old_tree = limit_tree(state);
+    if old_tree.limits().is_empty() || config.limits == running(state).config.limits {
+        return Vec::new();
+    }
+    let (new_tree, _) = LimitTree::compile(&config.limits);
+    let mut counts = BTreeMap::<&str, usize>::new();
+    for session in state.sessions() {
+        let Some((old, _)) = old_tree.of_session(session) else { continue };
+        let new = new_tree.of_session(session);
+        if !new.is_some_and(|(new, _)| new_tree.upwards(new).any(|limit| limit.name == old.name)) {
+            *counts.entry(&old.name).or_default() += 1;
+        }
+    }
+    let warning = |(name, count)| {
+        FieldError::new(path(&["limits", name]), format!("sessions that leave it at once: {count}"))
+    };
+    counts.into_iter().take(ERRORS_MAX).map(warning).collect()
 }
 
 /// Names the limits' access ports that this node lacks. Port numbers are the same on all data nodes; a witness knows none.

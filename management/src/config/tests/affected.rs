@@ -1,7 +1,8 @@
 //! Tests of the commit warnings about established sessions.
 
 use super::super::affected::validate;
-use super::{cluster, commit, run, tree};
+use super::{cluster, commit, run, tree, write};
+use api::types::FieldError;
 use model::{Attachment, Epoch, MacAddr, NodeId, PortId, Vlans};
 use raft_store::{Command, LeaseGrant, OpReply, Reply, SessionBatch, SessionOp, State};
 use serde_json::{Value, json};
@@ -64,6 +65,29 @@ fn warnings_count_the_sessions_that_keep_old_pool_settings() {
         [],
         "applied at the next renewal"
     );
+}
+
+#[test]
+fn a_warning_counts_the_sessions_that_leave_a_limit() {
+    let (mut state, mut tree) = (cluster(), tree());
+    let member = json!({ "macs": ["02:00:00:00:00:01"] });
+    tree["pools"]["home"]["service"] = json!("dhcp");
+    commit(&mut state, &tree);
+    write(&mut state, &json!({ "limits": { "north": member } }));
+    lease(&mut state);
+    let below = json!({ "north": {}, "sector": { "parent": "north", "macs": member["macs"] } });
+    let left = FieldError::new("limits.north", "sessions that leave it at once: 1");
+    for (limits, leaves) in [
+        (json!({}), true),
+        (json!({ "north": {} }), true),
+        (json!({ "renamed": member }), true),
+        (json!({ "north": member, "south": {} }), false),
+        (below, false),
+    ] {
+        tree["limits"] = limits.clone();
+        let expected = (Vec::from_iter(leaves.then(|| left.clone())), Vec::new());
+        assert_eq!(validate(&tree.clone().into(), &state), expected, "{limits}");
+    }
 }
 
 #[test]
