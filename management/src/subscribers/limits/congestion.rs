@@ -11,7 +11,7 @@ use gateway::clock;
 use gateway::context::NodeContext;
 use gateway::settings::{document, running};
 use gateway::subscribers::limit_loads::{Congestion, LimitLoads};
-use model::{Collection, NodeId, Tick, UnixMs};
+use model::{Collection, LIMITS_MAX, NodeId, Tick, UnixMs};
 use raft_store::{DocumentOp, Expect, State};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -93,9 +93,11 @@ impl Ledger {
         let stored = || stored.and_then(document::read).unwrap_or_default();
         let totals = self.days.entry(day).or_insert_with(stored);
         add(totals, congestion);
-        // These two bound a document, and the memory of a node that cannot write.
-        let limits = &running(state).config.limits;
-        totals.retain(|name, _| limits.contains_key(name));
+        // These two bound a document, and the memory of a node that cannot write. A rollback may restore a deleted limit.
+        if totals.len() > LIMITS_MAX {
+            let limits = &running(state).config.limits;
+            totals.retain(|name, _| limits.contains_key(name));
+        }
         self.days.retain(|other, _| other.abs_diff(day) <= 1);
         self.has_changes = true;
     }
@@ -145,7 +147,6 @@ pub(crate) async fn record(context: NodeContext, loads: Arc<LimitLoads>) {
 mod tests {
     use super::*;
     use crate::config::tests::{cluster, run, write};
-    use model::LIMITS_MAX;
     use raft_store::{Command, Reply};
     use serde_json::json;
 
@@ -184,7 +185,10 @@ mod tests {
         let seconds = Vec::from_iter(days.iter().map(|day| day.down_congested_s));
         assert_eq!(seconds, [&[0; 12][..], &[7, 23]].concat());
         assert_eq!((&*days[13].date, days[13].up_congested_s), ("2027-01-01", 0));
-        assert!(history.of("gone").all(|(_, seconds)| seconds == [0; 2]));
+        assert_eq!(history.of("gone").last(), Some((DAY, [1, 1])));
+        let deleted = (0..LIMITS_MAX).map(|n| (n.to_string(), [1, 1]));
+        first.add(&state, DAY, deleted.collect());
+        assert_eq!(Vec::from_iter(first.days[&DAY].keys()), ["pon"]);
     }
 
     #[test]
