@@ -35,6 +35,7 @@
 #define LIMIT_IDLE_NS (1000 * MS) /* after this long without a packet, the share is full again */
 #define QUEUE_TARGET_PERIODS 3
 #define QUEUE_CAP_PERIODS 10 /* above it, only members that have used little of their share pass */
+#define QUEUE_CAP_SPREAD_PERIODS 4
 
 /* A batch has the bytes of this time at the slowest limit's rate. It ends early at either bound. */
 #define BATCH_NS (4 * MS)
@@ -136,7 +137,7 @@ static __always_inline void adjust_share(struct shared_limit *limit, __u64 rate_
 __noinline int charge_limit(struct limit_view *view, __u32 at, __u64 now)
 {
 	struct shared_limit *limit = bpf_map_lookup_elem(&shared_limits, &at);
-	__u64 rate_bps, tat_ns, period_ns, kbps;
+	__u64 rate_bps, tat_ns, period_ns, cap_ns, kbps;
 
 	if (!view || !limit)
 		return 0;
@@ -160,7 +161,10 @@ __noinline int charge_limit(struct limit_view *view, __u32 at, __u64 now)
 	if (tat_ns < now + 2 * QUEUE_CAP_PERIODS * period_ns)
 		__sync_fetch_and_add(&limit->tat_ns, view->bytes * BYTE_NS / rate_bps);
 	adjust_share(limit, rate_bps, period_ns, now);
-	view->is_capped |= limit->tat_ns > now + QUEUE_CAP_PERIODS * period_ns;
+	/* The cap sets in at a random point. At a fixed one, steady senders lock in phase, and the same ones lose for seconds. */
+	cap_ns = now + QUEUE_CAP_PERIODS * period_ns;
+	if (limit->tat_ns > cap_ns)
+		view->is_capped |= limit->tat_ns > cap_ns + (bpf_get_prandom_u32() >> 24) * (QUEUE_CAP_SPREAD_PERIODS * period_ns >> 8);
 	if (limit->share < view->share)
 		view->share = limit->share;
 	kbps = (rate_bps >> 10) + 1;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: (GPL-2.0-only OR MIT) */
 /*
- * Runs one shared limit in virtual time. The arguments are its kbit/s, the number of members, their plan, their kind of
- * traffic and its kbit/s. Prints the utilisation, that of the worst second, Jain's index, and the losses of a light member.
+ * Runs one shared limit in virtual time. The arguments are its kbit/s, the number of members, their plan and guarantee,
+ * their kind of traffic and its kbit/s. Prints the utilisation, that of the worst second, Jain's index, and the losses of a light member.
  */
 #include <math.h>
 #include <stdio.h>
@@ -77,16 +77,16 @@ static double gap_s(struct member *m, bool is_lost)
 
 int main(int count, char **arguments)
 {
-	if (count != 6)
+	if (count != 7)
 		return 2;
 	double limit_bps = atof(arguments[1]) * 1000, seconds[END_S + 1] = {}, sum = 0, squares = 0, worst = INFINITY;
-	struct rate plan = { .bps = atof(arguments[3]) * 1000, .limit = 1 };
+	struct rate plan = { .bps = atof(arguments[3]) * 1000, .limit = 1, .guaranteed = atof(arguments[4]) * 1000 };
 	int busy = atoi(arguments[2]);
 
 	limits[2] = (struct shared_limit){ .rate_bps = limit_bps, .share = SHARE_FULL };
 	srand48(1);
 	for (int i = 0; i < busy; i++)
-		members[i] = (struct member){ .kind = *arguments[4], .bytes = 1500, .bps = atof(arguments[5]) * 1000,
+		members[i] = (struct member){ .kind = *arguments[5], .bytes = 1500, .bps = atof(arguments[6]) * 1000,
 					      .next_s = drand48() / 10, .window = 10, .threshold = INFINITY, .round_left = 10 };
 	members[busy] = (struct member){ .kind = 'c', .bytes = 84, .bps = 13000 };
 	for (double now_s = 0; now_s < END_S; now_s += STEP_S)
