@@ -147,15 +147,24 @@ impl Members {
         self.usernames.get(&key).copied()
     }
 
-    /// Returns the limit with the first network in `own`, such as a host's address, or else the longest one around it.
-    fn of_network(&self, own: IpNet) -> Option<usize> {
+    /// Finds the first network in `own`, such as a host's address, or else the longest one around it. Returns by how many bits
+    /// that is shorter than `own`, and its limit.
+    fn of_network(&self, own: IpNet) -> Option<(u8, usize)> {
         if let Some((_, position)) =
             self.networks.range(own.trunc()..).next().filter(|(net, _)| own.contains(*net))
         {
-            return Some(*position);
+            return Some((0, *position));
         }
-        let mut lens = self.network_lens.range(..=own.prefix_len()).rev();
-        lens.find_map(|len| self.networks.get(&IpNet::new(own.addr(), *len).ok()?.trunc()).copied())
+        self.network_lens.range(..=own.prefix_len()).rev().find_map(|len| {
+            let position = self.networks.get(&IpNet::new(own.addr(), *len).ok()?.trunc())?;
+            Some((own.prefix_len() - len, *position))
+        })
+    }
+
+    /// Returns the limit whose network fits one of a subscriber's most closely.
+    fn of_networks(&self, all: impl Iterator<Item = IpNet>) -> Option<usize> {
+        let closest = all.filter_map(|own| self.of_network(own)).min_by_key(|(bits, _)| *bits);
+        closest.map(|(_, position)| position)
     }
 
     fn of_circuit_id(&self, session: &Session) -> Option<usize> {
@@ -174,7 +183,7 @@ impl Members {
         let rules: [(LimitMatch, &dyn Fn() -> Option<usize>); 6] = [
             (LimitMatch::Username, &|| session.names().find_map(|name| self.of_name(name))),
             (LimitMatch::Mac, &|| self.macs.get(&at?.mac).copied()),
-            (LimitMatch::Network, &|| session.networks().find_map(|own| self.of_network(own))),
+            (LimitMatch::Network, &|| self.of_networks(session.networks())),
             (LimitMatch::CircuitId, &|| self.of_circuit_id(session)),
             (LimitMatch::Vlan, &of_vlan),
             (LimitMatch::Port, &|| self.ports.get(&at?.port).copied()),
@@ -187,11 +196,11 @@ impl Members {
         let name = &customer.username;
         let address = customer.address.or_else(|| name.parse().ok());
         let networks = address.map(|address| IpNet::from(IpAddr::V4(address))).into_iter();
-        let mut networks = networks
+        let networks = networks
             .chain(customer.prefix.map(IpNet::from))
             .chain(customer.routes.iter().copied().map(IpNet::from));
         self.of_name(name)
             .or_else(|| self.macs.get(&name.parse::<MacAddr>().ok()?).copied())
-            .or_else(|| networks.find_map(|own| self.of_network(own)))
+            .or_else(|| self.of_networks(networks))
     }
 }
