@@ -71,7 +71,7 @@ fn hint(e: &ClientError) -> &'static str {
     match e.code() {
         Some("unauthorized") => "\nhint: log in with `bngctl login`, or pass --token",
         Some("forbidden") => {
-            "\nhint: your role lacks a permission for this. An administrator sees which one in the node's log (TANDEM-API-DENIED)"
+            "\nhint: your role lacks a permission for this, or you have yet to set up the required 2FA. An administrator sees the permission in the node's log (TANDEM-API-DENIED)"
         }
         Some("not_initialised") => {
             "\nhint: run `bngctl setup`, or `bngctl cluster init` or `bngctl cluster join`, on that node"

@@ -28,7 +28,7 @@ pub(crate) enum KeyCommand {
         /// Permission to grant; repeatable. Default: all of your own.
         #[arg(long, value_name = "PERMISSION")]
         allow: Vec<String>,
-        /// Expiry time in Unix seconds; default: never.
+        /// Expiry time in Unix seconds; default: never. A RADIUS user's key expires within 30 days.
         #[arg(long, value_name = "SECONDS")]
         expires_at: Option<u64>,
     },

@@ -236,7 +236,7 @@ pub struct RadiusServerConfig {
     /// IP address.
     #[schema(example = "192.0.2.10")]
     pub address: String,
-    /// UDP port; default 1812 for authentication and 1813 for accounting.
+    /// UDP port; default 1812, or 1813 for an accounting server.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1, maximum = 65_535)]
     pub port: Option<u16>,

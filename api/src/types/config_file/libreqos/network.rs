@@ -121,7 +121,7 @@ impl Reader<'_> {
             match rate.filter(|bps| *bps > 0) {
                 Some(bps) => node.rates[at] = bps,
                 None => {
-                    let why = format!("has no {}, so it is unlimited", RATE_KEYS[at].0);
+                    let why = format!("has no {} above 0, so it is unlimited", RATE_KEYS[at].0);
                     self.site.skip(&node.origin(), &why);
                 }
             }
