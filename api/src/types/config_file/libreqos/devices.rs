@@ -56,6 +56,10 @@ impl Member {
         Some(Self::Network(network(text)?.trunc()))
     }
 
+    fn is_large(self) -> bool {
+        matches!(self, Self::Network(net) if net.prefix_len() <= if net.addr().is_ipv4() { 16 } else { 32 })
+    }
+
     fn mac(text: &str) -> Option<Self> {
         text.parse().ok().map(Self::Mac)
     }
@@ -143,6 +147,9 @@ impl Reader<'_> {
                 let member = Member::network(item);
                 if member.is_none() {
                     self.skip(row, key, "has something that is not an address or a network");
+                }
+                if member.is_some_and(Member::is_large) {
+                    self.skip(row, key, "has a network as large as a pool; all sessions in it join this device's limit");
                 }
                 members.extend(member);
             }
