@@ -151,7 +151,7 @@ fn table(users: &[UserInfo]) -> String {
             user.username.clone(),
             user.role.to_string(),
             yes_no(user.enabled).to_owned(),
-            yes_no(user.totp_enabled).to_owned(),
+            yes_no(user.totp_enabled || user.radius_challenge).to_owned(),
             or_dash(user.created_at.map(time)),
             user.auth_provider.clone(),
         ]);

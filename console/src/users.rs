@@ -42,6 +42,7 @@ struct Page {
     forms: Forms,
     role: String,
     has_2fa: bool,
+    is_challenged: bool,
     needs_2fa: bool,
     /// `None` if the role may not read users.
     directory: Option<Directory>,
@@ -86,7 +87,8 @@ fn choices(roles: &[RoleInfo]) -> Vec<(String, String)> {
 /// Summarises the security risks: users without 2FA, and the oldest API key.
 fn summary(accounts: &[UserInfo], keys: &[ApiKeyInfo], now: UnixMs) -> String {
     let enabled = || accounts.iter().filter(|account| account.enabled);
-    let without_2fa = enabled().filter(|account| !account.totp_enabled).count();
+    let without_2fa =
+        enabled().filter(|account| !account.totp_enabled && !account.radius_challenge).count();
     let mut text = plural(enabled().count() as u64, "enabled user");
     text += &match without_2fa {
         0 => ", all with 2FA.".to_owned(),
@@ -156,6 +158,7 @@ async fn page(user: &User, pagination: &Pagination, forms: Forms) -> Result<Page
         forms,
         role: user.me.role.to_string(),
         has_2fa: user.me.totp_enabled,
+        is_challenged: user.me.radius_challenge,
         needs_2fa: user.needs_2fa(),
         directory,
         hooks: hooks.map(|all| all.into_iter().map(|hook| WebhookRow::of(hook, &layout)).collect()),

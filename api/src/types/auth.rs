@@ -233,7 +233,10 @@ pub struct Me {
     pub customers_locked: bool,
     /// Whether 2FA is enabled.
     pub totp_enabled: bool,
-    /// Always `local`.
+    /// Whether a RADIUS server asked for a second factor at the last login.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub radius_challenge: bool,
+    /// `local`, `radius`, or the name of a single sign-on provider.
     pub auth_provider: String,
     /// Type of credential used for this request.
     pub credential: CredentialKind,

@@ -20,6 +20,10 @@ pub(super) struct Account {
     pub(super) role: String,
     pub(super) is_enabled: bool,
     pub(super) has_2fa: bool,
+    /// Whether a RADIUS server asks for the second factor.
+    pub(super) is_challenged: bool,
+    /// The system that checks its password.
+    pub(super) login: String,
     /// Creation time; empty if unknown.
     pub(super) since: String,
 }
@@ -32,6 +36,8 @@ impl Account {
             name: user.username,
             is_enabled: user.enabled,
             has_2fa: user.totp_enabled,
+            is_challenged: user.radius_challenge,
+            login: user.auth_provider,
         }
     }
 }

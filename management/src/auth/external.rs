@@ -84,10 +84,16 @@ pub fn is_same_account(user: &ApiUser, marker: &Secret) -> bool {
         || (Authority::of(user) == Authority::Radius && marker.expose().starts_with(RADIUS_MARKER))
 }
 
+/// Whether a user's last login has answered an Access-Challenge.
+#[must_use]
+pub fn is_challenged(user: &ApiUser) -> bool {
+    user.password_hash.expose() == CHALLENGED_MARKER
+}
+
 /// Whether a user logs in with a code, which this cluster or a RADIUS server checks.
 #[must_use]
 pub fn has_second_factor(user: &ApiUser) -> bool {
-    user.has_totp() || user.password_hash.expose() == CHALLENGED_MARKER
+    user.has_totp() || is_challenged(user)
 }
 
 /// Whether a user can administer the cluster while no other system responds.

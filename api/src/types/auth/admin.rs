@@ -21,6 +21,9 @@ pub struct UserInfo {
     pub enabled: bool,
     /// Whether 2FA is enabled.
     pub totp_enabled: bool,
+    /// Whether a RADIUS server asked for a second factor at the last login.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub radius_challenge: bool,
     /// `local`, `radius`, or the name of a single sign-on provider.
     pub auth_provider: String,
     /// Creation time (Unix seconds); null if unknown.

@@ -124,6 +124,9 @@ async fn a_challenge_counts_as_2fa_but_not_for_tokens_without_it() {
     let ann =
         site.call("", "POST", "auth/totp/login", &[], &login).await.body["access_token"].take();
     let (ann, required) = (ann.as_str().unwrap(), json!({ "require_totp": true }));
+    let listed = site.client().await.with_token(Secret::new(ann)).users().await.unwrap().data.users;
+    let challenged = listed.iter().filter(|user| user.radius_challenge);
+    assert_eq!(Vec::from_iter(challenged.map(|user| &user.username)), ["ann"]);
     assert_eq!(site.call(ann, "PUT", "auth/settings", &[], &required).await.status, 200);
     assert_eq!([users(ann).await, users(&ann_without).await, users(&bob).await], [200, 401, 403]);
     assert_eq!(users(&site.token("ann", "full").await).await, 403);

@@ -16,7 +16,7 @@ use api::{ApiError, ReadLevel};
 use axum::extract::{Extension, State};
 use management::audit::{self, AuditEvent, Write};
 use management::auth::caller::{Caller, CredentialRef, Meta, Origin, Reply};
-use management::auth::external::Authority;
+use management::auth::external::{Authority, is_challenged};
 use management::service::Api;
 use model::{ApiUser, Collection, Secret};
 use raft_store::{Command, DocumentBatch, Expect};
@@ -68,6 +68,7 @@ pub async fn me(caller: Caller, State(api): State<Arc<Api>>, _: Read<NoQuery>) -
         permissions: caller.permissions.original(),
         more_permissions: caller.permissions.newer(),
         totp_enabled: user.has_totp(),
+        radius_challenge: is_challenged(user),
         auth_provider: Authority::of(user).name().to_owned(),
         credential: caller.credential,
     };

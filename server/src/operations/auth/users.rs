@@ -10,7 +10,7 @@ use axum::http::StatusCode;
 use gateway::settings::running;
 use management::audit::{Actor, AuditEvent, Write, WriteError};
 use management::auth::caller::{Caller, Meta};
-use management::auth::external::{Authority, is_local_admin};
+use management::auth::external::{Authority, is_challenged, is_local_admin};
 use management::auth::password::{self, Hasher};
 use management::cluster::version::Subject;
 use management::service::Api;
@@ -30,6 +30,7 @@ fn info(user: &ApiUser) -> UserInfo {
         role_id: user.role.to_string(),
         enabled: user.enabled,
         totp_enabled: user.has_totp(),
+        radius_challenge: is_challenged(user),
         auth_provider: Authority::of(user).name().to_owned(),
         created_at: (user.created_at.0 > 0).then(|| user.created_at.as_secs()),
         revision: user.modified,
