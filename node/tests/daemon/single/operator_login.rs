@@ -233,3 +233,14 @@ async fn the_console_edits_the_roles_as_a_table() {
     assert_eq!(log_in(&site, "ann", "full").await.status, 401);
     assert_eq!(log_in(&site, "bob", "gold").await.status, 200);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_role_that_the_server_gives_cannot_be_deleted() {
+    let (site, _) = site().await;
+    let admin = site.token("admin", "tandem-dev").await;
+    let role = json!({ "name": "noc", "permissions": ["subscribers:read"] });
+    assert_eq!(site.call(&admin, "POST", "auth/roles", &[], &role).await.status, 201);
+    let rule = json!({ "attribute": "Mikrotik-Group", "value": "noc", "role": "noc" });
+    site.set(&[("operator_login.roles", json!([rule]))]).await;
+    assert_eq!(site.call(&admin, "DELETE", "auth/roles/noc", &[], &Value::Null).await.status, 409);
+}

@@ -13,6 +13,7 @@ use api::{
 };
 use axum::extract::State;
 use axum::http::StatusCode;
+use gateway::settings::running;
 use management::audit::{AuditEvent, Write};
 use management::auth::caller::{Caller, Meta};
 use management::cluster::version::Subject;
@@ -247,7 +248,7 @@ pub async fn update_role(
     responses(
         (status = 200, description = "Removed", body = Envelope<Deleted>),
         (status = 404, description = "No such role", body = ErrorBody),
-        (status = 409, description = "The role is built in or assigned to a user", body = ErrorBody),
+        (status = 409, description = "The role is built in, or a user or `operator_login` has it", body = ErrorBody),
         (status = 412, description = "The version does not match `If-Match`", body = ErrorBody),
     ),
     security(("jwt" = ["users:write"])),
@@ -265,6 +266,9 @@ pub async fn delete_role(
     }
     if let Some(user) = state.api_users().find(|user| user.role.as_str() == id) {
         return Err(ApiError::conflict(format!("user {} has role {id}", user.username)));
+    }
+    if running(&state).config.operator_login.roles.iter().any(|rule| rule.role == id) {
+        return Err(ApiError::conflict(format!("operator_login.roles gives role {id}")));
     }
     let mut audit = AuditEvent::new("role.delete", format!("role/{id}"));
     if let Some(role) = stored.and_then(records::read::<RoleDoc>) {
