@@ -67,6 +67,11 @@ pub(super) fn withdraw(dir: &Path) -> io::Result<()> {
     }
 }
 
+/// Removes the files of a stopped service, which may contain secrets.
+pub(super) fn remove(dir: &Path) -> io::Result<()> {
+    SLOTS.iter().try_for_each(|slot| remove_dir(&dir.join(slot)))
+}
+
 fn is_same(dir: &Path, files: &BTreeMap<&str, String>) -> io::Result<bool> {
     let is_equal = |(name, text): (&&str, &String)| {
         fs::read(dir.join(name)).is_ok_and(|existing| existing == text.as_bytes())
@@ -116,5 +121,7 @@ mod tests {
         let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
         assert_eq!((mode(&dir), mode(&dir.join("now/x"))), (0o755, 0o644));
         assert_eq!(mode(&dir.join("now/y")), 0o600);
+        withdraw(&dir).and_then(|()| remove(&dir)).unwrap();
+        assert_eq!(fs::read_dir(&dir).unwrap().count(), 0);
     }
 }

@@ -279,6 +279,7 @@ impl ServiceManager {
         if self.plan.take().is_some() || self.runner.is_running().await {
             self.runner.stop().await?;
         }
+        files::remove(&self.dirs.files).map_err(ServiceError::RemoveFiles)?;
         self.is_stopped = true;
         Ok(())
     }
