@@ -289,10 +289,10 @@ impl ServiceManager {
         self.plan = None;
         let pause = self.backoff.record(clock::now());
         self.not_before = clock::now() + pause;
-        // systemd's own lines name the unit, and never the cause.
+        // systemd's own lines name the unit, and snmpd's last one its exit code, but never the cause.
         let last = self
             .log
-            .lines(1, |line| !line.contains(self.daemon.unit))
+            .lines(1, |line| !line.contains(self.daemon.unit) && !line.contains("Server Exiting"))
             .await
             .unwrap_or_default()
             .pop();
