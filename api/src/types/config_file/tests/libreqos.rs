@@ -169,7 +169,7 @@ fn a_device_that_gets_an_address_leaves_the_limit_that_has_its_mac() {
 
 #[test]
 fn faulty_rows_are_reported_by_line() {
-    let rows = "1,,,,Valley,,10.0.0.1,,1,1,9,9,\n1,,,,Hill Site,,10.0.0.1,,1,1,9,9,\n2,,,,Valley,,10.0.0.256,,slow,1,9,9,\n3,,,,Valley\n";
+    let rows = "1,,,,Valley,,10.0.0.1,,1,1,9,9,\n1,,,,Hill Site,,10.0.0.1,,1,1,9,9,\n2,,,,Valley,,10.0.0.256,,slow,1,9,9,\n3,,,,Valley\n4,,,,Hill Site,,0.0.0.0/0,,1,1,9,9,\n";
     let (tree, report) = then(valid(NETWORK).0, format!("{HEADER}{rows}"));
     assert_eq!(tree["limits"]["Valley"]["networks"], json!(["10.0.0.1"]));
     for (line, reason) in [
@@ -178,6 +178,7 @@ fn faulty_rows_are_reported_by_line() {
         (4, "not an address"),
         (4, "not a rate"),
         (5, "has 5 cells, and the header 13"),
+        (6, "as large as a pool"),
     ] {
         let is_it = |one: &SkippedSetting| one.lines == [line] && one.reason.contains(reason);
         assert!(report.skipped.iter().any(is_it), "{reason}: {:#?}", report.skipped);
