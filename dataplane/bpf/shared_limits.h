@@ -111,7 +111,7 @@ static __always_inline __s64 clamped(__s64 value, __s64 min, __s64 max)
 static __always_inline void adjust_share(struct shared_limit *limit, __u64 rate_bps, __s64 period_ns, __u64 now)
 {
 	__u64 last_ns = *(volatile __u64 *)&limit->adjusted_ns, passed_ns = now - last_ns, offered_ns, queue_ns;
-	__s64 share = limit->share, load = limit->load, error;
+	__s64 share = limit->share, load = limit->load, periods, error;
 
 	if ((__s64)passed_ns < period_ns || __sync_val_compare_and_swap(&limit->adjusted_ns, last_ns, now) != last_ns)
 		return;
@@ -123,7 +123,9 @@ static __always_inline void adjust_share(struct shared_limit *limit, __u64 rate_
 	}
 	if (share < SHARE_FULL)
 		limit->congested_ns += passed_ns;
-	load += (clamped(offered_ns / (passed_ns / LOAD_FULL), 0, 8 * LOAD_FULL) - load) >> 2;
+	/* Only packets cause an adjustment, so a pause must weigh as much as the periods that it spans. */
+	periods = clamped(passed_ns / (__u64)period_ns, 1, 4);
+	load += (clamped(offered_ns / (passed_ns / LOAD_FULL), 0, 8 * LOAD_FULL) - load) * periods >> 2;
 	queue_ns = clamped(limit->tat_ns - now, 0, 2 * QUEUE_CAP_PERIODS * period_ns);
 	/* A queue of about 200 periods weighs as much as a full load. */
 	error = LOAD_FULL - load - (__s64)(5 * queue_ns / (__u64)period_ns) + 5 * QUEUE_TARGET_PERIODS;

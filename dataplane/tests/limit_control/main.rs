@@ -19,20 +19,23 @@ fn a_limit_settles_at_its_rate_with_few_or_many_members() {
     clang.current_dir(SOURCE).args(["-O2", "-Ibpf", "-include", "tests/limit_control/common.h"]);
     output(clang.args(["tests/limit_control/simulation.c", "-lm", "-o", PROGRAM]));
     for row in [
-        // The limit, the members, their plan, their guarantee and their traffic, in kbit/s.
+        // The limit, the members, their plan, their guarantee and their traffic, in kbit/s. TCP has a round trip in ms instead.
         "8000 40 5000 0 constant 300",
         "8000 40 5000 0 poisson 300",
-        "8000 40 5000 0 tcp 0",
+        "8000 40 5000 0 tcp 20",
         "20000 100 20000 0 poisson 1000",
         "100000 20 50000 0 constant 20000",
-        "100000 20 50000 0 tcp 0",
+        "100000 20 50000 0 tcp 20",
         "100000 200 100000 0 poisson 600",
-        "100000 500 50000 0 tcp 0",
+        "100000 500 50000 0 tcp 20",
         "100000 1000 50000 0 constant 150",
         "100000 1000 50000 0 poisson 200",
-        "10000 1 50000 0 tcp 0",
-        "1000 4 10000 0 tcp 0",
-        "512 1 10000 0 tcp 0",
+        "10000 1 50000 0 tcp 20",
+        "1000 4 10000 0 tcp 20",
+        "512 1 10000 0 tcp 20",
+        // These send in bursts, between retransmission timeouts.
+        "3000 3 4000 0 tcp 3",
+        "8000 40 5000 0 tcp 0.3",
         // The guarantees exceed the limit.
         "1000 2 3000 2000 constant 4000",
         "2000 5 3000 1000 constant 4000",

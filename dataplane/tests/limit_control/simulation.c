@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: (GPL-2.0-only OR MIT) */
 /*
  * Runs one shared limit in virtual time. The arguments are its kbit/s, the number of members, their plan and guarantee,
- * their kind of traffic and its kbit/s. Prints the utilisation, that of the worst second, Jain's index, and the losses of a light member.
+ * their kind of traffic, and its kbit/s or TCP's round trip in ms. Prints the utilisation, that of the worst second, Jain's
+ * index, and the losses of a light member.
  */
 #include <math.h>
 #include <stdio.h>
@@ -13,7 +14,6 @@
 #define SETTLE_S 4
 #define END_S 14
 #define STEP_S 0.0005
-#define RTT_S 0.02
 
 static struct shared_limit limits[4];
 static struct limit_view views[4];
@@ -22,7 +22,7 @@ static struct policer buckets[2 * MEMBERS_MAX];
 static struct member {
 	char kind; /* constant rate, Poisson or TCP */
 	int bytes, lost, round_left, round_lost, timeouts;
-	double bps, next_s, bits, window, threshold;
+	double bps, rtt_s, next_s, bits, window, threshold;
 	__u64 tat_ns;
 } members[MEMBERS_MAX];
 
@@ -49,7 +49,7 @@ static bool passes(struct member *m, const struct rate *plan, double now_s)
 /* Returns the time until the next packet of a TCP sender, which changes its window once in a round trip. */
 static double tcp_gap_s(struct member *m, bool is_lost)
 {
-	double gap_s = RTT_S / m->window * (0.5 + drand48());
+	double gap_s = m->rtt_s / m->window * (0.5 + drand48());
 
 	m->round_lost += is_lost;
 	if (--m->round_left > 0)
@@ -87,7 +87,8 @@ int main(int count, char **arguments)
 	srand48(1);
 	for (int i = 0; i < busy; i++)
 		members[i] = (struct member){ .kind = *arguments[5], .bytes = 1500, .bps = atof(arguments[6]) * 1000,
-					      .next_s = drand48() / 10, .window = 10, .threshold = INFINITY, .round_left = 10 };
+					      .rtt_s = atof(arguments[6]) / 1000, .next_s = drand48() / 10,
+					      .window = 10, .threshold = INFINITY, .round_left = 10 };
 	members[busy] = (struct member){ .kind = 'c', .bytes = 84, .bps = 13000 };
 	for (double now_s = 0; now_s < END_S; now_s += STEP_S)
 		for (struct member *m = members; m <= members + busy; m++)
