@@ -107,10 +107,9 @@ fn list_remarks(list: &LimitList) -> Vec<String> {
     own.chain(unknown).chain(list.unreachable.iter().map(|node| unreachable(node))).collect()
 }
 
-/// Formats a share as a percentage. Only a limit that is not full shows 100.
 fn share(traffic: &LimitTraffic) -> String {
     let unit = if output::is_csv() { "" } else { "%" };
-    format!("{}{unit}", traffic.share_permille / 10)
+    format!("{}{unit}", traffic.share_percent())
 }
 
 /// Formats limits, indented by their depth below `top`. CSV has their parents instead.
@@ -118,8 +117,10 @@ fn table(limits: &[LimitStatus], top: usize) -> String {
     let parent = output::is_csv().then_some("PARENT");
     let down = ["DOWN", "DOWN NOW", "DOWN SHARE", "DOWN FULL"];
     let up = ["UP", "UP NOW", "UP SHARE", "UP FULL"];
-    let mut table =
-        output::table(&[&["LIMIT"], parent.as_slice(), &["MEMBERS"], &down, &up].concat());
+    let has_descriptions = limits.iter().any(|limit| !limit.description.is_empty());
+    let description = has_descriptions.then_some("DESCRIPTION");
+    let titles = [&["LIMIT"], parent.as_slice(), &["MEMBERS"], &down, &up, description.as_slice()];
+    let mut table = output::table(&titles.concat());
     for limit in limits {
         let indent = if parent.is_some() { 0 } else { limit.depth.saturating_sub(top) };
         let mut row = vec![format!("{}{}", "  ".repeat(indent), limit.name)];
@@ -129,6 +130,7 @@ fn table(limits: &[LimitStatus], top: usize) -> String {
             let (load, full) = (measured_rate(one.load_bps), hours(one.congested_s));
             row.extend([rate(one.rate_bps), load, share(one), full]);
         }
+        row.extend(description.map(|_| limit.description.clone()));
         table.add_row(row);
     }
     output::rows(&table)

@@ -90,7 +90,7 @@ impl LimitPage {
             (label.to_owned(), [down, up].map(format))
         };
         vec![
-            row("Members get", |one| format!("{} % of their rates", one.share_permille / 10)),
+            row("Members get", |one| format!("{} % of their rates", one.share_percent())),
             row("Sum of the members' rates", subscribed),
             row("Sum of their guarantees", |one| amount(one.guaranteed_bps)),
             row("Full today", |one| hours(one.congested_today_s)),
@@ -171,7 +171,7 @@ fn limit_verdict(limit @ LimitStatus { name, .. }: &LimitStatus) -> Verdict {
     let directions = [("download", &limit.down), ("upload", &limit.up)].into_iter();
     let full = directions.filter(|(_, traffic)| traffic.is_congested());
     let shares = Vec::from_iter(full.map(|(direction, traffic)| {
-        format!("{} % of their {direction} rates", traffic.share_permille / 10)
+        format!("{} % of their {direction} rates", traffic.share_percent())
     }));
     let online = format!("{} online.", plural(limit.members, "member"));
     if shares.is_empty() {

@@ -36,6 +36,15 @@ impl LimitTraffic {
     pub fn is_congested(&self) -> bool {
         self.share_permille < 1000
     }
+
+    /// Returns the share as a percentage, with a decimal below one. Only a limit that is not full has 100.
+    #[must_use]
+    pub fn share_percent(&self) -> String {
+        match self.share_permille {
+            tenths @ 1..10 => format!("0.{tenths}"),
+            tenths => (tenths / 10).to_string(),
+        }
+    }
 }
 
 /// A shared limit and its load.

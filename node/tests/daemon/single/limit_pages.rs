@@ -29,6 +29,7 @@ async fn the_console_adds_a_limit_and_shows_it_with_its_members() {
     );
     for (path, want, unwanted) in [
         ("/limits?search=agua", "of 1 Gbit/s", "/limits/north"),
+        ("/limits", r#"tower</a> <span class="small">"#, "<b>"),
         ("/limits?congested=true&search=%3Cb%3E", "No limit matches", "<b>"),
         ("/limits/tower", "<td>north</td><td>username</td>", "<b>"),
         ("/customer/user0@dev", "north (by username), in tower", "slowed"),
