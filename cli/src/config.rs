@@ -340,7 +340,7 @@ async fn warn_before_commit(client: &Client) {
         output::notice(format!("bngctl: includes changes by {}", others.join(" and ")));
     }
     for warning in answer.data.warnings {
-        output::notice(format!("bngctl: {}: {}", warning.path, warning.message));
+        output::notice(format!("warning: {}: {}", warning.path, warning.message));
     }
 }
 
