@@ -161,7 +161,7 @@ impl Validator {
             if !inside {
                 self.reject(
                     at("address"),
-                    format!("{address} is not in any pool available to this user"),
+                    format!("{address} is not in any pool available to this user: add it to one, or leave the address out"),
                 );
             }
         }
