@@ -1,7 +1,7 @@
 //! Users whose password another system checks. They have a marker in place of a password hash, which no password matches.
 
 use gateway::settings::running;
-use model::{ApiUser, Secret};
+use model::{ApiUser, Collection, Secret};
 use raft_store::State;
 
 /// Precedes the provider's name and the user's immutable ID there.
@@ -18,6 +18,14 @@ pub const NAME_RULE: &str = "must be 1 to 64 characters from a-z, A-Z, 0-9, '.',
 pub fn is_valid_name(name: &str) -> bool {
     (1..=64).contains(&name.len())
         && name.bytes().all(|b| b.is_ascii_alphanumeric() || b"._@-".contains(&b))
+}
+
+/// Whether a role is built in or stored.
+#[must_use]
+pub fn role_exists(state: &State, role: &str) -> bool {
+    api::builtin_role(role).is_some()
+        || api::support_role().name == role
+        || state.document(Collection::Role, role).is_some()
 }
 
 /// A user as an identity provider or a RADIUS server knows it.

@@ -1,7 +1,8 @@
 //! Operators' login by RADIUS. Each node sends from its own address, so a login needs no active group.
 
 use super::external::{
-    Authority, CHALLENGED_MARKER, Identity, NAME_RULE, RADIUS_MARKER, is_valid_name, users_named,
+    Authority, CHALLENGED_MARKER, Identity, NAME_RULE, RADIUS_MARKER, is_valid_name, role_exists,
+    users_named,
 };
 use crate::outbound::one_line;
 use ::radius::operator::{
@@ -66,6 +67,8 @@ enum NoRole {
     NoServiceType,
     #[error("no entry of operator_login.roles matches")]
     NoMatch,
+    #[error("its role {0} does not exist")]
+    Unknown(String),
 }
 
 /// An Access-Challenge that awaits its answer.
@@ -111,7 +114,19 @@ pub(crate) fn config_errors(config: &OperatorLoginConfig) -> impl Iterator<Item 
     })
 }
 
-fn role_of<'a>(config: &'a OperatorLoginConfig, accept: &Attributes) -> Result<&'a str, NoRole> {
+/// Names the entries of `roles` that let nobody in.
+pub(crate) fn config_warnings(state: &State, config: &OperatorLoginConfig) -> Vec<FieldError> {
+    let unknown = config.roles.iter().filter(|rule| !role_exists(state, &rule.role));
+    let whys =
+        unknown.map(|rule| format!("there is no role {:?}; see `bngctl role list`", rule.role));
+    whys.map(|why| FieldError::new("operator_login.roles", why)).collect()
+}
+
+fn role_of<'a>(
+    state: &State,
+    config: &'a OperatorLoginConfig,
+    accept: &Attributes,
+) -> Result<&'a str, NoRole> {
     if let Some(id) = subscriber_attribute(accept) {
         return Err(NoRole::Subscriber(id));
     }
@@ -122,7 +137,8 @@ fn role_of<'a>(config: &'a OperatorLoginConfig, accept: &Attributes) -> Result<&
     let rule = rules.find(|rule| {
         AttributeId::parse(&rule.attribute).is_some_and(|id| has_value(accept, id, &rule.value))
     });
-    rule.map(|rule| rule.role.as_str()).ok_or(NoRole::NoMatch)
+    let role = &rule.ok_or(NoRole::NoMatch)?.role;
+    if role_exists(state, role) { Ok(role) } else { Err(NoRole::Unknown(role.clone())) }
 }
 
 async fn ask(
@@ -199,7 +215,7 @@ pub async fn log_in(
         }
         match ask(server, &login, Duration::from_secs(config.timeout_s.into())).await {
             Ok(Response::Accept(accept)) => {
-                let role = match role_of(&config, &accept) {
+                let role = match role_of(&context.store.state(), &config, &accept) {
                     Ok(role) => role,
                     Err(why) => {
                         warn!(event = "TANDEM-LOGIN-NO-ROLE", user = username, server = name, %why, "an Access-Accept gives no role");
@@ -274,7 +290,7 @@ pub async fn test(
         Ok(Response::Accept(accept)) => {
             let shown = accept.iter().filter(|(id, _)| *id != attr::MESSAGE_AUTHENTICATOR);
             remarks.extend(shown.map(|(id, value)| format!("{id} = {}", describe(id, value))));
-            match role_of(&config, &accept) {
+            match role_of(&context.store.state(), &config, &accept) {
                 Ok(role) => (Accepted, format!("Access-Accept, which gives the role {role}")),
                 Err(why) => (Rejected, format!("Access-Accept, but {why}")),
             }

@@ -30,13 +30,14 @@ pub(super) fn validate(tree: &Tree, state: &State) -> (Vec<FieldError>, Vec<Fiel
     }
 }
 
-/// Returns the warnings about RADIUS, rates, NAT, L2TP and retention that the running configuration does not have.
+/// Returns the warnings about RADIUS, roles, rates, NAT, L2TP and retention that the running configuration does not have.
 pub(super) fn new_warnings(state: &State, compiled: &Compiled) -> Vec<FieldError> {
     let Compiled { config, after, .. } = compiled;
     let all = |state: &State, config: &Configuration| {
         [
             config.radius.warnings(),
             config.rate_exempt.warnings(),
+            crate::auth::radius::config_warnings(state, &config.operator_login),
             burst_warnings(config),
             source_nat_warnings(state, config),
             nas_warnings(state, config),

@@ -1,7 +1,7 @@
 //! The active check of the RADIUS servers for operators.
 
 use super::doctor::{Outcome, TIMEOUT, test_login};
-use crate::auth::external::is_local_admin;
+use crate::auth::external::{is_local_admin, role_exists};
 use crate::auth::radius;
 use api::types::problem::HealthCheck;
 use api::types::trace::RadiusTestOutcome;
@@ -35,19 +35,15 @@ pub(super) fn problems(state: &raft_store::State) -> Vec<api::types::problem::Pr
     if !config.is_enabled() {
         return Vec::new();
     }
-    let exists = |role: &str| {
-        api::builtin_role(role).is_some()
-            || api::support_role().name == role
-            || state.document(model::Collection::Role, role).is_some()
-    };
     let check = HealthCheck::OperatorLogin;
-    let mut all =
-        Vec::from_iter(config.roles.iter().filter(|rule| !exists(&rule.role)).map(|rule| {
+    let mut all = Vec::from_iter(
+        config.roles.iter().filter(|rule| !role_exists(state, &rule.role)).map(|rule| {
             check.warning(
                 format!("The role {:?} in operator_login.roles does not exist", rule.role),
                 "See `bngctl role list`.",
             )
-        }));
+        }),
+    );
     if config.roles.is_empty() {
         all.push(
             check.warning(

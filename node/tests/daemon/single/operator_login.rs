@@ -146,6 +146,10 @@ async fn a_login_without_a_role_ends_the_users_logins_and_suspends_its_keys() {
     assert!(key.users().await.is_err());
     site.token("ann", "full").await;
     assert!(key.users().await.is_ok());
+    let misspelled = json!([{ "attribute": "Mikrotik-Group", "value": "full", "role": "viewr" }]);
+    site.set(&[("operator_login.roles", misspelled)]).await;
+    assert_eq!(log_in(&site, "ann", "full").await.status, 401);
+    assert!(key.users().await.is_err());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
