@@ -4,6 +4,9 @@ use super::config::rate_text;
 use crate::table::title_key;
 use model::{Rate, parse_rate};
 
+/// What some files have for a device without a MAC address.
+pub(super) const NO_MAC: model::MacAddr = model::MacAddr([0; 6]);
+
 /// The start of the names of the plans that hold minimum rates.
 const PLAN_PREFIX: &str = "libreqos-min-";
 /// Number of lines, besides comments, in which the header is searched.

@@ -405,7 +405,7 @@ pub(super) fn customer(
     for (at, column) in columns.iter().enumerate() {
         failed.extend(draft.read(row, at, column, options).err().map(|error| (at, error)));
     }
-    let Draft { username, request, plan_rate, guarantee, has_debtors_plan, is_skipped } = draft;
+    let Draft { mut username, request, plan_rate, guarantee, has_debtors_plan, is_skipped } = draft;
     if is_skipped {
         return Ok(None);
     }
@@ -414,6 +414,9 @@ pub(super) fn customer(
         let message = if is_secret { error.without_value() } else { error.to_string() };
         line_error(row.line, &columns[at].title, message)
     }));
+    if guarantee.is_some() && username.parse() == Ok(crate::types::libreqos::NO_MAC) {
+        username.clear();
+    }
     if username.is_empty() && errors.is_empty() && guarantee.is_none() {
         errors.push(line_error(
             row.line,

@@ -6,7 +6,7 @@ use crate::error::ApiError;
 use crate::table::{Row, Table, title_key};
 use crate::types::Configuration;
 use crate::types::config::{network, rate_text};
-use crate::types::libreqos::{guarantee_plan, megabits};
+use crate::types::libreqos::{NO_MAC, guarantee_plan, megabits};
 use crate::types::syntax::{file_error, invalid_line};
 use ipnet::IpNet;
 use model::{MacAddr, Rate};
@@ -61,7 +61,7 @@ impl Member {
     }
 
     fn mac(text: &str) -> Option<Self> {
-        text.parse().ok().map(Self::Mac)
+        text.parse().ok().filter(|mac| *mac != NO_MAC).map(Self::Mac)
     }
 }
 
@@ -144,14 +144,17 @@ impl Reader<'_> {
         for key in ["ipv4", "ipv6"] {
             let items = self.columns.cell(row, key).split([',', ';', ' ', '\n']);
             for item in items.filter(|item| !item.is_empty()) {
-                let member = Member::network(item);
-                if member.is_none() {
-                    self.skip(row, key, "has something that is not an address or a network");
+                match Member::network(item) {
+                    None => {
+                        self.skip(row, key, "has something that is not an address or a network")
+                    }
+                    Some(member) if member.is_large() => {
+                        let why = "is as large as a pool; if all its sessions belong in this limit, use `bngctl limit set --network`";
+                        self.skip(row, key, why);
+                    }
+                    Some(Member::Network(placeholder)) if placeholder.addr().is_unspecified() => {}
+                    Some(member) => members.push(member),
                 }
-                if member.is_some_and(Member::is_large) {
-                    self.skip(row, key, "has a network as large as a pool; all sessions in it join this device's limit");
-                }
-                members.extend(member);
             }
         }
         let mac = Member::mac(self.columns.cell(row, "mac"));

@@ -169,9 +169,13 @@ fn a_device_that_gets_an_address_leaves_the_limit_that_has_its_mac() {
 
 #[test]
 fn faulty_rows_are_reported_by_line() {
-    let rows = "1,,,,Valley,,10.0.0.1,,1,1,9,9,\n1,,,,Hill Site,,10.0.0.1,,1,1,9,9,\n2,,,,Valley,,10.0.0.256,,slow,1,9,9,\n3,,,,Valley\n4,,,,Hill Site,,0.0.0.0/0,,1,1,9,9,\n";
+    let rows = "1,,,,Valley,,10.0.0.1,,1,1,9,9,\n1,,,,Hill Site,,10.0.0.1,,1,1,9,9,\n2,,,,Valley,,10.0.0.256,,slow,1,9,9,\n3,,,,Valley\n4,,,,Hill Site,00:00:00:00:00:00,0.0.0.0/0,::,1,1,9,9,\n";
     let (tree, report) = then(valid(NETWORK).0, format!("{HEADER}{rows}"));
     assert_eq!(tree["limits"]["Valley"]["networks"], json!(["10.0.0.1"]));
+    assert_eq!(
+        ["networks", "macs"].map(|key| &tree["limits"]["Hill-Site"][key]),
+        [&Value::Null; 2]
+    );
     for (line, reason) in [
         (3, "another parent node"),
         (3, "do not share its rates"),
