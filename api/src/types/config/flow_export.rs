@@ -5,7 +5,7 @@ use super::{CollectorConfig, is_default};
 use crate::types::FieldError;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use utoipa::ToSchema;
 
 /// Export of the subscribers' sampled flows by IPFIX or NetFlow v9. Each data node sends from its own address.
@@ -86,6 +86,11 @@ impl FlowExportConfig {
                 problems.require(is_valid, &["collectors", name, key], why)
             };
             require(collector.socket().is_some(), "address", "is not a unicast IP address");
+            require(
+                !collector.address.parse().is_ok_and(|to: Ipv6Addr| to.is_unicast_link_local()),
+                "address",
+                "is link-local: use another address of the collector",
+            );
             require(
                 !collector.usernames || collector.protocol == FlowProtocol::Ipfix,
                 "usernames",
