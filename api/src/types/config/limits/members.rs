@@ -114,7 +114,11 @@ impl Members {
 
     fn add_circuit_id(&mut self, text: &str, position: usize) -> Result<(), Fault> {
         self.circuit_id_lens.insert(non_empty(text)?.len());
-        claim(&mut self.circuit_ids, text.to_owned(), position)
+        // Sessions have a binary ID in lower-case hexadecimal.
+        let is_hex =
+            text.strip_prefix("0x").is_some_and(|rest| rest.bytes().all(|b| b.is_ascii_hexdigit()));
+        let prefix = if is_hex { text.to_ascii_lowercase() } else { text.to_owned() };
+        claim(&mut self.circuit_ids, prefix, position)
     }
 
     fn add_vlans(&mut self, config: &LimitConfig, position: usize) -> Result<(), Fault> {

@@ -92,6 +92,12 @@ fn an_l2tp_call_has_a_circuit_id_but_no_mac_address() {
 }
 
 #[test]
+fn a_hexadecimal_circuit_id_has_no_case() {
+    let limits = json!({ "a": { "circuit_ids": ["0x00C8"] }, "b": { "circuit_ids": ["0x00c8"] } });
+    assert_eq!(error_paths(&json!({ "limits": limits })), ["limits.b.circuit_ids[0]"]);
+}
+
+#[test]
 fn a_customer_is_found_by_name_or_fixed_address() {
     let tree = tree(&json!({
         "a": { "usernames": ["ann"], "macs": ["02:00:00:00:00:01"] }, "b": { "networks": ["100.64.0.0/24"] },
