@@ -299,7 +299,9 @@ fn reason(menu: &str) -> Reason {
         [_, "firewall", ..] => FIREWALL,
         ["routing" | "mpls", ..] | [_, "route" | "vrf", ..] => ROUTING,
         ["interface", ..] => PORT,
-        ["queue", ..] => "queues are not converted, so they limit nobody: use plans",
+        ["queue", ..] => {
+            "queues are not converted, so they limit nobody: use plans and shared limits"
+        }
         [_, "hotspot", ..] => NO_HOTSPOT,
         ["user-manager", ..] | ["tool", "user-manager", ..] => {
             "keep it as a RADIUS server, or import its users as CSV"

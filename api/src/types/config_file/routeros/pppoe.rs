@@ -191,6 +191,9 @@ fn read_profile(
             "`only-one` of a profile now applies to all users, as `pppoe.sessions.per_user`.",
         );
     }
+    if let Some((origin, _)) = profile.take("parent-queue").filter(|(_, value)| value != "none") {
+        site.skip(&origin, "is not converted: add a shared limit with `bngctl limit set`");
+    }
     // The MSS is always clamped, and IPv6 follows the pool.
     profile.values.retain(|key, _| key != "change-tcp-mss" && key != "use-ipv6");
     profile.skip_rest(site);
