@@ -18,9 +18,19 @@ impl Inner {
     /// A node that has not heard from a leader since it started takes the time from any peer that knows it. If none
     /// does, all have just started, and the median wall clock is used so that one wrong clock cannot expire leases.
     pub(super) async fn ensure_time_known(&self) {
+        let Err(walls) = self.learn_time().await else { return };
         let clock = &self.published.clock;
+        let last = self.published.state.load().time();
+        let at = median(walls, last);
+        // A new cluster has no deadlines that could expire early.
+        clock.record_guess(if last.0 == 0 { 0 } else { at.0 - last.0 });
+        clock.learn(at, Instant::now());
+    }
+
+    /// Takes the time from a peer, unless this node knows it. If nobody does, returns their wall clocks.
+    async fn learn_time(&self) -> Result<(), Vec<UnixMs>> {
         if self.published.time_ms(&self.clock) > 0 {
-            return;
+            return Ok(());
         }
         let mut responses: FuturesUnordered<_> =
             self.others().into_iter().map(|node| self.time_of(node)).collect();
@@ -28,17 +38,14 @@ impl Inner {
         while let Some(response) = responses.next().await {
             match response {
                 Some(proto::TimeReply { time_ms, .. }) if time_ms > 0 => {
-                    return clock.learn(UnixMs(time_ms), Instant::now());
+                    self.published.clock.learn(UnixMs(time_ms), Instant::now());
+                    return Ok(());
                 }
                 Some(proto::TimeReply { wall_ms, .. }) => walls.push(UnixMs(wall_ms)),
                 None => {}
             }
         }
-        let last = self.published.state.load().time();
-        let at = median(walls, last);
-        // A new cluster has no deadlines that could expire early.
-        clock.record_guess(if last.0 == 0 { 0 } else { at.0 - last.0 });
-        clock.learn(at, Instant::now());
+        Err(walls)
     }
 
     async fn time_of(&self, node: NodeId) -> Option<proto::TimeReply> {
@@ -53,6 +60,13 @@ impl Inner {
 }
 
 impl Store {
+    /// Like [`Store::now`], but a node that has not heard from a leader since its start asks its peers before it relies
+    /// on its wall clock.
+    pub async fn confirmed_now(&self) -> UnixMs {
+        let _ = self.inner.learn_time().await;
+        self.now()
+    }
+
     /// Returns each responding member's wall clock offset from the cluster time, in milliseconds. Positive means ahead.
     pub async fn clocks(&self) -> BTreeMap<NodeId, i64> {
         let inner = &self.inner;

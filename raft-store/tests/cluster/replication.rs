@@ -187,6 +187,26 @@ async fn a_restarted_leader_with_a_wrong_clock_takes_the_time_from_its_peers() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_node_that_restarts_without_a_leader_confirms_its_time_with_a_peer() {
+    let mut cluster = Cluster::started(3).await;
+    let (node, now) = (cluster.followers().await[0], cluster.store(1).now());
+    cluster.stop(node).await;
+    cluster.stop(cluster.leader().await).await;
+    let config = StoreConfig {
+        clock: Arc::new(move || UnixMs(now.0 + 86_400_000)),
+        timing: RaftTiming {
+            heartbeat: TIMEOUT,
+            election_min: 3 * TIMEOUT,
+            election_max: 4 * TIMEOUT,
+        },
+        ..cluster.config(node)
+    };
+    let store = Store::open(config).await.unwrap();
+    assert!(store.confirmed_now().await.0 < now.0 + 3_600_000);
+    store.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn after_all_were_down_one_wrong_wall_clock_does_not_set_the_time() {
     let mut cluster = Cluster::started(3).await;
     let now = cluster.store(1).now();

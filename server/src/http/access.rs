@@ -250,7 +250,12 @@ async fn authenticate(
         };
         return match scheme.as_str() {
             "bearer" => {
-                let claims = shared.tokens.verify(text, &iss, api.now(), &key)?;
+                let verify = |now| shared.tokens.verify(text, &iss, now, &key);
+                let claims = match verify(api.now()) {
+                    Ok(claims) => claims,
+                    // A node that has just started has only its wall clock, which may be wrong.
+                    Err(_) => verify(api.member()?.context.store.confirmed_now().await)?,
+                };
                 let presented = Presented::Token(&claims);
                 let (identity, credential_ref) =
                     (credentials::identify(api, presented)?, presented.credential_ref());
