@@ -190,6 +190,7 @@ async fn a_restarted_leader_with_a_wrong_clock_takes_the_time_from_its_peers() {
 async fn a_node_that_restarts_without_a_leader_confirms_its_time_with_a_peer() {
     let mut cluster = Cluster::started(3).await;
     let (node, now) = (cluster.followers().await[0], cluster.store(1).now());
+    cluster.all_applied(cluster.store(1).propose(put("first")).await.unwrap().revision).await;
     cluster.stop(node).await;
     cluster.stop(cluster.leader().await).await;
     let config = StoreConfig {
@@ -202,6 +203,7 @@ async fn a_node_that_restarts_without_a_leader_confirms_its_time_with_a_peer() {
         ..cluster.config(node)
     };
     let store = Store::open(config).await.unwrap();
+    until(&store, "it has read its peers' addresses", |s| !s.membership.addresses.is_empty()).await;
     assert!(store.confirmed_now().await.0 < now.0 + 3_600_000);
     store.shutdown().await;
 }
