@@ -74,7 +74,7 @@ async fn libreqos_devices_become_customers_with_their_guarantees() {
     let network = r#"{"Água Fria": {"downloadBandwidthMbps": 99.5, "uploadBandwidthMbps": 20}}"#;
     let devices = "\u{feff}Circuit ID,Parent Node,MAC,Download Min Mbps,Upload Min Mbps,Download Max Mbps,Upload Max Mbps,sqm\n\
         1,Água Fria,02:00:00:00:07:01,2.125,1,50,10,cake\n# moved\n2,Água Fria,02:00:00:00:07:02,2.125,1,50,10,\n\
-        3,Água Fria,,2.125,1,50,10,\n";
+        3,Água Fria,,2.125,1,50,10,\n4,Água Fria,00:00:00:00:00:00,2.125,1,50,10,\n";
     let (network, devices) =
         (site.file("network.json", network), site.file("devices.csv", devices));
     site.ok(&["subscriber", "import", &site.file("old.csv", "mac,plan\n02:00:00:00:07:02,gold\n")]);
@@ -86,7 +86,9 @@ async fn libreqos_devices_become_customers_with_their_guarantees() {
     site.ok(&["config", "commit"]);
     let report = site.ok(&["subscriber", "import", &devices]);
     assert!(report.contains("customers who have another plan"), "{report}");
-    assert!(report.contains("line 5 is left out: it has no MAC address"), "{report}");
+    for line in [5, 6] {
+        assert!(report.contains(&format!("line {line} is left out: it has no MAC")), "{report}");
+    }
     let plans = site.ok(&["subscriber", "list", "--csv", "--columns", "user,plan"]);
     assert!(plans.contains("07:01,libreqos-min-2125kbit-1mbit\n02:00:00:00:07:02,gold"), "{plans}");
     let (code, out, warnings) = site.run(&["limit", "set", "Agua-Fria", "--down", "2M"]);
