@@ -64,6 +64,12 @@ pub struct Plan {
 }
 
 impl Plan {
+    /// Whether the plan sets a rate in either direction.
+    #[must_use]
+    pub fn has_rate(&self) -> bool {
+        self.down_bps.or(self.up_bps).is_some()
+    }
+
     /// Returns the plan's rates, with `default` for a direction that it leaves open.
     #[must_use]
     pub fn rate(&self, default: Rate) -> Rate {
@@ -84,6 +90,12 @@ pub struct PlanSet {
 }
 
 impl PlanSet {
+    /// Whether any plan has a guaranteed rate.
+    #[must_use]
+    pub fn has_guarantees(&self) -> bool {
+        self.plans.iter().any(|plan| plan.guaranteed.is_some())
+    }
+
     /// Returns the plan of this name.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&Plan> {

@@ -342,9 +342,7 @@ impl Command {
             Self::EndTunnel(_) => LEVEL_L2TP,
             Self::PutGroup(group) if group.placement.is_plain() => 0,
             Self::PutGroup(_) => LEVEL_PREFERRED,
-            Self::PutPlans(set) if set.plans.iter().any(|plan| plan.guaranteed.is_some()) => {
-                LEVEL_SHARED_LIMITS
-            }
+            Self::PutPlans(set) if set.has_guarantees() => LEVEL_SHARED_LIMITS,
             Self::ChangeTerms(change) if change.terms.needs_level_13() => LEVEL_SHARED_LIMITS,
             Self::PutPlans(set) if set.plans.iter().any(|plan| plan.line_share.is_some()) => {
                 LEVEL_SOURCES

@@ -44,8 +44,7 @@ pub(super) fn shortfalls(
     after: &State,
     counts: fn(&&Subscriber) -> bool,
 ) -> Vec<FieldError> {
-    let has_guarantees = after.plans().plans.iter().any(|plan| plan.guaranteed.is_some());
-    if config.limits.is_empty() || !has_guarantees {
+    if config.limits.is_empty() || !after.plans().has_guarantees() {
         return Vec::new();
     }
     let (old_tree, (new_tree, _)) = (limit_tree(before), LimitTree::compile(&config.limits));

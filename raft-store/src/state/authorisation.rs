@@ -78,9 +78,8 @@ impl State {
     /// Ends an operator's rate if it would hide that of a newly activated service.
     fn end_own_rate_for_service(&self, old: &Session, new: &mut Session) {
         let has_rate = |service: &Service| {
-            let of_plan =
-                self.plans.get(service.name()).and_then(|plan| plan.down_bps.or(plan.up_bps));
-            service.down_bps.or(service.up_bps).or(of_plan).is_some()
+            service.down_bps.or(service.up_bps).is_some()
+                || self.plans.get(service.name()).is_some_and(model::Plan::has_rate)
         };
         let mut added = new.services().iter().filter(|service| !old.services().contains(service));
         if added.any(|service| service.is_additive && has_rate(service)) {

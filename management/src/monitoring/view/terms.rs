@@ -133,7 +133,7 @@ fn plan_warnings(state: &State, session: &Session) -> Vec<String> {
     if named_by == Source::Coa && !plan.pools.is_empty() && !plan.pools.contains(&session.pool) {
         all.push(format!("the pools of plan {} do not apply to a running session", plan.name));
     }
-    if named_by == Source::Customer && plan.down_bps.or(plan.up_bps).is_some() {
+    if named_by == Source::Customer && plan.has_rate() {
         let overrides = |source: &&Source| {
             !matches!(source, Source::Plan | Source::Pool | Source::Quota | Source::Line)
         };

@@ -64,8 +64,7 @@ fn plan_spellings(state: &State) -> BTreeMap<String, Option<String>> {
 /// Returns the names of the fields that differ.
 fn differences(state: &State, old: &Subscriber, new: &Subscriber) -> String {
     let plan = state.plans().get(&new.plan);
-    let has_plan_rate =
-        plan.map_or(!new.plan.is_empty(), |plan| plan.down_bps.or(plan.up_bps).is_some());
+    let has_plan_rate = plan.map_or(!new.plan.is_empty(), model::Plan::has_rate);
     let fields = [
         ("password", old.password != new.password),
         ("state", (old.is_suspended, old.is_restricted) != (new.is_suspended, new.is_restricted)),

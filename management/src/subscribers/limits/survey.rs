@@ -118,7 +118,7 @@ impl Survey {
         tree: &LimitTree,
     ) -> Self {
         let mut survey = Self::empty(tree);
-        if state.plans().plans.iter().all(|plan| plan.guaranteed.is_none()) {
+        if !state.plans().has_guarantees() {
             return survey;
         }
         for customer in customers.filter(|customer| !customer.is_suspended) {
