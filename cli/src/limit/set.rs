@@ -102,10 +102,13 @@ pub(super) async fn run(json: bool, client: &Client, args: SetArgs) -> Result<()
         return Err(CliError::Usage(format!("{name:?} {NOT_A_NAME}")));
     }
     let running = client.config().await?.data.config;
-    let stored = running["limits"].get(&name).cloned();
-    let stored = stored.or_else(|| (!args.remove).then(|| json!({}))).ok_or_else(|| {
-        CliError::Refused(format!("there is no limit {name}; see `bngctl limit list`"))
-    })?;
+    let stored = running["limits"].get(&name);
+    if stored.is_none() && args.remove {
+        return Err(CliError::Refused(format!(
+            "there is no limit {name}; see `bngctl limit list`"
+        )));
+    }
+    let stored = stored.cloned().unwrap_or_else(|| json!({}));
     let mut limit: LimitConfig = serde_json::from_value(stored).map_err(|error| {
         CliError::Refused(format!(
             "this bngctl cannot read the limit ({error}); use `bngctl config set`"
