@@ -4,7 +4,7 @@ use super::config::rate_text;
 use crate::table::title_key;
 use model::{Rate, parse_rate};
 
-/// What some files have for a device without a MAC address.
+/// The all-zero MAC address, a placeholder for a device that has none.
 pub(super) const NO_MAC: model::MacAddr = model::MacAddr([0; 6]);
 
 /// The start of the names of the plans that hold minimum rates.

@@ -303,7 +303,7 @@ pub(super) fn read(text: &str, candidate: &Configuration, site: &mut Site) -> Re
     reader.write_members();
     reader.write_plans();
     if reader.members.values().any(Option::is_some) {
-        reader.site.note("Devices are members by their IP addresses. One that gets another address from Tandem is in no limit, and whoever gets its address joins its limit.");
+        reader.site.note("Devices are members by their IP addresses. One that gets another address from Tandem is in no limit, and a subscriber that is assigned its address becomes a member instead.");
     }
     if reader.without_mac > 0 {
         reader.site.note(format!(
