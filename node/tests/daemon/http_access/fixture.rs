@@ -146,8 +146,7 @@ impl Fixture {
     /// Asserts that the replicated state is unchanged.
     #[track_caller]
     pub(crate) fn assert_unchanged(&self, before: &StateSnapshot) {
-        let now = self.snapshot();
-        assert!(*before == now, "changed: {}", before.difference(&now));
+        before.assert_unchanged(&self.site.daemon);
     }
 
     /// Returns the operation's path with the ids of existing objects filled in.

@@ -58,6 +58,13 @@ impl StateSnapshot {
         Self { sections, documents: documents.collect() }
     }
 
+    /// Asserts that the node's state is still this one.
+    #[track_caller]
+    pub(crate) fn assert_unchanged(&self, node: &Daemon) {
+        let after = Self::of(node);
+        assert!(after == *self, "the state has changed: {}", self.difference(&after));
+    }
+
     /// Names the sections and documents that differ.
     pub(crate) fn difference(&self, later: &Self) -> String {
         let changed = |kind: &u32| self.sections.get(kind) != later.sections.get(kind);

@@ -1,6 +1,7 @@
 //! Users, roles and their audit records.
 
 use super::*;
+use crate::support::snapshot::StateSnapshot;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_user_update_checks_the_version_and_is_audited_in_the_same_entry() {
@@ -61,13 +62,13 @@ async fn a_user_cannot_grant_or_revoke_permissions_beyond_their_own() {
         ("PUT", "auth/roles/wide", json!({ "permissions": [] })),
         ("DELETE", "auth/roles/wide", Value::Null),
     ];
-    let before = node.state().applied();
+    let before = StateSnapshot::of(&node.daemon);
     for (method, path, body) in rows {
         let reply = node.call(method, path, &eve, body.clone()).await;
         let reply = reply.is(403);
         assert_eq!(reply["code"], "denied", "{method} {path} {body}");
     }
-    assert_eq!(node.state().applied(), before, "nothing was written");
+    before.assert_unchanged(&node.daemon);
     node.call("POST", "auth/users", &eve, user("staff")).await.is(201);
 }
 
@@ -154,11 +155,11 @@ async fn a_commit_is_recorded_with_what_it_changed() {
     node.add_user("oli", "operator").await;
     let operator = node.auth("oli", "password").await;
     node.get("system/config", &operator).await.is(200);
-    let before = node.state().applied();
+    let before = StateSnapshot::of(&node.daemon);
     for action in ["set", "delete", "load", "commit", "rollback", "discard"] {
         node.call("POST", &format!("system/config/{action}"), &operator, json!({})).await.is(403);
     }
-    assert_eq!(node.state().applied(), before);
+    before.assert_unchanged(&node.daemon);
 }
 
 #[tokio::test(flavor = "multi_thread")]
