@@ -12,7 +12,7 @@ use crate::context::NodeContext;
 use model::{Node, NodeId, Tick};
 use quorum_lease::Timing;
 use raft_store::{
-    LEVEL_PORT_RANKING, LEVEL_RENUMBERING, MemberError, Membership, RaftStatus, Role, State,
+    LEVEL_PORT_RANKING, LEVEL_RENUMBERING, MemberError, Membership, RaftStatus, State,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -55,7 +55,7 @@ pub async fn run(context: NodeContext) {
         }
         let mut status = context.store.status().borrow().clone();
         voters.observe(&status.membership, status.committed, clock::now());
-        if status.role != Role::Leader {
+        if !may_change_members(&status) {
             continue;
         }
         let state = context.store.state();
@@ -97,6 +97,12 @@ pub async fn run(context: NodeContext) {
             Err(error) => debug!(?step, %error, "membership change failed; retrying"),
         }
     }
+}
+
+/// Returns whether this node is a leader that may act. One that has not caught up would remove the nodes that have joined
+/// since its state, itself included. One that has removed itself keeps its role for a moment.
+fn may_change_members(status: &RaftStatus) -> bool {
+    status.is_caught_up_leader() && status.membership.addresses.contains_key(&status.node)
 }
 
 /// Returns the learners whose vote would not cost the quorum. One that has died still looks caught up for a while, and one
@@ -228,9 +234,34 @@ fn next_step(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use raft_store::Role;
 
     fn set(ids: &[u64]) -> BTreeSet<NodeId> {
         ids.iter().copied().map(NodeId).collect()
+    }
+
+    #[test]
+    fn only_a_leader_that_has_caught_up_and_is_a_member_changes_members() {
+        // role, node, applied index, expected result
+        let rows = [
+            (Role::Leader, 1, 900, true),
+            (Role::Leader, 1, 899, false),
+            (Role::Leader, 2, 900, false),
+            (Role::Follower, 1, 900, false),
+        ];
+        for (role, node, applied, want) in rows {
+            let addresses = [(NodeId(1), "192.0.2.1:7400".to_owned())].into();
+            let status = RaftStatus {
+                role,
+                node: NodeId(node),
+                applied,
+                last_log: 1_000,
+                last_log_at_election: 900,
+                membership: Membership { addresses, ..Membership::default() },
+                ..RaftStatus::default()
+            };
+            assert_eq!(may_change_members(&status), want, "{role:?} {node} {applied}");
+        }
     }
 
     #[test]

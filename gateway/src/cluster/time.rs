@@ -18,7 +18,7 @@ use crate::settings::document;
 use api::types::clock::ClockInfo;
 use model::{Collection, DownReason, NodeId, Revision, Session, SessionId, SessionKind, UnixMs};
 use pause::ExpiryPause;
-use raft_store::{Command, DocumentBatch, Expect, LEVEL_SOURCES, ProposeError, Role, State};
+use raft_store::{Command, DocumentBatch, Expect, LEVEL_SOURCES, ProposeError, State};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -183,7 +183,7 @@ pub async fn run(context: NodeContext) {
     for round in 0_u32.. {
         clock::until(Some(clock::now() + EXPIRE_INTERVAL)).await;
         timekeeper.observe();
-        if timekeeper.context.store.status().borrow().role != Role::Leader {
+        if !timekeeper.context.store.status().borrow().is_caught_up_leader() {
             timekeeper.context.store.hold_time(false);
             timekeeper.last_offset = None;
             continue;

@@ -44,9 +44,11 @@ pub(crate) fn config_version(state: &State) -> u64 {
     state.document(Collection::Config, RUNNING).map_or(0, |document| document.modified.0)
 }
 
-/// Whether this node is the Raft leader.
+/// Whether this node is the Raft leader, and its state is current.
 pub(crate) fn leads(context: &NodeContext) -> bool {
-    context.store.status().borrow().leads_within(QUORUM_FRESH)
+    let status = context.store.status();
+    let status = status.borrow();
+    status.is_caught_up_leader() && status.leads_within(QUORUM_FRESH)
 }
 
 /// Waits for a second, and then until there is work. Without work it sleeps until the next commit. Returns `None` when

@@ -22,6 +22,7 @@ pub(super) fn status(metrics: &RaftMetrics<TypeConfig>) -> RaftStatus {
     let alone = metrics.state == ServerState::Leader
         && membership.voter_ids().all(|voter| voter == metrics.id);
     let acked_age = metrics.last_quorum_acked.as_ref().map(|at| at.elapsed());
+    let last_log = metrics.last_log_index.unwrap_or(0);
     RaftStatus {
         node: NodeId(metrics.id),
         leader: metrics.current_leader.map(NodeId),
@@ -32,7 +33,8 @@ pub(super) fn status(metrics: &RaftMetrics<TypeConfig>) -> RaftStatus {
             ServerState::Follower => Role::Follower,
             ServerState::Learner | ServerState::Shutdown => Role::Learner,
         },
-        last_log: metrics.last_log_index.unwrap_or(0),
+        last_log,
+        last_log_at_election: last_log,
         applied: index(&metrics.last_applied).unwrap_or(0),
         committed: index(&metrics.local_committed).unwrap_or(0),
         snapshot: index(&metrics.snapshot),
@@ -117,7 +119,7 @@ pub(super) async fn run(inner: Arc<Inner>) {
         if let Err(fatal) = &now.running_state {
             return stopped(fatal);
         }
-        let status = status(&now);
+        let mut status = status(&now);
         if let Some(matched) =
             now.replication.as_ref().filter(|_| status.leads_within(inner.timing.election_max))
         {
@@ -133,6 +135,9 @@ pub(super) async fn run(inner: Arc<Inner>) {
             inner.peers.set_members(&members);
             inner.status.send_if_modified(|old| {
                 report_reverted(old, &status);
+                if old.role == Role::Leader && old.term == status.term {
+                    status.last_log_at_election = old.last_log_at_election;
+                }
                 let changed = *old != status;
                 *old = status;
                 changed

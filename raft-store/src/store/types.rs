@@ -443,6 +443,8 @@ pub struct RaftStatus {
     pub role: Role,
     /// Index of the last log entry.
     pub last_log: u64,
+    /// On a leader, the index of its last log entry when it began to lead.
+    pub last_log_at_election: u64,
     /// Index of the last applied entry.
     pub applied: u64,
     /// Index of the last committed entry that this node knows of.
@@ -465,6 +467,13 @@ impl RaftStatus {
     #[must_use]
     pub fn is_only_voter(&self) -> bool {
         self.membership.voters == [[self.node].into()]
+    }
+
+    /// Returns whether this node is the leader and has applied the entries from before its election. Raft elects by the
+    /// log alone, so a new leader's state can be arbitrarily old. Check this before reading a state to decide on a write.
+    #[must_use]
+    pub fn is_caught_up_leader(&self) -> bool {
+        self.role == Role::Leader && self.applied >= self.last_log_at_election
     }
 
     /// Returns whether this node is the leader and a quorum acknowledged it within `age`.

@@ -2,7 +2,7 @@
 
 use crate::support::{Cluster, TIMEOUT, has, put, until};
 use model::NodeId;
-use raft_store::{OpenProgress, Store, StoreConfig};
+use raft_store::{OpenProgress, RaftStatus, Store, StoreConfig};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -141,4 +141,29 @@ async fn the_outage_is_estimated_only_after_a_full_restart() {
     let more = store.guessed_time().checked_sub(OUTAGE).unwrap();
     assert!(more < Duration::from_secs(60), "{more:?}");
     store.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_new_leader_has_caught_up_only_with_the_last_write_of_the_former() {
+    let mut cluster = Cluster::started(3).await;
+    for round in 0..5 {
+        let (former, name) = (cluster.leader().await, format!("user{round}"));
+        let write = cluster.store(former.0).propose(put(&name)).await.unwrap().revision;
+        cluster.stop(former).await;
+        let elections = cluster.stores.values().map(|store| {
+            let name = &name;
+            Box::pin(async move {
+                let status = until(store, "a leader", RaftStatus::is_caught_up_leader).await;
+                assert!(has(store, name), "{status:?}");
+                (store, status.last_log_at_election)
+            })
+        });
+        let ((store, at_election), ..) = futures::future::select_all(elections).await;
+        assert!(at_election >= write.0);
+        // Later entries do not move the mark, so a busy leader stays caught up.
+        let later = store.propose(put("later")).await.unwrap().revision;
+        let status = until(store, "the write is applied", |s| s.applied >= later.0).await;
+        assert!(status.last_log_at_election < later.0, "{status:?}");
+        cluster.start(former).await;
+    }
 }

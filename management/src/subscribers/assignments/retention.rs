@@ -175,13 +175,13 @@ pub(super) async fn run(context: NodeContext) {
     let (mut counted_at, mut delete_at) = (clock::now(), clock::now());
     while context.store.status().has_changed().is_ok() {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let (state, now) = (context.store.state(), clock::now());
+        let now = clock::now();
         let is_new_hour = now.since(counted_at) >= HOUR;
         if is_new_hour {
             counted_at = now;
         }
         if leads(&context) {
-            count(&context, &state, is_new_hour.into()).await;
+            count(&context, &context.store.state(), is_new_hour.into()).await;
         } else {
             context.health.report(HEALTH_SOURCE, None);
         }
