@@ -1,6 +1,6 @@
 //! The `lab` binary; `cargo xtask` builds and runs it.
 
-use anyhow::{Result, anyhow};
+use anyhow::{Result, anyhow, bail};
 use chaos_tests::lab::{machine, topology};
 use chaos_tests::scenario::Lab;
 use chaos_tests::{
@@ -200,7 +200,9 @@ fn in_lab(task: Task, signals: SigSet) -> Result<bool> {
             _ = hangup.recv(), if !outlives_terminal => Err(anyhow!("the terminal closed")),
             kept = work(task) => kept,
         };
-        match kept? {
+        let kept = kept?;
+        check_for_panics(&daemon_logs())?;
+        match kept {
             Some(lab) => demo::keep(lab).await,
             None => Ok(false),
         }
@@ -252,18 +254,40 @@ async fn work(task: Task) -> Result<Option<Lab>> {
     Ok(None)
 }
 
+/// Returns each node's name and its daemon's log.
+fn daemon_logs() -> Vec<(String, String)> {
+    let nodes = std::fs::read_dir(topology::WORK_DIR).into_iter().flatten().flatten();
+    let logs = nodes.filter_map(|node| {
+        let log = std::fs::read(node.path().join("bngd.log")).ok()?;
+        let name = node.file_name().to_string_lossy().into_owned();
+        Some((name, String::from_utf8_lossy(&log).into_owned()))
+    });
+    logs.collect()
+}
+
+/// Fails if a daemon has panicked. It restarts most tasks, so no other check may notice.
+fn check_for_panics(logs: &[(String, String)]) -> Result<()> {
+    for (name, log) in logs {
+        let mut lines = log.lines();
+        if let Some(place) = lines.find(|line| line.contains("panicked at")) {
+            bail!("{name}: {place} {}", lines.next().unwrap_or_default());
+        }
+    }
+    Ok(())
+}
+
 /// Saves the daemon logs outside the lab directory and prints the last warnings of each.
 fn keep_logs() {
+    let logs = daemon_logs();
+    if logs.is_empty() {
+        return;
+    }
     let to = logs_dir().join(std::process::id().to_string());
     let _ = std::fs::create_dir_all(&to);
-    let Ok(nodes) = std::fs::read_dir(topology::WORK_DIR) else { return };
-    for node in nodes.flatten() {
-        let name = node.file_name().to_string_lossy().into_owned();
-        let Ok(log) = std::fs::read(node.path().join("bngd.log")) else { continue };
-        let text = String::from_utf8_lossy(&log);
+    for (name, log) in logs {
         let is_warning = |line: &&str| line.contains("WARN") || line.contains("ERROR");
         let mut last: Vec<&str> =
-            text.lines().rev().filter(is_warning).take(WARNINGS_SHOWN).collect();
+            log.lines().rev().filter(is_warning).take(WARNINGS_SHOWN).collect();
         last.reverse();
         for line in last {
             print_note(&format!("{name}: {}", line.chars().take(LINE_MAX).collect::<String>()));
@@ -281,4 +305,19 @@ fn logs_dir() -> PathBuf {
 /// Prints to stderr and ignores errors: after Ctrl-C the pipe may be closed, and cleanup must still run.
 fn print_note(text: &str) {
     let _ = writeln!(std::io::stderr(), "lab: {text}");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_panic_in_any_log_fails_the_lab_with_its_place_and_message() {
+        let quiet = ("n1".to_owned(), "INFO API listening\n".to_owned());
+        let log = "INFO joined\nthread 'a' panicked at b.rs:1:2:\nno leader\nINFO recovered\n";
+        let logs = [quiet, ("n2".to_owned(), log.to_owned())];
+        check_for_panics(&logs[..1]).unwrap();
+        let error = check_for_panics(&logs).unwrap_err().to_string();
+        assert_eq!(error, "n2: thread 'a' panicked at b.rs:1:2: no leader");
+    }
 }
