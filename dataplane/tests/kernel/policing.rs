@@ -219,11 +219,14 @@ fn probes_pass_a_shut_fence_within_fixed_limits_and_are_not_taken_for_subscriber
         let socket = PacketSocket::open_probes("acc0", false).unwrap();
         let probe = |on| frame(ControlKind::Probe, on, CLIENT_MAC);
         let flood = probe(line(100, 20));
-        let mut sent = 0;
+        let mut sent = 0_u32;
         while lab.dropped("control_probe") == 0 {
             assert!(sent < 100_000, "a flood is not limited");
-            lab.client.send_async(&flood).await.unwrap();
-            sent += 1;
+            // In bursts: on a slow machine, reading the counter after each frame stays below the limit.
+            for _ in 0..FLOOD {
+                lab.client.send_async(&flood).await.unwrap();
+            }
+            sent += u32::from(FLOOD);
             drain(&socket);
         }
         let untagged = probe(Encap::PLAIN);

@@ -2,7 +2,7 @@
 
 use crate::frame::{read_udp, udp};
 use crate::lab::{
-    ADDRESS, Lab, ROUTER, ROUTER_MAC, SERVER, Setup, ip, receive, run_nft_optional,
+    ADDRESS, Lab, ROUTER, ROUTER_MAC, SERVER, Setup, ip, receive, run, run_nft_optional,
     run_nft_optional_both_paths,
 };
 use crate::nat::{from_client, open, subscriber};
@@ -115,7 +115,7 @@ fn rules_are_idempotent_and_keep_the_fast_path() {
 
 #[test]
 fn a_route_outside_the_pools_has_a_copy_that_is_repaired_and_removed_with_it() {
-    run_nft_optional("uplink-outside", Setup::default(), async |lab| {
+    run("uplink-outside", Setup::default(), async |lab| {
         open(lab).await;
         let session =
             SessionEntry { address: Ipv4Addr::new(198, 18, 7, 7), nat: None, ..subscriber() };
