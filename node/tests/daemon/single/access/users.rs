@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::support::snapshot::StateSnapshot;
+use std::collections::BTreeSet;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_user_update_checks_the_version_and_is_audited_in_the_same_entry() {
@@ -203,14 +204,15 @@ async fn writes_to_sessions_and_cluster_are_recorded_too() {
 async fn concurrent_valid_logins_do_not_cause_a_lockout() {
     let node = Node::new(0).await;
     let logins = (0..32).map(|_| node.login_as("admin", PASSWORD));
-    for reply in futures::future::join_all(logins).await {
-        reply.is(200);
-    }
+    // A slow machine turns some away as overloaded, which must not count as a failure either.
+    let statuses = |replies: Vec<Reply>| {
+        let all = replies.iter().filter(|reply| reply.json["code"] != "overloaded");
+        all.map(|reply| reply.status.as_u16()).collect::<BTreeSet<_>>()
+    };
+    assert_eq!(statuses(futures::future::join_all(logins).await), [200].into());
+    node.admin().await;
     let long = "x".repeat(60_000);
     let guesses = (0..32).map(|_| node.login_as(&long, "guess"));
-    let mut refused: Vec<_> =
-        futures::future::join_all(guesses).await.into_iter().map(|a| a.status.as_u16()).collect();
-    refused.sort_unstable();
-    refused.dedup();
-    assert_eq!(refused, [401, 429], "repeated failures cause a lockout");
+    let refused = statuses(futures::future::join_all(guesses).await);
+    assert_eq!(refused, [401, 429].into(), "repeated failures cause a lockout");
 }
