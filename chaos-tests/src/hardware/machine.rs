@@ -141,7 +141,7 @@ impl Guest {
     /// Runs a shell script, and returns whether it succeeded and its output.
     ///
     /// # Errors
-    /// Fails if it does not end in time.
+    /// Fails if it does not end in time, or the guest stops.
     pub(super) async fn run_within(
         &mut self,
         script: &str,
@@ -154,10 +154,14 @@ impl Guest {
         std::fs::write(source, script)?;
         self.qemu.send_line(&job)?;
         let what = format!("the guest runs `{script}`");
-        let status = eventually(&what, within, || async {
-            Ok(std::fs::read_to_string(&status)?.trim().parse::<u8>()?)
-        });
-        Ok((status.await? == 0, String::from_utf8_lossy(&std::fs::read(output)?).into_owned()))
+        let read_status = || anyhow::Ok(std::fs::read_to_string(&status)?.trim().parse::<u8>()?);
+        eventually(&what, within, || {
+            let has_exited = self.qemu.has_exited();
+            std::future::ready(if has_exited { Ok(()) } else { read_status().map(drop) })
+        })
+        .await?;
+        ensure!(!self.qemu.has_exited(), "the guest has stopped:\n{}", self.qemu.last_output());
+        Ok((read_status()? == 0, String::from_utf8_lossy(&std::fs::read(output)?).into_owned()))
     }
 
     /// Runs a shell script and returns its output.

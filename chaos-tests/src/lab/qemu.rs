@@ -145,6 +145,11 @@ impl Guest {
         last.iter().map(|line| format!("{}: {}\n", line.by, line.what)).collect()
     }
 
+    /// Returns whether QEMU has exited, as it does when the guest's kernel panics.
+    pub(crate) fn has_exited(&mut self) -> bool {
+        matches!(self.machine.try_wait(), Ok(Some(_)))
+    }
+
     /// Ends QEMU at once.
     pub(crate) fn cut_power(&mut self) {
         let _ = self.machine.kill();
