@@ -3,6 +3,7 @@
 //! A commit writes the plans itself. The state machine knows no time zones, so the leader writes them again whenever a
 //! schedule begins or ends.
 
+use crate::cluster::job::leads;
 use gateway::context::NodeContext;
 use gateway::settings::{RUNNING, running, version};
 use model::Collection;
@@ -17,8 +18,8 @@ pub(crate) async fn run(context: NodeContext) {
     let (store, status) = (&context.store, context.store.status());
     while status.has_changed().is_ok() {
         tokio::time::sleep(CHECK_INTERVAL).await;
+        let is_leader = leads(&context);
         let state = store.state();
-        let is_leader = status.borrow().leader == Some(context.me);
         let Some(version) = version(&state).filter(|_| is_leader && state.level() >= LEVEL_PLANS)
         else {
             continue;
