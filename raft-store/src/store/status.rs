@@ -6,6 +6,7 @@ use crate::raft::TypeConfig;
 use crate::state::State;
 use model::NodeId;
 use openraft::async_runtime::watch::WatchReceiver as _;
+use openraft::errors::Fatal;
 use openraft::{Instant as _, RaftMetrics, ServerState};
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -99,18 +100,28 @@ fn report_reverted(old: &RaftStatus, new: &RaftStatus) {
     }
 }
 
+/// Returns why Raft has stopped, and the next step.
+fn stop_reason(cause: &Fatal<TypeConfig>) -> String {
+    let next_step = match cause {
+        Fatal::StorageError(_) => {
+            "Check the disk that holds the data directory (free space, kernel log); the node recovers by itself once \
+             it can be read and written"
+        }
+        Fatal::Panicked | Fatal::Stopped => {
+            "This is a bug; the node starts Raft again by itself. Report it with this node's log"
+        }
+    };
+    format!("Raft has stopped: {cause}. {next_step}")
+}
+
 /// Publishes the status until the store or Raft stops, and reports a failure if only Raft does.
 pub(super) async fn run(inner: Arc<Inner>) {
     let mut metrics = inner.raft().metrics();
     let mut age = tokio::time::interval(AGE_EVERY);
     age.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let stopped = |cause: &dyn std::fmt::Display| {
+    let stopped = |cause: &Fatal<TypeConfig>| {
         if !inner.stop.is_cancelled() {
-            let reason = format!(
-                "Raft has stopped: {cause}. Check the disk that holds the data directory (free space, kernel log); the \
-                 node recovers by itself once it can be read and written"
-            );
-            inner.published.fatal.report_with(Remedy::Reopen, reason);
+            inner.published.fatal.report_with(Remedy::Reopen, stop_reason(cause));
         }
     };
     loop {
@@ -145,10 +156,22 @@ pub(super) async fn run(inner: Arc<Inner>) {
         }
         tokio::select! {
             () = inner.stop.cancelled() => return,
+            // Only a task that has panicked ends without a last status.
             changed = metrics.changed() => if changed.is_err() {
-                return stopped(&"its task has ended");
+                return stopped(&Fatal::Panicked);
             },
             _ = age.tick() => {}
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_panic_is_not_blamed_on_the_disk() {
+        let reason = stop_reason(&Fatal::Panicked);
+        assert!(reason.contains("bug") && !reason.contains("disk"), "{reason}");
     }
 }
