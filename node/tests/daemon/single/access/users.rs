@@ -4,6 +4,12 @@ use super::*;
 use crate::support::snapshot::StateSnapshot;
 use std::collections::BTreeSet;
 
+/// Returns the state, and the number of changes in the audit log, which the snapshot leaves out.
+fn state_and_changes(node: &Node) -> (StateSnapshot, usize) {
+    let changes = node.state().documents(model::Collection::AuditChange).count();
+    (StateSnapshot::of(&node.daemon), changes)
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_user_update_checks_the_version_and_is_audited_in_the_same_entry() {
     let node = Node::new(0).await;
@@ -63,13 +69,14 @@ async fn a_user_cannot_grant_or_revoke_permissions_beyond_their_own() {
         ("PUT", "auth/roles/wide", json!({ "permissions": [] })),
         ("DELETE", "auth/roles/wide", Value::Null),
     ];
-    let before = StateSnapshot::of(&node.daemon);
+    let (before, changes) = state_and_changes(&node);
     for (method, path, body) in rows {
         let reply = node.call(method, path, &eve, body.clone()).await;
         let reply = reply.is(403);
         assert_eq!(reply["code"], "denied", "{method} {path} {body}");
     }
     before.assert_unchanged(&node.daemon);
+    assert_eq!(state_and_changes(&node).1, changes, "a refusal is not recorded as a change");
     node.call("POST", "auth/users", &eve, user("staff")).await.is(201);
 }
 
@@ -156,11 +163,12 @@ async fn a_commit_is_recorded_with_what_it_changed() {
     node.add_user("oli", "operator").await;
     let operator = node.auth("oli", "password").await;
     node.get("system/config", &operator).await.is(200);
-    let before = StateSnapshot::of(&node.daemon);
+    let (before, changes) = state_and_changes(&node);
     for action in ["set", "delete", "load", "commit", "rollback", "discard"] {
         node.call("POST", &format!("system/config/{action}"), &operator, json!({})).await.is(403);
     }
     before.assert_unchanged(&node.daemon);
+    assert_eq!(state_and_changes(&node).1, changes, "a refusal is not recorded as a change");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -203,16 +211,19 @@ async fn writes_to_sessions_and_cluster_are_recorded_too() {
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_valid_logins_do_not_cause_a_lockout() {
     let node = Node::new(0).await;
-    let logins = (0..32).map(|_| node.login_as("admin", PASSWORD));
     // A slow machine turns some away as overloaded, which must not count as a failure either.
-    let statuses = |replies: Vec<Reply>| {
-        let all = replies.iter().filter(|reply| reply.json["code"] != "overloaded");
-        all.map(|reply| reply.status.as_u16()).collect::<BTreeSet<_>>()
+    let status = async |user: &str, password: &str| loop {
+        let reply = node.login_as(user, password).await;
+        if reply.json["code"] != "overloaded" {
+            break reply.status.as_u16();
+        }
     };
-    assert_eq!(statuses(futures::future::join_all(logins).await), [200].into());
-    node.admin().await;
-    let long = "x".repeat(60_000);
-    let guesses = (0..32).map(|_| node.login_as(&long, "guess"));
-    let refused = statuses(futures::future::join_all(guesses).await);
+    let statuses = async |user: &str, password: &str| {
+        BTreeSet::from_iter(
+            futures::future::join_all((0..32).map(|_| status(user, password))).await,
+        )
+    };
+    assert_eq!(statuses("admin", PASSWORD).await, [200].into());
+    let refused = statuses(&"x".repeat(60_000), "guess").await;
     assert_eq!(refused, [401, 429].into(), "repeated failures cause a lockout");
 }
