@@ -177,7 +177,12 @@ async fn run_case(
             guest.reset().await?;
 
             let script = kernel::command_line(tests, cases::KERNEL_TESTS_FILTER)?;
-            let (_, output) = guest.run_within(&script, KERNEL_TESTS_WITHIN).await?;
+            let show_progress = |line: &str| {
+                if line.starts_with("running ") || line.starts_with("test ") {
+                    eprintln!("{line}");
+                }
+            };
+            let (_, output) = guest.run_within(&script, KERNEL_TESTS_WITHIN, show_progress).await?;
             kernel::note_results(checks, &output);
             Ok(())
         }

@@ -138,7 +138,7 @@ impl Guest {
         self.qemu.last_output()
     }
 
-    /// Runs a shell script, and returns whether it succeeded and its output.
+    /// Runs a shell script, and returns whether it succeeded and its output. `on_line` gets the lines as they appear.
     ///
     /// # Errors
     /// Fails if it does not end in time, or the guest stops.
@@ -146,6 +146,7 @@ impl Guest {
         &mut self,
         script: &str,
         within: Duration,
+        mut on_line: impl FnMut(&str),
     ) -> Result<(bool, String)> {
         self.scripts += 1;
         let job = self.scripts.to_string();
@@ -155,13 +156,23 @@ impl Guest {
         self.qemu.send_line(&job)?;
         let what = format!("the guest runs `{script}`");
         let read_status = || anyhow::Ok(std::fs::read_to_string(&status)?.trim().parse::<u8>()?);
+        let read_output =
+            || anyhow::Ok(String::from_utf8_lossy(&std::fs::read(&output)?).into_owned());
+        let mut seen = 0;
         eventually(&what, within, || {
+            let text = read_output().unwrap_or_default();
+            for line in
+                text.split_inclusive('\n').skip(seen).filter_map(|line| line.strip_suffix('\n'))
+            {
+                on_line(line);
+                seen += 1;
+            }
             let has_exited = self.qemu.has_exited();
             std::future::ready(if has_exited { Ok(()) } else { read_status().map(drop) })
         })
         .await?;
         ensure!(!self.qemu.has_exited(), "the guest has stopped:\n{}", self.qemu.last_output());
-        Ok((read_status()? == 0, String::from_utf8_lossy(&std::fs::read(output)?).into_owned()))
+        Ok((read_status()? == 0, read_output()?))
     }
 
     /// Runs a shell script and returns its output.
@@ -169,7 +180,7 @@ impl Guest {
     /// # Errors
     /// Fails if one of its commands does.
     pub(super) async fn run(&mut self, script: &str) -> Result<String> {
-        let (succeeded, output) = self.run_within(script, PATIENCE).await?;
+        let (succeeded, output) = self.run_within(script, PATIENCE, |_| ()).await?;
         ensure!(succeeded, "a script failed in the guest: {}", output.trim());
         Ok(output)
     }

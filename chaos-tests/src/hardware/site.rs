@@ -139,7 +139,9 @@ impl Site {
         let _ = std::fs::create_dir_all(&dir);
         let _ = std::fs::write(dir.join("console"), self.guest.console());
         let script = "tc -s qdisc; ip -s -s link; bpftool prog";
-        if let Ok((_, counters)) = self.guest.run_within(script, Duration::from_secs(60)).await {
+        if let Ok((_, counters)) =
+            self.guest.run_within(script, Duration::from_secs(60), |_| ()).await
+        {
             let _ = std::fs::write(dir.join("counters"), counters);
         }
         for node in (0..=DATA_NODES).map(NodeName) {
