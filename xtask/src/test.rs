@@ -48,6 +48,7 @@ const STAGES: &[&[&[Step]]] = &[
             Step::new("lab: console", steps::console),
             Step::new("lab: core", steps::core),
             Step::new("lab: noc", steps::noc),
+            Step::new("lab: l2tp", steps::l2tp),
         ],
         &[
             Step::new("lab: billing", steps::billing),
@@ -55,7 +56,6 @@ const STAGES: &[&[&[Step]]] = &[
             Step::new("lab: routed", steps::routed),
             Step::new("lab: addons", steps::addons),
             Step::new("lab: site", steps::site),
-            Step::new("lab: l2tp", steps::l2tp),
         ],
     ],
 ];
