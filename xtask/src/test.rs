@@ -64,7 +64,6 @@ const STAGES: &[&[&[Step]]] = &[
 const LONG: &[Step] = &[
     Step::new("long: interrupted", steps::interrupted),
     Step::new("long: setup", steps::setup),
-    Step::new("long: package", steps::long_package),
     Step::new("long: site", steps::long_site),
     Step::new("long: l2tp", steps::long_l2tp),
     Step::new("long: l2tp routed", steps::routed_l2tp),

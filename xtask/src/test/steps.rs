@@ -412,34 +412,13 @@ pub(super) fn long_chaos(notes: &mut Notes) -> Result<Done> {
     in_lab(&["chaos", "--minutes", CHAOS_MINUTES[1]], notes, verdicts::chaos)
 }
 
-/// Packages the debug build, and runs `test` with the package's path.
-fn with_package(test: impl FnOnce(&str) -> Result<Done>) -> Result<Done> {
+/// Packages the debug build, runs lintian and promtool if available, and installs the package on lab machines.
+pub(super) fn package(notes: &mut Notes) -> Result<Done> {
     if !host::succeeds(Command::new("dpkg-deb").arg("--version")) {
         return Ok(Done::Skipped("dpkg-deb is not installed".into()));
     }
     let deb = package::assemble(Profile::Debug, &package::default_out_dir()?)?;
-    test(deb.to_str().context("the target directory is not UTF-8")?)
-}
-
-/// Lints the package, and installs it on lab machines with `bngctl setup` and by hand.
-pub(super) fn package(notes: &mut Notes) -> Result<Done> {
-    with_package(|deb| {
-        lint_package(deb, notes)?;
-        install(deb, "one-server", notes)?;
-        install(deb, "by-hand", notes)
-    })
-}
-
-pub(super) fn long_package(notes: &mut Notes) -> Result<Done> {
-    with_package(|deb| install(deb, "three-nodes", notes))
-}
-
-fn install(deb: &str, guide: &str, notes: &mut Notes) -> Result<Done> {
-    in_lab(&["install", "--deb", deb, "--guide", guide], notes, verdicts::install)
-}
-
-/// Runs lintian and promtool if they are available.
-fn lint_package(deb: &str, notes: &mut Notes) -> Result<()> {
+    let deb = deb.to_str().context("the target directory is not UTF-8")?;
     if host::succeeds(Command::new("lintian").arg("--version")) {
         let mut lintian = host::command("lintian");
         // `--allow-root` suppresses the warning about running as root.
@@ -454,7 +433,10 @@ fn lint_package(deb: &str, notes: &mut Notes) -> Result<()> {
     } else {
         notes.line("SKIPPED: promtool is not installed, so the alert rules were not tested");
     }
-    Ok(())
+    for guide in ["one-server", "three-nodes"] {
+        in_lab(&["install", "--deb", deb, "--guide", guide], notes, verdicts::install)?;
+    }
+    in_lab(&["install", "--deb", deb], notes, verdicts::install)
 }
 
 /// Runs a lab task with `--json` and applies `verdict` to its result.
