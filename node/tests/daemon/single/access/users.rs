@@ -4,10 +4,9 @@ use super::*;
 use crate::support::snapshot::StateSnapshot;
 use std::collections::BTreeSet;
 
-/// Returns the state, and the number of changes in the audit log, which the snapshot leaves out.
-fn state_and_changes(node: &Node) -> (StateSnapshot, usize) {
-    let changes = node.state().documents(model::Collection::AuditChange).count();
-    (StateSnapshot::of(&node.daemon), changes)
+/// Returns the number of changes in the audit log, which a [`StateSnapshot`] leaves out.
+fn recorded_changes(node: &Node) -> usize {
+    node.state().documents(model::Collection::AuditChange).count()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -69,14 +68,14 @@ async fn a_user_cannot_grant_or_revoke_permissions_beyond_their_own() {
         ("PUT", "auth/roles/wide", json!({ "permissions": [] })),
         ("DELETE", "auth/roles/wide", Value::Null),
     ];
-    let (before, changes) = state_and_changes(&node);
+    let (before, changes) = (StateSnapshot::of(&node.daemon), recorded_changes(&node));
     for (method, path, body) in rows {
         let reply = node.call(method, path, &eve, body.clone()).await;
         let reply = reply.is(403);
         assert_eq!(reply["code"], "denied", "{method} {path} {body}");
     }
     before.assert_unchanged(&node.daemon);
-    assert_eq!(state_and_changes(&node).1, changes, "a refusal is not recorded as a change");
+    assert_eq!(recorded_changes(&node), changes, "a refusal is not recorded as a change");
     node.call("POST", "auth/users", &eve, user("staff")).await.is(201);
 }
 
@@ -163,12 +162,12 @@ async fn a_commit_is_recorded_with_what_it_changed() {
     node.add_user("oli", "operator").await;
     let operator = node.auth("oli", "password").await;
     node.get("system/config", &operator).await.is(200);
-    let (before, changes) = state_and_changes(&node);
+    let (before, changes) = (StateSnapshot::of(&node.daemon), recorded_changes(&node));
     for action in ["set", "delete", "load", "commit", "rollback", "discard"] {
         node.call("POST", &format!("system/config/{action}"), &operator, json!({})).await.is(403);
     }
     before.assert_unchanged(&node.daemon);
-    assert_eq!(state_and_changes(&node).1, changes, "a refusal is not recorded as a change");
+    assert_eq!(recorded_changes(&node), changes, "a refusal is not recorded as a change");
 }
 
 #[tokio::test(flavor = "multi_thread")]
