@@ -1,7 +1,7 @@
 //! The sinks of test traffic.
 
 use anyhow::{Context as _, Result};
-use aya::programs::tc::qdisc_add_clsact;
+use aya::programs::tc::{NlOptions, TcAttachOptions, qdisc_add_clsact};
 use aya::programs::{SchedClassifier, TcAttachType, Xdp};
 use aya::{Ebpf, include_bytes_aligned};
 
@@ -50,7 +50,12 @@ impl Drops {
     /// As [`frames`](Self::frames).
     pub fn packets(&mut self, device: &str) -> Result<()> {
         qdisc_add_clsact(device)?;
-        self.of_packets()?.attach(device, TcAttachType::Ingress)?;
+        // The default, tcx, ignores TC_ACT_STOLEN.
+        let filter = TcAttachOptions::Netlink(NlOptions::default());
+        let program = self.of_packets()?;
+        let link = program.attach_with_options(device, TcAttachType::Ingress, filter)?;
+        // The filter goes with its namespace. Its link would name another interface in any other.
+        std::mem::forget(program.take_link(link)?);
         Ok(())
     }
 }

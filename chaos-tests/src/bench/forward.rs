@@ -197,10 +197,6 @@ fn measure(args: &ForwardArgs) -> Result<Report> {
     for (n, variant) in variants.into_iter().enumerate() {
         let gateway = Gateway::build(n, variant, &mut drops)
             .with_context(|| format!("{}, gateway {n}", variant.name))?;
-        if let Some(plane) = gateway.dataplane.as_ref().filter(|_| variant.kind == Kind::Cake) {
-            // Its programs run for the packets of every gateway, once, as on a node.
-            plane.trace_drops()?;
-        }
         if variant.kind == Kind::Kernel {
             kernel::configure(&gateway).context(variant.name)?;
         }
@@ -210,6 +206,11 @@ fn measure(args: &ForwardArgs) -> Result<Report> {
             sysctl("net/netfilter/nf_conntrack_udp_timeout_stream", "3600")?;
         }
         gateways.push(gateway);
+    }
+    // One gateway's programs run for the packets of all, once, as on a node. Plain routing drops nothing to run them.
+    let mut without_queues = gateways.iter().filter(|gateway| gateway.variant.kind != Kind::Cake);
+    if let Some(plane) = without_queues.find_map(|gateway| gateway.dataplane.as_ref()) {
+        plane.trace_drops()?;
     }
     let other_cpus = track::pin()?;
     let mut tracks = Vec::new();

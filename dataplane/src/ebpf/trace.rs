@@ -85,12 +85,20 @@ impl Programs {
         let mut tracer = Tracer { devices: take(&mut ebpf, DEVICES)?, _ebpf: ebpf };
         tracer.follow(devices)?;
         billing_id.set(0, queue_ids[0], 0).map_err(map_error("billing_id"))?;
-        let pin = self.pins.join(BILLING);
-        // There is none at the first start.
-        let _ = std::fs::remove_file(&pin);
-        billing.map(|link| link.pin(pin)).transpose().map_err(|e| failed(&e))?;
+        self.stop_tracing();
+        billing
+            .map(|link| link.pin(self.pins.join(BILLING)))
+            .transpose()
+            .map_err(|e| failed(&e))?;
         self.tracer = Some(tracer);
         Ok(())
+    }
+
+    /// Detaches the tracepoint programs, including the billing program of a previous process.
+    pub(crate) fn stop_tracing(&mut self) {
+        // There is no pin at the first start, or without queues.
+        let _ = std::fs::remove_file(self.pins.join(BILLING));
+        self.tracer = None;
     }
 
     pub(crate) fn is_tracing(&self) -> bool {

@@ -56,6 +56,16 @@ impl Dataplane {
         kernel.write_runtime()
     }
 
+    /// Undoes [`trace_drops`](Self::trace_drops), so that other traffic on the host does not pay for the tracepoints.
+    ///
+    /// # Errors
+    /// A map error.
+    pub fn stop_tracing(&self) -> Result<(), DataplaneError> {
+        let Inner::Kernel(kernel) = &self.inner else { return Ok(()) };
+        lock(&kernel.programs).stop_tracing();
+        kernel.write_runtime()
+    }
+
     /// Whether [`trace_drops`](Self::trace_drops) has succeeded.
     #[must_use]
     pub fn is_tracing(&self) -> bool {

@@ -4,10 +4,11 @@
 use super::logins::Logins;
 use super::{Cost, Costs, DROP_FRAMES, DROP_PACKETS, DROP_PPPOE_FRAMES, ForwardArgs};
 use anyhow::{Context as _, Result};
+use dataplane::Dataplane;
 use nix::sched::CpuSet;
 use std::collections::BTreeMap;
 use testbed::frames::Mix;
-use testbed::gateway::{Direction, Gateway};
+use testbed::gateway::{Direction, Gateway, Kind};
 use testbed::track::{Track, median, precise};
 
 /// Packet multiplier with many subscribers. Without it, a measurement would cover little more than each flow's first
@@ -56,12 +57,20 @@ impl Row<'_> {
         let Self { gateway, track, .. } = self;
         let packets = if gateway.forwards() { packets } else { packets.min(RECEPTION_PACKETS_MAX) };
         gateway.discard_sync_entries();
+        // The billing tracepoint fires for every packet that the host sends, so it would slow plain routing down too.
+        let shaped = gateway.dataplane.as_ref().filter(|_| gateway.variant.kind == Kind::Cake);
+        if let Some(plane) = shaped {
+            plane.trace_drops()?;
+            // Loading the programs has emptied the CPU's caches.
+            track.measure(1)?;
+        }
         let before = gateway.fast_packets();
         let (ns, sent) = match logins.filter(|_| gateway.variant.logins_per_s > 0) {
             Some(logins) => logins.during(|| track.measure(packets)),
             None => track.measure(packets),
         }
         .with_context(|| format!("{}, {:?}", gateway.variant.name, track.direction))?;
+        shaped.map(Dataplane::stop_tracing).transpose()?;
         self.sent += sent;
         self.fast += gateway.fast_packets() - before;
         Ok(ns)
