@@ -35,6 +35,7 @@ use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::{InitializeError as RaftInitializeError, RaftError};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::ops::Deref;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
@@ -66,8 +67,9 @@ pub(crate) struct Inner {
     pub(crate) node: NodeId,
     pub(crate) cluster: ClusterId,
     pub(crate) identity: Identity,
-    /// Replaced when the log is reopened after a failure.
-    raft: ArcSwap<Raft>,
+    /// Replaced when the log is reopened after a failure. Behind a trait object, or the compiler would walk all of
+    /// openraft's types each time it proves that something with a [`Store`] is `Send`.
+    raft: Box<dyn Deref<Target = ArcSwap<Raft>> + Send + Sync>,
     pub(crate) peers: Arc<Peers>,
     pub(crate) snapshots: Arc<SnapshotDir>,
     pub(crate) counters: Arc<Counters>,

@@ -237,7 +237,7 @@ async fn start(
         node: cfg.node,
         cluster: cfg.cluster_id.clone(),
         identity: cfg.identity.clone(),
-        raft: ArcSwap::from_pointee(raft),
+        raft: Box::new(Box::new(ArcSwap::from_pointee(raft))),
         peers,
         snapshots,
         counters,

@@ -72,6 +72,7 @@ impl Rules {
             for (method, operation) in operations {
                 if let Some(operation) = operation {
                     let rule = rule(&security_of(operation));
+                    debug_assert!(rule != Rule::DenyAll, "{method} {path}: unknown permission");
                     callers.entry(path.clone()).or_default().insert(method.to_owned(), rule);
                     if is_versioned(operation) {
                         versioned.insert((path.clone(), method.to_owned()));
@@ -321,10 +322,6 @@ mod tests {
         for (pairs, want) in rows {
             assert_eq!(rule(&security(pairs)), *want, "{pairs:?}");
         }
-        let all = Rules::of(&crate::http::openapi()).callers;
-        let has_invalid =
-            all.values().flat_map(BTreeMap::values).any(|rule| *rule == Rule::DenyAll);
-        assert!(!has_invalid, "an operation names a permission that does not exist");
     }
 
     #[test]

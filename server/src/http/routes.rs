@@ -2,7 +2,7 @@
 
 use crate::http::router::App;
 use axum::Router;
-use axum::extract::Request;
+use axum::extract::{FromRequest, Request};
 use axum::handler::Handler;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, MethodRouter, Route, on};
@@ -19,9 +19,53 @@ pub(crate) struct BoxedHandler(
     Arc<dyn Fn(Request, App) -> BoxFuture<'static, Response> + Send + Sync>,
 );
 
+/// An async function whose arguments are the tuple `Args`.
+///
+/// axum's `Handler` requires in its `impl` that the future is `Send`, which the compiler proves again, through all that
+/// the function awaits, each time it generates code for one.
+pub(crate) trait AsyncFunction<Args>: Clone + Send + Sync + 'static {
+    type Future: Future;
+
+    fn call_with(self, args: Args) -> Self::Future;
+}
+
+macro_rules! async_functions {
+    ($($first:ident $($rest:ident)*)?) => {
+        impl<Function, Fut: Future, $($first, $($rest),*)?> AsyncFunction<($($first, $($rest),*)?)> for Function
+        where
+            Function: FnOnce($($first, $($rest),*)?) -> Fut + Clone + Send + Sync + 'static,
+        {
+            type Future = Fut;
+
+            #[allow(non_snake_case, reason = "the arguments are named after their types")]
+            fn call_with(self, ($($first, $($rest),*)?): ($($first, $($rest),*)?)) -> Fut {
+                self($($first, $($rest),*)?)
+            }
+        }
+        $(async_functions!(@skip $first $($rest)*);)?
+    };
+    (@skip $first:ident $($rest:ident)*) => { async_functions!($($rest)*); };
+}
+async_functions!(A B C D E F G H);
+
 /// Erases the type of a handler.
-pub(crate) fn boxed<H: Handler<T, App>, T>(handler: H) -> BoxedHandler {
-    BoxedHandler(Arc::new(move |request, app| Box::pin(handler.clone().call(request, app))))
+pub(crate) fn boxed<H, Args, M>(handler: H) -> BoxedHandler
+where
+    H: AsyncFunction<Args, Future: Send + Future<Output: IntoResponse>>,
+    Args: FromRequest<App, M> + Send,
+{
+    BoxedHandler(Arc::new(move |request, app| {
+        let handler = handler.clone();
+        // `Box::pin` would have the same proof repeated for its coercion.
+        let response: Box<dyn Future<Output = Response> + Send> = Box::new(async move {
+            let args = match Args::from_request(request, &app).await {
+                Ok(args) => args,
+                Err(rejection) => return rejection.into_response(),
+            };
+            handler.call_with(args).await.into_response()
+        });
+        Box::into_pin(response)
+    }))
 }
 
 impl Handler<Self, App> for BoxedHandler {
@@ -35,7 +79,11 @@ impl Handler<Self, App> for BoxedHandler {
 macro_rules! method_routers {
     ($($method:ident),+) => {$(
         /// Like axum's function of this name, with the handler's type erased.
-        pub(crate) fn $method<H: Handler<T, App>, T>(handler: H) -> MethodRouter<App> {
+        pub(crate) fn $method<H, Args, M>(handler: H) -> MethodRouter<App>
+        where
+            H: AsyncFunction<Args, Future: Send + Future<Output: IntoResponse>>,
+            Args: FromRequest<App, M> + Send,
+        {
             axum::routing::$method(boxed(handler))
         }
     )+};
