@@ -59,7 +59,8 @@ pub struct RoutedArgs {
     /// How often each fault is injected with each protocol.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..))]
     pub runs: u8,
-    /// Check function only: one run, slow timers, and no comparison with a shared segment.
+    /// Check function only: one run, slow timers, and no comparison with a shared segment. Without --only, each fault
+    /// is injected with one of the protocols.
     #[arg(long)]
     pub quick: bool,
     /// Use only this protocol, without a comparison with a shared segment.
@@ -338,7 +339,7 @@ impl Site {
         let (protocol, args) = (self.protocol, self.args);
         let connections = Connections::open(hosts, CONNECTIONS).await?;
         let (mut gaps, mut gaps6) = (Gaps::new(), Gaps::new());
-        for fault in RoutedFault::ALL {
+        for &fault in RoutedFault::of(protocol, args) {
             let (mut runs, mut runs6, lost_before) = (Vec::new(), Vec::new(), self.lost);
             for _ in 0..if args.quick { 1 } else { args.runs } {
                 let (mut longest, mut longest6) = (0.0_f64, 0.0_f64);

@@ -1,7 +1,7 @@
 //! The faults of a routed core, and their measurement.
 
 use super::routers::{ROUTERS, link};
-use super::{CUSTOMER_NETWORKS, GROUP_NETWORKS, Protocol, Site, TIMEOUT};
+use super::{CUSTOMER_NETWORKS, GROUP_NETWORKS, Protocol, RoutedArgs, Site, TIMEOUT};
 use crate::access::checks::until;
 use crate::bench::connections::Connections;
 use crate::lab::cluster::{DATA_NODES, NodeName, eventually};
@@ -30,8 +30,16 @@ pub(super) enum RoutedFault {
 }
 
 impl RoutedFault {
-    pub(super) const ALL: [Self; 5] =
-        [Self::Planned, Self::Kill, Self::Power, Self::Link, Self::Router];
+    /// Returns the faults to inject with a protocol. A quick run of both protocols divides them.
+    pub(super) fn of(protocol: Protocol, args: RoutedArgs) -> &'static [Self] {
+        if !args.quick || args.only.is_some() {
+            &[Self::Planned, Self::Kill, Self::Power, Self::Link, Self::Router]
+        } else if protocol == Protocol::Bgp {
+            &[Self::Planned, Self::Kill, Self::Router]
+        } else {
+            &[Self::Power, Self::Link]
+        }
+    }
 
     pub(super) fn name(self) -> &'static str {
         match self {
