@@ -5,7 +5,7 @@ mod fake_server;
 pub(crate) mod server;
 
 use crate::access::checks::until;
-use crate::lab::cluster::{Cluster, NodeName, Settings, eventually, user_name};
+use crate::lab::cluster::{Cluster, NodeName, Profile, Settings, eventually, user_name};
 use crate::lab::faults::Fault;
 use crate::lab::freeradius::{FreeRadius, radclient};
 use crate::lab::subscribers::{AuthMode, Mark, Plan, Subscribers};
@@ -122,7 +122,7 @@ pub async fn run(args: AaaArgs) -> Result<()> {
 impl Run {
     async fn start(quiet: bool) -> Result<Self> {
         let step = spinner(quiet, "cluster: starting 2 data nodes and a witness");
-        let settings = Settings::plain(0, 3600, "policer")?;
+        let settings = Settings { profile: Profile::Wan, ..Settings::plain(0, 3600, "policer")? };
         let cluster = Cluster::start(Topology { nodes: DATA_NODES + 1 }, settings).await?;
         step.finish_with_message("cluster: 2 data nodes and a witness are up");
         let server = json!({"address": "10.255.0.254", "secret": SECRET});
@@ -140,7 +140,7 @@ impl Run {
         cluster.request(async |c| c.config_commit(&CommitRequest::default()).await).await?;
         let server = server::start()?;
         eventually("freeradius is ready", TIMEOUT, || async { server.ready() }).await?;
-        let plan = Plan { auth: AuthMode::Mixed, ..Plan::new(PPPOE, 1) };
+        let plan = Plan { auth: AuthMode::Mixed, ..Plan::light(PPPOE, 1) };
         let subscribers = Subscribers::start(plan)?;
         Ok(Self { subscribers, server, cluster, checks: Vec::new(), quiet })
     }

@@ -154,7 +154,7 @@ async fn support_jobs(checks: &mut Checks, site: &Site) {
 /// Starts a cluster with the injection payload in every field that users or their devices control.
 async fn start_lab(quiet: bool) -> Result<Lab> {
     let plan =
-        Plan { suffix: MARKUP, private: DHCP_FIRST, ipv6: true, ..Plan::new(DHCP_FIRST, DHCP) };
+        Plan { suffix: MARKUP, private: DHCP_FIRST, ipv6: true, ..Plan::light(DHCP_FIRST, DHCP) };
     // The browser takes the CPUs for seconds at a time, and no outage is measured.
     let settings =
         Settings { adjust, profile: Profile::Wan, ..Settings::plain(PPPOE, 3600, "policer")? };

@@ -140,7 +140,7 @@ impl Site {
         self.check_confinement()?;
         // The pools of the example are behind NAT.
         let subscribers =
-            Subscribers::start(Plan { private: 1, is_dhcp_private: true, ..Plan::new(1, 1) })?;
+            Subscribers::start(Plan { private: 1, is_dhcp_private: true, ..Plan::light(1, 1) })?;
         self.serve(&subscribers).await?;
         let mark = subscribers.mark();
         self.fail_over(&subscribers).await?;
@@ -196,6 +196,8 @@ impl Site {
             };
             let text = fs::read_to_string(machine.path(&example)).context(example)?;
             let text = text.replace("\"eth1\"", "\"acc\"").replace("\"eth2\"", "\"core\"");
+            // The other guides keep the default timers. With them, idle debug builds would take most of a CPU.
+            let text = text.replace("profile = \"default\"", "profile = \"wan\"");
             fs::write(machine.path("etc/tandem/bngd.toml"), text)?;
             if i == DATA_NODES {
                 let dir = machine.path("etc/systemd/system/bngd.service.d");

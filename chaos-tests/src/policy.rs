@@ -6,7 +6,7 @@ mod disallowed_lease;
 mod endpoints;
 mod firewall;
 
-use crate::lab::cluster::{Cluster, NodeName, Settings, eventually, pause};
+use crate::lab::cluster::{Cluster, NodeName, Profile, Settings, eventually, pause};
 use crate::lab::faults::Fault;
 use crate::lab::topology::Topology;
 use crate::lab::wire::Watcher;
@@ -175,7 +175,7 @@ impl Row {
 
 impl Run {
     async fn start(quiet: bool) -> Result<Self> {
-        let settings = Settings::plain(0, 3600, "policer")?;
+        let settings = Settings { profile: Profile::Wan, ..Settings::plain(0, 3600, "policer")? };
         let step = spinner(quiet, "cluster: starting 2 data nodes and a witness");
         let cluster = Cluster::start(Topology { nodes: DATA_NODES + 1 }, settings).await?;
         step.finish_with_message("cluster: 2 data nodes and a witness are up");

@@ -3,7 +3,7 @@
 mod server;
 
 use crate::lab::cluster::{
-    Cluster, NodeName, PASSWORD, Settings, eventually, mgmt_urls, user_name,
+    Cluster, NodeName, PASSWORD, Profile, Settings, eventually, mgmt_urls, user_name,
 };
 use crate::lab::faults::Fault;
 use crate::lab::freeradius::{FreeRadius, missing, radclient};
@@ -91,7 +91,7 @@ pub async fn run(args: RadiusArgs) -> Result<()> {
 impl Run {
     async fn start(quiet: bool) -> Result<Self> {
         let step = spinner(quiet, "cluster: starting 2 data nodes and a witness");
-        let settings = Settings::plain(1, 3600, "policer")?;
+        let settings = Settings { profile: Profile::Wan, ..Settings::plain(1, 3600, "policer")? };
         let cluster = Cluster::start(Topology { nodes: DATA_NODES + 1 }, settings).await?;
         step.finish_with_message("cluster: 2 data nodes and a witness are up");
         let set = SetRequest { path: "api.freeradius.token".into(), value: json!(TOKEN) };

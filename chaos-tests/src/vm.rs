@@ -88,7 +88,7 @@ pub async fn run(args: VmArgs) -> Result<()> {
 
 async fn scenario(checks: &mut Checks, args: &VmArgs) -> Result<()> {
     let settings = Settings { adjust, ..Settings::plain(LINES.len(), 3600, "policer")? };
-    let lab = Lab::start(Plan::new(0, 0), settings, args.json).await?;
+    let lab = Lab::start(Plan::light(0, 0), settings, args.json).await?;
     let lines: Vec<_> = LINES
         .iter()
         .enumerate()

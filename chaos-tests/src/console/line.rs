@@ -7,8 +7,8 @@ use api::ReadLevel;
 use api::types::past::LineStep;
 use api::types::{SubscriberOrder, SubscriberQuery};
 
-/// Expected rate of one probe every 5 ms, in bit/s. The range is wide because a busy machine sends fewer.
-const PROBES_BPS: std::ops::Range<u64> = 5_000..500_000;
+/// Expected rate of one probe every 25 ms, in bit/s. The range is wide because a busy machine sends fewer.
+const PROBES_BPS: std::ops::Range<u64> = 1_000..100_000;
 
 impl Site {
     /// Generates subscriber traffic, checks the rates and the line history, and leaves the caller's page open.

@@ -182,7 +182,7 @@ impl Site {
         ensure!(said.contains("Console: https://10.255.0.1:8443/"), "{said}");
 
         let subscribers =
-            Subscribers::start(Plan { private: 1, is_dhcp_private: true, ..Plan::new(1, 1) })?;
+            Subscribers::start(Plan { private: 1, is_dhcp_private: true, ..Plan::light(1, 1) })?;
         subscribers.connect_all();
         eventually("the unknown DHCP client is refused", TIMEOUT, || async {
             let refused = ctl(first, &["subscriber", "refused"])?.to_string();
@@ -257,7 +257,7 @@ impl Site {
             private: 1,
             is_dhcp_private: true,
             ipv6: true,
-            ..Plan::new(1, 1)
+            ..Plan::light(1, 1)
         })?;
         subscribers.connect_all();
         await_up(&subscribers, (1, 1)).await.with_context(|| radius.log())?;

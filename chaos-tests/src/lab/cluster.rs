@@ -18,6 +18,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// Name of the lab's group, or of the first one.
 pub const GROUP: &str = "g1";
@@ -550,19 +551,23 @@ where
     F: FnMut() -> Fut,
     Fut: Future<Output = Result<T>>,
 {
-    const POLL: Duration = Duration::from_millis(25);
-    let deadline = tokio::time::Instant::now() + within;
+    let first = Instant::now();
     loop {
+        let began = Instant::now();
         match attempt().await {
             Ok(value) => return Ok(value),
-            Err(error) if tokio::time::Instant::now() >= deadline => {
+            Err(error) if first.elapsed() >= within => {
                 return Err(error.context(format!("not within {} s: {what}", within.as_secs())));
             }
-            Err(_) => {
-                pause(POLL).await;
-            }
+            Err(_) => pause(poll_interval(first.elapsed(), began.elapsed())).await,
         }
     }
+}
+
+/// Returns the pause after a failed attempt that `took` so long. An attempt may start a program or load a debug build, so
+/// slow ones take only a fifth of a long wait. That prolongs the wait by at most an eighth.
+fn poll_interval(waited: Duration, took: Duration) -> Duration {
+    (4 * took).min(waited / 8).clamp(Duration::from_millis(25), Duration::from_secs(1))
 }
 
 /// Sleeps for a fixed time. To wait for a condition, use [`eventually`].

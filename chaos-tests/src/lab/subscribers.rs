@@ -33,9 +33,10 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::time::Duration;
+use tokio::time::{Interval, MissedTickBehavior};
 
-/// Tick of the probe scheduler.
-const PROBE_TICK: Duration = Duration::from_millis(1);
+/// Ticks of the probe scheduler in one probe interval.
+const TICKS_PER_PROBE: u32 = 5;
 
 /// VLAN tagging of the subscribers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -141,6 +142,19 @@ impl Plan {
             suffix: "",
             is_realtime: false,
         }
+    }
+
+    /// Returns the plan for a scenario that measures no outage. Its fewer probes leave the CPUs to other labs.
+    #[must_use]
+    pub fn light(pppoe: usize, dhcp: usize) -> Self {
+        Self { probe_interval: Duration::from_millis(25), ..Self::new(pppoe, dhcp) }
+    }
+
+    /// Returns the timer of a thread that sends probes.
+    fn ticks(&self) -> Interval {
+        let mut ticks = tokio::time::interval(self.probe_interval / TICKS_PER_PROBE);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        ticks
     }
 
     /// Whether subscriber `i` has a private address.

@@ -5,6 +5,7 @@
 //! fences are open at once. *Silent standby* means that a node with a shut fence sends no frame reserved for the active
 //! node; see [`super::silence`].
 
+use super::cluster::pause;
 use super::netns;
 use super::silence::{FenceLog, FrameChecker, Side, Tally, Violation};
 use super::topology::{PIN_ROOT, VRID, node_name};
@@ -20,6 +21,8 @@ use std::time::Duration;
 /// A pause this long ends an [`Interval`].
 const PAUSE: Duration = Duration::from_millis(3);
 const POLL: Duration = Duration::from_millis(20);
+/// Time for which frames gather in the socket. The kernel stamps them, and waking up for each costs a tenth of a CPU.
+const BATCH_INTERVAL: Duration = Duration::from_millis(4);
 /// Fence sampling interval.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(1);
 /// Maximum number of violations stored; one already fails the run.
@@ -224,6 +227,9 @@ async fn watch(prefix: &str, side: Side, node: usize, shared: Arc<Shared>) -> Re
     let mut bufs = vec![vec![0u8; CAPTURE_BYTES]; 64];
     let mut received: Vec<Received> = Vec::with_capacity(64);
     while !shared.stop.load(Ordering::Acquire) {
+        if received.len() < bufs.len() {
+            pause(BATCH_INTERVAL).await;
+        }
         received.clear();
         let batch = tokio::time::timeout(POLL, socket.recv_batch(&mut bufs, &mut received)).await;
         if let Ok(Err(_)) = batch {

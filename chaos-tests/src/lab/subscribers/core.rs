@@ -2,7 +2,7 @@
 
 use super::load::{self, BYTES, LoadPace};
 use super::pace::Pacer;
-use super::{PROBE_TICK, Plan, Shared};
+use super::{Plan, Shared};
 use crate::lab::probe::{Probe, SUBSCRIBER_PORT, TARGET_PORT};
 use crate::lab::topology::TARGET;
 use anyhow::Result;
@@ -31,8 +31,7 @@ pub(super) async fn run(plan: Plan, shared: Arc<Shared>) -> Result<()> {
     let mut core = Core { plan, shared, socket, seq: vec![0; plan.total()] };
     let mut pacer = Pacer::new(&plan);
     let mut load_pace = LoadPace::default();
-    let mut tick = tokio::time::interval(PROBE_TICK);
-    tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
+    let mut tick = plan.ticks();
     while !core.shared.stop.load(Ordering::Acquire) {
         tokio::select! {
             readable = core.socket.readable() => readable?,

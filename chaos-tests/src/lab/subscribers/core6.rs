@@ -2,7 +2,7 @@
 
 use super::ipv6::{PROBE_INTERVAL, SOURCES};
 use super::pace::Pace;
-use super::{PROBE_TICK, Plan, Shared};
+use super::{Plan, Shared};
 use crate::lab::probe::{Probe, STRAY_SEQ, SUBSCRIBER_PORT, TARGET_PORT};
 use crate::lab::topology::TARGET6;
 use anyhow::Result;
@@ -20,8 +20,7 @@ pub(super) async fn run(plan: Plan, shared: Arc<Shared>) -> Result<()> {
     let dual_stack = plan.dual_stack();
     let socket = UdpSocket::bind((TARGET6, TARGET_PORT)).await?;
     let mut pace = Pace::new(PROBE_INTERVAL);
-    let mut tick = tokio::time::interval(PROBE_TICK);
-    tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
+    let mut tick = plan.ticks();
     while !shared.stop.load(Ordering::Acquire) {
         tokio::select! {
             readable = socket.readable() => readable?,

@@ -6,7 +6,7 @@ use super::lac::SimulatedLac;
 use super::lan::Lan;
 use super::load::{self, LoadPace};
 use super::pace::{Pace, Pacer};
-use super::{PROBE_TICK, Plan, Shared, SubscriberCommand};
+use super::{Plan, Shared, SubscriberCommand};
 use crate::lab::probe::{Probe, STRAY_SEQ, SUBSCRIBER_PORT, TARGET_PORT};
 use crate::lab::topology::{TARGET, TARGET6};
 use crate::lab::wholesale::L2TPNS_LINK;
@@ -90,8 +90,7 @@ impl Line {
     async fn serve(&mut self, commands: mpsc::Receiver<SubscriberCommand>) -> Result<()> {
         let mut bufs = vec![vec![0u8; FRAME_BYTES]; BATCH];
         let mut received: Vec<Received> = Vec::with_capacity(BATCH);
-        let mut tick = tokio::time::interval(PROBE_TICK);
-        tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
+        let mut tick = self.plan.ticks();
         while !self.shared.stop.load(Ordering::Acquire) {
             received.clear();
             let arrived = tokio::select! {

@@ -127,7 +127,7 @@ impl Billing {
 
     /// The second subscriber is unknown to the server.
     async fn pppoe(&self) -> Result<String> {
-        let subscribers = Subscribers::start(Plan::new(2, 0))?;
+        let subscribers = Subscribers::start(Plan::light(2, 0))?;
         subscribers.connect_all();
         subscribers.probe(true);
         self.session(mac_of(0), "the plan", |s| {

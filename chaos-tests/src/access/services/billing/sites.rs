@@ -68,7 +68,7 @@ impl Billing {
             &format!("addr add {FIXED_ADDRESS}/16 dev acc\nroute add default via 100.65.0.1\n"),
         )?;
         let subscribers =
-            Subscribers::start(Plan { suffix: "-pool", ..Plan::new(SQL_POOL + 1, 0) })?;
+            Subscribers::start(Plan { suffix: "-pool", ..Plan::light(SQL_POOL + 1, 0) })?;
         (0..SQL_POOL).for_each(|i| subscribers.connect(i));
         are_up(&subscribers, SQL_POOL).await?;
         for ns in [&renewing.ns, &juniper.ns, &fixed] {
