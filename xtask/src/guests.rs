@@ -7,7 +7,6 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 use std::path::PathBuf;
 use std::process::{Command, ExitCode};
-use std::sync::OnceLock;
 
 /// Packages required to run the guests.
 const PACKAGES: &[PackageSet] = &[debian::BUILD, debian::LAB, debian::TESTS, debian::GUESTS];
@@ -133,24 +132,9 @@ pub(crate) fn dataplane_build_script() -> Result<PathBuf> {
     built(BUILD_SCRIPT)
 }
 
-/// Builds the workspace once, and returns a program of the data plane. Selects the same targets as `cargo xtask test`,
-/// so that nothing is compiled twice.
+/// Builds the workspace once, and returns a program of the data plane.
 fn built(target: (&str, &str)) -> Result<PathBuf> {
-    static MESSAGES: OnceLock<String> = OnceLock::new();
-    if MESSAGES.get().is_none() {
-        let mut cargo = host::cargo();
-        cargo.args([
-            "build",
-            "--workspace",
-            "--all-targets",
-            "--locked",
-            "--message-format",
-            "json",
-        ]);
-        let messages = String::from_utf8(host::output(&mut cargo)?.stdout)?;
-        MESSAGES.get_or_init(|| messages);
-    }
-    let lines = MESSAGES.get().into_iter().flat_map(|messages| messages.lines());
+    let lines = crate::workspace::messages()?.lines();
     let program = lines.filter_map(|line| program_in(line, target)).next_back();
     program.with_context(|| format!("cargo built no {target:?}"))
 }

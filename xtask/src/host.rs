@@ -53,11 +53,26 @@ pub(crate) fn root() -> PathBuf {
 
 /// Whether [`build_once`] was called.
 static BUILD_ONCE: AtomicBool = AtomicBool::new(false);
+/// The environment of [`build_once`]. With huge pages for its allocator, rustc takes fewer page faults.
+const CLEAN_BUILD: [(&str, &str); 3] = [
+    ("CARGO_INCREMENTAL", "0"),
+    ("CARGO_PROFILE_DEV_DEBUG", "0"),
+    ("MALLOC_CONF", "thp:always,metadata_thp:always"),
+];
 
-/// Turns off incremental compilation and line tables for all later cargo commands, unless the environment sets them.
-/// This shortens a clean build. The dependencies are shared with other builds, but the workspace's crates are not.
+/// Makes all later cargo commands suit a clean build: no incremental state and no line tables, unless the environment
+/// asks for them, and clippy as the workspace's compiler. The dependencies are shared with other builds, but the
+/// workspace's crates are not.
+///
+/// `cargo clippy` would analyse every crate and library a second time. The price is that clippy turns off MIR
+/// optimisations, which matters only for a release build.
 pub(crate) fn build_once() {
     BUILD_ONCE.store(true, Ordering::Relaxed);
+}
+
+/// Whether the build runs clippy's lints.
+pub(crate) fn builds_with_clippy() -> bool {
+    BUILD_ONCE.load(Ordering::Relaxed)
 }
 
 /// Returns a command for the cargo that started xtask, without xtask's own package variables. Build scripts that track
@@ -83,10 +98,9 @@ fn with_environment(mut cargo: Command) -> Command {
             cargo.env_remove(name);
         }
     }
-    for name in ["CARGO_INCREMENTAL", "CARGO_PROFILE_DEV_DEBUG"] {
-        if BUILD_ONCE.load(Ordering::Relaxed) && std::env::var_os(name).is_none() {
-            cargo.env(name, "0");
-        }
+    if BUILD_ONCE.load(Ordering::Relaxed) {
+        let unset = CLEAN_BUILD.into_iter().filter(|(name, _)| std::env::var_os(name).is_none());
+        cargo.envs(unset).env("RUSTC_WORKSPACE_WRAPPER", "clippy-driver");
     }
     cargo
 }

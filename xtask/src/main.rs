@@ -19,6 +19,7 @@ mod test;
 mod tidy;
 mod upgrade;
 mod vm;
+mod workspace;
 
 use anyhow::Result;
 use clap::{Parser, Subcommand};

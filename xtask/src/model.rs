@@ -23,7 +23,7 @@ pub(crate) fn binary() -> Result<PathBuf> {
 pub(crate) fn build(log: LogTarget) -> Result<PathBuf> {
     crate::debian::ensure(&[crate::debian::BUILD], log)?;
     // The same selection as in `cargo xtask test`, so that no dependency is compiled again with other features.
-    host::check(host::cargo().args(["build", "--workspace", "--all-targets", "--locked"]), log)?;
+    host::check(host::cargo().args(crate::workspace::BUILD), log)?;
     binary()
 }
 

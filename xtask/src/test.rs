@@ -31,31 +31,31 @@ const STAGES: &[&[&[Step]]] = &[
     &[&[Step::new("unit tests", steps::unit)]],
     // A user-mode Linux guest has one CPU, and the hardware lab has no deadlines.
     &[
-        &[Step::new("kernel", steps::kernel)],
+        &[
+            Step::new("kernel", steps::kernel),
+            Step::new("lab: aaa", steps::aaa),
+            Step::new("lab: policy", steps::policy),
+        ],
         &[Step::new("hardware", steps::hardware), Step::new("powercut", steps::powercut)],
     ],
-    // These fail when they are short of CPU time.
-    &[&[
-        Step::new("lab: aaa", steps::aaa),
-        Step::new("lab: vm", steps::vm),
-        Step::new("package", steps::package),
-    ]],
-    // These spend much of their time waiting for protocol timers.
+    // With the default timers, these fail when they are short of CPU time.
+    &[&[Step::new("lab: vm", steps::vm), Step::new("package: setup", steps::package_setup)]],
+    // These use the slow timers, and spend much of their time waiting. The browser and the package need the most CPU time.
     &[
         &[
-            Step::new("lab: policy", steps::policy),
-            Step::new("lab: radius", steps::radius),
             Step::new("lab: console", steps::console),
-            Step::new("lab: core", steps::core),
             Step::new("lab: noc", steps::noc),
-            Step::new("lab: l2tp", steps::l2tp),
+            Step::new("lab: core", steps::core),
+            Step::new("lab: radius", steps::radius),
+            Step::new("lab: site", steps::site),
+            Step::new("lab: addons", steps::addons),
         ],
         &[
             Step::new("lab: billing", steps::billing),
             Step::new("lab: companions", steps::companions),
             Step::new("lab: routed", steps::routed),
-            Step::new("lab: addons", steps::addons),
-            Step::new("lab: site", steps::site),
+            Step::new("package: by hand", steps::package_by_hand),
+            Step::new("lab: l2tp", steps::l2tp),
         ],
     ],
 ];
@@ -65,6 +65,8 @@ const LONG: &[Step] = &[
     Step::new("long: interrupted", steps::interrupted),
     Step::new("long: setup", steps::setup),
     Step::new("long: site", steps::long_site),
+    Step::new("long: lintian", steps::lintian),
+    Step::new("long: routed", steps::long_routed),
     Step::new("long: l2tp", steps::long_l2tp),
     Step::new("long: l2tp routed", steps::routed_l2tp),
     Step::new("long: limits", steps::long_limits),
@@ -81,13 +83,14 @@ const LONG: &[Step] = &[
 ];
 
 /// Steps without timing assertions. They run at idle priority, on the CPU time that the others leave. The fuzz corpus is
-/// first because it needs no cargo: the unit tests must get cargo's lock on the target directory before clippy does.
+/// first because it needs no cargo: the unit tests must get cargo's lock on the target directory before these do.
 const BACKGROUND: &[Step] = &[
     Step::new("fuzz corpus", steps::fuzz),
     Step::new("clippy", steps::clippy),
-    Step::new("doc tests", steps::doc),
+    Step::new("alert rules", steps::alert_rules),
     Step::new("reference model", steps::reference_model),
     Step::new("simulation", steps::simulation),
+    Step::new("doc tests", steps::doc),
 ];
 
 /// The steps that `--fast` leaves out.

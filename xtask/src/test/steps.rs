@@ -4,11 +4,12 @@ use super::report::{Done, Notes};
 use super::verdicts;
 use crate::host::{self, LogTarget};
 use crate::lab::{self, LastObject, Profile};
-use crate::{console, debian, guests, hardware, model, package, sim, tidy, vm};
+use crate::{console, debian, guests, hardware, model, package, sim, tidy, vm, workspace};
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::Value;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::OnceLock;
 
 /// Duration of the chaos run. Here and below, the second value is that of `--all`.
 const CHAOS_MINUTES: [&str; 2] = ["1", "10"];
@@ -29,6 +30,14 @@ const HARDWARE_CASE: &str = "6.12/igb-jumbo";
 /// devices that the host's kernel may lack.
 const KERNEL_TESTS: &str =
     "queues:: loaded_latency:: shaping:: interfaces:: vlan_devices:: bonds:: nics:: routed_core::";
+/// Those of them that need several CPUs, BTF or nftables, which that guest lacks. It would take ten seconds to skip each.
+const NOT_IN_GUEST: [&str; 5] = [
+    "a_cpu_without_a_transmit_queue",
+    "a_packet_that_cannot_be_relayed",
+    "relayed_packets_are_spread",
+    "an_unlimited_session_is_not_policed",
+    "the_policer_passes_a_burst",
+];
 
 const NEEDS_ROOT: &str = "needs root, for network namespaces and BPF";
 
@@ -77,6 +86,12 @@ pub(super) fn format(_: &mut Notes) -> Result<Done> {
 }
 
 pub(super) fn clippy(notes: &mut Notes) -> Result<Done> {
+    if host::builds_with_clippy() {
+        let warnings = workspace::warnings(workspace::messages()?);
+        warnings.iter().flat_map(|text| text.lines()).for_each(|line| notes.print(line));
+        ensure!(warnings.is_empty(), "the build has {} warnings", warnings.len());
+        return Ok(passed());
+    }
     let mut cargo = host::idle_cargo();
     cargo.args(["clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"]);
     run_logged(&mut cargo, notes)
@@ -205,12 +220,10 @@ pub(super) fn planted_model_bugs(notes: &mut Notes) -> Result<Done> {
     run_logged(host::idle_command(model::binary()?).arg("--bugs"), notes)
 }
 
-/// Builds tests and binaries together: with a different target selection, cargo would resolve different dependency
-/// features and compile them again. The tests include the one in `api` that detects a stale OpenAPI document.
 pub(super) fn build(_: &mut Notes) -> Result<Done> {
-    cargo(&["build", "--workspace", "--all-targets", "--locked"])?;
-    // Looked up now, because later clippy holds cargo's lock on the target directory.
-    guests::kernel_tests().map(|_| passed())
+    cargo(&workspace::BUILD)?;
+    // Read now, because later steps hold cargo's lock on the target directory.
+    workspace::messages().map(|_| passed())
 }
 
 pub(super) fn demo(notes: &mut Notes) -> Result<Done> {
@@ -272,7 +285,7 @@ pub(super) fn vm(notes: &mut Notes) -> Result<Done> {
 }
 
 pub(super) fn kernel(notes: &mut Notes) -> Result<Done> {
-    kernel_tests(&[KERNEL_TESTS], notes)
+    kernel_tests(&[&format!("{KERNEL_TESTS} --skip {}", NOT_IN_GUEST.join(" --skip "))], notes)
 }
 
 pub(super) fn long_kernel(notes: &mut Notes) -> Result<Done> {
@@ -355,6 +368,11 @@ pub(super) fn routed(notes: &mut Notes) -> Result<Done> {
     in_lab(&["routed", "--quick"], notes, verdicts::check_counts)
 }
 
+pub(super) fn long_routed(notes: &mut Notes) -> Result<Done> {
+    in_lab(&["routed", "--quick", "--only", "bgp"], notes, verdicts::check_counts)?;
+    in_lab(&["routed", "--quick", "--only", "ospf"], notes, verdicts::check_counts)
+}
+
 pub(super) fn l2tp(notes: &mut Notes) -> Result<Done> {
     in_lab(
         &["l2tp", "--quick", "--sessions", "40", "--takeovers", "3"],
@@ -412,31 +430,47 @@ pub(super) fn long_chaos(notes: &mut Notes) -> Result<Done> {
     in_lab(&["chaos", "--minutes", CHAOS_MINUTES[1]], notes, verdicts::chaos)
 }
 
-/// Packages the debug build, runs lintian and promtool if available, and installs the package on lab machines.
-pub(super) fn package(notes: &mut Notes) -> Result<Done> {
+/// Packages the debug build, once, and calls `check` with the package's path.
+fn with_package(check: impl FnOnce(&str) -> Result<Done>) -> Result<Done> {
+    static DEB: OnceLock<PathBuf> = OnceLock::new();
     if !host::succeeds(Command::new("dpkg-deb").arg("--version")) {
         return Ok(Done::Skipped("dpkg-deb is not installed".into()));
     }
-    let deb = package::assemble(Profile::Debug, &package::default_out_dir()?)?;
-    let deb = deb.to_str().context("the target directory is not UTF-8")?;
-    if host::succeeds(Command::new("lintian").arg("--version")) {
-        let mut lintian = host::command("lintian");
-        // `--allow-root` suppresses the warning about running as root.
-        lintian.args(["--allow-root", "--fail-on", "error,warning", deb]);
-        host::check(&mut lintian, LogTarget::Stdout)?;
-    } else {
-        notes.line("SKIPPED: lintian is not installed, so the package was not linted");
+    let deb = match DEB.get() {
+        Some(deb) => deb.clone(),
+        None => package::assemble(Profile::Debug, &package::default_out_dir()?)?,
+    };
+    check(DEB.get_or_init(|| deb).to_str().context("the target directory is not UTF-8")?)
+}
+
+/// Installs the package on lab machines with `bngctl setup`.
+pub(super) fn package_setup(notes: &mut Notes) -> Result<Done> {
+    with_package(|deb| {
+        in_lab(&["install", "--deb", deb, "--guide", "one-server"], notes, verdicts::install)?;
+        in_lab(&["install", "--deb", deb, "--guide", "three-nodes"], notes, verdicts::install)
+    })
+}
+
+/// Installs the package on lab machines by hand, and operates them.
+pub(super) fn package_by_hand(notes: &mut Notes) -> Result<Done> {
+    with_package(|deb| in_lab(&["install", "--deb", deb], notes, verdicts::install))
+}
+
+pub(super) fn lintian(notes: &mut Notes) -> Result<Done> {
+    if !host::succeeds(Command::new("lintian").arg("--version")) {
+        return Ok(Done::Skipped("lintian is not installed".into()));
     }
-    if host::succeeds(Command::new("promtool").arg("--version")) {
-        let tests = "deploy/prometheus/tandem.rules.test.yml";
-        host::check(host::command("promtool").args(["test", "rules", tests]), LogTarget::Stdout)?;
-    } else {
-        notes.line("SKIPPED: promtool is not installed, so the alert rules were not tested");
+    // `--allow-root` suppresses the warning about running as root.
+    let args = ["--allow-root", "--fail-on", "error,warning"];
+    with_package(|deb| run_logged(host::command("lintian").args(args).arg(deb), notes))
+}
+
+pub(super) fn alert_rules(notes: &mut Notes) -> Result<Done> {
+    if !host::succeeds(Command::new("promtool").arg("--version")) {
+        return Ok(Done::Skipped("promtool is not installed".into()));
     }
-    for guide in ["one-server", "three-nodes"] {
-        in_lab(&["install", "--deb", deb, "--guide", guide], notes, verdicts::install)?;
-    }
-    in_lab(&["install", "--deb", deb], notes, verdicts::install)
+    let tests = "deploy/prometheus/tandem.rules.test.yml";
+    run_logged(host::idle_command("promtool").args(["test", "rules", tests]), notes)
 }
 
 /// Runs a lab task with `--json` and applies `verdict` to its result.
