@@ -29,6 +29,8 @@ const SITE_BPS: u64 = 100_000_000;
 const SECTOR_BPS: u64 = 25_000_000;
 const SECTOR_MEMBERS: usize = 9;
 const SERVER: &str = "198.51.100.130";
+/// The core router's address towards the server.
+const ROUTER: &str = "198.51.100.129";
 const ONE_WAY: Duration = Duration::from_millis(10);
 /// A measurement begins this long after a change.
 const SETTLE: Duration = Duration::from_secs(2);
@@ -73,11 +75,15 @@ impl Subscriber {
 
     /// Returns the flags of iperf3 for its download.
     fn traffic(self) -> &'static str {
-        match (self.0 % 7, self.0 % 3) {
-            (1, _) => "-u -b 55M -l 1400",
-            (_, 0) => "-C cubic -P 8",
-            (..) => "-C cubic",
+        match (self.uses_udp(), self.0 % 3) {
+            (true, _) => "-u -b 55M -l 1400",
+            (false, 0) => "-C cubic -P 8",
+            (false, _) => "-C cubic",
         }
+    }
+
+    fn uses_udp(self) -> bool {
+        self.0 % 7 == 1
     }
 }
 
@@ -189,10 +195,10 @@ async fn scenario(
 fn add_server(topology: &Topology) -> Result<(String, DelayLine)> {
     ["near", "far"].into_iter().try_for_each(|switch| topology.add_switch(switch))?;
     topology.plug("tdm-core", "near", "near", "near-r")?;
-    ip_batch(Some("tdm-core"), "addr add 198.51.100.129/25 dev near\n")?;
+    ip_batch(Some("tdm-core"), &format!("addr add {ROUTER}/25 dev near\n"))?;
     within("tdm-core", || testbed::netns::sysctl("net/ipv4/ip_forward", "1"))?;
     let server = topology.add_host("far", "server", &format!("{SERVER}/25"))?;
-    ip_batch(Some(&server), "link set acc mtu 1500\nroute add default via 198.51.100.129\n")?;
+    ip_batch(Some(&server), &format!("link set acc mtu 1500\nroute add default via {ROUTER}\n"))?;
     Ok((server, DelayLine::start(["near-r", "acc-server"], ONE_WAY)?))
 }
 
@@ -219,20 +225,27 @@ async fn start_downloads(server: &str) -> Result<Vec<Process>> {
         Process::start(namespace, &name, &Vec::from_iter(format!("iperf3 {flags}").split(' ')))
     };
     let port = |subscriber: Subscriber| 5200 + u16::from(subscriber.0);
+    // UDP does not react to delay. On a slow host it would overload the delay line, and starve TCP before the node.
+    let source = |subscriber: Subscriber| match subscriber.uses_udp() {
+        true => ("tdm-core", ROUTER),
+        false => (server, SERVER),
+    };
     let mut processes = Vec::new();
     for subscriber in Subscriber::heavy() {
-        let flags = format!("-s -1 -i 0 -p {}", port(subscriber));
-        processes.push(start(server, format!("to-{}", subscriber.name()), flags)?);
+        let ((namespace, address), port) = (source(subscriber), port(subscriber));
+        let flags = format!("-s -1 -i 0 -B {address} -p {port}");
+        processes.push(start(namespace, format!("to-{}", subscriber.name()), flags)?);
     }
     until("the servers listen", TIMEOUT, || {
-        let listeners = run_tool("ss", &["-N", server, "-Hltn"])?.lines().count();
+        let count = |ns| anyhow::Ok(run_tool("ss", &["-N", ns, "-Hltn"])?.lines().count());
+        let listeners = count(server)? + count("tdm-core")?;
         ensure!(listeners == processes.len(), "{listeners} do");
         Ok(())
     })
     .await?;
     for subscriber in Subscriber::heavy() {
-        let flags =
-            format!("-c {SERVER} -p {} -R -i 0 -t 300 {}", port(subscriber), subscriber.traffic());
+        let ((_, address), port) = (source(subscriber), port(subscriber));
+        let flags = format!("-c {address} -p {port} -R -i 0 -t 300 {}", subscriber.traffic());
         processes.push(start(&subscriber.namespace(), subscriber.name(), flags)?);
     }
     eventually("all downloads run", TIMEOUT, || async {
