@@ -11,7 +11,7 @@ mod sites;
 use super::{LEASE_S, ServicesArgs, Site, TIMEOUT, judge};
 use crate::access::checks::{Checks, until};
 use crate::access::clients::{Program, RealClient, inside};
-use crate::lab::cluster::{Cluster, DATA_NODES, Settings, eventually};
+use crate::lab::cluster::{Cluster, DATA_NODES, Profile, Settings, eventually};
 use crate::lab::faults::Fault;
 use crate::lab::freeradius::radclient;
 use crate::lab::topology::{CORE_VIP, Topology};
@@ -115,7 +115,8 @@ fn settings() -> [(&'static str, Value); 5] {
 }
 
 async fn scenario(checks: &mut Checks) -> Result<()> {
-    let lab = Settings { adjust: behind_nat, ..Settings::plain(0, LEASE_S, "policer")? };
+    let plain = Settings::plain(0, LEASE_S, "policer")?;
+    let lab = Settings { adjust: behind_nat, profile: Profile::Wan, ..plain };
     let cluster = Cluster::start(Topology { nodes: DATA_NODES + 1 }, lab).await?;
     let servers = Servers::start().await?;
     for (path, value) in settings() {
