@@ -32,7 +32,7 @@ const MASKED: &[&str] = &[
 ];
 const DEVICES: &[&str] = &["null", "zero", "full", "random", "urandom", "tty"];
 /// Timeout in seconds for a command inside a container.
-const COMMAND_S: &str = "60";
+const COMMAND_S: &str = "180";
 /// Attempts to remove a cgroup before leaving it to the next cleanup.
 const CGROUP_TRIES: u32 = 20;
 
