@@ -1,4 +1,4 @@
-//! Scale test: 60,000 sessions with their NAT mappings.
+//! Scale test: many sessions with their NAT mappings.
 
 use crate::frame::{read_udp, udp};
 use crate::lab::{
@@ -9,7 +9,6 @@ use dataplane::{Mapping, SessionEntry, SyncCursor, SyncEntry};
 use model::{NatBlock, NatPool, SessionId};
 use std::net::Ipv4Addr;
 
-const SESSIONS: u32 = 60_000;
 const MAPPINGS_EACH: u16 = 10;
 const PORTS: u16 = 1024;
 /// Port blocks per public address, above the well-known ports.
@@ -71,14 +70,24 @@ async fn source_outside(lab: &Lab, port: u16, marker: u32) -> u16 {
 }
 
 #[test]
+fn mappings_of_three_thousand_sessions_are_installed_and_released() {
+    install_and_release(3000);
+}
+
+#[test]
+#[ignore = "long: `cargo xtask test --all` runs it"]
 fn mappings_of_sixty_thousand_sessions_are_installed_and_released() {
-    run("size", Setup::default(), async |lab: &mut Lab| {
-        let last = Ipv4Addr::from(u32::from(FIRST_PUBLIC) + SESSIONS / BLOCKS);
+    install_and_release(60_000);
+}
+
+fn install_and_release(sessions: u32) {
+    run("size", Setup::default(), async move |lab: &mut Lab| {
+        let last = Ipv4Addr::from(u32::from(FIRST_PUBLIC) + sessions / BLOCKS);
         let public = format!("{FIRST_PUBLIC}-{last}").parse().unwrap();
         let nat = NatPool { public, ports_per_block: PORTS, extra_blocks: 0, last_port: None };
         lab.dp().put_group(&group(Some(nat))).await.unwrap();
         lab.open_fence();
-        let subscribers: Vec<_> = (0..SESSIONS).map(subscriber).collect();
+        let subscribers: Vec<_> = (0..sessions).map(subscriber).collect();
         lab.dp().reconcile(&subscribers).await.unwrap();
         for some in subscribers.chunks(1000) {
             let all = some.iter().flat_map(|s| (0..MAPPINGS_EACH).map(|at| replicated(s, at)));

@@ -1,7 +1,7 @@
 //! Exhaustive check of the real [`Holder`] and [`Voter`] with stateright: two fences are never open at once.
 //!
 //! Two data nodes and a witness run for a few clock ticks. Every order of these is explored: renewals that are
-//! reordered, repeated or lost, a node that never learns that it was replaced, a restart, a release, two changes of
+//! reordered, repeated or lost, a node that never learns that it was replaced, a restart, a release, changes of
 //! owner, and a hold that is given up or expires. The Raft log is ideal, membership is fixed, clocks do not drift, and a
 //! message arrives within its tick or never. The seeded simulations cover membership, drift and longer delays.
 
@@ -19,7 +19,6 @@ const TIMING: Timing =
 const HOLD: Duration = Duration::from_millis(40);
 const START: Tick = Tick::from_ms(100);
 const END: Tick = Tick::from_ms(130);
-const LAST_EPOCH: Epoch = Epoch(3);
 const EXCLUSIVE: &str = "at most one fence is open";
 
 /// A mistake of the driver that the check must find.
@@ -143,11 +142,14 @@ impl DataNode {
     }
 }
 
-struct Lease(Option<Bug>);
+struct Lease {
+    bug: Option<Bug>,
+    last_epoch: Epoch,
+}
 
 impl Lease {
     fn has(&self, bug: Bug) -> bool {
-        self.0 == Some(bug)
+        self.bug == Some(bug)
     }
 }
 
@@ -187,7 +189,7 @@ impl Model for Lease {
             allow(Action::Hold(node), may_hold && node != state.owner());
         }
         let is_free = state.hold.is_none() || self.has(Bug::OwnerChangesDuringHold);
-        allow(Action::ChangeOwner, is_free && state.epoch < LAST_EPOCH);
+        allow(Action::ChangeOwner, is_free && state.epoch < self.last_epoch);
         allow(Action::Apply, !state.applied);
         allow(Action::GiveUpHold, state.hold.is_some());
         let early = if self.has(Bug::HoldExpiresEarly) { TICK } else { Duration::ZERO };
@@ -217,7 +219,7 @@ impl Model for Lease {
                 next.deliver(from, from)?;
             }
             Action::Deliver { from, to } => next.deliver(from, to)?,
-            Action::Restart(node) => next.restart(node, self.0),
+            Action::Restart(node) => next.restart(node, self.bug),
             Action::ChangeOwner => (next.epoch, next.applied) = (state.epoch.next(), false),
             Action::Apply => {
                 next.applied = next.nodes[owner].holder.acquire(GROUP, state.epoch, now);
@@ -248,21 +250,32 @@ impl Model for Lease {
                 && s.nodes.iter().any(|n| n.fence > s.now && has_no_quorum(n))
         };
         let mut properties = vec![Property::always(EXCLUSIVE, exclusive)];
-        if self.0.is_none() {
+        if self.bug.is_none() {
             properties.push(Property::sometimes("a hold keeps a fence open", by_hold));
         }
         properties
     }
 }
 
-#[test]
-fn two_fences_are_never_open_in_any_order_of_events() {
-    let checked = Lease(None).checker().spawn_dfs().join();
+fn check_until(last_epoch: Epoch) {
+    let checked = Lease { bug: None, last_epoch }.checker().spawn_dfs().join();
     println!("{} states", checked.unique_state_count());
     checked.assert_properties();
 }
 
 #[test]
+fn two_fences_are_never_open_with_one_change_of_owner() {
+    check_until(Epoch(2));
+}
+
+#[test]
+#[ignore = "long: `cargo xtask test --all` runs it"]
+fn two_fences_are_never_open_with_two_changes_of_owner() {
+    check_until(Epoch(3));
+}
+
+#[test]
+#[ignore = "long: `cargo xtask test --all` runs it"]
 fn each_planted_bug_opens_two_fences() {
     use Bug::*;
     for bug in [
@@ -273,7 +286,7 @@ fn each_planted_bug_opens_two_fences() {
         FenceKeptAfterHold,
         FenceKeptAfterRelease,
     ] {
-        let checked = Lease(Some(bug)).checker().spawn_dfs().join();
+        let checked = Lease { bug: Some(bug), last_epoch: Epoch(3) }.checker().spawn_dfs().join();
         println!("{bug:?}: {} states", checked.unique_state_count());
         assert!(checked.discovery(EXCLUSIVE).is_some(), "{bug:?} was not found");
     }

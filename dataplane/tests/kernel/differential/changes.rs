@@ -312,7 +312,19 @@ impl Run<'_> {
 
 #[test]
 fn open_connections_follow_every_change() {
-    let (seed, steps) = (number("SEED", 1), number("STEPS", 28));
+    follow_changes(1);
+}
+
+#[test]
+#[ignore = "long: `cargo xtask test --all` runs it"]
+fn open_connections_follow_three_rounds_of_changes() {
+    follow_changes(3);
+}
+
+/// Each round makes all of [`CHANGES`], in random order.
+fn follow_changes(rounds: usize) {
+    let steps = u64::try_from(rounds * CHANGES.len()).unwrap();
+    let (seed, steps) = (number("SEED", 1), number("STEPS", steps));
     let ports = steps * u64::try_from(OPENED_PER_STEP).unwrap() * u64::from(PORT_STEP);
     assert!(ports < BLOCK_PORTS.into(), "more connections than ports in a block");
     let only = std::env::var("CHANGES").ok();

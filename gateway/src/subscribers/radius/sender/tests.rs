@@ -417,7 +417,17 @@ impl World {
 }
 
 #[test]
+fn twelve_minutes_without_a_server_and_two_takeovers_lose_no_record_and_no_session() {
+    check_outage(12 * MINUTE_MS);
+}
+
+#[test]
+#[ignore = "long: `cargo xtask test --all` runs it"]
 fn an_hour_without_a_server_and_two_takeovers_lose_no_record_and_no_session() {
+    check_outage(HOUR_MS);
+}
+
+fn check_outage(outage_ms: u64) {
     let mut world = World::new();
     for _ in 0..SESSIONS {
         world.connect();
@@ -427,9 +437,9 @@ fn an_hour_without_a_server_and_two_takeovers_lose_no_record_and_no_session() {
 
     world.server.answers = false;
     world.queue_peak = 0;
-    world.churn(HOUR_MS / 2);
+    world.churn(outage_ms / 2);
     world.take_over(2);
-    world.churn(HOUR_MS / 2);
+    world.churn(outage_ms / 2);
     let added = world.subscribers.len() - usize::try_from(SESSIONS).unwrap();
     let ended = world.subscribers.iter().filter(|s| s.ended_ms.is_some()).count();
     assert_eq!(
