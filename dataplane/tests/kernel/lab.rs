@@ -198,6 +198,7 @@ where
 {
     run_in_namespaces(test, setup.tx_queues, async move |names| {
         enter(&names.node);
+        shrink_memory();
         if !*HAS_NFTABLES {
             stub_nft();
         }
@@ -214,13 +215,24 @@ case "$*" in
 *) cat > /dev/null ;;
 esac
 "#;
-    let file = format!("/run/tdp-{}-nft", std::process::id());
-    std::fs::write(&file, TAKES_ALL).unwrap();
+    replace_file("/usr/sbin/nft", TAKES_ALL);
+}
+
+/// Shows this thread 1 GiB of RAM. The data plane sizes its maps by that, and large ones take long to allocate.
+fn shrink_memory() {
+    replace_file("/proc/meminfo", "MemTotal: 1048576 kB\n");
+}
+
+/// Replaces a file for this thread and its children.
+fn replace_file(path: &str, content: &str) {
+    let file = format!("/run/tdp-{}-replacement", std::process::id());
+    std::fs::write(&file, content).unwrap();
     std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o755)).unwrap();
     let none: Option<&str> = None;
     unshare(CloneFlags::CLONE_NEWNS).unwrap();
     mount(none, "/", none, MsFlags::MS_SLAVE | MsFlags::MS_REC, none).unwrap();
-    mount(Some(file.as_str()), "/usr/sbin/nft", none, MsFlags::MS_BIND, none).unwrap();
+    mount(Some(file.as_str()), path, none, MsFlags::MS_BIND, none).unwrap();
+    std::fs::remove_file(file).unwrap();
 }
 
 /// Runs a test in the node's namespace without a data plane.

@@ -30,7 +30,11 @@ pub(crate) fn run(test: &str, setup: Setup, body: impl FnOnce([Node; 2]) + Send 
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         Node { lab: runtime.block_on(Lab::open(names, setup)), runtime }
     };
-    if let Err(panic) = std::thread::spawn(move || body(names.map(open))).join() {
+    let thread = std::thread::spawn(move || {
+        super::shrink_memory();
+        body(names.map(open));
+    });
+    if let Err(panic) = thread.join() {
         std::panic::resume_unwind(panic);
     }
 }
