@@ -44,6 +44,8 @@ const CALLER: usize = 3;
 const MARKUP: &str = "\"'><img src=x onerror=ran=1><script>ran=1</script>";
 /// DNS name that resolves to all nodes.
 const NAME: &str = "console.test";
+/// Chromium without its user interface, which takes much of the CPU time even when it is not shown.
+const HEADLESS_SHELL: &str = "/usr/bin/chromium-headless-shell";
 /// Timeout of the whole run.
 const RUN_TIMEOUT: Duration = Duration::from_secs(900);
 /// Timeout for a change to reach the cluster or a subscriber.
@@ -63,7 +65,7 @@ pub struct ConsoleArgs {
     /// Save pictures of every page in this directory, in each size and colour scheme.
     #[arg(long, value_name = "DIR")]
     pub screenshots: Option<PathBuf>,
-    /// Check the accessibility of each page in only one size and colour scheme.
+    /// Use Chromium's headless shell, check accessibility in only one size and colour scheme, and leave out ReDoc.
     #[arg(long)]
     pub quick: bool,
     /// Print only one line of JSON at the end.
@@ -92,7 +94,7 @@ async fn scenario(checks: &mut Checks, args: &ConsoleArgs) -> Result<()> {
     }
     let lab = start_lab(args.json).await?;
     let owner = lab.cluster.owner().await?;
-    let browser = Browser::start(&hosts(&lab, owner)).await?;
+    let browser = Browser::start(&hosts(&lab, owner), args.quick.then_some(HEADLESS_SHELL)).await?;
     let views = &pages::CHECKED_VIEWS[..if args.quick { 1 } else { pages::CHECKED_VIEWS.len() }];
     let mut site = Site { browser, lab, axe, views, screenshots: args.screenshots.clone() };
     match &args.oidc_provider {
@@ -124,7 +126,9 @@ async fn scenario(checks: &mut Checks, args: &ConsoleArgs) -> Result<()> {
     site.uses_forms(checks).await;
     support_jobs(checks, &site).await;
     site.check_all_pages(checks).await?;
-    checks.note("pages", "ReDoc shows the API without the Internet", site.shows_redoc().await);
+    if !args.quick {
+        checks.note("pages", "ReDoc shows the API without the Internet", site.shows_redoc().await);
+    }
     let moved = aifw::moves_group(&site.lab).await;
     checks.note("cluster", "AiFw's Demote and Promote move the group", moved);
     Ok(())

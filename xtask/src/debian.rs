@@ -87,7 +87,7 @@ pub(crate) const DHCP_CLIENTS: PackageSet = PackageSet {
 /// A browser and its WebDriver server.
 pub(crate) const BROWSER: PackageSet = PackageSet {
     reason: "to test the web console",
-    packages: &["chromium", "chromium-driver", "tshark"],
+    packages: &["chromium", "chromium-driver", "chromium-headless-shell", "tshark"],
 };
 
 /// The managed services and their clients. Installing chrony makes it the host's NTP daemon.

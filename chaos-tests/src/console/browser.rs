@@ -55,11 +55,11 @@ pub(super) struct Browser {
 }
 
 impl Browser {
-    /// Starts the browser with `hosts` as its private `/etc/hosts`.
+    /// Starts the browser with `hosts` as its private `/etc/hosts`. Without `program`, the driver finds one.
     ///
     /// # Errors
     /// Fails if the browser does not start.
-    pub(super) async fn start(hosts: &str) -> Result<Self> {
+    pub(super) async fn start(hosts: &str, program: Option<&str>) -> Result<Self> {
         let dir = home();
         fs::create_dir_all(&dir)?;
         fs::write(dir.join("hosts"), hosts)?;
@@ -79,9 +79,11 @@ impl Browser {
         eventually("chromedriver responds", TIMEOUT, || this.call("status", None))
             .await
             .context("are the packages chromium and chromium-driver installed?")?;
-        let created = this.call("session", Some(&capabilities())).await?;
+        let created = this.call("session", Some(&capabilities(program))).await?;
         let session = created["sessionId"].as_str().context("the driver opened no window")?;
         this.url = format!("{DRIVER}/session/{session}");
+        let downloads = json!({"behavior": "allow", "downloadPath": dir.join("Downloads")});
+        this.devtools("Browser.setDownloadBehavior", &downloads).await?;
         this.resize(1400, "light").await?;
         Ok(this)
     }
@@ -103,6 +105,11 @@ impl Browser {
         bail!("{}: {}", value["error"].as_str().unwrap_or(command), why.unwrap_or_default())
     }
 
+    /// Sends a command of Chromium's DevTools protocol.
+    async fn devtools(&self, command: &str, params: &Value) -> Result<Value> {
+        self.call("goog/cdp/execute", Some(&json!({"cmd": command, "params": params}))).await
+    }
+
     /// Runs a script in the page, and awaits its result if that is a promise.
     ///
     /// # Errors
@@ -118,11 +125,8 @@ impl Browser {
     pub(super) async fn resize(&self, width: u32, scheme: &str) -> Result<()> {
         let size = json!({"width": width, "height": 900, "deviceScaleFactor": 1, "mobile": false});
         let media = json!({"features": [{"name": "prefers-color-scheme", "value": scheme}]});
-        for (command, params) in [("setDeviceMetricsOverride", size), ("setEmulatedMedia", media)] {
-            let body = json!({"cmd": format!("Emulation.{command}"), "params": params});
-            self.call("goog/cdp/execute", Some(&body)).await?;
-        }
-        Ok(())
+        self.devtools("Emulation.setDeviceMetricsOverride", &size).await?;
+        self.devtools("Emulation.setEmulatedMedia", &media).await.map(drop)
     }
 
     /// Navigates to a URL.
@@ -224,9 +228,8 @@ impl Browser {
 
     /// Saves a picture of the whole page.
     pub(super) async fn screenshot(&self, file: &Path) -> Result<()> {
-        let body =
-            json!({"cmd": "Page.captureScreenshot", "params": {"captureBeyondViewport": true}});
-        let picture = self.call("goog/cdp/execute", Some(&body)).await?;
+        let whole = json!({"captureBeyondViewport": true});
+        let picture = self.devtools("Page.captureScreenshot", &whole).await?;
         let png = picture["data"].as_str().context("no picture")?;
         Ok(fs::write(file, base64::prelude::BASE64_STANDARD.decode(png)?)?)
     }
@@ -313,7 +316,7 @@ impl Drop for Browser {
 }
 
 /// Returns the WebDriver capabilities for the session.
-fn capabilities() -> Value {
+fn capabilities(program: Option<&str>) -> Value {
     let flags = [
         "--headless=new",
         // The lab runs as root, for which Chromium has no sandbox.
@@ -323,8 +326,10 @@ fn capabilities() -> Value {
         // Chromium's own resolver returns only one address per name from /etc/hosts; the system resolver returns all.
         "--disable-features=AsyncDns",
     ];
-    let chrome =
-        json!({"args": flags, "prefs": {"download.default_directory": home().join("Downloads")}});
+    let mut chrome = json!({"args": flags});
+    if let Some(program) = program {
+        chrome["binary"] = json!(program);
+    }
     let always = json!({"acceptInsecureCerts": true, "goog:chromeOptions": chrome});
     json!({"capabilities": {"alwaysMatch": always}})
 }
