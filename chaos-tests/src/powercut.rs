@@ -51,7 +51,7 @@ pub struct PowercutArgs {
 const WRITES: std::ops::Range<u64> = 20..400;
 /// One three-node cut is made per this many single-node cuts.
 const THREE_EVERY: u32 = 5;
-/// A run with at least this many cuts includes all disk faults and the three-node test.
+/// A run with at least this many cuts includes all disk faults, the migration and the three-node test.
 const LONG: u32 = 10;
 /// Consecutive cuts per targeted phase, in a short and in a long run.
 const TARGETED_CUTS: [u32; 2] = [1, 3];
@@ -109,7 +109,9 @@ async fn suite(
 ) -> Result<()> {
     if !args.three {
         one_node(topology, dir, args, rng, checks).await?;
-        targeted::carried_over(topology, dir, targeted_cuts(args.cuts), rng, checks).await?;
+        if args.aimed || args.cuts >= LONG {
+            targeted::carried_over(topology, dir, targeted_cuts(args.cuts), rng, checks).await?;
+        }
     }
     if args.three || (args.cuts >= LONG && !args.aimed) {
         three_nodes::run(topology, dir, args.cuts.div_ceil(THREE_EVERY), rng, checks).await?;

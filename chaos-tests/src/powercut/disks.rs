@@ -39,11 +39,8 @@ const DISK_FULL: &str = "disk_full";
 /// Number of writes and reads sent under these faults.
 const REQUESTS: usize = 20;
 
-/// Faults injected during writes in a short run.
-const SHORT: [&str; 2] = ["full", "gone"];
-
 /// Injects each disk fault and checks that the node does not panic and keeps all acknowledged writes. The node must be
-/// bootstrapped and on; it is on afterwards.
+/// bootstrapped and on; it is on afterwards. A short run only fills the disk of a running node.
 ///
 /// # Errors
 /// Fails if the node does not recover with all its data.
@@ -53,7 +50,7 @@ pub(super) async fn run(
     checks: &mut Checks,
     is_long: bool,
 ) -> Result<()> {
-    let faults = FAULTS.into_iter().filter(|(name, _)| is_long || SHORT.contains(name));
+    let faults = if is_long { &FAULTS[..] } else { &FAULTS[..1] };
     for (name, script) in faults {
         let outcome = while_writing(node, ledger, script).await;
         checks.note("disk", &format!("{name} during writes"), outcome);
@@ -74,8 +71,7 @@ pub(super) async fn run(
         checks.note("disk", &format!("recovers after requests while {name}"), whole);
         ensure!(is_healthy, "stopped at the first loss");
     }
-    let starts = if is_long { &FAULTS[..3] } else { &FAULTS[..1] };
-    for (name, script) in starts {
+    for (name, script) in FAULTS[..3].iter().filter(|_| is_long) {
         let outcome = at_start(node, script).await;
         checks.note("disk", &format!("{name} when the daemon starts"), outcome);
         let whole = healed(node, ledger).await;
