@@ -62,9 +62,11 @@ const STAGES: &[&[&[Step]]] = &[
 
 /// The steps that `--all` adds, one at a time: larger sizes, whole matrices, and tests of the lab's own tools.
 const LONG: &[Step] = &[
+    Step::new("long: unit tests", steps::long_unit),
     Step::new("long: interrupted", steps::interrupted),
     Step::new("long: setup", steps::setup),
     Step::new("long: site", steps::long_site),
+    Step::new("long: package", steps::long_package_setup),
     Step::new("long: lintian", steps::lintian),
     Step::new("long: routed", steps::long_routed),
     Step::new("long: l2tp", steps::long_l2tp),

@@ -15,6 +15,8 @@ use std::sync::OnceLock;
 const CHAOS_MINUTES: [&str; 2] = ["1", "10"];
 /// Time for seeds of the cluster simulation.
 const SIM_MINUTES: u64 = 1;
+/// Seeds of the reference model.
+const MODEL_SEEDS: [&str; 2] = ["50", "500"];
 /// Number of power cuts during client writes, in addition to the targeted ones.
 const POWER_CUTS: [&str; 2] = ["2", "20"];
 /// Number of subscribers in the login storm: a few seconds of work for a debug build.
@@ -26,17 +28,19 @@ const MUTATIONS: [&str; 2] = ["2000", "20000"];
 /// The case of `hardware` that always runs. igb refuses native XDP with a jumbo MTU, so it covers the fallback to generic
 /// XDP, steering across CPUs in that mode, jumbo frames and CAKE.
 const HARDWARE_CASE: &str = "6.12/igb-jumbo";
-/// The data plane tests that always run on Debian 12's kernel too. They load every XDP and tc program, and need qdiscs and
+/// The data plane tests that always run on Debian 12's kernel too. They load every XDP and tc program, or need qdiscs and
 /// devices that the host's kernel may lack.
-const KERNEL_TESTS: &str =
-    "queues:: loaded_latency:: shaping:: interfaces:: vlan_devices:: bonds:: nics:: routed_core::";
-/// Those of them that need several CPUs, BTF or nftables, which that guest lacks. It would take ten seconds to skip each.
-const NOT_IN_GUEST: [&str; 5] = [
-    "a_cpu_without_a_transmit_queue",
-    "a_packet_that_cannot_be_relayed",
-    "relayed_packets_are_spread",
-    "an_unlimited_session_is_not_policed",
-    "the_policer_passes_a_burst",
+const KERNEL_TESTS: [&str; 10] = [
+    "bonds::",
+    "vlan_devices::",
+    "interfaces::vlan_devices",
+    "loaded_latency::",
+    "queues::cake",
+    "queues::fq_codel",
+    "queues::a_queue_of_another_kind",
+    "shaping::each_transmit_queue",
+    "nics::the_ports_follow",
+    "routed_core::a_standby_relays",
 ];
 
 const NEEDS_ROOT: &str = "needs root, for network namespaces and BPF";
@@ -120,25 +124,34 @@ fn cargo_for_tests() -> std::process::Command {
 }
 
 pub(super) fn unit(notes: &mut Notes) -> Result<Done> {
+    unit_tests(&[], notes)
+}
+
+pub(super) fn long_unit(notes: &mut Notes) -> Result<Done> {
+    unit_tests(&["--ignored"], notes)
+}
+
+/// `flags` are those of libtest, which nextest accepts too.
+fn unit_tests(flags: &[&str], notes: &mut Notes) -> Result<Done> {
     if host::succeeds(host::cargo().args(["nextest", "--version"])) {
-        return nextest(notes);
+        return nextest(flags, notes);
     }
     println!("cargo-nextest is not installed, falling back to cargo test");
     let args = ["test", "--workspace", "--lib", "--bins", "--tests", "--examples", "--locked"];
     let mut cargo = cargo_for_tests();
-    cargo.args(args).args(["--no-fail-fast", "--", "--show-output"]);
+    cargo.args(args).args(["--no-fail-fast", "--", "--show-output"]).args(flags);
     run_logged(&mut cargo, notes)
 }
 
 /// Runs nextest, then scans its JUnit report: profile `ci` writes the output of passed tests only there. A second attempt
 /// runs only the tests that failed.
-fn nextest(notes: &mut Notes) -> Result<Done> {
+fn nextest(flags: &[&str], notes: &mut Notes) -> Result<Done> {
     let junit = host::root().join(JUNIT);
     let mut cargo = cargo_for_tests();
-    cargo.args(["nextest", "run", "--workspace", "--locked", "--profile", "ci"]);
+    cargo.args(["nextest", "run", "--workspace", "--locked", "--profile", "ci", "--"]).args(flags);
     if let Ok(earlier) = std::fs::read_to_string(&junit) {
         if notes.is_repeated {
-            cargo.args(["--", "--exact"]).args(failed_tests(&earlier));
+            cargo.arg("--exact").args(failed_tests(&earlier));
         }
         std::fs::remove_file(&junit)?;
     }
@@ -212,7 +225,7 @@ pub(super) fn planted_bugs(notes: &mut Notes) -> Result<Done> {
 
 /// Checks that the reference model finds no difference.
 pub(super) fn reference_model(notes: &mut Notes) -> Result<Done> {
-    run_logged(&mut host::idle_command(model::binary()?), notes)
+    run_logged(host::idle_command(model::binary()?).args(["--seeds", MODEL_SEEDS[0]]), notes)
 }
 
 /// Checks that the reference model finds its planted bugs.
@@ -285,7 +298,7 @@ pub(super) fn vm(notes: &mut Notes) -> Result<Done> {
 }
 
 pub(super) fn kernel(notes: &mut Notes) -> Result<Done> {
-    kernel_tests(&[&format!("{KERNEL_TESTS} --skip {}", NOT_IN_GUEST.join(" --skip "))], notes)
+    kernel_tests(&[&KERNEL_TESTS.join(" ")], notes)
 }
 
 pub(super) fn long_kernel(notes: &mut Notes) -> Result<Done> {
@@ -404,6 +417,7 @@ pub(super) fn site(notes: &mut Notes) -> Result<Done> {
 }
 
 pub(super) fn long_model(notes: &mut Notes) -> Result<Done> {
+    run_logged(host::command(model::binary()?).args(["--seeds", MODEL_SEEDS[1]]), notes)?;
     if !host::is_root() {
         return Ok(Done::Skipped(NEEDS_ROOT.into()));
     }
@@ -445,15 +459,21 @@ fn with_package(check: impl FnOnce(&str) -> Result<Done>) -> Result<Done> {
 
 /// Installs the package on lab machines with `bngctl setup`.
 pub(super) fn package_setup(notes: &mut Notes) -> Result<Done> {
-    with_package(|deb| {
-        in_lab(&["install", "--deb", deb, "--guide", "one-server"], notes, verdicts::install)?;
-        in_lab(&["install", "--deb", deb, "--guide", "three-nodes"], notes, verdicts::install)
-    })
+    follow_guide("one-server", notes)
+}
+
+pub(super) fn long_package_setup(notes: &mut Notes) -> Result<Done> {
+    follow_guide("three-nodes", notes)
 }
 
 /// Installs the package on lab machines by hand, and operates them.
 pub(super) fn package_by_hand(notes: &mut Notes) -> Result<Done> {
-    with_package(|deb| in_lab(&["install", "--deb", deb], notes, verdicts::install))
+    follow_guide("by-hand", notes)
+}
+
+fn follow_guide(guide: &str, notes: &mut Notes) -> Result<Done> {
+    let install = ["install", "--guide", guide, "--deb"];
+    with_package(|deb| in_lab(&[&install[..], &[deb]].concat(), notes, verdicts::install))
 }
 
 pub(super) fn lintian(notes: &mut Notes) -> Result<Done> {
