@@ -80,8 +80,7 @@ fn pin_to_current_cpu() -> Result<()> {
 /// Returns the shell command with which a guest runs the test binary.
 pub(crate) fn command_line(tests: &Path, filter: &str) -> Result<String> {
     let tests = std::fs::canonicalize(tests)?;
-    let flags = "--test-threads 1 --color never --show-output --include-ignored";
-    Ok(format!("{HOST}{} {flags} {filter}\n", tests.display()))
+    Ok(format!("{HOST}{} --test-threads 1 --color never --show-output {filter}\n", tests.display()))
 }
 
 async fn in_guest(dir: &Path, args: &KernelArgs) -> Result<String> {

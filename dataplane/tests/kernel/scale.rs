@@ -75,8 +75,7 @@ fn mappings_of_three_thousand_sessions_are_installed_and_released() {
 }
 
 #[test]
-#[ignore = "long: `cargo xtask test --all` runs it"]
-fn mappings_of_sixty_thousand_sessions_are_installed_and_released() {
+fn long_run_mappings_of_sixty_thousand_sessions_are_installed_and_released() {
     install_and_release(60_000);
 }
 

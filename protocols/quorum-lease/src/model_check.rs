@@ -269,14 +269,12 @@ fn two_fences_are_never_open_with_one_change_of_owner() {
 }
 
 #[test]
-#[ignore = "long: `cargo xtask test --all` runs it"]
-fn two_fences_are_never_open_with_two_changes_of_owner() {
+fn long_run_two_fences_are_never_open_with_two_changes_of_owner() {
     check_until(Epoch(3));
 }
 
 #[test]
-#[ignore = "long: `cargo xtask test --all` runs it"]
-fn each_planted_bug_opens_two_fences() {
+fn long_run_each_planted_bug_opens_two_fences() {
     use Bug::*;
     for bug in [
         NoQuarantine,

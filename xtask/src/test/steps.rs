@@ -21,6 +21,8 @@ const MODEL_SEEDS: [&str; 2] = ["50", "500"];
 const POWER_CUTS: [&str; 2] = ["2", "20"];
 /// Number of subscribers in the login storm: a few seconds of work for a debug build.
 const STORM_CLIENTS: &str = "2000";
+/// Matches the names of the unit tests that only `--all` runs.
+const LONG_TESTS: &str = "::long_run_";
 /// Path of the JUnit report of profile `ci` in `.config/nextest.toml`.
 const JUNIT: &str = "target/nextest/ci/junit.xml";
 /// Mutations of the corpus, per fuzz target.
@@ -124,35 +126,37 @@ fn cargo_for_tests() -> std::process::Command {
 }
 
 pub(super) fn unit(notes: &mut Notes) -> Result<Done> {
-    unit_tests(&[], notes)
+    unit_tests(&["--skip", LONG_TESTS], notes)
 }
 
 pub(super) fn long_unit(notes: &mut Notes) -> Result<Done> {
-    unit_tests(&["--ignored"], notes)
+    unit_tests(&[LONG_TESTS], notes)
 }
 
-/// `flags` are those of libtest, which nextest accepts too.
-fn unit_tests(flags: &[&str], notes: &mut Notes) -> Result<Done> {
+/// `filter` is in the syntax of libtest, which nextest accepts too.
+fn unit_tests(filter: &[&str], notes: &mut Notes) -> Result<Done> {
     if host::succeeds(host::cargo().args(["nextest", "--version"])) {
-        return nextest(flags, notes);
+        return nextest(filter, notes);
     }
     println!("cargo-nextest is not installed, falling back to cargo test");
     let args = ["test", "--workspace", "--lib", "--bins", "--tests", "--examples", "--locked"];
     let mut cargo = cargo_for_tests();
-    cargo.args(args).args(["--no-fail-fast", "--", "--show-output"]).args(flags);
+    cargo.args(args).args(["--no-fail-fast", "--", "--show-output"]).args(filter);
     run_logged(&mut cargo, notes)
 }
 
 /// Runs nextest, then scans its JUnit report: profile `ci` writes the output of passed tests only there. A second attempt
 /// runs only the tests that failed.
-fn nextest(flags: &[&str], notes: &mut Notes) -> Result<Done> {
+fn nextest(filter: &[&str], notes: &mut Notes) -> Result<Done> {
     let junit = host::root().join(JUNIT);
     let mut cargo = cargo_for_tests();
-    cargo.args(["nextest", "run", "--workspace", "--locked", "--profile", "ci", "--"]).args(flags);
-    if let Ok(earlier) = std::fs::read_to_string(&junit) {
-        if notes.is_repeated {
-            cargo.arg("--exact").args(failed_tests(&earlier));
-        }
+    cargo.args(["nextest", "run", "--workspace", "--locked", "--profile", "ci", "--"]);
+    let earlier = std::fs::read_to_string(&junit).ok();
+    match earlier.as_deref().filter(|_| notes.is_repeated) {
+        Some(earlier) => cargo.arg("--exact").args(failed_tests(earlier)),
+        None => cargo.args(filter),
+    };
+    if earlier.is_some() {
         std::fs::remove_file(&junit)?;
     }
     let tested = host::check(&mut cargo, LogTarget::Stdout);

@@ -2,8 +2,7 @@ use super::*;
 
 /// `measure` fails unless every packet arrives through every gateway with the right addresses.
 #[test]
-#[ignore = "long: `cargo xtask test --all` runs it"]
-fn every_gateway_forwards_every_packet_both_ways() {
+fn long_run_every_gateway_forwards_every_packet_both_ways() {
     if !nix::unistd::geteuid().is_root() {
         println!("SKIPPED: not root");
         return;

@@ -316,8 +316,7 @@ fn open_connections_follow_every_change() {
 }
 
 #[test]
-#[ignore = "long: `cargo xtask test --all` runs it"]
-fn open_connections_follow_three_rounds_of_changes() {
+fn long_run_open_connections_follow_three_rounds_of_changes() {
     follow_changes(3);
 }
 

@@ -422,8 +422,7 @@ fn twelve_minutes_without_a_server_and_two_takeovers_lose_no_record_and_no_sessi
 }
 
 #[test]
-#[ignore = "long: `cargo xtask test --all` runs it"]
-fn an_hour_without_a_server_and_two_takeovers_lose_no_record_and_no_session() {
+fn long_run_an_hour_without_a_server_and_two_takeovers_lose_no_record_and_no_session() {
     check_outage(HOUR_MS);
 }
 
