@@ -32,7 +32,7 @@ const MUTATIONS: [&str; 2] = ["2000", "20000"];
 const HARDWARE_CASE: &str = "6.12/igb-jumbo";
 /// The data plane tests that always run on Debian 12's kernel too. They load every XDP and tc program, or need qdiscs and
 /// devices that the host's kernel may lack.
-const KERNEL_TESTS: [&str; 10] = [
+const KERNEL_TESTS: [&str; 11] = [
     "bonds::",
     "vlan_devices::",
     "interfaces::vlan_devices",
@@ -40,6 +40,7 @@ const KERNEL_TESTS: [&str; 10] = [
     "queues::cake",
     "queues::fq_codel",
     "queues::a_queue_of_another_kind",
+    "queues::a_rate_change",
     "shaping::each_transmit_queue",
     "nics::the_ports_follow",
     "routed_core::a_standby_relays",
