@@ -189,7 +189,7 @@ impl Cluster {
     /// the other node gets a route through the core.
     pub(crate) fn place(&mut self, active: [usize; 2]) {
         self.replicate();
-        self.active = active;
+        let has_moved = std::mem::replace(&mut self.active, active) != active;
         for (number, node) in self.nodes.iter_mut().enumerate() {
             node.run(async |lab| {
                 for (at, group) in [0, 1].map(group).iter().enumerate() {
@@ -201,6 +201,12 @@ impl Cluster {
                     };
                     lab.dp().set_fence(group.id, until).unwrap();
                     lab.node_command("ip", &format!("route replace {route} table 100"));
+                }
+                if has_moved {
+                    // The node's route watcher runs only while this waits.
+                    let generation = lab.route_generation();
+                    let before = generation();
+                    lab.wait("cached routes are invalidated", || generation() != before).await;
                 }
             });
         }

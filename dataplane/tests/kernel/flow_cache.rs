@@ -132,8 +132,7 @@ fn the_host_route_of_a_login_leaves_the_routes_cached() {
         Setup { xdp: XdpMode::Native, ..Setup::default() },
         async |lab: &mut Lab| {
             open(lab).await;
-            let read = format!("map dump id {}", crate::nics::map_id(lab, "route_changes"));
-            let generation = || lab.node_command("bpftool", &read);
+            let generation = lab.route_generation();
             let session = SessionEntry { mtu: Some(1400), ..subscriber() };
             // The events of new links and neighbours may spoil the first attempts.
             let (since, mut quiet) = (boottime_now(), (boottime_now(), generation()));

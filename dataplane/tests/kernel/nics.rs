@@ -119,21 +119,9 @@ fn redirected(lab: &Lab, device: &str) -> u64 {
     shown.lines().filter(|line| line.trim().starts_with("tx_queue")).filter_map(sent).sum()
 }
 
-/// Returns the ID of a map that is not pinned. The access port must be in native mode.
-pub(crate) fn map_id(lab: &Lab, name: &str) -> String {
-    let json = |arguments: &str| -> serde_json::Value {
-        serde_json::from_str(&lab.node_command("bpftool", &format!("-j {arguments}"))).unwrap()
-    };
-    let index = nix::net::if_::if_nametoindex("acc0").unwrap();
-    let link = json(&format!("link show pinned {}", lab.pin(&format!("xdp_native_{index}"))));
-    let program = json(&format!("prog show id {}", link["prog_id"]));
-    let mut maps = program["map_ids"].as_array().unwrap().iter();
-    maps.find(|id| json(&format!("map show id {id}"))["name"] == name).unwrap().to_string()
-}
-
 /// veth shares its queues, so the test writes the limit that the audit derives for mlx5 or i40e.
 fn limit_redirects(lab: &Lab, cpus: u8) {
-    let map = map_id(lab, "runtime");
+    let map = lab.map_id("runtime");
     lab.node_command(
         "bpftool",
         &format!("map update id {map} key 0 0 0 0 value 7 0 0 0 {cpus} 0 {cpus} 0"),

@@ -176,6 +176,20 @@ fn a_port_forward_of_another_group_works_wherever_that_is_active() {
     }
 }
 
+/// The fast path has cached the route through the core, on which CGNAT would translate the packet.
+#[test]
+fn traffic_within_a_group_stays_on_the_node_that_it_has_moved_to() {
+    cluster::run("open-moved", true, |cluster: &mut Cluster| {
+        crate::lab::pin_to(0);
+        let to = (Subscriber(5).entry().address, 80).into();
+        let from = |n| Tuple::tcp((Subscriber(n).entry().address, 4000).into(), to);
+        cluster.place([0, 1]);
+        cluster.expect(from(3), SYN, Some(from(3)), "from the other group");
+        cluster.place([0, 0]);
+        cluster.expect(from(4), SYN, Some(from(4)), "within the group");
+    });
+}
+
 /// Pings are tracked by conntrack, which sees each of them twice.
 #[test]
 fn pings_between_the_groups_of_one_node_pass_a_stateful_firewall() {
