@@ -171,8 +171,8 @@ impl Run<'_> {
             self.cluster.on_both(async |lab| lab.dp().recheck_flows(sessions()).await.unwrap());
         }
         let firewall = &self.firewall;
-        let ended: Vec<_> = self.open.extract_if(.., |open| open.is_ended_by(firewall)).collect();
         self.open.iter_mut().for_each(|open| open.follow(firewall, refiltered));
+        let ended: Vec<_> = self.open.extract_if(.., |open| open.is_ended_by(firewall)).collect();
         ended.iter().for_each(|open| self.connect(open.sent));
     }
 
@@ -312,18 +312,18 @@ impl Run<'_> {
 
 #[test]
 fn open_connections_follow_every_change() {
-    follow_changes(1);
+    follow_changes(1, 1);
 }
 
 #[test]
 fn long_run_open_connections_follow_three_rounds_of_changes() {
-    follow_changes(3);
+    follow_changes(3, 3);
 }
 
 /// Each round makes all of [`CHANGES`], in random order.
-fn follow_changes(rounds: usize) {
+fn follow_changes(seed: u64, rounds: usize) {
     let steps = u64::try_from(rounds * CHANGES.len()).unwrap();
-    let (seed, steps) = (number("SEED", 1), number("STEPS", steps));
+    let (seed, steps) = (number("SEED", seed), number("STEPS", steps));
     let ports = steps * u64::try_from(OPENED_PER_STEP).unwrap() * u64::from(PORT_STEP);
     assert!(ports < BLOCK_PORTS.into(), "more connections than ports in a block");
     let only = std::env::var("CHANGES").ok();
