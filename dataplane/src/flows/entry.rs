@@ -163,6 +163,14 @@ impl FlowEntry {
         [self.endpoint(source, source_port), self.endpoint(destination, destination_port)]
     }
 
+    /// Returns the packets of a blocked flow, in both directions.
+    pub(crate) fn blocked_packets(&self) -> Option<[Packet; 2]> {
+        let [near, far] = self.endpoints();
+        let packet =
+            |source, destination| Packet { protocol: self.key.protocol, source, destination };
+        self.is_blocked().then(|| [packet(near, far), packet(far, near)])
+    }
+
     /// Returns all addresses that the flow has, before and after its translation.
     pub(super) fn ends(&self) -> [IpAddr; 3] {
         let [near, far] = self.endpoints();

@@ -108,7 +108,11 @@ impl Dataplane {
             if let Some(rules) = flows.rules() {
                 log_failure(conntrack::end_rejected(&rules, &refiltered, &all_addresses(&table)));
             }
-            flows.review_all(&refiltered)
+            let changed = flows.review_all(&refiltered)?;
+            // Conntrack may have first seen a reply of a blocked flow, and would pass the initiator's packets as replies.
+            let blocked = changed.iter().filter_map(FlowEntry::blocked_packets).flatten();
+            log_failure(conntrack::end_begun_by(&blocked.collect()));
+            Ok(changed)
         });
         reviewed.await
     }

@@ -9,6 +9,7 @@ use super::wire::{
 use crate::netfilter::ruleset::{Packet, Ruleset, Side};
 use crate::session_table::Addresses;
 use crate::sys::netlink::Attributes;
+use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 
@@ -108,4 +109,9 @@ pub(crate) fn end_rejected(
                 || !passes.iter().all(|sides| rules.accepts(entry.routed(), *sides))
         }
     })
+}
+
+/// Deletes the entries that began with one of these packets. Blocks.
+pub(crate) fn end_begun_by(packets: &BTreeSet<Packet>) -> io::Result<()> {
+    if packets.is_empty() { Ok(()) } else { delete_if(|entry| packets.contains(&entry.sent)) }
 }
