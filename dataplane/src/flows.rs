@@ -180,7 +180,7 @@ impl FlowTable {
         is_active: impl Fn(GroupId) -> bool,
     ) -> Result<(), DataplaneError> {
         let now = tick();
-        let mut active = BTreeMap::new();
+        let (mut active, mut installed) = (BTreeMap::new(), Vec::new());
         for entry in replicated {
             let holder = self.holder(entry);
             // The lock keeps a review of the table from passing this entry before it is there.
@@ -188,10 +188,12 @@ impl FlowTable {
             let is_active = holder
                 .is_some_and(|h| *active.entry(h.group).or_insert_with(|| is_active(h.group)));
             if !is_active || entries.get(&entry.key, 0).is_err() {
-                let value = self.reviewed(entry, holder, false).value_at(now);
-                entries.insert(entry.key, value, 0).map_err(map_error(MAP))?;
+                let entry = self.reviewed(entry, holder, false);
+                entries.insert(entry.key, entry.value_at(now), 0).map_err(map_error(MAP))?;
+                installed.push(entry);
             }
         }
+        review::end_in_conntrack(&installed);
         Ok(())
     }
 

@@ -163,12 +163,17 @@ impl FlowEntry {
         [self.endpoint(source, source_port), self.endpoint(destination, destination_port)]
     }
 
-    /// Returns the packets of a blocked flow, in both directions.
-    pub(crate) fn blocked_packets(&self) -> Option<[Packet; 2]> {
+    /// Returns the initiator's packets as they enter the IP stack, if the entry is for those.
+    fn sent(&self) -> Option<Packet> {
         let [near, far] = self.endpoints();
-        let packet =
-            |source, destination| Packet { protocol: self.key.protocol, source, destination };
-        self.is_blocked().then(|| [packet(near, far), packet(far, near)])
+        let (source, destination) =
+            if self.original_role()? == UP_ORIGINAL { (near, far) } else { (far, near) };
+        Some(Packet { protocol: self.key.protocol, source, destination })
+    }
+
+    /// Like [`Self::sent`], if the flow is blocked.
+    pub(super) fn blocked_packet(&self) -> Option<Packet> {
+        self.sent().filter(|_| self.is_blocked())
     }
 
     /// Returns all addresses that the flow has, before and after its translation.
@@ -206,17 +211,15 @@ impl FlowEntry {
         holder: Option<Holder>,
         is_refiltered: bool,
     ) -> Self {
-        let Some(role) = self.original_role() else { return *self };
-        let (value, [near, far]) = (self.value, self.endpoints());
-        let access = Side::Access(holder.map(|holder| holder.port));
-        let (source, destination, sides) = match (role, value.roles & PAIRED) {
-            (UP_ORIGINAL, PAIRED_UP) => (near, far, [access, access]),
-            (UP_ORIGINAL, _) => (near, far, [access, Side::Core]),
-            _ => (far, near, [Side::Core, access]),
+        let (Some(role), Some(sent)) = (self.original_role(), self.sent()) else { return *self };
+        let (value, access) = (self.value, Side::Access(holder.map(|holder| holder.port)));
+        let sides = match (role, value.roles & PAIRED) {
+            (UP_ORIGINAL, PAIRED_UP) => [access, access],
+            (UP_ORIGINAL, _) => [access, Side::Core],
+            _ => [Side::Core, access],
         };
-        let sent = Packet { protocol: self.key.protocol, source, destination };
         let to = self.endpoint(value.address, value.port);
-        let is_ended = to != destination && !rules.gives_destination(sent, sides[0], to);
+        let is_ended = to != sent.destination && !rules.gives_destination(sent, sides[0], to);
         let is_blocked = (is_refiltered || self.is_blocked() || value.roles & role == 0)
             && !rules.accepts(Packet { destination: to, ..sent }, sides);
         let state = value.state & !(BLOCKED | ENDED)

@@ -8,6 +8,7 @@ use super::{FlowEntry, FlowTable, MAP};
 use crate::ebpf::abi::FlowKey;
 use crate::ebpf::map::map_error;
 use crate::error::DataplaneError;
+use crate::netfilter::conntrack;
 use crate::netfilter::ruleset::Ruleset;
 use crate::session_table::{Addresses, Holder};
 use crate::sys::clock::tick;
@@ -15,6 +16,13 @@ use crate::sys::mutex::lock;
 use model::SessionId;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+
+/// Deletes what conntrack has for those of the entries that are blocked. If it first saw one of their replies, it would
+/// pass the initiator's packets as replies, before any rule.
+pub(super) fn end_in_conntrack(entries: &[FlowEntry]) {
+    let blocked: Vec<_> = entries.iter().filter_map(FlowEntry::blocked_packet).collect();
+    conntrack::log_failure(conntrack::end_flows_of(&blocked));
+}
 
 impl FlowTable {
     /// Returns the rules, or `None` until this process has loaded any.
@@ -71,6 +79,7 @@ impl FlowTable {
             }
             at = next;
             if at.is_none() {
+                end_in_conntrack(&changed);
                 return Ok(changed);
             }
         }

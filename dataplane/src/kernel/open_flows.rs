@@ -5,26 +5,18 @@ use crate::Dataplane;
 use crate::error::DataplaneError;
 use crate::flows::{FlowEntry, FlowTable};
 use crate::nat::Forwards;
-use crate::netfilter::conntrack;
+use crate::netfilter::conntrack::{self, log_failure};
 use crate::netfilter::ruleset::Ruleset;
 use crate::session_table::{Addresses, IndexedSession, Table};
 use crate::sys::mutex::lock;
 use model::SessionId;
 use model::firewall::Firewall;
 use std::collections::BTreeSet;
-use std::io;
 use std::sync::{Arc, Mutex};
-use tracing::warn;
 
 fn all_addresses(table: &Mutex<Table>) -> Addresses {
     let sessions: Vec<IndexedSession> = lock(table).iter().copied().collect();
     Addresses::of(&sessions)
-}
-
-fn log_failure(deleted: io::Result<()>) {
-    if let Err(error) = deleted {
-        warn!(%error, "cannot delete conntrack entries; their flows continue as they were accepted");
-    }
 }
 
 impl Kernel {
@@ -108,11 +100,7 @@ impl Dataplane {
             if let Some(rules) = flows.rules() {
                 log_failure(conntrack::end_rejected(&rules, &refiltered, &all_addresses(&table)));
             }
-            let changed = flows.review_all(&refiltered)?;
-            // Conntrack may have first seen a reply of a blocked flow, and would pass the initiator's packets as replies.
-            let blocked = changed.iter().filter_map(FlowEntry::blocked_packets).flatten();
-            log_failure(conntrack::end_begun_by(&blocked.collect()));
-            Ok(changed)
+            flows.review_all(&refiltered)
         });
         reviewed.await
     }

@@ -10,7 +10,7 @@ mod wire;
 
 pub(crate) use cleanup::{FlowCleaner, delete_flows_of};
 pub use flow::Flow;
-pub(crate) use review::{end_begun_by, end_rejected, end_translations};
+pub(crate) use review::{end_flows_of, end_rejected, end_translations};
 
 use crate::error::DataplaneError;
 use nix::sys::socket::{
@@ -23,6 +23,7 @@ use padding::Padding;
 use std::io;
 use std::ops::ControlFlow;
 use std::os::fd::{AsRawFd, OwnedFd};
+use tracing::warn;
 use wire::Message;
 
 /// Receive timeout while reading a reply.
@@ -91,6 +92,13 @@ fn open_socket() -> io::Result<OwnedFd> {
     // Without the privilege to exceed the system limit, the default size is used.
     let _ = setsockopt(&fd, sockopt::RcvBufForce, &RECEIVE_BUFFER_BYTES);
     Ok(fd)
+}
+
+/// Reports that entries could not be deleted.
+pub(crate) fn log_failure(deleted: io::Result<()>) {
+    if let Err(error) = deleted {
+        warn!(%error, "cannot delete conntrack entries; their flows continue as they were accepted");
+    }
 }
 
 fn failed(action: &'static str, error: &io::Error) -> DataplaneError {

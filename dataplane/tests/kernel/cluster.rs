@@ -215,7 +215,7 @@ impl Cluster {
     /// Has each node install what the other has queued for it.
     pub(crate) fn replicate(&self) {
         for (from, to) in [(0, 1), (1, 0)] {
-            self.nodes[to].lab.dp().learn(&replicated(&self.nodes[from].lab)).unwrap();
+            self.nodes[to].enter().dp().learn(&replicated(&self.nodes[from].lab)).unwrap();
         }
     }
 

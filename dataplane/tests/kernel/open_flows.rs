@@ -3,7 +3,7 @@
 
 use crate::cluster::{self, Cluster, Subscriber};
 use crate::firewall::{filter, rule, rule_hits, set};
-use crate::frame::{ACK, FIN, SYN, ipv4, ping};
+use crate::frame::{ACK, ESP, FIN, GRE, SYN, UDP, ipv4, ping};
 use crate::lab::{Lab, SERVER, Setup, run_both_paths};
 use crate::nat::{PUBLIC, replicated};
 use crate::site::{
@@ -125,7 +125,7 @@ fn replicated_entries_follow_the_rules_of_the_node_that_gets_them() {
         let taken = dnat(Interface::Core, only((PUBLIC, 2100).into()), NEIGHBOUR.at(9000));
         (firewall.nat, firewall.rules) = (vec![to(NEIGHBOUR), taken], vec![block(PUBLIC_HOST)]);
         cluster.commit(&firewall);
-        cluster.nodes[1].lab.dp().learn(&entries).unwrap();
+        cluster.nodes[1].enter().dp().learn(&entries).unwrap();
         cluster.place([1, 1]);
 
         let former = Tuple::udp(PRIVATE.at(5060), call.from);
@@ -135,6 +135,45 @@ fn replicated_entries_follow_the_rules_of_the_node_that_gets_them() {
         assert_ne!(moved.from.port(), 2100);
         cluster.expect(moved.reply(), 0, Some(mapped.reply()), "moved mapping");
         cluster.expect(revoked.reply(), 0, None, "blocked flow");
+    });
+}
+
+/// The second node's conntrack has seen a reply first, and so takes the subscriber for the initiator.
+#[test]
+fn a_blocked_flow_stays_blocked_on_a_node_whose_conntrack_has_it_reversed() {
+    cluster::run("open-reversed", false, |cluster: &mut Cluster| {
+        // The first subscriber's flows are blocked by the second node, and the other's arrive there blocked.
+        let cases = [(Subscriber(3), 1), (Subscriber(5), 0)];
+        let inbound = |subscriber: Subscriber| {
+            let kinds = [UDP, ESP, GRE].into_iter().flat_map(|kind| [(kind, false), (kind, true)]);
+            kinds.map(move |(protocol, is_ipv6)| {
+                let port = if protocol == UDP { 5060 } else { 0 };
+                let (from, to) = (Host::Core.address(is_ipv6), subscriber.addresses(is_ipv6)[0]);
+                Tuple { protocol, from: (from, port).into(), to: (to, port).into() }
+            })
+        };
+        let all = || cases.into_iter().flat_map(|(subscriber, _)| inbound(subscriber));
+        cluster.commit(&filter(vec![block(NEIGHBOUR)]));
+        for sent in all() {
+            cluster.expect(sent, 0, Some(sent), "first packet");
+            cluster.expect(sent.reply(), 0, Some(sent.reply()), "first reply");
+        }
+        cluster.commit(&Firewall::default());
+        cluster.place([1, 1]);
+        for sent in all() {
+            cluster.expect(sent.reply(), 0, Some(sent.reply()), "reply without rules");
+            cluster.expect(sent, 0, Some(sent), "without rules");
+        }
+        cluster.commit(&filter(vec![no_inbound()]));
+        for (subscriber, node) in cases {
+            cluster.place([node; 2]);
+            let sessions = [subscriber.entry().id].into();
+            cluster.nodes[node].run(async |lab| lab.dp().recheck_flows(sessions).await.unwrap());
+            cluster.place([1, 1]);
+            for sent in inbound(subscriber) {
+                cluster.expect(sent, 0, None, &format!("blocked on node {node}"));
+            }
+        }
     });
 }
 

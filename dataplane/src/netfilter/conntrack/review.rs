@@ -2,16 +2,21 @@
 //! or a protocol without ports has no other state.
 
 use super::cleanup::delete_if;
+use super::open_socket;
 use super::wire::{
-    CTA_PROTO_DST_PORT, CTA_PROTO_NUM, CTA_PROTO_SRC_PORT, CTA_TUPLE_IP, CTA_TUPLE_ORIG,
+    self, CTA_PROTO_DST_PORT, CTA_PROTO_NUM, CTA_PROTO_SRC_PORT, CTA_TUPLE_IP, CTA_TUPLE_ORIG,
     CTA_TUPLE_PROTO, CTA_TUPLE_REPLY, find,
 };
 use crate::netfilter::ruleset::{Packet, Ruleset, Side};
 use crate::session_table::Addresses;
 use crate::sys::netlink::Attributes;
-use std::collections::BTreeSet;
+use nix::sys::socket::{MsgFlags, send};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::os::fd::AsRawFd as _;
+
+/// So many requests fit the default send buffer.
+const DELETIONS_PER_SEND: usize = 256;
 
 /// A conntrack entry: the initiator's packets as they arrive, and their source and destination as they leave.
 #[derive(Clone, Copy, Debug)]
@@ -111,7 +116,13 @@ pub(crate) fn end_rejected(
     })
 }
 
-/// Deletes the entries that began with one of these packets. Blocks.
-pub(crate) fn end_begun_by(packets: &BTreeSet<Packet>) -> io::Result<()> {
-    if packets.is_empty() { Ok(()) } else { delete_if(|entry| packets.contains(&entry.sent)) }
+/// Deletes the entries that these packets belong to, in either direction. It needs no scan of the table.
+pub(crate) fn end_flows_of(packets: &[Packet]) -> io::Result<()> {
+    for batch in packets.chunks(DELETIONS_PER_SEND) {
+        // The kernel responds with an error for each packet without an entry. Those go with the socket.
+        let socket = open_socket()?;
+        let requests: Vec<u8> = batch.iter().flat_map(wire::delete_flow_of).collect();
+        send(socket.as_raw_fd(), &requests, MsgFlags::empty())?;
+    }
+    Ok(())
 }

@@ -1,8 +1,9 @@
 //! Codec for the ctnetlink messages (`linux/netfilter/nfnetlink_conntrack.h`) that list, add and delete flows.
 
+use crate::netfilter::ruleset::Packet;
 pub(super) use crate::sys::netlink::find;
 use crate::sys::netlink::{Attributes, aligned, attribute};
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 
 /// `NFNL_SUBSYS_CTNETLINK` in the high byte, the operation in the low one.
 const CT_NEW: u16 = 1 << 8;
@@ -27,6 +28,8 @@ pub(super) const CTA_TUPLE_IP: u16 = 1;
 pub(super) const CTA_TUPLE_PROTO: u16 = 2;
 pub(super) const CTA_IP_V4_SRC: u16 = 1;
 pub(super) const CTA_IP_V4_DST: u16 = 2;
+const CTA_IP_V6_SRC: u16 = 3;
+const CTA_IP_V6_DST: u16 = 4;
 pub(super) const CTA_PROTO_NUM: u16 = 1;
 pub(super) const CTA_PROTO_SRC_PORT: u16 = 2;
 pub(super) const CTA_PROTO_DST_PORT: u16 = 3;
@@ -35,9 +38,10 @@ pub(super) const CTA_PROTO_ICMP_ID: u16 = 4;
 /// Sizes of `nlmsghdr` and `nfgenmsg`.
 const HEADER_BYTES: usize = 16;
 pub(super) const GENERIC_BYTES: usize = 4;
-/// `AF_UNSPEC` and `AF_INET`.
+/// `AF_UNSPEC`, `AF_INET` and `AF_INET6`.
 pub(super) const ALL: u8 = 0;
 pub(super) const IPV4: u8 = 2;
+const IPV6: u8 = 10;
 const UDP: u8 = 17;
 
 /// One message of a reply.
@@ -68,6 +72,33 @@ pub(super) fn delete(family: u8, attributes: &[u8]) -> Vec<u8> {
     message(CT_DELETE, NLM_F_REQUEST, 0, family, attributes)
 }
 
+/// Builds a request to delete a packet's flow. The kernel finds it by the tuple of either direction.
+pub(super) fn delete_flow_of(packet: &Packet) -> Vec<u8> {
+    delete(if packet.source.is_ipv4() { IPV4 } else { IPV6 }, &tuple(CTA_TUPLE_ORIG, packet))
+}
+
+/// Encodes a packet's addresses, protocol and ports as an attribute of this kind.
+fn tuple(kind: u16, &Packet { protocol, source, destination }: &Packet) -> Vec<u8> {
+    let address = |address, ipv4_kind, ipv6_kind| match address {
+        IpAddr::V4(address) => attribute(ipv4_kind, &address.octets()),
+        IpAddr::V6(address) => attribute(ipv6_kind, &address.octets()),
+    };
+    let ip = [
+        address(source.ip(), CTA_IP_V4_SRC, CTA_IP_V6_SRC),
+        address(destination.ip(), CTA_IP_V4_DST, CTA_IP_V6_DST),
+    ];
+    let proto = [
+        attribute(CTA_PROTO_NUM, &[protocol]),
+        attribute(CTA_PROTO_SRC_PORT, &source.port().to_be_bytes()),
+        attribute(CTA_PROTO_DST_PORT, &destination.port().to_be_bytes()),
+    ];
+    let both = [
+        attribute(CTA_TUPLE_IP | NLA_F_NESTED, &ip.concat()),
+        attribute(CTA_TUPLE_PROTO | NLA_F_NESTED, &proto.concat()),
+    ];
+    attribute(kind | NLA_F_NESTED, &both.concat())
+}
+
 /// Builds a request to delete all flows whose mark equals `mark` under `mask`.
 pub(crate) fn delete_marked(sequence: u32, mark: u32, mask: u32) -> Vec<u8> {
     let mark = attribute(CTA_MARK, &mark.to_be_bytes());
@@ -83,23 +114,14 @@ pub(crate) fn insert(
     mark: u32,
     timeout_s: u32,
 ) -> Vec<u8> {
-    let tuple = |kind, (source, destination): (u16, u16)| {
-        let address = address.octets();
-        let ip = [attribute(CTA_IP_V4_SRC, &address), attribute(CTA_IP_V4_DST, &address)];
-        let proto = [
-            attribute(CTA_PROTO_NUM, &[UDP]),
-            attribute(CTA_PROTO_SRC_PORT, &source.to_be_bytes()),
-            attribute(CTA_PROTO_DST_PORT, &destination.to_be_bytes()),
-        ];
-        let both = [
-            attribute(CTA_TUPLE_IP | NLA_F_NESTED, &ip.concat()),
-            attribute(CTA_TUPLE_PROTO | NLA_F_NESTED, &proto.concat()),
-        ];
-        attribute(kind | NLA_F_NESTED, &both.concat())
+    let packet = |from, to| Packet {
+        protocol: UDP,
+        source: (address, from).into(),
+        destination: (address, to).into(),
     };
     let flow = [
-        tuple(CTA_TUPLE_ORIG, ports),
-        tuple(CTA_TUPLE_REPLY, (ports.1, ports.0)),
+        tuple(CTA_TUPLE_ORIG, &packet(ports.0, ports.1)),
+        tuple(CTA_TUPLE_REPLY, &packet(ports.1, ports.0)),
         attribute(CTA_TIMEOUT, &timeout_s.to_be_bytes()),
         attribute(CTA_MARK, &mark.to_be_bytes()),
     ];

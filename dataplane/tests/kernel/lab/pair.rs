@@ -13,8 +13,14 @@ pub(crate) struct Node {
 impl Node {
     /// Runs `work` in the node's namespace.
     pub(crate) fn run<T>(&mut self, work: impl AsyncFnOnce(&mut Lab) -> T) -> T {
-        enter(&self.lab.names.node);
+        self.enter();
         self.runtime.block_on(work(&mut self.lab))
+    }
+
+    /// Moves this thread to the node's namespace.
+    pub(crate) fn enter(&self) -> &Lab {
+        enter(&self.lab.names.node);
+        &self.lab
     }
 }
 
