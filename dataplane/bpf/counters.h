@@ -62,6 +62,7 @@ enum drop_reason {
 	DROP_IP_HEADER,
 	DROP_IP_STACK,
 	DROP_SHARED_LIMIT,
+	DROP_STALE_ROUTE,
 };
 
 /* The first reasons are in `drop_counts`, whose size is fixed by the map that earlier releases pinned. */

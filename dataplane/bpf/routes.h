@@ -56,19 +56,50 @@ struct spare_routes {
 	struct route6 ipv6;
 };
 
-/* Generation counter that the daemon increments when routes, rules, links or neighbours change. */
+/* What the daemon knows about the kernel's routes. */
+struct routing {
+	__u32 generation; /* incremented when routes, rules, links or neighbours change */
+	__u32 pad;
+	__u64 remote_groups; /* a bit for each slot whose networks are routed through the core, to another node */
+};
+
+_Static_assert(GROUPS_MAX <= 64, "each group needs a bit");
+
 struct {
 	__uint(type, BPF_MAP_TYPE_ARRAY);
 	__uint(max_entries, 1);
 	__type(key, __u32);
-	__type(value, __u32);
+	__type(value, struct routing);
 } route_changes SEC(".maps");
 
 static __always_inline __u32 route_generation(void)
 {
-	__u32 *count = only_entry(&route_changes);
+	struct routing *routing = only_entry(&route_changes);
 
-	return count ? *(volatile __u32 *)count : 0;
+	return routing ? *(volatile __u32 *)&routing->generation : 0;
+}
+
+/* Whether a group's networks are routed to another node. If its fence is open, it has only just moved here. */
+static __always_inline bool is_routed_away(__u32 slot)
+{
+	struct routing *routing = only_entry(&route_changes);
+
+	return routing && (*(volatile __u64 *)&routing->remote_groups >> slot % GROUPS_MAX & 1);
+}
+
+/* Whether an address belongs to a session of this group. Not inlined, to limit stack use. */
+static __noinline bool is_in_group4(__be32 address, __u32 slot)
+{
+	struct down_value *session = session_of4(address);
+
+	return session && session->path.slot == slot;
+}
+
+static __noinline bool is_in_group6(const struct in6_addr *address, __u32 slot)
+{
+	struct down_value *session = session_at(session_key6(address));
+
+	return session && session->path.slot == slot;
 }
 
 /* Returns this CPU's entry of a route cache for a hash of the destination. */
@@ -166,6 +197,7 @@ static __always_inline bool is_route_predictable(const struct core *core)
 static __noinline void route_up4(struct xdp_md *ctx, struct cached_up *cached)
 {
 	struct iphdr *ip = (void *)(long)ctx->data + sizeof(struct ethhdr);
+	bool is_moving = is_routed_away(cached->session.slot);
 	__be16 *ports = (void *)(ip + 1);
 	struct bpf_fib_lookup fib = {};
 	struct core *core = settings();
@@ -176,6 +208,8 @@ static __noinline void route_up4(struct xdp_md *ctx, struct cached_up *cached)
 	if ((void *)ports > (void *)(long)ctx->data_end)
 		return;
 	to = cached->rewrite.destination ? cached->rewrite.destination : ip->daddr;
+	if (is_moving && is_in_group4(to, cached->session.slot))
+		return;
 	route = route_entry(false, to);
 	if (!route || !core)
 		return;
@@ -199,6 +233,7 @@ static __noinline void route_up4(struct xdp_md *ctx, struct cached_up *cached)
 static __noinline void route_up6(struct xdp_md *ctx, struct cached_up *cached)
 {
 	struct ipv6hdr *ip = (void *)(long)ctx->data + sizeof(struct ethhdr);
+	bool is_moving = is_routed_away(cached->session.slot);
 	__be16 *ports = (void *)(ip + 1);
 	struct bpf_fib_lookup fib = {};
 	struct core *core = settings();
@@ -207,6 +242,8 @@ static __noinline void route_up6(struct xdp_md *ctx, struct cached_up *cached)
 
 	cached->hop = no_hop();
 	if ((void *)(ports + 2) > (void *)(long)ctx->data_end)
+		return;
+	if (is_moving && is_in_group6(&ip->daddr, cached->session.slot))
 		return;
 	flow = *(__be32 *)ip & bpf_htonl(0x0fffffff);
 	route = route_entry(true, sum_words(&ip->daddr));

@@ -401,6 +401,22 @@ int core_ingress(struct __sk_buff *skb)
 	return stays_on_link(&to) ? TC_ACT_SHOT : flow_ingress(skb, false);
 }
 
+/*
+ * Whether a packet within a group has followed a route to the node that the group has just left. On that way, CGNAT and
+ * the rules would treat it like one for the internet.
+ */
+static __noinline int has_stale_route(struct __sk_buff *skb, __u32 slot)
+{
+	struct in6_addr to;
+
+	if (!is_routed_away(slot) || (skb->mark & MARK_HAIRPIN))
+		return false;
+	if (skb->protocol == bpf_htons(ETH_P_IP))
+		return !bpf_skb_load_bytes(skb, AT_IP + IN(iphdr, daddr), &to, sizeof(__be32)) &&
+		       is_in_group4(to.in6_u.u6_addr32[0], slot);
+	return !bpf_skb_load_bytes(skb, AT_IP + IN(ipv6hdr, daddr), &to, sizeof(to)) && is_in_group6(&to, slot);
+}
+
 /* Sends a packet that the stack has routed for a subscriber, translated if its pool is private. */
 static __always_inline int subscriber_to_core(struct __sk_buff *skb, struct ethhdr *eth, __u32 mark)
 {
@@ -412,6 +428,8 @@ static __always_inline int subscriber_to_core(struct __sk_buff *skb, struct ethh
 		return drop_tc(DROP_NO_GROUP);
 	if (!fence_open(slot))
 		return drop_tc(DROP_FENCE_SHUT);
+	if (has_stale_route(skb, slot))
+		return drop_tc(DROP_STALE_ROUTE);
 	if ((mark & MARK_INDEX_MASK) && is_sample_due())
 		sample_skb(skb, mark & MARK_INDEX_MASK, ip_bytes(skb), skb->ifindex, false);
 	if (flow_egress(skb, false) != TC_ACT_OK)

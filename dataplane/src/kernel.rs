@@ -116,7 +116,7 @@ pub(crate) struct Kernel {
     /// Frames that the NICs had no room for.
     missed: Mutex<MissedFrames>,
     _sweeper: Sweeper,
-    _route_watcher: RouteWatcher,
+    route_watcher: RouteWatcher,
     _neighbour_verifier: NeighbourVerifier,
     conntrack_cleanup: FlowCleaner,
     pub(crate) htb: Option<Htb>,
@@ -193,7 +193,7 @@ impl Kernel {
             redirect_limits: Mutex::default(),
             missed: Mutex::default(),
             _sweeper: Sweeper::spawn(Arc::clone(&nat), Arc::clone(&flows)),
-            _route_watcher: RouteWatcher::follow(loaded.route_changes)?,
+            route_watcher: RouteWatcher::follow(loaded.route_changes)?,
             _neighbour_verifier: NeighbourVerifier::spawn(&cfg.core)?,
             conntrack_cleanup: FlowCleaner::open(),
             nat,

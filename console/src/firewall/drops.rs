@@ -50,6 +50,9 @@ fn explain(reason: &str) -> (&str, &'static str) {
         "foreign_frame" => ("Sent by the node itself and not meant for a subscriber", "Normal."),
         "segment_offload" | "no_room" => ("Encapsulation failed", "Check the node's kernel log."),
         "stale_flow" => ("Stale flow of the address's previous holder", "Normal."),
+        "stale_route" => {
+            ("Between two subscribers, before the routes followed a failover", "Normal.")
+        }
         "untranslated" => (
             "Not supported by CGNAT",
             "CGNAT translates only TCP, UDP and ping. Other protocols need a public address.",

@@ -81,7 +81,7 @@ pub(crate) const M_SHARED: u8 = 0x02;
 pub(crate) const M_REPLICATED: u8 = 0x04;
 
 /// Names of `enum drop_reason`, in its order. Dashboards depend on them: add, never rename.
-pub(crate) const DROP_REASONS: [&str; 33] = [
+pub(crate) const DROP_REASONS: [&str; 34] = [
     "no_session",
     "spoofed_source",
     "fence_shut",
@@ -115,6 +115,7 @@ pub(crate) const DROP_REASONS: [&str; 33] = [
     "ip_header",
     "ip_stack",
     "shared_limit",
+    "stale_route",
 ];
 
 macro_rules! layout {
@@ -166,6 +167,10 @@ layout!(
 layout!(
     /// `struct runtime`.
     RuntimeValue, 8, { flags: u32, cpus_to_core: u16, cpus_to_access: u16 }
+);
+layout!(
+    /// `struct routing`.
+    RoutingValue, 16, { generation: u32, pad: u32, remote_groups: u64 }
 );
 layout!(
     /// `struct group_network`.

@@ -3,8 +3,8 @@
 use crate::ebpf::abi::{
     CoreValue, DROP_REASONS, DownValue, EndpointKey, FieldKey, FlowKey, FlowValue,
     GroupNetworkValue, GroupValue, LnsValue, MappingValue, OverShareValue, PortCountersValue,
-    PortValue, PortVlanKey, RelayValue, RuleBits, RuntimeValue, SharedAddressValue, UpKey, UpValue,
-    VmacKey,
+    PortValue, PortVlanKey, RelayValue, RoutingValue, RuleBits, RuntimeValue, SharedAddressValue,
+    UpKey, UpValue, VmacKey,
 };
 use crate::ebpf::capture::CaptureMaps;
 use crate::ebpf::counters::CounterMap;
@@ -159,7 +159,7 @@ pub(crate) struct Loaded {
     pub(crate) limits: LimitMap,
     pub(crate) nat: NatMaps,
     pub(crate) flows: FlowMaps,
-    pub(crate) route_changes: Array<MapData, u32>,
+    pub(crate) route_changes: Array<MapData, RoutingValue>,
 }
 
 fn load_programs(pins: &Path, flows: u32) -> Result<Ebpf, DataplaneError> {

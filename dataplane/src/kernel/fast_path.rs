@@ -12,7 +12,7 @@ use crate::kernel::Kernel;
 use crate::netfilter::conntrack_limits;
 use crate::sys::mutex::lock;
 use crate::{Dataplane, Inner};
-use model::SessionId;
+use model::{GroupId, SessionId};
 
 /// Forwarding status of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,6 +34,17 @@ impl Dataplane {
         let Inner::Kernel(kernel) = &self.inner else { return Ok(()) };
         let _working = kernel.work.lock().await;
         kernel.update_fast_path().await
+    }
+
+    /// Tells the data plane whose networks [`INTERGROUP_TABLE`](crate::INTERGROUP_TABLE) routes to another node. Call it
+    /// after each change of that table. If such a group becomes active here, its subscribers' packets for each other are
+    /// dropped until the next call, because they would leave through the core and be translated.
+    ///
+    /// # Errors
+    /// [`DataplaneError::Map`].
+    pub fn set_remote_groups(&self, groups: &[GroupId]) -> Result<(), DataplaneError> {
+        let Inner::Kernel(kernel) = &self.inner else { return Ok(()) };
+        kernel.route_watcher.set_remote(groups.iter().filter_map(|group| kernel.slot(*group).ok()))
     }
 
     /// Returns the forwarding status of a session, or `None` if it is not programmed.

@@ -183,32 +183,42 @@ impl Cluster {
     pub(crate) fn restart(&mut self, node: usize) {
         self.replicate();
         self.nodes[node].run(restart);
+        self.follow_with_routes();
     }
 
-    /// Makes these nodes active for the two groups. As on any shared segment, only the public IPv4 pool of a group on
-    /// the other node gets a route through the core.
+    /// Makes these nodes active for the two groups.
     pub(crate) fn place(&mut self, active: [usize; 2]) {
+        self.move_fences(active);
+        self.follow_with_routes();
+    }
+
+    /// The first step of a failover.
+    pub(crate) fn move_fences(&mut self, active: [usize; 2]) {
         self.replicate();
-        let has_moved = std::mem::replace(&mut self.active, active) != active;
-        for (number, node) in self.nodes.iter_mut().enumerate() {
-            node.run(async |lab| {
-                for (at, group) in [0, 1].map(group).iter().enumerate() {
-                    let (until, pool) =
-                        (boottime_now() + Duration::from_secs(3600), group.pools[1].network);
-                    let (until, route) = match active[at] == number {
-                        true => (until, format!("throw {pool}/16")),
-                        false => (Tick::ZERO, format!("{pool}/16 via {ROUTER}")),
-                    };
-                    lab.dp().set_fence(group.id, until).unwrap();
-                    lab.node_command("ip", &format!("route replace {route} table 100"));
-                }
-                if has_moved {
-                    // The node's route watcher runs only while this waits.
-                    let generation = lab.route_generation();
-                    let before = generation();
-                    lab.wait("cached routes are invalidated", || generation() != before).await;
-                }
-            });
+        self.active = active;
+        for (number, node) in self.nodes.iter().enumerate() {
+            for (group, active) in [0, 1].map(group).iter().zip(active) {
+                let until = boottime_now() + Duration::from_secs(3600);
+                let until = if active == number { until } else { Tick::ZERO };
+                node.lab.dp().set_fence(group.id, until).unwrap();
+            }
+        }
+    }
+
+    /// As on any shared segment, only the public IPv4 pool of a group on the other node gets a route through the core.
+    pub(crate) fn follow_with_routes(&self) {
+        for (number, node) in self.nodes.iter().enumerate() {
+            let mut remote = Vec::new();
+            for (group, active) in [0, 1].map(group).iter().zip(self.active) {
+                let pool = group.pools[1].network;
+                let route = match active == number {
+                    true => format!("throw {pool}/16"),
+                    false => format!("{pool}/16 via {ROUTER}"),
+                };
+                node.enter().node_command("ip", &format!("route replace {route} table 100"));
+                remote.extend((active != number).then_some(group.id));
+            }
+            node.lab.dp().set_remote_groups(&remote).unwrap();
         }
     }
 

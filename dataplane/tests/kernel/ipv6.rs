@@ -20,7 +20,7 @@ pub(crate) const OWN: [&str; 3] = ["2001:db8:100:5::9", "2001:db8:0:70::5", "200
 const ROUTER: &str = "2001:db8:100::1";
 const SERVER: &str = "2001:db8:ffff::7";
 /// The core router's own address on the core network.
-const CORE_ROUTER: &str = "2001:db8:fe::fe";
+pub(crate) const CORE_ROUTER: &str = "2001:db8:fe::fe";
 
 fn ip(text: &str) -> Ipv6Addr {
     text.parse().unwrap()

@@ -4,6 +4,7 @@
 use crate::cluster::{self, Cluster, Subscriber};
 use crate::firewall::{filter, rule, rule_hits, set};
 use crate::frame::{ACK, ESP, FIN, GRE, SYN, UDP, ipv4, ping};
+use crate::ipv6::CORE_ROUTER;
 use crate::lab::{Lab, SERVER, Setup, run_both_paths};
 use crate::nat::{PUBLIC, replicated};
 use crate::site::{
@@ -215,18 +216,45 @@ fn a_port_forward_of_another_group_works_wherever_that_is_active() {
     }
 }
 
-/// The fast path has cached the route through the core, on which CGNAT would translate the packet.
+/// Both the kernel and the fast path's cache have the route through the core, on which CGNAT would translate the packet.
 #[test]
-fn traffic_within_a_group_stays_on_the_node_that_it_has_moved_to() {
-    cluster::run("open-moved", true, |cluster: &mut Cluster| {
-        crate::lab::pin_to(0);
-        let to = (Subscriber(5).entry().address, 80).into();
-        let from = |n| Tuple::tcp((Subscriber(n).entry().address, 4000).into(), to);
-        cluster.place([0, 1]);
-        cluster.expect(from(3), SYN, Some(from(3)), "from the other group");
-        cluster.place([0, 0]);
-        cluster.expect(from(4), SYN, Some(from(4)), "within the group");
-    });
+fn traffic_within_a_group_never_follows_the_route_to_its_former_node() {
+    for fast in [true, false] {
+        cluster::run("open-moved", fast, |cluster: &mut Cluster| {
+            crate::lab::pin_to(0);
+            let between = |from: u8, is_ipv6| {
+                let [from, to] =
+                    [from, 5].map(|n| (Subscriber(n).addresses(is_ipv6)[0], 80).into());
+                Tuple::udp(from, to)
+            };
+            let within = [between(4, false), between(4, true)];
+            // A routed core has IPv6 routes too.
+            let route6 = |cluster: &Cluster, verb| {
+                let route = format!("2001:db8:200::/40 via {CORE_ROUTER} dev core0 table 100");
+                cluster.nodes[0].enter().node_command("ip", &format!("-6 route {verb} {route}"));
+            };
+            cluster.nodes[0].enter().node_command("ip", "-6 rule add iif acc0 table 100");
+            route6(cluster, "add");
+            cluster.place([0, 1]);
+            for sent in [between(3, false), between(3, true)] {
+                cluster.expect(sent, 0, Some(sent), "from the other group");
+            }
+
+            cluster.move_fences([0, 0]);
+            for sent in within {
+                cluster.expect(sent, 0, None, "before the routes follow");
+            }
+            assert_eq!(cluster.nodes[0].lab.dropped("stale_route"), 2);
+            let upload = Tuple { to: Host::Core.at(443), ..within[0] };
+            assert_eq!(cluster.send(&upload.packet(0), true).unwrap().to, upload.to);
+
+            route6(cluster, "delete");
+            cluster.follow_with_routes();
+            for sent in within {
+                cluster.expect(sent, 0, Some(sent), "after the routes have followed");
+            }
+        });
+    }
 }
 
 /// Pings are tracked by conntrack, which sees each of them twice.

@@ -46,11 +46,11 @@ pub async fn run(context: NodeContext) {
             Some(core) => on_shared_segment(&state, context.me, core),
             None => on_routed_core(&state, &context).await,
         };
-        let why = match set(&routes, &access, is_routed, &desired(&state, context.me, remote)).await
-        {
-            Ok(refused) => refused,
-            Err(error) => Some(error.to_string()),
-        };
+        let installed =
+            set(&routes, &access, is_routed, &desired(&state, context.me, remote)).await;
+        let why = installed
+            .and_then(|refused| report_remote_groups(&state, &context).map(|()| refused))
+            .unwrap_or_else(|error| Some(error.to_string()));
         if let Some(why) = why.as_ref().filter(|why| logged.as_ref() != Some(*why)) {
             warn!(event = "TANDEM-ROUTE-REFUSED", %why, "subscribers on different active nodes cannot all reach each other; trying again");
         }
@@ -80,6 +80,13 @@ async fn set(
     routes.set_rules(access, with_ipv6).await?;
     let refused = routes.set(desired).await?.refused.into_iter().next();
     Ok(refused.map(|(route, why)| format!("{} via {}: {why}", route.destination, route.gateway)))
+}
+
+/// Tells the data plane which groups the installed routes lead away.
+fn report_remote_groups(state: &State, context: &NodeContext) -> Result<(), DataplaneError> {
+    let groups = state.groups().map(|group| group.id);
+    let remote = Vec::from_iter(groups.filter(|group| is_remote(state, context.me, *group)));
+    context.dataplane.as_ref().map_or(Ok(()), |plane| plane.set_remote_groups(&remote))
 }
 
 fn affects_routes(batch: &ChangeBatch) -> bool {
