@@ -14,7 +14,7 @@ use model::firewall::{
     Addresses, Endpoint, Firewall, Interface, NamedSet, Protocol, Traffic, Verdict,
 };
 use model::{Burst, Rate};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
 const ALIAS: &str = "filtered";
@@ -69,6 +69,8 @@ struct Run<'a> {
     firewall: Firewall,
     filtered: BTreeSet<Subscriber>,
     open: Vec<Connection>,
+    /// The public endpoints of the mappings that port forwards have displaced, by their private ones.
+    moved: BTreeMap<SocketAddr, SocketAddr>,
     /// The number of first packets so far.
     opened: u16,
     /// The latest change, for messages.
@@ -117,7 +119,12 @@ impl Run<'_> {
         {
             return;
         }
-        let connection = Connection::open(&self.firewall, sent);
+        let mut connection = Connection::open(&self.firewall, sent);
+        if let (Some(open), Some(moved)) = (&mut connection, self.moved.get(&sent.from))
+            && open.arrives.from != sent.from
+        {
+            open.arrives.from = *moved;
+        }
         let what = format!("{}, first packet", self.step);
         self.cluster.expect(sent, SYN, connection.as_ref().map(|open| open.arrives), &what);
         if let Some(open) = connection {
@@ -233,6 +240,7 @@ impl Run<'_> {
         );
         let moved = self.open.iter_mut().find(|open| open.sent == sent).unwrap();
         moved.arrives.from = SocketAddr::new(block.public.into(), got.from.port());
+        self.moved.insert(sent.from, moved.arrives.from);
     }
 
     fn change_rate(&mut self) {
@@ -342,6 +350,7 @@ fn follow_changes(seed: u64, rounds: usize) {
                 firewall: Firewall::default(),
                 filtered: BTreeSet::new(),
                 open: Vec::new(),
+                moved: BTreeMap::new(),
                 opened: 0,
                 step: "at the start".into(),
             };
