@@ -245,6 +245,8 @@ impl RaftApi for Service {
     ) -> Result<Response<proto::AppendReply>, Status> {
         let from = self.peer(&request)?;
         let mut request = request.into_inner();
+        // Raft may wait for the disk before it replies, and the leader's time would be late by that much.
+        let received = Instant::now();
         let (time_ms, acknowledged) = (request.time_ms, std::mem::take(&mut request.acknowledged));
         let request = append_request(request, from, &self.inner)?;
         let prev = request.prev_log_id;
@@ -257,7 +259,7 @@ impl RaftApi for Service {
                 .acknowledged
                 .record(acknowledged.iter().map(|a| (a.node, a.index)));
             if time_ms > 0 {
-                self.inner.published.clock.follow(UnixMs(time_ms), Instant::now());
+                self.inner.published.clock.follow(UnixMs(time_ms), received);
             }
         }
         if reply.is_conflict() && prev.is_none() {
