@@ -17,6 +17,7 @@ pub(crate) mod nat_networks;
 pub(crate) mod policing;
 pub(crate) mod prefixes;
 pub(crate) mod rate;
+pub(crate) mod route_cache;
 pub(crate) mod sampling;
 #[expect(unsafe_code, reason = "memory shared with the eBPF programs")]
 pub(crate) mod shared_array;

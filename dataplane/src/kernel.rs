@@ -42,6 +42,7 @@ use crate::ebpf::loader::{self, Fences, Maps, Programs};
 use crate::ebpf::map::map_error;
 use crate::ebpf::nat_networks;
 use crate::ebpf::policing::PolicedLine;
+use crate::ebpf::route_cache::RouteCache;
 use crate::ebpf::shared_limits::LimitMap;
 use crate::error::DataplaneError;
 use crate::fast_path::neighbours::NeighbourVerifier;
@@ -116,7 +117,8 @@ pub(crate) struct Kernel {
     /// Frames that the NICs had no room for.
     missed: Mutex<MissedFrames>,
     _sweeper: Sweeper,
-    route_watcher: RouteWatcher,
+    route_cache: Arc<RouteCache>,
+    _route_watcher: RouteWatcher,
     _neighbour_verifier: NeighbourVerifier,
     conntrack_cleanup: FlowCleaner,
     pub(crate) htb: Option<Htb>,
@@ -163,7 +165,7 @@ impl Kernel {
         let counts = Arc::new(counts);
         let flows = Arc::new(FlowTable::open(flows, Arc::clone(&table), Arc::clone(&counts)));
 
-        let pins = programs.pins().to_owned();
+        let (pins, route_cache) = (programs.pins().to_owned(), Arc::new(loaded.route_cache));
         let kernel = Self {
             access: cfg.access.iter().map(|p| (p.port.0, p.interface.clone())).collect(),
             service_tags: Mutex::default(),
@@ -193,7 +195,8 @@ impl Kernel {
             redirect_limits: Mutex::default(),
             missed: Mutex::default(),
             _sweeper: Sweeper::spawn(Arc::clone(&nat), Arc::clone(&flows)),
-            route_watcher: RouteWatcher::follow(loaded.route_changes)?,
+            route_cache: Arc::clone(&route_cache),
+            _route_watcher: RouteWatcher::follow(move || drop(route_cache.invalidate()))?,
             _neighbour_verifier: NeighbourVerifier::spawn(&cfg.core)?,
             conntrack_cleanup: FlowCleaner::open(),
             nat,

@@ -3,14 +3,15 @@
 use crate::ebpf::abi::{
     CoreValue, DROP_REASONS, DownValue, EndpointKey, FieldKey, FlowKey, FlowValue,
     GroupNetworkValue, GroupValue, LnsValue, MappingValue, OverShareValue, PortCountersValue,
-    PortValue, PortVlanKey, RelayValue, RoutingValue, RuleBits, RuntimeValue, SharedAddressValue,
-    UpKey, UpValue, VmacKey,
+    PortValue, PortVlanKey, RelayValue, RuleBits, RuntimeValue, SharedAddressValue, UpKey, UpValue,
+    VmacKey,
 };
 use crate::ebpf::capture::CaptureMaps;
 use crate::ebpf::counters::CounterMap;
 use crate::ebpf::flow_cache::{self, FlowCache};
 use crate::ebpf::map::map_error;
 use crate::ebpf::policing::ControlPolicer;
+use crate::ebpf::route_cache::RouteCache;
 use crate::ebpf::sampling::SamplingMaps;
 use crate::ebpf::shared_array::{Atomics, SharedArray};
 use crate::ebpf::shared_limits::{self, LimitMap};
@@ -159,7 +160,7 @@ pub(crate) struct Loaded {
     pub(crate) limits: LimitMap,
     pub(crate) nat: NatMaps,
     pub(crate) flows: FlowMaps,
-    pub(crate) route_changes: Array<MapData, RoutingValue>,
+    pub(crate) route_cache: RouteCache,
 }
 
 fn load_programs(pins: &Path, flows: u32) -> Result<Ebpf, DataplaneError> {
@@ -250,10 +251,10 @@ pub(crate) fn load(pin_dir: &Path, flows: u32) -> Result<Loaded, DataplaneError>
         over_share: take(&mut ebpf, "over_share")?,
         events: take(&mut ebpf, "flow_events")?,
     };
-    let route_changes = take(&mut ebpf, "route_changes")?;
+    let route_cache = RouteCache::new(take(&mut ebpf, "route_changes")?);
     let (single_buffer, used, attached, tracer) = Default::default();
     let programs = Programs { ebpf, pins, single_buffer, used, attached, tracer };
-    Ok(Loaded { programs, maps, fences, heard_at, counts, limits, nat, flows, route_changes })
+    Ok(Loaded { programs, maps, fences, heard_at, counts, limits, nat, flows, route_cache })
 }
 
 fn sampling_maps(ebpf: &mut Ebpf) -> Result<SamplingMaps, DataplaneError> {

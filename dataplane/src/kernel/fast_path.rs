@@ -44,7 +44,7 @@ impl Dataplane {
     /// [`DataplaneError::Map`].
     pub fn set_remote_groups(&self, groups: &[GroupId]) -> Result<(), DataplaneError> {
         let Inner::Kernel(kernel) = &self.inner else { return Ok(()) };
-        kernel.route_watcher.set_remote(groups.iter().filter_map(|group| kernel.slot(*group).ok()))
+        kernel.route_cache.set_remote(groups.iter().filter_map(|group| kernel.slot(*group).ok()))
     }
 
     /// Returns the forwarding status of a session, or `None` if it is not programmed.
