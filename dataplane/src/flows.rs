@@ -180,7 +180,7 @@ impl FlowTable {
         is_active: impl Fn(GroupId) -> bool,
     ) -> Result<(), DataplaneError> {
         let now = tick();
-        let (mut active, mut installed) = (BTreeMap::new(), Vec::new());
+        let (mut active, mut blocked) = (BTreeMap::new(), Vec::new());
         for entry in replicated {
             let holder = self.holder(entry);
             // The lock keeps a review of the table from passing this entry before it is there.
@@ -190,10 +190,10 @@ impl FlowTable {
             if !is_active || entries.get(&entry.key, 0).is_err() {
                 let entry = self.reviewed(entry, holder, false);
                 entries.insert(entry.key, entry.value_at(now), 0).map_err(map_error(MAP))?;
-                installed.push(entry);
+                blocked.extend(entry.blocked_packet());
             }
         }
-        review::end_in_conntrack(&installed);
+        review::end_in_conntrack(&blocked);
         Ok(())
     }
 

@@ -9,7 +9,7 @@ use crate::ebpf::abi::FlowKey;
 use crate::ebpf::map::map_error;
 use crate::error::DataplaneError;
 use crate::netfilter::conntrack;
-use crate::netfilter::ruleset::Ruleset;
+use crate::netfilter::ruleset::{Packet, Ruleset};
 use crate::session_table::{Addresses, Holder};
 use crate::sys::clock::tick;
 use crate::sys::mutex::lock;
@@ -17,11 +17,10 @@ use model::SessionId;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Deletes what conntrack has for those of the entries that are blocked. If it first saw one of their replies, it would
-/// pass the initiator's packets as replies, before any rule.
-pub(super) fn end_in_conntrack(entries: &[FlowEntry]) {
-    let blocked: Vec<_> = entries.iter().filter_map(FlowEntry::blocked_packet).collect();
-    conntrack::log_failure(conntrack::end_flows_of(&blocked));
+/// Deletes what conntrack has for the blocked flows of these packets. If it first saw one of their replies, it would pass
+/// the initiator's packets as replies, before any rule.
+pub(super) fn end_in_conntrack(blocked: &[Packet]) {
+    conntrack::log_failure(conntrack::end_flows_of(blocked));
 }
 
 impl FlowTable {
@@ -79,7 +78,9 @@ impl FlowTable {
             }
             at = next;
             if at.is_none() {
-                end_in_conntrack(&changed);
+                end_in_conntrack(&Vec::from_iter(
+                    changed.iter().filter_map(FlowEntry::blocked_packet),
+                ));
                 return Ok(changed);
             }
         }
