@@ -50,9 +50,7 @@ fn external_deletions_are_noticed_within_a_second_and_repaired() {
             ("tc", "qdisc del dev core0 root", queues),
         ];
         for (marker, (program, args, kind)) in (1..).zip(rows) {
-            let listed = lab.node_command("nft", "list tables");
-            let own = listed.split_whitespace().find(|word| word.starts_with("tandem_")).unwrap();
-            lab.node_command(program, &args.replace("{own}", own));
+            lab.node_command(program, &args.replace("{own}", &lab.own_table()));
             let what = format!("{program} {args}");
             let changes = tokio::time::timeout(WITHIN, monitor.next()).await.expect(&what);
             // The repair starts `tc` several times, which takes seconds under emulation.

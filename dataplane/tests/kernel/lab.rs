@@ -454,6 +454,13 @@ impl Lab {
         ip(&format!("netns exec {} {command}", self.names.core)).unwrap();
     }
 
+    /// Returns the name of the data plane's nftables table. Its firewall has another one.
+    pub(crate) fn own_table(&self) -> String {
+        let tables = self.node_command("nft", "list tables");
+        let is_own = |word: &&str| word.starts_with("tandem_") && !word.ends_with("_firewall");
+        tables.split_whitespace().find(is_own).unwrap().to_owned()
+    }
+
     /// Runs a program in the node's namespace and returns what it printed.
     pub(crate) fn node_command(&self, program: &str, args: &str) -> String {
         // This thread is in the node's namespace, and children inherit it.

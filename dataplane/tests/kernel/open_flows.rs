@@ -163,9 +163,7 @@ fn a_blocked_flow_stays_blocked_on_a_node_whose_conntrack_has_it_reversed() {
         cluster.place([1, 1]);
         // Without rules, conntrack sees only the networks outside the pools. Here it sees all, so that IPv6 is covered.
         let lab = cluster.nodes[1].enter();
-        let tables = lab.node_command("nft", "list tables");
-        let own = tables.split_whitespace().last().unwrap();
-        lab.node_command("nft", &format!("flush chain inet {own} plain"));
+        lab.node_command("nft", &format!("flush chain inet {} plain", lab.own_table()));
         for sent in all() {
             cluster.expect(sent.reply(), 0, Some(sent.reply()), "reply without rules");
             cluster.expect(sent, 0, Some(sent), "without rules");
