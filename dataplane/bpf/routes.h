@@ -79,7 +79,10 @@ static __always_inline __u32 route_generation(void)
 	return routing ? *(volatile __u32 *)&routing->generation : 0;
 }
 
-/* Whether a group's networks are routed to another node. If its fence is open, it has only just moved here. */
+/*
+ * Whether a group's networks are routed to another node. If its fence is open, it is moving. Call this before no_hop(),
+ * or a route from before the move could be taken for a fresh one.
+ */
 static __always_inline bool is_routed_away(__u32 slot)
 {
 	struct routing *routing = only_entry(&route_changes);

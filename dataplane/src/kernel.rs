@@ -69,7 +69,7 @@ use model::{GroupId, PortId, SessionId, Tick};
 use nic_audit::NicState;
 use session_maps::restore_table;
 use slots::{restore_slots, slot_of};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::{Arc, Mutex};
 use tracing::warn;
@@ -118,6 +118,8 @@ pub(crate) struct Kernel {
     missed: Mutex<MissedFrames>,
     _sweeper: Sweeper,
     route_cache: Arc<RouteCache>,
+    /// The groups whose networks may be routed to another node. Some may have no slot yet.
+    remote_groups: Mutex<BTreeSet<GroupId>>,
     _route_watcher: RouteWatcher,
     _neighbour_verifier: NeighbourVerifier,
     conntrack_cleanup: FlowCleaner,
@@ -159,8 +161,7 @@ impl Kernel {
         open_empty_rules(&nft, &cfg).await?;
         let (htb, trees) = open_shaper(&cfg, &mut maps).await?;
 
-        let sessions = table.len();
-        let table = Arc::new(Mutex::new(table));
+        let (sessions, table) = (table.len(), Arc::new(Mutex::new(table)));
         let nat = Nat::open(nat, Arc::clone(&table));
         let counts = Arc::new(counts);
         let flows = Arc::new(FlowTable::open(flows, Arc::clone(&table), Arc::clone(&counts)));
@@ -196,6 +197,7 @@ impl Kernel {
             missed: Mutex::default(),
             _sweeper: Sweeper::spawn(Arc::clone(&nat), Arc::clone(&flows)),
             route_cache: Arc::clone(&route_cache),
+            remote_groups: Mutex::default(),
             _route_watcher: RouteWatcher::follow(move || drop(route_cache.invalidate()))?,
             _neighbour_verifier: NeighbourVerifier::spawn(&cfg.core)?,
             conntrack_cleanup: FlowCleaner::open(),
@@ -242,6 +244,7 @@ impl Kernel {
         let slot = slot_of(&mut lock(&self.slots), group.id)?;
         if new {
             self.set_fence(group.id, Tick::ZERO)?;
+            self.sync_remote_groups()?;
         }
         self.write_group(slot, Some(group))?;
         self.write_ports(slot, &group.ports)?;

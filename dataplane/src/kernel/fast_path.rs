@@ -13,6 +13,7 @@ use crate::netfilter::conntrack_limits;
 use crate::sys::mutex::lock;
 use crate::{Dataplane, Inner};
 use model::{GroupId, SessionId};
+use std::collections::BTreeSet;
 
 /// Forwarding status of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,15 +37,16 @@ impl Dataplane {
         kernel.update_fast_path().await
     }
 
-    /// Tells the data plane whose networks [`INTERGROUP_TABLE`](crate::INTERGROUP_TABLE) routes to another node. Call it
-    /// after each change of that table. If such a group becomes active here, its subscribers' packets for each other are
-    /// dropped until the next call, because they would leave through the core and be translated.
+    /// Tells the data plane whose networks [`INTERGROUP_TABLE`](crate::INTERGROUP_TABLE) may route to another node. Name a
+    /// group before adding its routes, and until they are deleted. While such a group is active here, its subscribers'
+    /// packets for each other are dropped, because they would leave through the core and be translated.
     ///
     /// # Errors
     /// [`DataplaneError::Map`].
-    pub fn set_remote_groups(&self, groups: &[GroupId]) -> Result<(), DataplaneError> {
+    pub fn set_remote_groups(&self, groups: &BTreeSet<GroupId>) -> Result<(), DataplaneError> {
         let Inner::Kernel(kernel) = &self.inner else { return Ok(()) };
-        kernel.route_cache.set_remote(groups.iter().filter_map(|group| kernel.slot(*group).ok()))
+        lock(&kernel.remote_groups).clone_from(groups);
+        kernel.sync_remote_groups()
     }
 
     /// Returns the forwarding status of a session, or `None` if it is not programmed.
@@ -60,6 +62,12 @@ impl Dataplane {
 }
 
 impl Kernel {
+    /// Tells the programs the slots of the remote groups.
+    pub(super) fn sync_remote_groups(&self) -> Result<(), DataplaneError> {
+        let groups = lock(&self.remote_groups);
+        self.route_cache.set_remote(groups.iter().filter_map(|group| self.slot(*group).ok()))
+    }
+
     fn forwarding(&self, id: SessionId) -> Option<Forwarding> {
         let index = lock(&self.table).get(id)?.index;
         let core = lock(&self.maps).core_device.get(&0, 0).unwrap_or_default();

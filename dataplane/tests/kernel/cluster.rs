@@ -13,6 +13,7 @@ use crate::site::{self, BLOCK_PORTS, Host, Tuple};
 use dataplane::{AccessPort, GroupConfig, Ipv6Route, PoolRoute, SessionEntry, boottime_now};
 use model::firewall::{Firewall, IpNet};
 use model::{Attachment, GroupId, Ipv6Net, MacAddr, NatBlock, NatPool, PortId, SessionId, Tick};
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
@@ -208,7 +209,7 @@ impl Cluster {
     /// As on any shared segment, only the public IPv4 pool of a group on the other node gets a route through the core.
     pub(crate) fn follow_with_routes(&self) {
         for (number, node) in self.nodes.iter().enumerate() {
-            let mut remote = Vec::new();
+            let mut remote = BTreeSet::new();
             for (group, active) in [0, 1].map(group).iter().zip(self.active) {
                 let pool = group.pools[1].network;
                 let route = match active == number {
@@ -220,6 +221,19 @@ impl Cluster {
             }
             node.lab.dp().set_remote_groups(&remote).unwrap();
         }
+    }
+
+    /// Has the first node learn that the second group is remote before it learns of the group, as a daemon may.
+    pub(crate) fn add_second_group_late(&mut self) {
+        self.nodes[0].run(async |lab| {
+            let (dp, late, all) = (lab.dp(), group(1), Subscriber::ALL.map(Subscriber::entry));
+            let others = Vec::from_iter(all.into_iter().filter(|entry| entry.group != late.id));
+            dp.reconcile(&others).await.unwrap();
+            dp.remove_group(late.id).await.unwrap();
+            dp.set_remote_groups(&[late.id].into()).unwrap();
+            dp.put_group(&late).await.unwrap();
+            dp.reconcile(&all).await.unwrap();
+        });
     }
 
     /// Has each node install what the other has queued for it.

@@ -239,6 +239,7 @@ fn traffic_within_a_group_never_follows_the_route_to_its_former_node() {
             cluster.nodes[0].enter().node_command("ip", "-6 rule add iif acc0 table 100");
             route6(cluster, "add");
             cluster.place([0, 1]);
+            cluster.add_second_group_late();
             for sent in [between(3, false), between(3, true)] {
                 cluster.expect(sent, 0, Some(sent), "from the other group");
             }

@@ -20,7 +20,7 @@ use tracing::{error, warn};
 
 /// How often routes are reconciled. The kernel drops routes when their interface goes down.
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(5);
-/// Delay between a change and reconciliation.
+/// Delay between an event of the kernel and reconciliation, since those come in bursts.
 const SETTLE_DELAY: Duration = Duration::from_millis(50);
 
 /// Runs until the store stops.
@@ -40,17 +40,30 @@ pub async fn run(context: NodeContext) {
     let (mut logged, mut monitor) = (None, Monitor::open().ok());
     let is_routed = plane.core.is_routed();
     let mut links = LinkEvents::open().ok().filter(|_| is_routed);
+    // The groups that the kernel's routes may lead away.
+    let mut routed_away = BTreeSet::new();
     while context.store.status().has_changed().is_ok() {
         let state = context.store.state();
         let remote = match plane.core.shared() {
             Some(core) => on_shared_segment(&state, context.me, core),
             None => on_routed_core(&state, &context).await,
         };
-        let installed =
-            set(&routes, &access, is_routed, &desired(&state, context.me, remote)).await;
-        let why = installed
-            .and_then(|refused| report_remote_groups(&state, &context).map(|()| refused))
-            .unwrap_or_else(|error| Some(error.to_string()));
+        let groups = state.groups().map(|group| group.id);
+        let remote_groups: BTreeSet<_> =
+            groups.filter(|group| is_remote(&state, context.me, *group)).collect();
+        let report = |groups: &BTreeSet<GroupId>| {
+            context.dataplane.as_ref().map_or(Ok(()), |plane| plane.set_remote_groups(groups))
+        };
+        let installed = async {
+            // The fence of a group that is leaving may still be open.
+            routed_away.extend(&remote_groups);
+            report(&routed_away)?;
+            let desired = desired(&state, context.me, remote);
+            let refused = set(&routes, &access, is_routed, &desired).await?;
+            routed_away = remote_groups;
+            report(&routed_away).map(|()| refused)
+        };
+        let why = installed.await.unwrap_or_else(|error| Some(error.to_string()));
         if let Some(why) = why.as_ref().filter(|why| logged.as_ref() != Some(*why)) {
             warn!(event = "TANDEM-ROUTE-REFUSED", %why, "subscribers on different active nodes cannot all reach each other; trying again");
         }
@@ -58,15 +71,20 @@ pub async fn run(context: NodeContext) {
         let Ok(mut feed) = context.store.changes(state.applied()) else { continue };
         let changed =
             async { while feed.next().await.is_ok_and(|batch| !affects_routes(&batch)) {} };
+        let drifted = async {
+            tokio::select! {
+                // Some tools delete policy rules that they did not create.
+                () = next_deletion(&mut monitor) => {}
+                () = link_changed(&mut links) => {}
+                () = clock::until(Some(clock::now() + RECONCILE_INTERVAL)) => {}
+            }
+            clock::until(Some(clock::now() + SETTLE_DELAY)).await;
+        };
         tokio::select! {
+            // No delay: after a failover, subscribers cannot reach the group until the routes have changed.
             () = changed => {}
-            // Some tools delete policy rules that they did not create.
-            () = next_deletion(&mut monitor) => {}
-            () = link_changed(&mut links) => {}
-            () = clock::until(Some(clock::now() + RECONCILE_INTERVAL)) => {}
+            () = drifted => {}
         }
-        // Let a takeover finish first.
-        clock::until(Some(clock::now() + SETTLE_DELAY)).await;
     }
 }
 
@@ -80,13 +98,6 @@ async fn set(
     routes.set_rules(access, with_ipv6).await?;
     let refused = routes.set(desired).await?.refused.into_iter().next();
     Ok(refused.map(|(route, why)| format!("{} via {}: {why}", route.destination, route.gateway)))
-}
-
-/// Tells the data plane which groups the installed routes lead away.
-fn report_remote_groups(state: &State, context: &NodeContext) -> Result<(), DataplaneError> {
-    let groups = state.groups().map(|group| group.id);
-    let remote = Vec::from_iter(groups.filter(|group| is_remote(state, context.me, *group)));
-    context.dataplane.as_ref().map_or(Ok(()), |plane| plane.set_remote_groups(&remote))
 }
 
 fn affects_routes(batch: &ChangeBatch) -> bool {
