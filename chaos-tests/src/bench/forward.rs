@@ -207,11 +207,6 @@ fn measure(args: &ForwardArgs) -> Result<Report> {
         }
         gateways.push(gateway);
     }
-    // One gateway's programs run for the packets of all, once, as on a node. Plain routing drops nothing to run them.
-    let mut without_queues = gateways.iter().filter(|gateway| gateway.variant.kind != Kind::Cake);
-    if let Some(plane) = without_queues.find_map(|gateway| gateway.dataplane.as_ref()) {
-        plane.trace_drops()?;
-    }
     let other_cpus = track::pin()?;
     let mut tracks = Vec::new();
     let mut outsides = Vec::new();

@@ -57,7 +57,7 @@ impl Row<'_> {
         let Self { gateway, track, .. } = self;
         let packets = if gateway.forwards() { packets } else { packets.min(RECEPTION_PACKETS_MAX) };
         gateway.discard_sync_entries();
-        // The billing tracepoint fires for every packet that the host sends, so it would slow plain routing down too.
+        // Tracepoints fire for the whole host. They would slow down plain routing, and the drops that measure reception.
         let shaped = gateway.dataplane.as_ref().filter(|_| gateway.variant.kind == Kind::Cake);
         if let Some(plane) = shaped {
             plane.trace_drops()?;
