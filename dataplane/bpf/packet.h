@@ -36,12 +36,13 @@ static __always_inline bool parse_transport(void *l4, void *end, __u8 protocol, 
 	return protocol == IPPROTO_UDP && l4 + sizeof(struct udphdr) <= end;
 }
 
+/* Returns the one's complement sum of the 16-bit words of a number below 2^47. */
 static __always_inline __u32 fold(__u64 sum)
 {
-	sum = (sum & 0xffffffff) + (sum >> 32);
-	sum = (sum & 0xffff) + (sum >> 16);
-	sum = (sum & 0xffff) + (sum >> 16);
-	return (sum & 0xffff) + (sum >> 16);
+	__u32 half = (sum & 0xffff) + (sum >> 16);
+
+	/* The upper half gets both words and the carry of their sum. */
+	return (half + (half << 16 | half >> 16)) >> 16;
 }
 
 /*
@@ -66,12 +67,13 @@ static __always_inline __u16 csum_update(__u16 sum, __be32 old, __be32 new, __be
 	return ~fold((__u64)(__u16)~sum + (__u32)~old + new + (__u16)~old_port + new_port);
 }
 
+/* The checksum rises by as much as the TTL's word falls, and is never 0xffff (RFC 1624 section 3). */
 static __always_inline void decrement_ttl(struct iphdr *ip)
 {
-	__u16 old = *(__u16 *)&ip->ttl;
+	__u32 sum = ip->check + bpf_htons(1 << 8);
 
+	ip->check = sum + ((sum + 1) >> 16);
 	ip->ttl--;
-	ip->check = csum_update(ip->check, 0, 0, old, *(__u16 *)&ip->ttl);
 }
 
 /* Rewrites an address and port and updates the checksums. */
