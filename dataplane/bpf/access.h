@@ -186,12 +186,11 @@ static __always_inline int send_up(struct xdp_md *ctx, struct packet *packet, st
 {
 	struct cached_up *cached = &packet->cached.up;
 	bool is_ipv6 = packet->type == ETH_P_IPV6;
-	struct core *core = settings();
 	int verdict = XDP_PASS;
 	struct ethhdr *eth;
 	__u32 mark;
 
-	if (core && (core->flags & FAST) && !(cached->session.flags & F_NO_FAST_PATH))
+	if (is_set(FAST) && !(cached->session.flags & F_NO_FAST_PATH))
 		verdict = resolve_up(ctx, packet);
 	if (verdict == XDP_DROP)
 		return verdict;
@@ -199,7 +198,7 @@ static __always_inline int send_up(struct xdp_md *ctx, struct packet *packet, st
 	if (verdict == XDP_PASS) {
 		cached->rewrite.destination = 0;
 		cached->hop.port = CORE_PORTS_MAX;
-		if (is_route_predictable(core))
+		if (is_route_predictable())
 			route_up(ctx, cached, is_ipv6);
 	}
 	/* Only packets that are known to go to the core can be left to the queue and core_egress. */
@@ -211,10 +210,10 @@ static __always_inline int send_up(struct xdp_md *ctx, struct packet *packet, st
 	}
 	if (!(mark & MARK_UNBILLED))
 		count_packet(&counters->up, packet->bytes);
-	if (core && verdict == XDP_REDIRECT) {
+	if (verdict == XDP_REDIRECT) {
 		if (is_sample_due())
 			sample_xdp(ctx, cached->session.index, packet->bytes, cached->session.port, cached->hop.port);
-		return forward_up(ctx, cached, is_ipv6, core, mark, by);
+		return forward_up(ctx, cached, is_ipv6, mark, by);
 	}
 	eth = (void *)(long)ctx->data;
 	if ((void *)(eth + 1) > (void *)(long)ctx->data_end)

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: (GPL-2.0-only OR MIT) */
 /*
  * Packet capture: copies the frames of a few hosts on the access ports to the daemon. Copying does not change how a
- * frame is forwarded. While no capture runs, it costs one read from an array.
+ * frame is forwarded. While no capture runs, it costs one read.
  */
 #ifndef TANDEM_CAPTURE_H
 #define TANDEM_CAPTURE_H
@@ -33,12 +33,7 @@ struct captured {
 	__u8 frame[CAPTURE_BYTES_MAX];
 };
 
-struct {
-	__uint(type, BPF_MAP_TYPE_ARRAY);
-	__uint(max_entries, 1);
-	__type(key, __u32);
-	__type(value, struct capture);
-} capture_filter SEC(".maps");
+GLOBAL(struct capture, capture_filter);
 
 struct {
 	__uint(type, BPF_MAP_TYPE_PERCPU_ARRAY);
@@ -62,9 +57,7 @@ struct {
 
 static __always_inline bool is_capturing(void)
 {
-	struct capture *filter = only_entry(&capture_filter);
-
-	return filter && filter->until_ns;
+	return capture_filter.until_ns;
 }
 
 /* Enough of a frame for both tags and the IPv4 addresses. */
@@ -91,12 +84,12 @@ static __always_inline __be32 captured_address(const struct captured *c)
 /* Returns how many bytes to keep of the frame whose head is in the scratch entry; 0 if it is not wanted. */
 __noinline __u32 capture_wanted(void)
 {
-	struct capture *filter = only_entry(&capture_filter);
+	const struct capture *filter = &capture_filter;
 	struct captured *c = only_entry(&capture_scratch);
 	const __u8 *mac;
 	__be32 address;
 
-	if (!filter || !c)
+	if (!c)
 		return 0;
 	mac = c->is_sent ? c->frame : c->frame + ETH_ALEN;
 	address = captured_address(c);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: (GPL-2.0-only OR MIT) */
-/* Structures and maps shared by all programs. src/ebpf/abi.rs mirrors the layouts byte for byte. */
+/* Structures and maps shared by all XDP and tc programs. src/ebpf/abi.rs mirrors the layouts byte for byte. */
 #ifndef TANDEM_COMMON_H
 #define TANDEM_COMMON_H
 
@@ -17,10 +17,16 @@
 #include "counters.h"
 #include "mark.h"
 #include "port_counters.h"
+#include "settings.h"
+
+/*
+ * Defines a variable that the daemon writes. It is an array with one entry, which the programs read without a lookup.
+ * src/ebpf/loader.rs pins those that must outlast the process.
+ */
+#define GLOBAL(type, name) type name SEC(".data." #name)
 
 #define GROUPS_MAX 64
 #define PORTS_MAX 256
-#define CORE_PORTS_MAX 8
 #define NAT_NETWORKS_MAX 1024
 #define PROTECTED_MAX 2048
 #define PORT_VLANS_MAX 65536
@@ -84,26 +90,6 @@ _Static_assert(sizeof(struct handoff) == ETH_ALEN, "must fit the source MAC fiel
 
 #define PORT_DNS 53
 #define PORT_NTP 123
-
-/* flags of struct core */
-#define BY_SOURCE 0x01 /* policy routing also uses the source address or TOS */
-#define TRACKED 0x02   /* there are rules for forwarded traffic, so the flow table is in use */
-#define BY_PORTS 0x04  /* policy routing also uses the protocol or ports */
-#define FAST 0x08      /* the fast path is enabled */
-#define CORE_XDP 0x10  /* core_xdp is attached */
-#define ISOLATED 0x20  /* other subscribers see CGNAT subscribers only by their public addresses */
-#define ROUTED 0x40    /* the core is routed (routed_core.h) */
-#define NO_FIB6 0x80   /* bpf_fib_lookup() would ignore an IPv6 routing rule, so the stack routes IPv6 uploads */
-#define SHARES 0x100   /* CGNAT or a group shares an address with the host (shared_address.h) */
-#define EXEMPTS 0x200  /* some remote networks are exempt from rates (meter.h) */
-#define COUNTS_PORTS 0x400 /* the ports' frames are counted (port_counters.h) */
-
-/* Settings of the node. */
-struct core {
-	__u32 devices[CORE_PORTS_MAX]; /* ifindex of each core port, then zeros */
-	__u32 flags;
-	__u32 flows_max;
-};
 
 /* flags of struct runtime */
 #define XDP_ATTACHED 0x01    /* every frame of an access port should pass access_xdp */
@@ -305,20 +291,8 @@ struct {
 	__type(value, __u32);
 } protected SEC(".maps");
 
-struct {
-	__uint(type, BPF_MAP_TYPE_ARRAY);
-	__uint(max_entries, 1);
-	__uint(pinning, LIBBPF_PIN_BY_NAME);
-	__type(key, __u32);
-	__type(value, struct core);
-} core_device SEC(".maps");
-
-struct {
-	__uint(type, BPF_MAP_TYPE_ARRAY);
-	__uint(max_entries, 1);
-	__type(key, __u32);
-	__type(value, struct runtime);
-} runtime SEC(".maps");
+GLOBAL(struct core, settings);
+GLOBAL(struct runtime, runtime);
 
 /* The endpoint of L2TP tunnels. */
 struct lns {
@@ -327,13 +301,7 @@ struct lns {
 	__u16 slot;
 };
 
-struct {
-	__uint(type, BPF_MAP_TYPE_ARRAY);
-	__uint(max_entries, 1);
-	__uint(pinning, LIBBPF_PIN_BY_NAME);
-	__type(key, __u32);
-	__type(value, struct lns);
-} lns_endpoint SEC(".maps");
+GLOBAL(struct lns, lns_endpoint);
 
 /* Interface index -> access port. */
 struct {
@@ -354,11 +322,10 @@ struct {
 	__type(value, struct port);
 } port_vlans SEC(".maps");
 
-/* Access port -> ifindex. Kernel routes point at one port of a group, so access_egress may have to redirect. */
+/* Access port -> ifindex, or 0. Kernel routes point at one port of a group, so access_egress may have to redirect. */
 struct {
-	__uint(type, BPF_MAP_TYPE_HASH);
-	__uint(max_entries, PORTS_MAX);
-	__uint(pinning, LIBBPF_PIN_BY_NAME);
+	__uint(type, BPF_MAP_TYPE_ARRAY);
+	__uint(max_entries, 1 << 16);
 	__type(key, __u32);
 	__type(value, __u32);
 } port_devices SEC(".maps");
@@ -399,16 +366,22 @@ static __always_inline int drop_tc(__u32 reason)
 	return TC_ACT_SHOT;
 }
 
-static __always_inline struct core *settings(void)
-{
-	return only_entry(&core_device);
-}
-
 static __always_inline bool is_set(__u32 flag)
 {
-	struct core *core = settings();
+	return settings.flags & flag;
+}
 
-	return core && (core->flags & flag);
+/* Returns the ifindex of an access port, or 0. */
+static __always_inline __u32 access_device(__u32 port)
+{
+	__u32 *device = bpf_map_lookup_elem(&port_devices, &port);
+
+	return device ? *device : 0;
+}
+
+static __always_inline __u32 core_device(__u32 port)
+{
+	return settings.devices[port % CORE_PORTS_MAX];
 }
 
 /* Counts a frame that XDP has received from a port, or sends to one. */
@@ -426,9 +399,7 @@ static __always_inline int redirect_xdp(struct xdp_md *ctx, __u32 ifindex)
 
 static __always_inline bool has_runtime(__u32 flag)
 {
-	struct runtime *now = only_entry(&runtime);
-
-	return now && (now->flags & flag);
+	return runtime.flags & flag;
 }
 
 static __always_inline __u32 now_tick(void)
@@ -490,7 +461,9 @@ static __always_inline bool same_mac(const __u8 *a, const __u8 *b)
 /* Whether this is a VRRP virtual MAC, ours or another router's: 00:00:5e:00:01:VRID, RFC 9568 section 7.3. */
 static __always_inline bool is_virtual(const __u8 *mac)
 {
-	return !mac[0] && !mac[1] && mac[2] == 0x5e && !mac[3] && mac[4] == 1;
+	const mac_word *words = (const void *)mac;
+
+	return !words[0] && words[1] == bpf_htons(0x5e00) && mac[4] == 1;
 }
 
 static __always_inline void copy_mac(__u8 *to, const __u8 *from)

@@ -59,14 +59,13 @@ static __always_inline int reinject(struct __sk_buff *skb, const struct group *g
 static __always_inline int via_core(struct __sk_buff *skb, __u32 slot)
 {
 	struct group *group = group_at(slot);
-	struct core *core = settings();
 
-	if (!group || !core || !core->devices[0])
+	if (!group || !settings.devices[0])
 		return drop_tc(DROP_UNTRANSLATED);
 	if (bpf_skb_store_bytes(skb, 0, group->vmac, ETH_ALEN, 0))
 		return drop_tc(DROP_NO_ROOM);
 	skb->mark |= MARK_HAIRPIN;
-	return bpf_redirect(core->devices[0], 0);
+	return bpf_redirect(settings.devices[0], 0);
 }
 
 /* Whether such a packet returns to this node. On a shared segment it can instead reach the group on another node. */

@@ -83,10 +83,8 @@ struct arrival {
 /* Whether this CPU may redirect a frame. */
 static __always_inline bool may_redirect(struct arrival by, bool to_core)
 {
-	struct runtime *now = only_entry(&runtime);
-
-	return now && (!by.is_steered || (now->flags & (by.from_core ? CORE_NATIVE : ACCESS_NATIVE))) &&
-	       bpf_get_smp_processor_id() < (to_core ? now->cpus_to_core : now->cpus_to_access);
+	return (!by.is_steered || has_runtime(by.from_core ? CORE_NATIVE : ACCESS_NATIVE)) &&
+	       bpf_get_smp_processor_id() < (to_core ? runtime.cpus_to_core : runtime.cpus_to_access);
 }
 
 /* Returns the mark for a session's upstream packets. */
@@ -248,8 +246,8 @@ static __always_inline bool rewrite_packet(struct xdp_md *ctx, bool is_ipv6, con
  * Sends a packet to the core by its cache entry. If its session has a queue, or it cannot be redirected, the tc ingress
  * program passes it on with this mark.
  */
-static __always_inline int forward_up(struct xdp_md *ctx, struct cached_up *cached, bool is_ipv6, struct core *core,
-				      __u32 mark, struct arrival by)
+static __always_inline int forward_up(struct xdp_md *ctx, struct cached_up *cached, bool is_ipv6, __u32 mark,
+				      struct arrival by)
 {
 	struct ethhdr *eth = (void *)(long)ctx->data;
 
@@ -260,7 +258,7 @@ static __always_inline int forward_up(struct xdp_md *ctx, struct cached_up *cach
 	count_fast(FAST_UP);
 	if (!(cached->session.flags & F_REDIRECT) || !may_redirect(by, true))
 		return hand_off(eth, bpf_htons(HANDOFF_CORE + cached->hop.port), mark);
-	return redirect_xdp(ctx, core->devices[cached->hop.port % CORE_PORTS_MAX]);
+	return redirect_xdp(ctx, core_device(cached->hop.port));
 }
 
 /* Not inlined, to limit stack use. */
@@ -390,10 +388,9 @@ static __noinline __u32 enter_tunnel(struct xdp_md *ctx, const struct down_path 
 				     bool is_ipv6, __u32 bytes)
 {
 	struct group *group = group_at(session->slot);
-	struct core *core = settings();
 	struct ethhdr *eth;
 
-	if (!group || !core || bpf_xdp_adjust_head(ctx, -(int)TUNNEL_LEN) ||
+	if (!group || bpf_xdp_adjust_head(ctx, -(int)TUNNEL_LEN) ||
 	    !put_tunnel((void *)(long)ctx->data, (void *)(long)ctx->data_end, session, group, is_ipv6, bytes))
 		return 0;
 	if (is_capturing())
@@ -402,7 +399,7 @@ static __noinline __u32 enter_tunnel(struct xdp_md *ctx, const struct down_path 
 	if ((void *)(eth + 1) > (void *)(long)ctx->data_end)
 		return 0;
 	copy_mac(eth->h_dest, hop->mac);
-	return core->devices[hop->port % CORE_PORTS_MAX];
+	return core_device(hop->port);
 }
 
 /* The same for an access port. */

@@ -214,9 +214,7 @@ static __always_inline __u32 slot_of(__u32 mark)
 /* Whether a subscriber's packet with this mark is for another group, and so must pass the core. */
 static __always_inline bool is_for_other_group(__u32 mark, const struct down_value *receiver)
 {
-	struct core *core = settings();
-
-	return receiver && receiver->path.slot != slot_of(mark) && core && core->devices[0];
+	return receiver && receiver->path.slot != slot_of(mark) && settings.devices[0];
 }
 
 /* Leaves a packet to the rules. If it is for another group, they must take it for one that leaves by the core. */

@@ -430,19 +430,18 @@ static __always_inline bool take_share(const struct flow_packet *p, __u8 roles)
 	__u32 index = p->index;
 	bool is_inbound = roles & INBOUND;
 	struct counters *own = bpf_map_lookup_elem(&session_flows, &index), *all;
-	struct core *core = settings();
 	__u32 zero = 0;
 	__s64 free;
 
 	all = bpf_map_lookup_elem(&session_flows, &zero);
-	if (!own || !all || !core)
+	if (!own || !all)
 		return false;
-	free = (__s64)core->flows_max - all->up.flows - all->down.flows;
-	if (is_inbound && free > (__s64)(core->flows_max / 2) - all->down.flows)
-		free = (__s64)(core->flows_max / 2) - all->down.flows;
+	free = (__s64)settings.flows_max - all->up.flows - all->down.flows;
+	if (is_inbound && free > (__s64)(settings.flows_max / 2) - all->down.flows)
+		free = (__s64)(settings.flows_max / 2) - all->down.flows;
 	if ((is_inbound ? own->down.flows : own->up.flows) >= free >> SHARE_SHIFT &&
 	    (p->is_sampled || !exceed_share(p->session, p->tick,
-					    !is_inbound && (roles & BRIEF) && free > core->flows_max >> EXTRA_FLOOR_SHIFT)))
+					    !is_inbound && (roles & BRIEF) && free > settings.flows_max >> EXTRA_FLOOR_SHIFT)))
 		return false;
 	__sync_fetch_and_add(is_inbound ? &own->down.flows : &own->up.flows, 1);
 	__sync_fetch_and_add(is_inbound ? &all->down.flows : &all->up.flows, 1);

@@ -103,13 +103,12 @@ static __always_inline void set_checksum(struct iphdr *ip)
 static __always_inline bool put_tunnel(void *data, void *end, const struct down_path *session, const struct group *group,
 				       bool is_ipv6, __u32 bytes)
 {
-	struct lns *lns = only_entry(&lns_endpoint);
 	struct ethhdr *eth = data;
 	struct iphdr *ip = (void *)(eth + 1);
 	struct udphdr *udp = (void *)(ip + 1);
 	struct l2tp_data *l2tp = (void *)(udp + 1);
 
-	if (!lns || (void *)(l2tp + 1) > end)
+	if ((void *)(l2tp + 1) > end)
 		return false;
 	copy_mac(eth->h_dest, session->mac);
 	copy_mac(eth->h_source, group->vmac);
@@ -121,7 +120,7 @@ static __always_inline bool put_tunnel(void *data, void *end, const struct down_
 		.id = bpf_get_prandom_u32(),
 		.ttl = OUTER_TTL,
 		.protocol = IPPROTO_UDP,
-		.saddr = lns->address,
+		.saddr = lns_endpoint.address,
 		.daddr = session->lac,
 	};
 	set_checksum(ip);

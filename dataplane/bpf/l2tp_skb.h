@@ -20,13 +20,12 @@
 static __always_inline int tunnel_to_stack(struct __sk_buff *skb, __u32 mark)
 {
 	struct handoff handoff = { HANDOFF_TUNNEL, mark };
-	struct lns *lns = only_entry(&lns_endpoint);
-	__u32 port = lns ? lns->port : 0, *device = bpf_map_lookup_elem(&port_devices, &port);
+	__u32 device = access_device(lns_endpoint.port);
 
 	if (!device || bpf_skb_store_bytes(skb, ETH_ALEN, &handoff, ETH_ALEN, 0))
 		return drop_tc(DROP_NO_GROUP);
 	skb->mark = mark;
-	return bpf_redirect(*device, BPF_F_INGRESS);
+	return bpf_redirect(device, BPF_F_INGRESS);
 }
 
 /* Returns the session that has a packet's source address, or NULL after counting the drop. */
@@ -58,15 +57,14 @@ static __noinline bool is_bound_for_core(struct __sk_buff *skb, __be16 type, __u
 {
 	struct next_hop hop = { .port = CORE_PORTS_MAX };
 	struct bpf_fib_lookup fib = {};
-	struct core *core = settings();
 	__be32 first;
 
-	if (!is_route_predictable(core) || bpf_skb_load_bytes(skb, AT_IP, &first, sizeof(first)))
+	if (!is_route_predictable() || bpf_skb_load_bytes(skb, AT_IP, &first, sizeof(first)))
 		return false;
 	if (type == bpf_htons(ETH_P_IPV6)) {
 		fib.family = FAMILY_IPV6;
 		fib.flowinfo = first & bpf_htonl(0x0fffffff);
-		if ((core->flags & NO_FIB6) ||
+		if (is_set(NO_FIB6) ||
 		    bpf_skb_load_bytes(skb, AT_IP + IN(ipv6hdr, saddr), fib.ipv6_src, sizeof(fib.ipv6_src)) ||
 		    bpf_skb_load_bytes(skb, AT_IP + IN(ipv6hdr, daddr), fib.ipv6_dst, sizeof(fib.ipv6_dst)))
 			return false;
@@ -147,10 +145,10 @@ static __noinline int send_to_lac(struct __sk_buff *skb, const struct down_path 
 /* Whether a packet is UDP from or to the endpoint. Bans apply only inside the tunnels, as they do in XDP. */
 static __noinline bool is_tunnel_traffic(struct __sk_buff *skb, bool is_sent)
 {
-	struct lns *lns = only_entry(&lns_endpoint);
+	const struct lns *lns = &lns_endpoint;
 	struct iphdr ip;
 
-	return lns && lns->address && !bpf_skb_load_bytes(skb, AT_IP, &ip, sizeof(ip)) && ip.protocol == IPPROTO_UDP &&
+	return lns->address && !bpf_skb_load_bytes(skb, AT_IP, &ip, sizeof(ip)) && ip.protocol == IPPROTO_UDP &&
 	       (is_sent ? ip.saddr : ip.daddr) == lns->address;
 }
 
@@ -160,14 +158,14 @@ static __noinline bool is_tunnel_traffic(struct __sk_buff *skb, bool is_sent)
  */
 static __noinline int fence_lns(struct __sk_buff *skb)
 {
-	struct lns *lns = only_entry(&lns_endpoint);
+	const struct lns *lns = &lns_endpoint;
 	struct {
 		struct iphdr ip;
 		__be16 first; /* UDP's source port, or ICMP's type and code */
 	} head;
 	__be16 quoted_port = 0;
 
-	if (!lns || !lns->address || bpf_skb_load_bytes(skb, AT_IP, &head, sizeof(head)) || head.ip.saddr != lns->address)
+	if (!lns->address || bpf_skb_load_bytes(skb, AT_IP, &head, sizeof(head)) || head.ip.saddr != lns->address)
 		return TC_ACT_UNSPEC;
 	if (head.ip.protocol == IPPROTO_UDP && head.first == bpf_htons(PORT_L2TP))
 		return pass_fenced(skb, lns->slot);

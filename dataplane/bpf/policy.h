@@ -58,20 +58,14 @@ struct {
 } unknown_budget SEC(".maps");
 
 /* Whether any ban exists. Saves the trie lookup in the common case. */
-struct {
-	__uint(type, BPF_MAP_TYPE_ARRAY);
-	__uint(max_entries, 1);
-	__uint(pinning, LIBBPF_PIN_BY_NAME);
-	__type(key, __u32);
-	__type(value, __u32);
-} has_bans SEC(".maps");
+GLOBAL(__u32, has_bans);
 
 static __always_inline bool is_banned(__be32 address, __u8 protocol)
 {
 	struct ban_key key = { .prefix_len = 32, .address = address };
-	__u32 zero = 0, *any = bpf_map_lookup_elem(&has_bans, &zero), *scopes;
+	__u32 *scopes;
 
-	if (!any || !*any)
+	if (!has_bans)
 		return false;
 	scopes = bpf_map_lookup_elem(&bans, &key);
 	return scopes && ((*scopes & BAN_ALL) ||
@@ -88,7 +82,7 @@ static __always_inline bool banned_skb(struct __sk_buff *skb, struct ethhdr *eth
 {
 	struct iphdr ip;
 
-	if (eth->h_proto != bpf_htons(ETH_P_IP) ||
+	if (!has_bans || eth->h_proto != bpf_htons(ETH_P_IP) ||
 	    bpf_skb_load_bytes(skb, sizeof(*eth), &ip, sizeof(ip)))
 		return false;
 	return banned(ip.saddr, ip.daddr, ip.protocol);

@@ -65,18 +65,11 @@ struct routing {
 
 _Static_assert(GROUPS_MAX <= 64, "each group needs a bit");
 
-struct {
-	__uint(type, BPF_MAP_TYPE_ARRAY);
-	__uint(max_entries, 1);
-	__type(key, __u32);
-	__type(value, struct routing);
-} route_changes SEC(".maps");
+GLOBAL(volatile struct routing, routing);
 
 static __always_inline __u32 route_generation(void)
 {
-	struct routing *routing = only_entry(&route_changes);
-
-	return routing ? *(volatile __u32 *)&routing->generation : 0;
+	return routing.generation;
 }
 
 /*
@@ -85,9 +78,7 @@ static __always_inline __u32 route_generation(void)
  */
 static __always_inline bool is_routed_away(__u32 slot)
 {
-	struct routing *routing = only_entry(&route_changes);
-
-	return routing && (*(volatile __u64 *)&routing->remote_groups >> slot % GROUPS_MAX & 1);
+	return routing.remote_groups >> slot % GROUPS_MAX & 1;
 }
 
 /* Whether an address belongs to a session of this group. Not inlined, to limit stack use. */
@@ -130,20 +121,17 @@ static __always_inline struct next_hop no_hop(void)
 }
 
 /* Whether a cached route is still valid for this ingress device. None is while routes depend on ports. */
-static __always_inline bool is_fresh(const struct route *route, const struct xdp_md *ctx, const struct core *core,
-				     const struct next_hop *now)
+static __always_inline bool is_fresh(const struct route *route, const struct xdp_md *ctx, const struct next_hop *now)
 {
 	return route->hop.generation == now->generation && route->hop.period == now->period &&
-	       route->device == ctx->ingress_ifindex && !(core->flags & BY_PORTS);
+	       route->device == ctx->ingress_ifindex && !is_set(BY_PORTS);
 }
 
 /* Returns the number of the core port with this ifindex, or CORE_PORTS_MAX. */
 __noinline int core_port(__u32 ifindex)
 {
-	struct core *core = settings();
-
-	for (int port = 0; core && port < CORE_PORTS_MAX; port++)
-		if (core->devices[port] == ifindex)
+	for (int port = 0; port < CORE_PORTS_MAX; port++)
+		if (settings.devices[port] == ifindex)
 			return port;
 	return CORE_PORTS_MAX;
 }
@@ -152,13 +140,13 @@ __noinline int core_port(__u32 ifindex)
 static __always_inline void find_hop(void *ctx, __u32 port, struct next_hop *hop, struct bpf_fib_lookup *fib)
 {
 	/* Use the port's interface: a bond member has no routes. */
-	__u32 *device = bpf_map_lookup_elem(&port_devices, &port);
+	__u32 device = access_device(port);
 	long result;
 
 	/* access_ingress filters packets for members. */
 	if (!device || bpf_map_lookup_elem(&cluster_ports, fib->ipv6_dst))
 		return;
-	fib->ifindex = *device;
+	fib->ifindex = device;
 	result = bpf_fib_lookup(ctx, fib, sizeof(*fib), 0);
 	if (result != BPF_FIB_LKUP_RET_SUCCESS && result != BPF_FIB_LKUP_RET_NO_NEIGH)
 		return;
@@ -188,9 +176,9 @@ static __always_inline bool follows_routes(__be32 to)
  * Whether a lookup tells the route of an upload that goes through the stack. A NAT rule may change its destination, and a
  * fragment may lack the ports that its route depends on.
  */
-static __always_inline bool is_route_predictable(const struct core *core)
+static __always_inline bool is_route_predictable(void)
 {
-	return core && !(core->flags & BY_PORTS) && !may_be_diverted();
+	return !is_set(BY_PORTS) && !may_be_diverted();
 }
 
 /*
@@ -203,7 +191,6 @@ static __noinline void route_up4(struct xdp_md *ctx, struct cached_up *cached)
 	bool is_moving = is_routed_away(cached->session.slot);
 	__be16 *ports = (void *)(ip + 1);
 	struct bpf_fib_lookup fib = {};
-	struct core *core = settings();
 	struct route4 *route;
 	__be32 to;
 
@@ -214,15 +201,15 @@ static __noinline void route_up4(struct xdp_md *ctx, struct cached_up *cached)
 	if (is_moving && is_in_group4(to, cached->session.slot))
 		return;
 	route = route_entry(false, to);
-	if (!route || !core)
+	if (!route)
 		return;
-	if (!is_fresh(&route->route, ctx, core, &cached->hop) || route->to != to ||
-	    ((core->flags & BY_SOURCE) && (route->source != ip->saddr || route->route.tos != ip->tos))) {
+	if (!is_fresh(&route->route, ctx, &cached->hop) || route->to != to ||
+	    (is_set(BY_SOURCE) && (route->source != ip->saddr || route->route.tos != ip->tos))) {
 		route->to = fib.ipv4_dst = to;
 		route->source = fib.ipv4_src = ip->saddr;
 		route->route.tos = fib.tos = ip->tos;
 		fib.family = FAMILY_IPV4;
-		if ((core->flags & BY_PORTS) && (void *)(ports + 2) <= (void *)(long)ctx->data_end) {
+		if (is_set(BY_PORTS) && (void *)(ports + 2) <= (void *)(long)ctx->data_end) {
 			fib.l4_protocol = ip->protocol;
 			fib.sport = ports[0];
 			fib.dport = cached->rewrite.destination ? cached->rewrite.destination_port : ports[1];
@@ -239,7 +226,6 @@ static __noinline void route_up6(struct xdp_md *ctx, struct cached_up *cached)
 	bool is_moving = is_routed_away(cached->session.slot);
 	__be16 *ports = (void *)(ip + 1);
 	struct bpf_fib_lookup fib = {};
-	struct core *core = settings();
 	struct route6 *route;
 	__be32 flow;
 
@@ -250,17 +236,17 @@ static __noinline void route_up6(struct xdp_md *ctx, struct cached_up *cached)
 		return;
 	flow = *(__be32 *)ip & bpf_htonl(0x0fffffff);
 	route = route_entry(true, sum_words(&ip->daddr));
-	if (!route || !core || (core->flags & NO_FIB6))
+	if (!route || is_set(NO_FIB6))
 		return;
-	if (!is_fresh(&route->route, ctx, core, &cached->hop) || !same_address(&route->to, &ip->daddr) ||
-	    ((core->flags & BY_SOURCE) && (!same_address(&route->source, &ip->saddr) || route->route.tos != flow))) {
+	if (!is_fresh(&route->route, ctx, &cached->hop) || !same_address(&route->to, &ip->daddr) ||
+	    (is_set(BY_SOURCE) && (!same_address(&route->source, &ip->saddr) || route->route.tos != flow))) {
 		route->to = ip->daddr;
 		route->source = ip->saddr;
 		route->route.tos = fib.flowinfo = flow;
 		fib.family = FAMILY_IPV6;
 		__builtin_memcpy(fib.ipv6_dst, &route->to, sizeof(route->to));
 		__builtin_memcpy(fib.ipv6_src, &route->source, sizeof(route->source));
-		if (core->flags & BY_PORTS) {
+		if (is_set(BY_PORTS)) {
 			fib.l4_protocol = ip->nexthdr;
 			fib.sport = ports[0];
 			fib.dport = ports[1];
@@ -281,14 +267,11 @@ static __always_inline void route_up(struct xdp_md *ctx, struct cached_up *cache
 /* Looks up the route to a LAC, in XDP or tc. A result other than success or NO_NEIGH means that there is none. */
 static __always_inline long lookup_lac(void *ctx, __be32 lac, struct bpf_fib_lookup *fib)
 {
-	struct lns *lns = only_entry(&lns_endpoint);
-	struct core *core = settings();
-
-	if (!lns || !lns->address || !core)
+	if (!lns_endpoint.address)
 		return BPF_FIB_LKUP_RET_UNREACHABLE;
 	fib->family = FAMILY_IPV4;
-	fib->ifindex = core->devices[0];
-	fib->ipv4_src = lns->address;
+	fib->ifindex = settings.devices[0];
+	fib->ipv4_src = lns_endpoint.address;
 	fib->ipv4_dst = lac;
 	return bpf_fib_lookup(ctx, fib, sizeof(*fib), 0);
 }
@@ -318,17 +301,16 @@ static __noinline struct next_hop *route_to_lac(struct xdp_md *ctx, __be32 lac)
 /* Whether the kernel routes an address to this access port. A network routed to a session may cover other routes. */
 static __noinline bool is_routed_to(struct xdp_md *ctx, __be32 address, __u32 port)
 {
-	__u32 *device = bpf_map_lookup_elem(&port_devices, &port);
+	__u32 device = access_device(port);
 	struct bpf_fib_lookup fib = { .family = FAMILY_IPV4 };
-	struct core *core = settings();
 	long result;
 
-	if (!device || !core)
+	if (!device)
 		return false;
-	fib.ifindex = core->devices[0];
+	fib.ifindex = settings.devices[0];
 	fib.ipv4_dst = address;
 	result = bpf_fib_lookup(ctx, &fib, sizeof(fib), 0);
-	return (result == BPF_FIB_LKUP_RET_SUCCESS || result == BPF_FIB_LKUP_RET_NO_NEIGH) && fib.ifindex == *device;
+	return (result == BPF_FIB_LKUP_RET_SUCCESS || result == BPF_FIB_LKUP_RET_NO_NEIGH) && fib.ifindex == device;
 }
 
 #endif

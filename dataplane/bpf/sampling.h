@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: (GPL-2.0-only OR MIT) */
 /*
  * Packet sampling for flow export. A packet is considered once, when it leaves for the core or for a subscriber, with
- * the addresses that it has on the subscriber's side. While sampling is off, it costs one read from an array.
+ * the addresses that it has on the subscriber's side. While sampling is off, it costs one read.
  */
 #ifndef TANDEM_SAMPLING_H
 #define TANDEM_SAMPLING_H
@@ -28,12 +28,7 @@ struct sampler {
 };
 
 /* One in this many packets is sampled; 0 for none. */
-struct {
-	__uint(type, BPF_MAP_TYPE_ARRAY);
-	__uint(max_entries, 1);
-	__type(key, __u32);
-	__type(value, __u32);
-} sampling_rate SEC(".maps");
+GLOBAL(__u32, sampling_rate);
 
 struct {
 	__uint(type, BPF_MAP_TYPE_PERCPU_ARRAY);
@@ -62,9 +57,9 @@ __noinline int count_for_sample(__u32 rate)
 
 static __always_inline bool is_sample_due(void)
 {
-	__u32 *rate = only_entry(&sampling_rate);
+	__u32 rate = *(volatile __u32 *)&sampling_rate;
 
-	return rate && *rate && count_for_sample(*rate);
+	return rate && count_for_sample(rate);
 }
 
 static __always_inline __u64 last_sampled_byte(__u32 bytes)
@@ -85,19 +80,18 @@ static __always_inline void submit_sample(struct sampler *sampler, __u32 bytes, 
 /* Samples the packet after a plain Ethernet header. `to_core` is its core port, or CORE_PORTS_MAX for a download. */
 static __noinline int sample_xdp(struct xdp_md *ctx, __u32 index, __u32 bytes, __u32 access_port, __u32 to_core)
 {
-	__u32 *access = bpf_map_lookup_elem(&port_devices, &access_port), device;
+	__u32 access = access_device(access_port), device;
 	struct sampler *sampler = only_entry(&samplers);
 	bool is_down = to_core >= CORE_PORTS_MAX;
-	struct core *core = settings();
 	__u64 last = last_sampled_byte(bytes);
 
-	if (!sampler || !access || !core || last >= SAMPLE_HEAD_BYTES ||
+	if (!sampler || !access || last >= SAMPLE_HEAD_BYTES ||
 	    bpf_xdp_load_bytes(ctx, ETH_HLEN, sampler->sample.head, last + 1))
 		return 0;
 	sampler->sample.index = index;
 	/* A bond's member counts as the first core port. */
-	device = core->devices[(is_down ? (__u32)core_port(ctx->ingress_ifindex) : to_core) % CORE_PORTS_MAX];
-	submit_sample(sampler, bytes, is_down ? device : *access, is_down ? *access : device, is_down);
+	device = core_device(is_down ? (__u32)core_port(ctx->ingress_ifindex) : to_core);
+	submit_sample(sampler, bytes, is_down ? device : access, is_down ? access : device, is_down);
 	return 0;
 }
 

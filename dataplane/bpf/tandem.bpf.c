@@ -129,12 +129,10 @@ static __always_inline bool is_for_core(const struct handoff *handoff)
 static __noinline int send_to_core(struct __sk_buff *skb, const struct handoff *handoff)
 {
 	struct group *group = group_at(slot_of(handoff->value));
-	struct core *core = settings();
-	__u32 device;
+	__u32 device = core_device(bpf_ntohs(handoff->step));
 
-	if (!group || !core)
+	if (!group)
 		return drop_tc(DROP_NO_GROUP);
-	device = core->devices[bpf_ntohs(handoff->step) % CORE_PORTS_MAX];
 	return address_to_core(skb, group, device, handoff->value) ? bpf_redirect(device, 0) : drop_tc(DROP_NO_ROOM);
 }
 
@@ -268,7 +266,7 @@ static __noinline int deliver(struct __sk_buff *skb, struct down_path *session, 
  */
 static __always_inline int to_access(struct __sk_buff *skb)
 {
-	__u32 mark = skb->mark, port, *device;
+	__u32 mark = skb->mark, device;
 	struct down_value *receiver;
 	struct down_path *session;
 	struct ethhdr eth __attribute__((aligned(2)));
@@ -294,8 +292,7 @@ static __always_inline int to_access(struct __sk_buff *skb)
 	if (!receiver)
 		return TC_ACT_SHOT;
 	session = &receiver->path;
-	port = session->port;
-	device = bpf_map_lookup_elem(&port_devices, &port);
+	device = access_device(session->port);
 	if (!device)
 		return drop_tc(DROP_NO_SESSION);
 	if (!group_at(session->slot))
@@ -316,7 +313,7 @@ static __always_inline int to_access(struct __sk_buff *skb)
 		return drop_tc(DROP_STALE_FLOW);
 	if (!(eth.h_source[0] & MAC_GROUP_BIT) && flow_egress(skb, true) != TC_ACT_OK)
 		return TC_ACT_SHOT;
-	return deliver(skb, session, *device, eth.h_proto, now);
+	return deliver(skb, session, device, eth.h_proto, now);
 }
 
 SEC("classifier")
@@ -332,7 +329,7 @@ int access_egress(struct __sk_buff *skb)
 /* Takes the step that core_xdp has left for a packet. */
 static __noinline int follow_core_xdp(struct __sk_buff *skb, const struct handoff *handoff)
 {
-	__u32 value = handoff->value, *device;
+	__u32 value = handoff->value, device;
 
 	if (handoff->step == HANDOFF_STACK)
 		return tunnel_to_stack(skb, value);
@@ -340,8 +337,8 @@ static __noinline int follow_core_xdp(struct __sk_buff *skb, const struct handof
 		return send_to_core(skb, handoff);
 	if (handoff->step != HANDOFF_QUEUE)
 		return handoff->step == HANDOFF_DROP ? TC_ACT_SHOT : drop_tc(DROP_MALFORMED);
-	device = bpf_map_lookup_elem(&port_devices, &value);
-	return device ? bpf_redirect(*device, 0) : drop_tc(DROP_NO_SESSION);
+	device = access_device(value);
+	return device ? bpf_redirect(device, 0) : drop_tc(DROP_NO_SESSION);
 }
 
 /*
@@ -463,7 +460,7 @@ static __always_inline int to_core(struct __sk_buff *skb)
 {
 	__u32 mark = skb->mark;
 	struct vmac_key key = {};
-	struct ethhdr eth;
+	struct ethhdr eth __attribute__((aligned(2)));
 	__u32 *by_mac;
 	int verdict;
 
@@ -471,6 +468,9 @@ static __always_inline int to_core(struct __sk_buff *skb)
 		return TC_ACT_OK;
 	if ((mark & MARK_SIGN_MASK) == MARK_SIGN)
 		return subscriber_to_core(skb, &eth, mark);
+	/* Another program has checked it, and redirected it here. */
+	if ((mark & MARK_LEAVING) == MARK_LEAVING && is_virtual(eth.h_source))
+		return pass_fenced(skb, slot_of(mark));
 	/* nftables did not reject it, and its source is private. It is counted already. */
 	if (mark == MARK_REJECT)
 		return TC_ACT_SHOT;
@@ -507,15 +507,14 @@ int core_egress(struct __sk_buff *skb)
 static __always_inline int from_core(struct xdp_md *ctx, bool is_relayed, bool is_steered, bool is_linear)
 {
 	int verdict = is_set(ROUTED) ? from_routed_core(ctx, is_relayed) : XDP_PASS;
-	struct lns *lns = only_entry(&lns_endpoint);
 	struct ethhdr *eth = (void *)(long)ctx->data;
 
 	if (verdict != XDP_PASS || (void *)(eth + 1) > (void *)(long)ctx->data_end)
 		return verdict;
-	if (lns && is_for_lns(ctx, lns)) {
+	if (is_for_lns(ctx, &lns_endpoint)) {
 		struct tunnel_packet *tunnel = parse_tunnel(ctx);
 
-		return tunnel ? from_tunnel(ctx, lns, tunnel, is_steered, is_linear) : XDP_PASS;
+		return tunnel ? from_tunnel(ctx, &lns_endpoint, tunnel, is_steered, is_linear) : XDP_PASS;
 	}
 	if (!is_set(FAST) || !(is_virtual(eth->h_dest) || (is_set(SHARES) && address_to_group(ctx))))
 		return XDP_PASS;

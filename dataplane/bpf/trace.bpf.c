@@ -17,6 +17,7 @@
 #include "counters.h"
 #include "mark.h"
 #include "port_counters.h"
+#include "settings.h"
 
 /* The members that are used of the kernel's types. The loader finds their offsets and values. */
 #pragma clang attribute push(__attribute__((preserve_access_index)), apply_to = record)
@@ -81,6 +82,15 @@ struct {
 	__type(value, __u32);
 } traced_devices SEC(".maps");
 
+/* The other object's `settings`. */
+struct {
+	__uint(type, BPF_MAP_TYPE_ARRAY);
+	__uint(max_entries, 1);
+	__uint(pinning, LIBBPF_PIN_BY_NAME);
+	__type(key, __u32);
+	__type(value, struct core);
+} core_device SEC(".maps");
+
 /* The first queue ID of the instance that bills. That of the previous process stays attached until this one is. */
 struct {
 	__uint(type, BPF_MAP_TYPE_ARRAY);
@@ -123,16 +133,19 @@ int net_dev_start_xmit(__u64 *args)
 	const struct sk_buff *skb = (void *)args[0];
 	__u32 mark = skb->mark, *is_port, *id;
 	struct direction *direction;
+	struct core *settings;
 
 	if ((mark & (MARK_LEAVING | MARK_UNBILLED)) != (MARK_LEAVING | MARK_UNBILLED))
 		return 0;
 	is_port = traced((void *)args[1]);
 	direction = direction_of(mark);
 	id = only_entry(&billing_id);
-	if (is_port && *is_port && direction && id && *id == queue_ids[0]) {
-		count_packet(direction, skb->tc_index);
+	if (!is_port || !*is_port || !direction || !id || *id != queue_ids[0])
+		return 0;
+	count_packet(direction, skb->tc_index);
+	settings = only_entry(&core_device);
+	if (settings && (settings->flags & COUNTS_PORTS))
 		count_frames(((struct net_device *)args[1])->ifindex, true, skb->len, 1);
-	}
 	return 0;
 }
 

@@ -18,7 +18,7 @@ pub enum Core {
 }
 
 impl Core {
-    /// Maximum number of interfaces: `CORE_PORTS_MAX` of `bpf/common.h`.
+    /// Maximum number of interfaces: `CORE_PORTS_MAX` of `bpf/settings.h`.
     pub const INTERFACES_MAX: usize = 8;
     /// Bytes that the relay adds to a packet.
     pub const RELAY_BYTES: u16 = 20;

@@ -26,7 +26,7 @@ use aya::maps::lpm_trie::LpmTrie;
 use aya::maps::{Array, HashMap, Map, MapData, MapError, PerCpuArray, PerCpuHashMap, RingBuf};
 use aya::programs::tc::{NlOptions, SchedClassifierLink, TcAttachOptions, TcHandle};
 use aya::programs::{Program, ProgramError, SchedClassifier, TcAttachType, tc};
-use aya::{Ebpf, EbpfLoader, include_bytes_aligned};
+use aya::{Ebpf, EbpfLoader, Pod, include_bytes_aligned};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
@@ -47,6 +47,11 @@ const BPF_FS: &str = "/sys/fs/bpf";
 
 const TC_PROGRAMS: [&str; 4] = ["access_ingress", "access_egress", "core_ingress", "core_egress"];
 
+/// The sections of the pinned global variables. Each is a map.
+const SETTINGS: &str = ".data.settings";
+const LNS_ENDPOINT: &str = ".data.lns_endpoint";
+const HAS_BANS: &str = ".data.has_bans";
+
 /// The sizes of a CPU's route caches, as in `bpf/routes.h`.
 const ROUTES4_BITS: u32 = 14;
 const ROUTES6_BITS: u32 = 12;
@@ -60,8 +65,8 @@ pub(crate) struct Maps {
     pub(crate) ports: HashMap<MapData, u32, PortValue>,
     /// Access port by outer VLAN, where ports share an interface.
     pub(crate) port_vlans: HashMap<MapData, PortVlanKey, PortValue>,
-    /// Access port number to interface index.
-    pub(crate) port_devices: HashMap<MapData, u32, u32>,
+    /// Access port number to interface index, or 0.
+    pub(crate) port_devices: Array<MapData, u32>,
     pub(crate) htb_trees: HashMap<MapData, u32, u32>,
     pub(crate) up: HashMap<MapData, UpKey, UpValue>,
     pub(crate) down: HashMap<MapData, [u8; 4], DownValue>,
@@ -163,11 +168,40 @@ pub(crate) struct Loaded {
     pub(crate) route_cache: RouteCache,
 }
 
+/// A global variable of the programs that outlasts the process.
+struct PinnedGlobal<V> {
+    section: &'static str,
+    pin: PathBuf,
+    value: V,
+}
+
+impl<V: Pod + Default> PinnedGlobal<V> {
+    /// Reads the value that the previous process left, or zeros.
+    fn read(pins: &Path, pin: &'static str, section: &'static str) -> Result<Self, DataplaneError> {
+        let path = pins.join(pin);
+        let read = || Array::try_from(Map::Array(MapData::from_pin(&path)?))?.get(&0, 0);
+        let value = if path.exists() { read().map_err(map_error(pin))? } else { V::default() };
+        Ok(Self { section, pin: path, value })
+    }
+
+    /// The loader writes a variable's initial value even into a map that it reuses, and that attached programs still read.
+    fn keep<'a>(&'a self, loader: &mut EbpfLoader<'a>) {
+        let variable = self.section.trim_start_matches(".data.");
+        loader.map_pin_path(self.section, &*self.pin).override_global(variable, &self.value, true);
+    }
+}
+
 fn load_programs(pins: &Path, flows: u32) -> Result<Ebpf, DataplaneError> {
     let sets = flow_cache::sets(memory::total_bytes());
     let possible_cpus = aya::util::nr_cpus().ok().and_then(|n| u32::try_from(n).ok()).unwrap_or(1);
     let present_cpus = cpus::present().last().map_or(possible_cpus, |last| last + 1);
+    let settings = PinnedGlobal::<CoreValue>::read(pins, "core_device", SETTINGS)?;
+    let lns = PinnedGlobal::<LnsValue>::read(pins, "lns_endpoint", LNS_ENDPOINT)?;
+    let has_bans = PinnedGlobal::<u32>::read(pins, "has_bans", HAS_BANS)?;
     let mut loader = EbpfLoader::new();
+    settings.keep(&mut loader);
+    lns.keep(&mut loader);
+    has_bans.keep(&mut loader);
     for program in XdpProgram::ALL {
         loader.map_max_entries(program.names().queues, possible_cpus);
     }
@@ -206,11 +240,11 @@ pub(crate) fn load(pin_dir: &Path, flows: u32) -> Result<Loaded, DataplaneError>
         networks6: take(&mut ebpf, "networks6")?,
         drops: [take(&mut ebpf, "drop_counts")?, take(&mut ebpf, "more_drops")?],
         fast: take(&mut ebpf, "fast_counts")?,
-        core_device: take(&mut ebpf, "core_device")?,
-        runtime: take(&mut ebpf, "runtime")?,
+        core_device: take(&mut ebpf, SETTINGS)?,
+        runtime: take(&mut ebpf, ".data.runtime")?,
         group_networks: take(&mut ebpf, "group_networks")?,
         relays: take(&mut ebpf, "relays")?,
-        lns: take(&mut ebpf, "lns_endpoint")?,
+        lns: take(&mut ebpf, LNS_ENDPOINT)?,
         nat_networks: take(&mut ebpf, "nat_networks")?,
         nat_public: take(&mut ebpf, "nat_public")?,
         shared_public: take(&mut ebpf, "shared_public")?,
@@ -221,7 +255,7 @@ pub(crate) fn load(pin_dir: &Path, flows: u32) -> Result<Loaded, DataplaneError>
         has_nat_rules: take(&mut ebpf, "has_nat_rules")?,
         rule_fields: take(&mut ebpf, "rule_fields")?,
         bans: take(&mut ebpf, "bans")?,
-        has_bans: take(&mut ebpf, "has_bans")?,
+        has_bans: take(&mut ebpf, HAS_BANS)?,
         exempt: take(&mut ebpf, "exempt_networks")?,
         port_counters: take(&mut ebpf, "port_counters")?,
         flow_cache: FlowCache::new(take_shared(&mut ebpf, "changes")?),
@@ -251,7 +285,7 @@ pub(crate) fn load(pin_dir: &Path, flows: u32) -> Result<Loaded, DataplaneError>
         over_share: take(&mut ebpf, "over_share")?,
         events: take(&mut ebpf, "flow_events")?,
     };
-    let route_cache = RouteCache::new(take(&mut ebpf, "route_changes")?);
+    let route_cache = RouteCache::new(take(&mut ebpf, ".data.routing")?);
     let (single_buffer, used, attached, tracer) = Default::default();
     let programs = Programs { ebpf, pins, single_buffer, used, attached, tracer };
     Ok(Loaded { programs, maps, fences, heard_at, counts, limits, nat, flows, route_cache })
@@ -259,7 +293,7 @@ pub(crate) fn load(pin_dir: &Path, flows: u32) -> Result<Loaded, DataplaneError>
 
 fn sampling_maps(ebpf: &mut Ebpf) -> Result<SamplingMaps, DataplaneError> {
     Ok(SamplingMaps {
-        rate: take(ebpf, "sampling_rate")?,
+        rate: take(ebpf, ".data.sampling_rate")?,
         samplers: take(ebpf, "samplers")?,
         packets: take(ebpf, "sampled_packets")?,
         missed: 0,
@@ -268,7 +302,7 @@ fn sampling_maps(ebpf: &mut Ebpf) -> Result<SamplingMaps, DataplaneError> {
 
 fn capture_maps(ebpf: &mut Ebpf) -> Result<CaptureMaps, DataplaneError> {
     Ok(CaptureMaps {
-        filter: take(ebpf, "capture_filter")?,
+        filter: take(ebpf, ".data.capture_filter")?,
         frames: take(ebpf, "capture_frames")?,
         missed: take(ebpf, "capture_missed")?,
     })

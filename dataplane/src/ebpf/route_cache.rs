@@ -7,7 +7,7 @@ use crate::sys::mutex::lock;
 use aya::maps::{Array, MapData};
 use std::sync::Mutex;
 
-const MAP: &str = "route_changes";
+const MAP: &str = "routing";
 
 /// The map that tells the programs about changes of the kernel's routes.
 pub(crate) struct RouteCache(Mutex<Array<MapData, RoutingValue>>);

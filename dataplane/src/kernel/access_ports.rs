@@ -113,20 +113,10 @@ impl Maps {
         {
             ignore_missing(self.port_vlans.remove(&key)).map_err(map_error("port_vlans"))?;
         }
-        self.write_port_devices(devices)
-    }
-
-    fn write_port_devices(&mut self, devices: &Devices) -> Result<(), DataplaneError> {
-        let failed = || map_error("port_devices");
-        let is_port = |port: &u32| devices.ports.keys().any(|own| u32::from(*own) == *port);
-        let old: Vec<u32> = self.port_devices.keys().collect::<Result<_, _>>().map_err(failed())?;
-        for port in old.into_iter().filter(|port| !is_port(port)) {
-            ignore_missing(self.port_devices.remove(&port)).map_err(failed())?;
-        }
-        for (port, index) in &devices.ports {
-            self.port_devices.insert(u32::from(*port), index, 0).map_err(failed())?;
-        }
-        Ok(())
+        // The ports are fixed for the life of the process, and so is this map.
+        devices.ports.iter().try_for_each(|(port, index)| {
+            self.port_devices.set(u32::from(*port), index, 0).map_err(map_error("port_devices"))
+        })
     }
 }
 

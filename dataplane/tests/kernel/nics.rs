@@ -121,7 +121,7 @@ fn redirected(lab: &Lab, device: &str) -> u64 {
 
 /// veth shares its queues, so the test writes the limit that the audit derives for mlx5 or i40e.
 fn limit_redirects(lab: &Lab, cpus: u8) {
-    let map = lab.map_id("runtime");
+    let map = lab.map_id(".data.runtime");
     lab.node_command(
         "bpftool",
         &format!("map update id {map} key 0 0 0 0 value 7 0 0 0 {cpus} 0 {cpus} 0"),

@@ -138,6 +138,7 @@ fn bans_survive_a_restart_and_are_repaired() {
         lab.reopen().await;
         lab.wait_dropped("banned", 0, 1).await;
         assert_eq!(drain_udp(&lab.core), []);
+        drops_both_ways(lab, "banned", "before the new process has set them").await;
         assert!(lab.dp().set_bans(&bans).unwrap().is_none(), "the kernel kept them");
 
         let pin = lab.pin("bans");

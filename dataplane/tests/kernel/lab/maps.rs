@@ -24,7 +24,7 @@ impl Lab {
 
     /// Returns a function that reads the counter with which the daemon invalidates cached routes.
     pub(crate) fn route_generation(&self) -> impl Fn() -> Value {
-        let dump = format!("map dump id {}", self.map_id("route_changes"));
+        let dump = format!("map dump id {}", self.map_id(".data.routing"));
         move || self.bpftool(&dump)
     }
 }
