@@ -27,10 +27,11 @@ const FAR_PORT: u16 = 9000;
 pub const NETWORKS: [Ipv4Addr; 2] = [Ipv4Addr::new(100, 64, 0, 0), Ipv4Addr::new(100, 65, 0, 0)];
 /// The /48 from which each subscriber has a /64.
 pub const NETWORK6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0x100, 0, 0, 0, 0, 0);
-/// First and last public address, and the port block size.
+/// First and last public address.
 pub(crate) const PUBLIC: [Ipv4Addr; 2] =
     [Ipv4Addr::new(203, 0, 112, 1), Ipv4Addr::new(203, 0, 113, 226)];
-pub(crate) const BLOCK_PORTS: u16 = 1024;
+/// The size of a port block.
+pub const BLOCK_PORTS: u16 = 1024;
 /// Ports below 1024 are not assigned.
 const BLOCKS_PER_ADDRESS: u16 = 63;
 /// Length of the IP packet in a minimum-size frame: 64 bytes less 14 of header and 4 of FCS.

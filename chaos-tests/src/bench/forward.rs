@@ -13,7 +13,7 @@ use dataplane::XdpMode;
 use report::Report;
 use std::collections::BTreeMap;
 use testbed::drops::Drops;
-use testbed::frames::{Access, Framing, Mix, Subscriber};
+use testbed::frames::{Access, BLOCK_PORTS, Framing, Mix, Subscriber};
 use testbed::gateway::{self, Direction, Gateway, Kind, Variant};
 use testbed::netns::sysctl;
 use testbed::track::{self, Track};
@@ -150,6 +150,14 @@ fn selected(args: &ForwardArgs) -> Result<Vec<Variant>> {
     all.retain(|variant| {
         is_named(variant) || matches!(variant.kind, Kind::DropFrames | Kind::DropPackets)
     });
+    let blocks = args.rounds.saturating_mul(args.packets).div_ceil(BLOCK_PORTS.into());
+    ensure!(
+        blocks < args.subscribers || all.iter().all(|variant| variant.access.mix != Mix::NewFlows),
+        "the rows with new flows would use up the port blocks of {} subscribers; \
+         set --subscribers to {} or more, or lower --rounds or --packets",
+        args.subscribers,
+        2 * blocks
+    );
     Ok(all)
 }
 

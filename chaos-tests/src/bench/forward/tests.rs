@@ -47,3 +47,20 @@ fn a_word_selects_its_rows_and_those_for_reception() {
     );
     assert!(names("idle").unwrap_err().to_string().contains(BUSY));
 }
+
+#[test]
+fn more_new_flows_than_ports_are_refused_at_the_start() {
+    let args = |subscribers, only: &str| ForwardArgs {
+        rounds: 9,
+        packets: 20_000,
+        subscribers,
+        provider: 2,
+        routes: 0,
+        only: Some(only.to_owned()),
+        json: false,
+    };
+    let error = selected(&args(100, "new flows")).unwrap_err().to_string();
+    assert!(error.contains("--subscribers to 352"), "{error}");
+    selected(&args(352, "new flows")).unwrap();
+    selected(&args(100, "many")).unwrap();
+}
