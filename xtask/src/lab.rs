@@ -183,9 +183,11 @@ impl LabTask {
     pub(crate) fn run(&self) -> Result<ExitCode> {
         require_root()?;
         match self {
-            Self::Access { json } => {
-                scenario(&["access"], &[debian::DHCP_CLIENTS, debian::ROUTING], *json)
-            }
+            Self::Access { json } => scenario(
+                &["access"],
+                &[debian::DHCP_CLIENTS, debian::ROUTING, debian::TESTS],
+                *json,
+            ),
             Self::Companions { json } => {
                 scenario(&["companions"], &[debian::DHCP_CLIENTS, debian::MANAGED_SERVICES], *json)
             }

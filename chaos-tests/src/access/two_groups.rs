@@ -3,11 +3,11 @@
 
 use super::checks::Checks;
 use crate::lab::cluster::{DATA_NODES, GROUP, NodeName, Settings, eventually, pool};
-use crate::lab::netns::ip_batch;
+use crate::lab::netns::{self, ip_batch};
 use crate::lab::subscribers::{Plan, Tagging};
-use crate::lab::topology::Topology;
+use crate::lab::topology::{Topology, node_ns};
 use crate::scenario::Lab;
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use api::types::config::{CommitRequest, SetRequest};
 use api::types::{GroupInit, GroupStatus, InitRequest};
 use dataplane::boottime_now;
@@ -78,6 +78,8 @@ pub(super) async fn run(checks: &mut Checks, quiet: bool) -> Result<()> {
     ensure!(is_spread, "a group is not on its preferred node");
     lab.connect_subscribers(PPPOE, DHCP, quiet).await?;
     checks.note("groups", "subscribers get addresses of their VLAN's group", addresses(&lab));
+    let name = "each data plane knows which group is routed to the other node";
+    checks.note("groups", name, routed_away([(0, 0b10), (1, 0b01)]).await);
 
     set(&lab, "preempt", json!(true)).await?;
     let struck = kill_first_node(&mut lab).await;
@@ -122,6 +124,36 @@ async fn owned(lab: &Lab, owners: [NodeName; 2]) -> Result<[GroupStatus; 2]> {
     .await
 }
 
+/// Returns `remote_groups` of a node's `struct routing`, a bit for each group. While one is set for an active group, its
+/// subscribers cannot reach each other; while one is missing, a failover can send their packets through CGNAT.
+fn remote_groups(node: usize) -> Result<u8> {
+    let json = |program, arguments: String| -> Result<Value> {
+        Ok(serde_json::from_str(&netns::run(program, &Vec::from_iter(arguments.split(' ')))?)?)
+    };
+    let link = json("ip", format!("-j -n {} link show acc", node_ns(node)))?;
+    let program = json("bpftool", format!("-j prog show id {}", link[0]["xdp"]["prog"]["id"]))?;
+    for id in program["map_ids"].as_array().context("the XDP program has no maps")? {
+        if json("bpftool", format!("-j map show id {id}"))?["name"] == ".data.routing" {
+            let entry = json("bpftool", format!("-j map lookup id {id} key 0 0 0 0"))?;
+            let byte = entry["value"][8].as_str().context("the entry is too short")?;
+            return Ok(u8::from_str_radix(byte.trim_start_matches("0x"), 16)?);
+        }
+    }
+    bail!("the XDP program does not use `routing`")
+}
+
+/// Waits until each of these nodes has these [`remote_groups`].
+async fn routed_away<const N: usize>(wanted: [(usize, u8); N]) -> Result<String> {
+    eventually("the routes between the groups have changed", PLACED, || async {
+        for (node, bits) in wanted {
+            let found = remote_groups(node)?;
+            ensure!(found == bits, "{} has {found:#b}, not {bits:#b}", NodeName(node));
+        }
+        Ok(String::new())
+    })
+    .await
+}
+
 fn addresses(lab: &Lab) -> Result<String> {
     let mut counts = [0, 0];
     for (i, seen) in lab.subscribers.shared().seen.iter().enumerate() {
@@ -141,6 +173,7 @@ async fn kill_first_node(lab: &mut Lab) -> Result<String> {
     let mark = lab.subscribers.mark();
     lab.cluster.kill(NodeName(0))?;
     let after = owned(lab, [NodeName(1), NodeName(1)]).await?;
+    routed_away([(1, 0)]).await?;
     lab.flowing(boottime_now()).await?;
     let (up, down) = lab.subscribers.gaps(&mark);
     let kept = lab.subscribers.kept(&mark);
