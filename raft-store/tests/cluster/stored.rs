@@ -99,6 +99,20 @@ fn assert_daemon(state: &State) {
     assert_eq!(state.subscriber("carol").unwrap().password.expose(), "pw");
 }
 
+/// Checks the sessions, customers and webhook of the `daemon-0.4` fixture.
+fn assert_daemon_0_4(state: &State) {
+    assert_eq!(state.level(), 13);
+    let names: Vec<_> = state.sessions().map(|session| &*session.username).collect();
+    assert_eq!(names, ["user0@dev", "02:00:00:00:00:01", "02:00:00:00:00:03"]);
+    let first = state.sessions().next().unwrap();
+    assert_eq!(first.rate, Rate { down_bps: 150_000_000, up_bps: 20_000_000 });
+    assert_eq!(state.past_sessions_of("user2@dev").count(), 1);
+    for name in ["alice", "carol"] {
+        assert_eq!(state.subscriber(name).unwrap().password.expose(), "pw");
+    }
+    assert!(state.document(Collection::Webhook, "799c463c").is_some());
+}
+
 /// Checks that a fixture opens with the state that its writer had, and keeps it across a write and a restart.
 async fn assert_opens(name: &str, id: &str, node: NodeId, assert_contents: fn(&State)) {
     let mut cluster = cluster_from(name, id, node);
@@ -136,6 +150,11 @@ async fn a_store_of_release_0_2_opens_with_all_its_data_and_accepts_writes() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_store_of_release_0_3_opens_with_all_its_data_and_accepts_writes() {
     assert_opens("daemon", "dev-22355830", NodeId(1_048_592), assert_daemon).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_store_of_release_0_4_opens_with_all_its_data_and_accepts_writes() {
+    assert_opens("daemon-0.4", "dev-c885d850", NodeId(1_048_594), assert_daemon_0_4).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

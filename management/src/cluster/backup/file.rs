@@ -157,13 +157,18 @@ async fn receive(mut backup: ByteStream, path: &Path) -> Result<BackupInfo, ApiE
 mod tests {
     use super::*;
 
-    #[tokio::test]
-    async fn a_backup_of_release_0_3_has_its_sessions_and_a_configuration_that_is_understood() {
-        let stored = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stored");
+    /// Reads the backup in a directory of this crate.
+    async fn read_stored(directory: &str) -> (BackupInfo, State) {
+        let stored = Path::new(env!("CARGO_MANIFEST_DIR")).join(directory);
         let key = Secret::new(std::fs::read_to_string(stored.join("backup.key")).unwrap().trim());
         let content = api::file_stream(std::fs::File::open(stored.join("backup")).unwrap(), 4096);
         let dir = tempfile::tempdir().unwrap();
-        let (info, state) = read(dir.path(), content, key).await.unwrap();
+        read(dir.path(), content, key).await.unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_backup_of_release_0_3_has_its_sessions_and_a_configuration_that_is_understood() {
+        let (info, state) = read_stored("tests/stored").await;
         assert_eq!((&*info.cluster_id.0, info.revision.0), ("dev-669f8bfa", 16));
         assert_eq!((state.level(), state.sessions().len()), (9, 4));
         assert_eq!(state.check_invariants(), Ok(()));
@@ -172,5 +177,19 @@ mod tests {
         let config = serde_json::to_value(&running.config).unwrap();
         assert_eq!(config["policing"]["per_host"], 25);
         assert_eq!(config["firewall"]["rules"]["smtp"]["action"], "block");
+    }
+
+    #[tokio::test]
+    async fn a_backup_of_release_0_4_has_its_sessions_and_a_configuration_that_is_understood() {
+        let (info, state) = read_stored("tests/stored/0.4").await;
+        assert_eq!((&*info.cluster_id.0, info.revision.0), ("dev-ed61e0c9", 18));
+        assert_eq!((state.level(), state.sessions().len()), (13, 4));
+        assert_eq!(state.check_invariants(), Ok(()));
+        let running = gateway::settings::running(&state);
+        assert_eq!(running.unknown_paths, [""; 0]);
+        let config = serde_json::to_value(&running.config).unwrap();
+        assert_eq!(config["limits"]["village"]["parent"], "backhaul");
+        assert_eq!(config["l2tp"]["lacs"]["wholesaler"]["address"], "198.51.100.0/28");
+        assert_eq!(config["flow_export"]["sampling"], 500);
     }
 }

@@ -278,6 +278,24 @@ fn the_files_of_release_0_3_give_their_holders() {
 }
 
 #[test]
+fn the_file_of_release_0_4_gives_its_holders() {
+    const RELEASED_S: u64 = 1_798_983_216;
+    let dir = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stored/0.4/assignments");
+    let rows = [
+        ("100.64.0.2", RELEASED_S + 1, Some("user0@dev")),
+        ("100.65.0.3", RELEASED_S + 1, Some("02:00:00:00:00:03")),
+        ("100.64.0.3", RELEASED_S - 1, Some("user2@dev")),
+        ("100.64.0.3", RELEASED_S + 1, None),
+    ];
+    for (address, at, want) in rows {
+        let query = Assignments { address: address.parse().unwrap(), port: None, at: Some(at) };
+        let (found, _) = search_files(&dir, query, UnixMs((RELEASED_S + 1) * 1000)).unwrap();
+        let holders: Vec<_> = found.holders.iter().map(|holder| &*holder.username).collect();
+        assert_eq!(holders, want.as_slice(), "{address} at {at}");
+    }
+}
+
+#[test]
 fn a_line_that_is_learned_later_is_on_record_from_then() {
     let mut log = Log::new();
     let mut early = Session::clone(&session(1, 7, "ann"));

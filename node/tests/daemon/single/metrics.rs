@@ -12,7 +12,10 @@ const KERNEL_ONLY: [&str; 2] = ["tandem_conntrack_", "tandem_flow_table_"];
 async fn every_released_metric_keeps_its_name_type_labels_and_integer_values() {
     let servers = json!({ "a": { "address": "127.0.0.1", "port": 9, "secret": "shared with it" } });
     let nas = ("radius.nas_address", json!("192.0.2.1"));
-    let site = Site::start(&[("radius.accounting.servers", servers), nas]).await;
+    // Their metrics have samples only for what is configured.
+    let limit = ("limits.tower", json!({ "rate_down": "1G" }));
+    let lac = ("l2tp.lacs.wholesaler", json!({ "address": "198.51.100.0/28" }));
+    let site = Site::start(&[("radius.accounting.servers", servers), nas, limit, lac]).await;
     let text = site.client().await.metrics().await.unwrap();
     let is_simulated = |line: &&str| !KERNEL_ONLY.iter().any(|prefix| line.starts_with(prefix));
     for line in RELEASED.lines().filter(is_simulated) {
