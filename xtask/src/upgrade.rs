@@ -8,8 +8,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-/// The commit of the latest release, 0.3.0.
-const LATEST_RELEASE: &str = "820656aa";
+/// The commit of the latest release, 0.4.0.
+const LATEST_RELEASE: &str = "1e305c94";
 
 /// Flags of `upgrade`.
 #[derive(clap::Args)]

@@ -9,6 +9,7 @@ use api::types::config::{CommitRequest, SetRequest};
 use api::types::local_user::{LocalUser, LocalUserQuery, LocalUserRequest, UserState};
 use api::{Client, ClientError};
 use model::Secret;
+use raft_store::LEVEL_SUPPORTED;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -213,10 +214,10 @@ impl Writers {
                 refused += 1;
             }
         }
-        ensure!(
-            upgraded.is_empty() || refused + committed > 0,
-            "no setting of a level above {level} is known"
-        );
+        // A former release that has this build's level knows every setting, so there is nothing to refuse.
+        if level < LEVEL_SUPPORTED && !upgraded.is_empty() {
+            ensure!(refused > 0, "no setting of a level above {level} is known");
+        }
         Ok(format!("{refused} refused, {committed} committed"))
     }
 }
