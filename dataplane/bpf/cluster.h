@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: (GPL-2.0-only OR MIT) */
-/* Recognises packets for the Raft and quorum lease ports at the members' additional addresses, such as on the core. */
+/* Recognises packets between members, and those for the Raft and quorum lease ports at their additional addresses. */
 #ifndef TANDEM_CLUSTER_H
 #define TANDEM_CLUSTER_H
 
@@ -18,6 +18,7 @@ struct cluster_key {
 	__be32 words[4];
 };
 
+/* The ports that only members may reach. Both are 0 at a primary address, which nodes that join must reach too. */
 struct cluster_ports {
 	__be16 raft;  /* TCP */
 	__be16 lease; /* UDP */

@@ -44,11 +44,13 @@ struct {
 	__type(value, struct relay);
 } relays SEC(".maps");
 
+/* Whether this is an additional address of a member. Relays use no others. */
 static __always_inline bool is_member(__be32 address)
 {
 	struct cluster_key key = { { address } };
+	struct cluster_ports *reserved = bpf_map_lookup_elem(&cluster_ports, &key);
 
-	return bpf_map_lookup_elem(&cluster_ports, &key);
+	return reserved && reserved->raft;
 }
 
 /* Removes the outer header from a packet that a member has relayed; false for other packets. Not inlined, to limit stack use. */

@@ -50,7 +50,7 @@ pub use kernel::policy::UnknownSource;
 pub use kernel::port_counters::PortCounters;
 pub use kernel::repair::Repaired;
 pub use nat::Mapping;
-pub use netfilter::cluster::{ClusterEndpoints, ClusterPorts};
+pub use netfilter::cluster::{ClusterAddressKind, ClusterEndpoint, ClusterEndpoints, ClusterPorts};
 pub use netfilter::conntrack::Flow;
 pub use netfilter::conntrack::log::{LoggedPacket, PacketLog};
 pub use netfilter::conntrack_limits::tracked_flows;

@@ -1,14 +1,17 @@
-//! Reserves the cluster's ports at the members' additional addresses for members (`bpf/cluster.h`).
+//! Tells the data plane where the members accept cluster traffic (`bpf/cluster.h`).
 
 use crate::ebpf::map::{ignore_missing, map_error};
 use crate::error::DataplaneError;
 use crate::kernel::Kernel;
-use crate::netfilter::cluster::ClusterEndpoints;
+use crate::netfilter::cluster::{ClusterAddressKind, ClusterEndpoints};
 use crate::sys::mutex::lock;
 use crate::{Dataplane, Inner};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 const MAP: &str = "cluster_ports";
+/// The `struct cluster_ports` of an address at which eBPF reserves no ports.
+const NO_RESERVED_PORTS: [u16; 2] = [0, 0];
 
 /// Returns `struct cluster_key`.
 fn key(address: IpAddr) -> [u8; 16] {
@@ -18,9 +21,22 @@ fn key(address: IpAddr) -> [u8; 16] {
     }
 }
 
+/// Returns the entries of the map.
+fn entries(endpoints: &ClusterEndpoints) -> BTreeMap<[u8; 16], [u16; 2]> {
+    let mut entries = BTreeMap::new();
+    for endpoint in endpoints {
+        // An address of either kind needs an entry, which exempts it from bans and keeps it off the fast path.
+        let reserved = entries.entry(key(endpoint.address)).or_insert(NO_RESERVED_PORTS);
+        if endpoint.kind == ClusterAddressKind::Additional {
+            *reserved = [endpoint.ports.raft.to_be(), endpoint.ports.lease.to_be()];
+        }
+    }
+    entries
+}
+
 impl Dataplane {
-    /// Replaces the members' additional addresses. Subscribers cannot send to their Raft and lease ports, and from the
-    /// core only these addresses can. No ban or firewall rule blocks cluster traffic between them.
+    /// Replaces the members' addresses. No built-in rule, ban or firewall rule blocks cluster traffic between them, and
+    /// subscribers cannot send to their cluster ports.
     ///
     /// # Errors
     /// [`DataplaneError`]; repeating the call completes what was left undone.
@@ -38,17 +54,17 @@ impl Dataplane {
 
 impl Kernel {
     fn put_cluster_ports(&self, endpoints: &ClusterEndpoints) -> Result<(), DataplaneError> {
+        let wanted = entries(endpoints);
         let mut maps = self.maps_mut();
         let map = &mut maps.cluster_ports;
         let installed: Result<Vec<[u8; 16]>, _> = map.keys().collect();
         for old in installed.map_err(map_error(MAP))? {
-            if !endpoints.keys().any(|address| key(*address) == old) {
+            if !wanted.contains_key(&old) {
                 ignore_missing(map.remove(&old)).map_err(map_error(MAP))?;
             }
         }
-        for (address, ports) in endpoints {
-            let ports = [ports.raft.to_be(), ports.lease.to_be()];
-            map.insert(key(*address), ports, 0).map_err(map_error(MAP))?;
+        for (address, ports) in wanted {
+            map.insert(address, ports, 0).map_err(map_error(MAP))?;
         }
         Ok(())
     }

@@ -25,7 +25,7 @@ pub(crate) struct FirewallState {
     written: Option<LoadedTable>,
     /// Listing of the built-in table, taken right after it was written.
     own: Option<String>,
-    /// The members' additional addresses, between which both tables accept cluster traffic.
+    /// The members' addresses, between which both tables accept cluster traffic.
     pub(super) endpoints: ClusterEndpoints,
     /// The classifier in the kernel.
     classifier: Classifier,

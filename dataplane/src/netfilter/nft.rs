@@ -10,7 +10,7 @@ use crate::ebpf::abi::{
 };
 use crate::error::DataplaneError;
 use crate::interfaces::wireguard::{GROUP as LINK_GROUP, MARK};
-use crate::netfilter::cluster::{ClusterEndpoints, accept_lines};
+use crate::netfilter::cluster::{self, ClusterEndpoints};
 use crate::sys::tool::NFT;
 use model::{GroupId, NatPool};
 use std::collections::{BTreeMap, BTreeSet};
@@ -181,8 +181,8 @@ impl Nft {
              add chain inet {t} plain {{ type filter hook prerouting priority raw ; policy accept ; }}\n\
              add chain inet {t} forward {{ type filter hook forward priority mangle ; policy accept ; }}\n"
         );
-        for line in accept_lines(endpoints, core) {
-            let _ = writeln!(s, "add rule inet {t} input {line}");
+        for line in cluster::commands(t, endpoints, core, access_set(cfg).as_deref()) {
+            let _ = writeln!(s, "{line}");
         }
         first_rules(&mut s, t, cfg, groups, services);
         if let Some((core, access)) = core.zip(access_set(cfg)) {

@@ -1,14 +1,14 @@
-//! The Raft and quorum lease ports at the members' core addresses.
+//! The cluster's ports at the members' core addresses.
 
 use crate::firewall::{filter, rule};
 use crate::frame::{ACK, Encap, SYN, UDP, ipv6, read_tcp, read_udp, tcp, udp, udp6};
 use crate::ipv6::{OWN, prepare, session6};
 use crate::lab::{
     ADDRESS, CLIENT_MAC, Lab, NODE_ADDRESS, ROUTER_MAC, SERVER, Setup, VMAC, receive, run,
-    run_nft_optional_both_paths, session,
+    run_both_paths, run_nft_optional_both_paths, session,
 };
 use crate::nat;
-use dataplane::{ClusterPorts, SessionEntry};
+use dataplane::{ClusterAddressKind, ClusterEndpoint, ClusterPorts, SessionEntry};
 use model::firewall::{Addresses, ClusterAccess, Endpoint, Ports, Traffic, Verdict};
 use model::{Ban, BanScope, MacAddr, UnixMs};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
@@ -16,14 +16,21 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 const ENCAP: Encap = Encap::PLAIN;
 const RAFT: u16 = 7400;
 const LEASE: u16 = 7401;
+const API: u16 = 8443;
 /// Another member, behind the core router, where the fast path has a route to it.
 const MEMBER: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 12);
 const MEMBER6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0xffff, 0, 0, 0, 0, 0x12);
 const NODE6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0xfe, 0, 0, 0, 0, 0x11);
 
-async fn set_members(lab: &Lab, members: &[IpAddr]) {
-    let ports = ClusterPorts { raft: RAFT, lease: LEASE };
-    let endpoints = members.iter().map(|address| (*address, ports)).collect();
+/// Makes these the members' additional addresses.
+pub(crate) async fn set_members(lab: &Lab, members: &[IpAddr]) {
+    set_addresses(lab, ClusterAddressKind::Additional, members).await;
+}
+
+async fn set_addresses(lab: &Lab, kind: ClusterAddressKind, members: &[IpAddr]) {
+    let ports = ClusterPorts { raft: RAFT, lease: LEASE, api: API };
+    let endpoints =
+        members.iter().map(|&address| ClusterEndpoint { address, kind, ports }).collect();
     lab.dp().set_cluster_endpoints(&endpoints).await.unwrap();
 }
 
@@ -123,4 +130,84 @@ fn only_members_reach_the_cluster_ports_and_no_rule_or_ban_stops_them() {
         let (sent, _) = receive(&lab.core, "a datagram", |f| read_udp(f).is_some()).await;
         assert_eq!(read_udp(&sent), Some(((NODE_ADDRESS, LEASE), (MEMBER, LEASE), 5)));
     });
+}
+
+/// Sends a segment to the node, and checks that the node's next segment is the reset for it. Nothing listens on TCP, so
+/// the node resets whatever its rules accept.
+async fn assert_reaches_node(lab: &Lab, from: (Ipv4Addr, u16), port: u16, flags: u8) {
+    from_core(lab, &tcp(from, (NODE_ADDRESS, port), flags, (1, 1), 0));
+    let (reset, _) = receive(&lab.core, "a reset", |f| read_tcp(f).is_some()).await;
+    assert_eq!(read_tcp(&reset), Some(((NODE_ADDRESS, port), from)));
+}
+
+/// This is the view of a standby that has joined while CGNAT uses the first server's own address.
+#[test]
+fn a_member_whose_primary_address_is_the_cgnat_address_reaches_all_cluster_ports() {
+    run("cluster-primary", Setup::default(), async |lab: &mut Lab| {
+        nat::open(lab).await;
+        let first = nat::PUBLIC;
+        // The first server is on the core segment, not behind the route for the CGNAT range.
+        lab.node_command("ip", &format!("route replace {first}/32 dev core0"));
+        lab.node_command("ip", &format!("neigh replace {first} lladdr {ROUTER_MAC} dev core0"));
+        set_addresses(lab, ClusterAddressKind::Primary, &[NODE_ADDRESS.into(), first.into()]).await;
+        let lease = UdpSocket::bind((NODE_ADDRESS, LEASE)).unwrap();
+
+        from_core(lab, &udp((first, LEASE), (NODE_ADDRESS, LEASE), 1, 20));
+        assert_eq!(next_marker(lab, &lease).await, 1);
+        for port in [RAFT, API] {
+            // A subscriber behind that address reaches no other port, whatever its source port is.
+            from_core(lab, &tcp((first, 4000), (NODE_ADDRESS, 22), SYN, (1, 0), 0));
+            from_core(lab, &tcp((first, port), (NODE_ADDRESS, 22), SYN, (1, 0), 0));
+
+            assert_reaches_node(lab, (first, 40_000), port, SYN).await;
+            // The reply to a connection that this node has opened.
+            assert_reaches_node(lab, (first, port), 40_000, SYN | ACK).await;
+            // A witness that joins is not yet a member.
+            assert_reaches_node(lab, (SERVER, 40_000), port, SYN).await;
+        }
+        from_core(lab, &udp((SERVER, LEASE), (NODE_ADDRESS, LEASE), 2, 20));
+        assert_eq!(next_marker(lab, &lease).await, 2);
+
+        let network = format!("{first}/32").parse().unwrap();
+        lab.dp().set_bans(&[Ban { network, scope: BanScope::All, since: UnixMs(0) }]).unwrap();
+        assert_reaches_node(lab, (first, 40_001), RAFT, SYN).await;
+    });
+}
+
+#[test]
+fn subscribers_cannot_use_a_members_address_to_reach_the_ports_at_a_primary_address() {
+    run_both_paths("cluster-pose", Setup::default(), async |lab: &mut Lab| {
+        nat::open(lab).await;
+        lab.put(SessionEntry { nat: nat::subscriber().nat, ..session(ENCAP) }).await;
+        let members = [NODE_ADDRESS.into(), nat::PUBLIC.into(), MEMBER.into()];
+        set_addresses(lab, ClusterAddressKind::Primary, &members).await;
+        let from = (ADDRESS, 2050);
+
+        // The first round creates the mappings, with which the second could take the fast path.
+        for marker in [1, 2] {
+            for packet in [
+                udp(from, (MEMBER, LEASE), marker, 20),
+                tcp(from, (MEMBER, RAFT), SYN, (1, 0), 0),
+                tcp(from, (MEMBER, RAFT), ACK, (1, 1), 1),
+                tcp(from, (MEMBER, API), SYN, (1, 0), 0),
+                tcp(from, (MEMBER, 80), SYN, (1, 0), 0),
+                udp(from, (MEMBER, 53), marker, 20),
+            ] {
+                lab.client.send(&ENCAP.data(VMAC, CLIENT_MAC, &packet)).unwrap();
+            }
+            // Only the last two arrive, so they are the first that the router sees.
+            for port in [80, 53] {
+                let (frame, _) = receive(&lab.core, "a packet", |f| destination(f).is_some()).await;
+                assert_eq!(destination(&frame), Some((MEMBER, port)));
+            }
+        }
+    });
+}
+
+/// Returns the destination of a TCP or UDP packet.
+fn destination(frame: &[u8]) -> Option<(Ipv4Addr, u16)> {
+    match read_tcp(frame) {
+        Some((_, to)) => Some(to),
+        None => read_udp(frame).map(|(_, to, _)| to),
+    }
 }

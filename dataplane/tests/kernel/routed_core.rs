@@ -6,7 +6,7 @@ use crate::lab::{
     drain_udp, pin_to, receive, run_nft_optional, session,
 };
 use crate::steering::{has_one_cpu, packets_by_cpu};
-use dataplane::{ClusterPorts, Relay, RoutedGroups, Shaper, XdpMode};
+use dataplane::{Relay, RoutedGroups, Shaper, XdpMode};
 use model::{MacAddr, Rate};
 use std::net::Ipv4Addr;
 
@@ -23,11 +23,7 @@ fn down(marker: u32) -> Vec<u8> {
 async fn prepare_relay(lab: &mut Lab) {
     lab.node_command("ip", &format!("link set core0 address {PORT_MAC}"));
     lab.make_routed().await;
-    let ports = ClusterPorts { raft: 7400, lease: 7401 };
-    lab.dp()
-        .set_cluster_endpoints(&[(NODE_ADDRESS.into(), ports), (PEER.into(), ports)].into())
-        .await
-        .unwrap();
+    crate::cluster_ports::set_members(lab, &[NODE_ADDRESS.into(), PEER.into()]).await;
     let routed = RoutedGroups {
         networks: [("100.64.0.0/16".parse().unwrap(), GROUP)].into(),
         relays: [(GROUP, Relay { source: NODE_ADDRESS, peer: PEER })].into(),

@@ -11,12 +11,14 @@ use crate::config::{AdditionalAddressConfig, Config};
 use crate::context::NodeContext;
 use crate::supervisor;
 use api::types::cluster_path::PathStatus;
-use dataplane::{ClusterEndpoints, ClusterPorts, Core, Interfaces};
+use dataplane::{
+    ClusterAddressKind, ClusterEndpoint, ClusterEndpoints, ClusterPorts, Core, Interfaces,
+};
 use model::{NodeId, Tick};
 use raft_store::files::write_private;
 use raft_store::{AdditionalAddresses, NetworkPath, State};
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 use tracing::{info, warn};
 
@@ -127,7 +129,7 @@ async fn learn(context: &NodeContext, peers: &mut BTreeMap<NodeId, Vec<IpAddr>>)
     peers.retain(|node, addresses| members.contains_key(node) && !addresses.is_empty());
 }
 
-/// Has the data plane reserve the cluster's ports at these addresses for members. `protected` is what it has.
+/// Tells the data plane all addresses of the members. `protected` is what it has.
 async fn protect(
     context: &NodeContext,
     known: &AdditionalAddresses,
@@ -138,18 +140,37 @@ async fn protect(
     if wanted != *protected {
         match plane.set_cluster_endpoints(&wanted).await {
             Ok(()) => *protected = wanted,
-            Err(error) => warn!(%error, "cannot filter traffic to additional addresses; retrying"),
+            Err(error) => {
+                warn!(%error, "cannot filter traffic to the members' addresses; retrying")
+            }
         }
     }
 }
 
 fn endpoints(known: &AdditionalAddresses, config: &Config, state: &State) -> ClusterEndpoints {
-    let ports = ClusterPorts { raft: config.raft_addr.port(), lease: config.lease_addr.port() };
-    let mut all: ClusterEndpoints = known.own.iter().map(|address| (*address, ports)).collect();
-    for (id, addresses) in &known.peers {
-        let Some(node) = state.node(*id) else { continue };
-        let ports = ClusterPorts { raft: node.raft_addr.port(), lease: node.lease_addr.port() };
-        all.extend(addresses.iter().map(|address| (*address, ports)));
+    // A node that has just joined applies the groups before its own record, so its addresses come from its file.
+    let mut all =
+        member_endpoints(config.raft_addr, config.lease_addr, config.api_addr, &known.own);
+    for node in state.nodes() {
+        let additional = known.peers.get(&node.id).map_or(&[][..], Vec::as_slice);
+        all.extend(member_endpoints(node.raft_addr, node.lease_addr, node.api_addr, additional));
+    }
+    all
+}
+
+fn member_endpoints(
+    raft: SocketAddr,
+    lease: SocketAddr,
+    api: SocketAddr,
+    additional: &[IpAddr],
+) -> ClusterEndpoints {
+    let ports = ClusterPorts { raft: raft.port(), lease: lease.port(), api: api.port() };
+    let mut all = ClusterEndpoints::new();
+    for address in [raft.ip(), lease.ip(), api.ip()] {
+        all.insert(ClusterEndpoint { address, kind: ClusterAddressKind::Primary, ports });
+    }
+    for &address in additional {
+        all.insert(ClusterEndpoint { address, kind: ClusterAddressKind::Additional, ports });
     }
     all
 }
