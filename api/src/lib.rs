@@ -8,6 +8,7 @@ pub mod refusal;
 pub mod table;
 mod ticket;
 pub mod types;
+pub mod url_mask;
 
 pub use client::{
     Answer, BackupDownload, Client, ClientConfig, ClientError, EventFollower, ResponseStream,

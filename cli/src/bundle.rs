@@ -4,6 +4,7 @@ use crate::error::CliError;
 use crate::global::Global;
 use crate::output;
 use api::Client;
+use api::url_mask::{mask_url, mask_urls_in};
 use clap::Args;
 use serde_json::Value;
 use std::fs::OpenOptions;
@@ -188,7 +189,7 @@ async fn run_local(name: String, command: &'static [&'static str]) -> (String, S
     (name, keep_tail(redact(&text)))
 }
 
-/// Redacts secrets: by field name in JSON, and by prefix everywhere.
+/// Redacts secrets: by field name in JSON, and by prefix and in URLs everywhere.
 fn redact(text: &str) -> String {
     match serde_json::from_str::<Value>(text) {
         Ok(mut value) => {
@@ -207,6 +208,11 @@ fn mask_fields(value: &mut Value) {
                 let last = name.rsplit('_').next().unwrap_or(&name);
                 if SECRET_FIELDS.contains(&last) && !value.is_number() && !value.is_boolean() {
                     *value = Value::from(MASK);
+                } else if let Value::String(url) = value
+                    && (last == "url" || last == "endpoint")
+                {
+                    // It may contain spaces, at which a URL within a text ends.
+                    *url = mask_url(url);
                 } else {
                     mask_fields(value);
                 }
@@ -217,7 +223,7 @@ fn mask_fields(value: &mut Value) {
     }
 }
 
-/// Redacts words with a secret's prefix, and PEM private keys.
+/// Redacts words with a secret's prefix, URLs and PEM private keys.
 fn mask_text(text: &str) -> String {
     let mut inside_key = false;
     let mut out = String::with_capacity(text.len());
@@ -226,7 +232,7 @@ fn mask_text(text: &str) -> String {
             inside_key = true;
             out.push_str(MASK);
         } else if !inside_key {
-            mask_line(line, &mut out);
+            mask_line(&mask_urls_in(line), &mut out);
         }
         inside_key &= !line.contains("-----END");
         out.push('\n');
@@ -285,6 +291,15 @@ mod tests {
         let log = "got tdm_0123, and Bearer eyJhbGciOi.x.y (twice eyJa)\n-----BEGIN PRIVATE KEY-----\nMIIE\n\
                    -----END PRIVATE KEY-----\nlast";
         assert_eq!(redact(log), "got ***, and Bearer *** (twice ***)\n***\n\n\nlast\n");
+    }
+
+    #[test]
+    fn only_the_server_of_a_url_survives() {
+        let json = r#"{"url":"https://crm.example/a b?T0KEN","error":"http://a/T0KEN: refused"}"#;
+        let text = redact(json);
+        assert!(!text.contains("T0KEN"), "{text}");
+        assert!(text.contains("https://crm.example/") && text.contains(": refused"), "{text}");
+        assert_eq!(redact("to https://T0KEN@a/T0KEN now"), "to https://********@a/******** now\n");
     }
 
     #[test]

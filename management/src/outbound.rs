@@ -1,6 +1,7 @@
 //! Requests to servers that the operator has configured.
 
 use api::ApiError;
+use api::url_mask::{mask_url, mask_urls_in};
 use axum::http;
 use nix::sys::socket::{setsockopt, sockopt};
 use reqwest::{Certificate, Client, ClientBuilder, RequestBuilder, Response, StatusCode};
@@ -152,5 +153,8 @@ pub(crate) async fn udp_from(source: IpAddr, server: SocketAddr) -> io::Result<U
 
 /// Returns the error for a failed request.
 pub(crate) fn failure(server: &str, cause: impl Display) -> ApiError {
-    ApiError::Upstream { message: format!("{server}: {}", one_line(&cause.to_string())) }
+    // The message is logged, stored, and shown to users who may not see secrets.
+    let server = mask_urls_in(&mask_url(server));
+    let cause = one_line(&mask_urls_in(&cause.to_string()));
+    ApiError::Upstream { message: format!("{server}: {cause}") }
 }

@@ -2,6 +2,7 @@
 
 use super::{Actor, AuditEvent};
 use api::types::{AuditEntry, AuditKind};
+use api::url_mask::{mask_url, mask_urls_in};
 use gateway::settings::document;
 use model::Collection;
 use raft_store::{DocKey, Document, DocumentOp, Expect, LEVEL_AUDIT_KINDS, State};
@@ -50,7 +51,7 @@ pub(super) struct AuditDoc {
     outcome: String,
 }
 
-/// Replaces the secrets in `value` with `***`.
+/// Replaces the secrets in `value` with `***`, and masks its URLs.
 fn redact(value: &mut Value) {
     match value {
         Value::Object(fields) => {
@@ -67,7 +68,9 @@ fn redact(value: &mut Value) {
             }
         }
         Value::Array(items) => items.iter_mut().for_each(redact),
-        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
+        // A value that is a URL may contain spaces, at which a URL within a text ends.
+        Value::String(text) => *text = mask_urls_in(&mask_url(text)),
+        Value::Null | Value::Bool(_) | Value::Number(_) => {}
     }
 }
 
@@ -98,10 +101,10 @@ impl AuditDoc {
             request_id: actor.request_id.clone(),
             node: node.to_owned(),
             action: audit.action.to_owned(),
-            object: truncate(&audit.object),
+            object: truncate(&mask_urls_in(&audit.object)),
             before: snapshot(audit.before),
             after: snapshot(audit.after),
-            outcome: truncate(outcome),
+            outcome: truncate(&mask_urls_in(outcome)),
         }
     }
 
@@ -131,7 +134,12 @@ impl AuditDoc {
         document::put_at(collection, key, &self, expect)
     }
 
-    fn entry(self, id: &str, document: &Document) -> AuditEntry {
+    fn entry(mut self, id: &str, document: &Document) -> AuditEntry {
+        // Releases up to 0.4.0 stored whole URLs.
+        redact(&mut self.before);
+        redact(&mut self.after);
+        self.outcome = mask_urls_in(&self.outcome);
+
         let details = format!("{} {}: {}", self.action, self.object, self.outcome);
         AuditEntry {
             id: id.to_owned(),
@@ -206,6 +214,17 @@ mod tests {
         assert!(text.contains("stays") && text.contains("ann") && text.contains('3'), "{text}");
         let long = snapshot(json!({ "x": "y".repeat(10_000) })).to_string();
         assert!(long.len() < 100, "{long}");
+    }
+
+    #[test]
+    fn a_record_stores_no_path_or_query_of_a_url() {
+        let after = json!({ "url": "https://a.example/a T0KEN", "text": "+ url https://b/T0KEN" });
+        let audit = AuditEvent::new("webhook.create", "webhook").after(after);
+        let record = AuditDoc::new(&Actor::system(), "n1", audit, "failed: https://c/?T0KEN: 404");
+        let text = serde_json::to_string(&record).unwrap();
+        assert!(!text.contains("T0KEN"), "{text}");
+        assert_eq!(record.after["url"], "https://a.example/********");
+        assert_eq!(record.outcome, "failed: https://c/********: 404");
     }
 
     #[test]

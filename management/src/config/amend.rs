@@ -8,6 +8,7 @@ use super::stored::{
     self, CANDIDATE, CONFIRM, Candidate, Confirm, candidate, running_tree, unchanged_since,
 };
 use super::tree::{self, Tree};
+use super::urls;
 use crate::audit::Actor;
 use crate::auth::caller::{Meta, Reply};
 use api::ApiError;
@@ -19,6 +20,7 @@ use imbl::ordmap::DiffItem;
 use model::Collection;
 use raft_store::{DocKey, DocumentOp, Expect, State};
 use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::Value;
 use std::sync::Arc;
 
 /// Computes amendments from the current state.
@@ -59,6 +61,19 @@ impl Amendment {
         let mut all = Vec::new();
         compare(before, after, &mut Vec::new(), &mut all);
         all
+    }
+
+    /// Replaces the masked URLs in the new value with the running ones, which the caller has read that way.
+    fn restore_urls(&mut self, running: &Tree) -> Result<(), ApiError> {
+        let Some(value) = &self.value else { return Ok(()) };
+        let mut new = Value::from(value);
+        if urls::has_masked(&new) {
+            let old = running.at(&self.keys).map(Value::from).unwrap_or_default();
+            urls::restore(&self.keys, &mut new, &old)
+                .map_err(|errors| ApiError::Invalid { errors })?;
+            self.value = Some(Tree::from(new));
+        }
+        Ok(())
     }
 
     pub(super) fn apply(&self, tree: &mut Tree) -> Result<(), ApiError> {
@@ -183,10 +198,11 @@ impl ConfigStore {
                 return Ok((empty_response(at.0), Meta::at(at)));
             }
             let subject = store::check_version(&state, RUNNING, actor)?;
-            let amendments = planned.take().map_or_else(|| plan(&state), Ok)?;
+            let mut amendments = planned.take().map_or_else(|| plan(&state), Ok)?;
             let running = running_tree(&state)?;
             let mut tree = running.clone();
-            for amendment in &amendments {
+            for amendment in &mut amendments {
+                amendment.restore_urls(&running)?;
                 amendment.apply(&mut tree)?;
             }
             let expect = unchanged_since(&state, CANDIDATE);

@@ -3,8 +3,9 @@
 //! Responses mask secrets, but some go to a server as they are. A user who could change that server alone would get the
 //! secret, so such a request must contain it again.
 
-use super::secrets::default_at;
+use super::secrets::{self, default_at};
 use super::tree::{self, Tree};
+use super::urls;
 use crate::audit::Actor;
 use api::types::FieldError;
 use api::types::config::path;
@@ -95,7 +96,8 @@ pub(super) fn check(
     ApiError::check(errors(old, new, request))
 }
 
-/// Returns the object for the path `keys` with each masked secret replaced by that in `old`, or by `null`.
+/// Returns the object for the path `keys` with each masked secret or URL replaced by that in `old`. A secret that
+/// `old` lacks becomes `null`.
 ///
 /// # Errors
 /// [`ApiError::Invalid`] if a secret would go to another server.
@@ -110,7 +112,9 @@ pub fn unmasked(
         tree::set(&mut all, keys, object.clone().into()).map_err(crate::errors::internal)?;
         Ok::<_, ApiError>(all)
     };
-    let new = super::secrets::unmasked(keys, request.clone(), old);
+    let mut new = secrets::unmasked(keys, request.clone(), old);
+    urls::restore(&secrets::owned(keys), &mut new, old)
+        .map_err(|errors| ApiError::Invalid { errors })?;
     check(actor, &in_tree(old)?, &in_tree(&new)?, &[request]).map(|()| new)
 }
 

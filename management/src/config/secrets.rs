@@ -1,14 +1,13 @@
 //! Masks configuration secrets in responses, and restores them when a masked tree is sent back.
 
 use super::tree::{Difference, Tree, differences, set};
+use super::urls::{self, UrlVisibility};
 use api::types::config::path;
 use api::types::{Configuration, FieldError};
+use api::url_mask::MASK;
 use serde_json::Value;
 
-/// Placeholder for a secret in every response.
-pub const MASK: &str = "********";
-
-/// Returns the tree with each secret replaced by [`MASK`].
+/// Returns the tree with each secret replaced by [`MASK`], and with its URLs as the current caller may see them.
 #[must_use]
 pub(super) fn mask(tree: &Tree) -> Value {
     mask_at(&[], tree)
@@ -16,15 +15,19 @@ pub(super) fn mask(tree: &Tree) -> Value {
 
 /// Like [`mask`], for the subtree at the path `keys`.
 pub(super) fn mask_at(keys: &[String], value: &Tree) -> Value {
-    let mut masked = Value::from(value);
-    visit(&mut masked, keys, &mut |_, value| *value = Value::from(MASK));
-    masked
+    mask_value(keys, Value::from(value), UrlVisibility::current())
 }
 
-/// Returns the value at the path `keys` with each secret replaced by [`MASK`].
+/// Returns the value at the path `keys` with each secret replaced by [`MASK`], and with its URLs as the current caller
+/// may see them.
 #[must_use]
-pub fn masked(keys: &[&str], mut value: Value) -> Value {
-    visit(&mut value, &owned(keys), &mut |_, value| *value = Value::from(MASK));
+pub fn masked(keys: &[&str], value: Value) -> Value {
+    mask_value(&owned(keys), value, UrlVisibility::current())
+}
+
+pub(super) fn mask_value(keys: &[String], mut value: Value, urls: UrlVisibility) -> Value {
+    visit(&mut value, keys, &mut |_, value| *value = Value::from(MASK));
+    urls.apply(&mut value);
     value
 }
 
@@ -38,11 +41,11 @@ pub(super) fn unmasked(keys: &[&str], mut value: Value, old: &Value) -> Value {
     value
 }
 
-fn owned(keys: &[&str]) -> Vec<String> {
+pub(super) fn owned(keys: &[&str]) -> Vec<String> {
     keys.iter().map(|key| (*key).to_owned()).collect()
 }
 
-/// Replaces each [`MASK`] in `tree` with the secret from `old`, so that a read-modify-write cycle keeps the secrets.
+/// Replaces each [`MASK`] in `tree` with the secret or URL from `old`, so that a read-modify-write cycle keeps them.
 ///
 /// # Errors
 /// The paths at which `old` has no secret.
@@ -52,7 +55,15 @@ pub(super) fn keep(tree: &mut Tree, old: &Tree) -> Result<(), Vec<FieldError>> {
     // Unchanged subtrees still have their secrets.
     for Difference { keys, after, .. } in differences(old, tree) {
         let Some(after) = after else { continue };
-        visit(&mut after.into(), &keys, &mut |keys, value| {
+        let mut after = Value::from(after);
+        if urls::has_masked(&after) {
+            let before = old.at(&keys).map(Value::from).unwrap_or_default();
+            match urls::restore(&keys, &mut after, &before) {
+                Ok(()) => kept.push((keys.clone(), Tree::from(after.clone()))),
+                Err(unknown) => errors.extend(unknown),
+            }
+        }
+        visit(&mut after, &keys, &mut |keys, value| {
             if value.as_str() != Some(MASK) {
                 return;
             }

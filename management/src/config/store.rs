@@ -8,6 +8,7 @@ use super::stored::{
     version,
 };
 use super::tree::Tree;
+use super::urls::UrlVisibility;
 use super::{archive, permissions, secrets, stored, tree};
 use crate::audit::{Actor, AuditEvent, Journal, Write};
 use crate::auth::caller::Meta;
@@ -59,7 +60,8 @@ pub(super) fn masked_changes(before: &Tree, after: &Tree) -> Vec<ConfigChange> {
 
 /// Returns the digest of the masked tree. A digest that covered secrets would allow guessing them.
 pub(super) fn hash(tree: &Tree) -> String {
-    hex::encode(Sha256::digest(secrets::mask(tree).to_string()))
+    let masked = secrets::mask_value(&[], Value::from(tree), UrlVisibility::Masked);
+    hex::encode(Sha256::digest(masked.to_string()))
 }
 
 /// Reads the cluster configuration and proposes changes to it.

@@ -20,6 +20,7 @@ use axum::http::{HeaderValue, Method, Uri, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use management::auth::caller::{Caller, CredentialRef, Identity, Presented};
+use management::config::UrlVisibility;
 use std::collections::{BTreeMap, BTreeSet};
 use utoipa::openapi::OpenApi;
 
@@ -174,7 +175,11 @@ pub(crate) async fn check(State(app): State<App>, request: Request, next: Next) 
     match authorize(rule, &app, &mut parts).await {
         Ok(()) => {
             let stream = parts.extensions.get::<StreamGrant>().cloned();
-            let response = next.run(Request::from_parts(parts, body)).await;
+            let urls = match parts.extensions.get::<Caller>() {
+                Some(caller) => UrlVisibility::of(caller.permissions),
+                None => UrlVisibility::Masked,
+            };
+            let response = urls.scope(next.run(Request::from_parts(parts, body))).await;
             match stream {
                 Some(grant) => grant.limit(response, app.api.clone()),
                 None => response,

@@ -16,7 +16,7 @@ use gateway::settings::certificate::Issued;
 use gateway::settings::running;
 use management::audit::AuditEvent;
 use management::auth::caller::{Caller, Meta};
-use management::config::meta_of_running;
+use management::config::{meta_of_running, shown_url};
 use management::service::Api;
 use management::{addons::acme, addons::dns_provider};
 use serde_json::{Value, json};
@@ -41,7 +41,7 @@ fn account(state: &raft_store::State) -> AcmeAccount {
     let config = &running(state).config.acme;
     let registered = acme::is_registered(state, config);
     AcmeAccount {
-        directory_url: config.directory_url.clone(),
+        directory_url: shown_url(&config.directory_url),
         contact_email: config.contact_email.clone(),
         registered,
     }

@@ -12,6 +12,7 @@ use gateway::settings::running;
 use management::addons::ids::analysis;
 use management::audit::AuditEvent;
 use management::auth::caller::{Caller, Meta};
+use management::config::{shown_url, unmasked_url};
 use management::service::Api;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -71,8 +72,11 @@ pub async fn ai_log(State(api): State<Arc<Api>>, read: Read<NoQuery>) -> ApiResu
 }
 
 /// Returns the provider that a request describes. A stored key goes only to its own endpoint.
-fn provider(config: &AiConfig, request: AiTestRequest) -> Result<AiProviderConfig, ApiError> {
+fn provider(config: &AiConfig, mut request: AiTestRequest) -> Result<AiProviderConfig, ApiError> {
     let stored = config.providers.get(request.provider.as_ref().unwrap_or(&config.active_provider));
+    if let Some(stored) = stored {
+        request.endpoint = request.endpoint.map(|given| unmasked_url(given, &stored.endpoint));
+    }
     let mut provider = stored
         .filter(|stored| request.endpoint.as_ref().is_none_or(|url| *url == stored.endpoint))
         .cloned()
@@ -90,7 +94,10 @@ fn provider(config: &AiConfig, request: AiTestRequest) -> Result<AiProviderConfi
 
 async fn models(provider: AiProviderConfig) -> ApiResult<AiModels> {
     Ok(Enveloped(
-        AiModels { models: analysis::models(&provider).await?, endpoint: provider.endpoint },
+        AiModels {
+            models: analysis::models(&provider).await?,
+            endpoint: shown_url(&provider.endpoint),
+        },
         Meta::default(),
     ))
 }

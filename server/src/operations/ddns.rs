@@ -14,7 +14,7 @@ use axum::http::StatusCode;
 use gateway::settings::running;
 use management::addons::ddns::records::{forget, outcome_of};
 use management::auth::caller::{Caller, Meta};
-use management::config::meta_of_running;
+use management::config::{meta_of_running, shown_url};
 use management::service::Api;
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,8 +43,8 @@ fn polling(state: &raft_store::State) -> DdnsPolling {
     let config = running(state).config.ddns.clone();
     DdnsPolling {
         poll_interval_secs: Some(config.poll_interval_secs),
-        ip_echo_url_v4: Some(config.ip_echo_url_v4),
-        ip_echo_url_v6: Some(config.ip_echo_url_v6),
+        ip_echo_url_v4: Some(shown_url(&config.ip_echo_url_v4)),
+        ip_echo_url_v6: Some(shown_url(&config.ip_echo_url_v6)),
     }
 }
 

@@ -8,12 +8,13 @@ use api::types::webhook::{
     DeadLetterList, DeadLetterQuery, WebhookCreated, WebhookDeleted, WebhookList, WebhookRequest,
 };
 use api::types::{Envelope, ErrorBody, FieldError};
-use api::{ApiError, ReadLevel};
+use api::{ApiError, Permission, ReadLevel};
 use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::sse::{Event, Sse};
 use futures::{Stream, StreamExt as _};
 use management::auth::caller::Caller;
+use management::config::UrlVisibility;
 use management::service::Api;
 use management::subscribers::events;
 use management::subscribers::webhook::Webhooks;
@@ -94,11 +95,18 @@ fn frame(item: &StreamItem) -> Event {
     security(("jwt" = ["webhooks:read"])),
 )]
 pub async fn list_webhooks(
+    caller: Caller,
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
 ) -> ApiResult<WebhookList> {
     let state = api.read(level).await?;
-    let (list, meta) = hooks(&api)?.list(&state);
+    // A webhook has no name, so a program that manages webhooks finds its own by the URL.
+    let urls = if caller.permissions.contains(Permission::WebhooksWrite) {
+        UrlVisibility::Whole
+    } else {
+        UrlVisibility::current()
+    };
+    let (list, meta) = hooks(&api)?.list(&state, urls);
     Ok(Enveloped(list, meta))
 }
 

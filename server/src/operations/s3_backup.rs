@@ -15,7 +15,7 @@ use gateway::settings::running;
 use management::audit::AuditEvent;
 use management::auth::caller::{Caller, Meta};
 use management::cluster::backup;
-use management::config::meta_of_running;
+use management::config::{meta_of_running, shown_url, unmasked_url};
 use management::service::Api;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -30,7 +30,7 @@ fn settings(state: &raft_store::State) -> S3BackupConfig {
     let config = stored(state);
     let [secret_access_key, key] =
         [&config.secret_access_key, &config.key].map(|one| masked(one.as_ref()));
-    S3BackupConfig { secret_access_key, key, ..config }
+    S3BackupConfig { endpoint: shown_url(&config.endpoint), secret_access_key, key, ..config }
 }
 
 /// Show the S3 backup settings
@@ -119,8 +119,9 @@ pub async fn test_s3_backup(
     let stored = stored(&state);
     let given = request.unwrap_or_else(|| stored.clone());
     let secret_access_key = unmasked(given.secret_access_key, stored.secret_access_key.as_ref());
+    let endpoint = unmasked_url(given.endpoint, &stored.endpoint);
     // The test needs no encryption key.
-    let config = S3BackupConfig { secret_access_key, enabled: false, key: None, ..given };
+    let config = S3BackupConfig { endpoint, secret_access_key, enabled: false, key: None, ..given };
     let audit = AuditEvent::new("s3_backup.test", "s3_backup");
     let after = json!({ "endpoint": config.url().map(String::from), "bucket": config.bucket });
     let result = api.audited(&(&caller).into(), audit, after, backup::test(&config)).await?;

@@ -13,6 +13,7 @@ use api::types::service::{
     NodeServices, ServiceInfo, ServiceList, ServiceLog, ServiceLogQuery, ServiceSwitched,
 };
 use api::types::{Envelope, ErrorBody};
+use api::url_mask::mask_urls_in;
 use axum::extract::State;
 use futures::future::join_all;
 use gateway::peer::{PeerRequest, Request, request};
@@ -20,7 +21,7 @@ use gateway::services::{DAEMONS, Daemon, has_managed_services};
 use management::audit::AuditEvent;
 use management::auth::caller::{Caller, Meta};
 use management::cluster::switchover::STATUS_TIMEOUT;
-use management::config::MASK;
+use management::config::{MASK, UrlVisibility};
 use management::service::Api;
 use model::Secret;
 use model::{Node, NodeRole};
@@ -177,11 +178,22 @@ pub(super) async fn log(
     }
     let count = usize::try_from(query.lines.unwrap_or(ServiceLogQuery::LINES_DEFAULT));
     let search = query.search.unwrap_or_default().to_lowercase();
-    let is_wanted = |line: &str| line.to_lowercase().contains(&search);
+    let urls = UrlVisibility::current();
+    // The search must not see more than the caller, who could otherwise guess a URL letter by letter.
+    let is_wanted = |line: &str| shown_line(line, urls).to_lowercase().contains(&search);
     let lines = member.services.log(daemon.name, count.unwrap_or(usize::MAX), is_wanted).await;
     let lines = lines.map_err(|error| ApiError::conflict(error.to_string()))?;
+    let lines: Vec<String> = lines.iter().map(|line| shown_line(line, urls)).collect();
     let node = api.process.config.name.clone();
     Ok(Enveloped(ServiceLog { node, count: lines.len(), lines }, Meta::default()))
+}
+
+/// Returns what a caller may see of a line of a service's log, which may quote the URLs in its configuration.
+fn shown_line(line: &str, urls: UrlVisibility) -> String {
+    match urls {
+        UrlVisibility::Whole => line.to_owned(),
+        UrlVisibility::Masked => mask_urls_in(line),
+    }
 }
 
 /// List managed services

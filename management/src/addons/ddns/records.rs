@@ -6,6 +6,7 @@ use crate::outbound::{HttpError, fetch, web_client};
 use api::ApiError;
 use api::types::config::{DdnsConfig, DdnsRecordConfig, DdnsSource, DnsProviderConfig};
 use api::types::ddns::DdnsOutcome;
+use api::url_mask::mask_url;
 use dataplane::Interfaces;
 use gateway::clock;
 use gateway::context::NodeContext;
@@ -80,7 +81,7 @@ async fn address(
     };
     let found = found.into_iter().find(|address| address.is_ipv4() == is_v4);
     found.ok_or_else(|| RecordError::NoAddress {
-        origin: origin.to_owned(),
+        origin: mask_url(origin),
         version: if is_v4 { 4 } else { 6 },
     })
 }

@@ -1,5 +1,6 @@
 //! Logs once when trace export starts to fail, and once when it recovers.
 
+use api::url_mask::mask_url;
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::error::OTelSdkResult;
 use opentelemetry_sdk::trace::{SpanData, SpanExporter};
@@ -17,7 +18,7 @@ pub(super) struct LoggingExporter<E> {
 
 impl<E> LoggingExporter<E> {
     pub(super) fn new(exporter: E, url: &str) -> Self {
-        Self { exporter, url: url.to_owned(), is_failing: AtomicBool::new(false) }
+        Self { exporter, url: mask_url(url), is_failing: AtomicBool::new(false) }
     }
 }
 

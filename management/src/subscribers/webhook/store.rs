@@ -3,6 +3,7 @@
 use crate::audit::{Actor, AuditEvent, Journal, Write};
 use crate::auth::caller::Meta;
 use crate::cluster::version::Subject;
+use crate::config::UrlVisibility;
 use api::ApiError;
 use api::types::event::{EventId, EventKind, SubscriberEvent};
 use api::types::webhook::{
@@ -111,7 +112,7 @@ impl Webhooks {
     }
 
     /// Returns all webhooks.
-    pub fn list(&self, state: &State) -> (WebhookList, Meta) {
+    pub fn list(&self, state: &State, urls: UrlVisibility) -> (WebhookList, Meta) {
         let mut dead: BTreeMap<String, usize> = BTreeMap::new();
         for (_, document) in state.documents(Collection::WebhookDeadLetter) {
             if let Ok(letter) = decoded::<StoredDeadLetter>(&document.value) {
@@ -122,7 +123,7 @@ impl Webhooks {
             dead_letters: dead.get(&id).copied().unwrap_or_default(),
             revision: state.document(Collection::Webhook, &id).map_or(Revision(0), |d| d.modified),
             id,
-            url: hook.url,
+            url: urls.show(&hook.url),
             events: hook.events,
             created_by: hook.created_by,
             created_at: hook.created_ms / 1000,

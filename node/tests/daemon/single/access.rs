@@ -6,6 +6,7 @@ mod permissions;
 mod retention;
 mod tls;
 mod tokens;
+mod urls;
 mod users;
 
 use crate::support::ports::free;

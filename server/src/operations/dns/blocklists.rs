@@ -18,7 +18,7 @@ use axum::http::StatusCode;
 use futures::future::join_all;
 use management::addons::blocklists::{ListState, refresh, state_of};
 use management::auth::caller::{Caller, Meta};
-use management::config::{Amendment, meta_of_running};
+use management::config::{Amendment, meta_of_running, shown_url};
 use management::service::Api;
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -35,7 +35,7 @@ fn to_info(id: &str, config: BlocklistConfig, status: ListState) -> Blocklist {
     let is_downloaded = status.updated_at > 0;
     Blocklist {
         id: id.to_owned(),
-        config,
+        config: BlocklistConfig { url: shown_url(&config.url), ..config },
         last_updated: is_downloaded.then_some(status.updated_at),
         last_sha256: is_downloaded.then_some(status.sha256),
         rule_count: status.names,
