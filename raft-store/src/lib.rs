@@ -7,6 +7,8 @@ mod change;
 mod command;
 mod fatal;
 pub mod files;
+#[cfg(test)]
+mod generator;
 mod identity;
 mod log;
 mod metrics;

@@ -7,4 +7,4 @@
     reason = "generated code: its documentation is the .proto file"
 )]
 
-include!(concat!(env!("OUT_DIR"), "/tandem.store.v1.rs"));
+include!("../../proto/generated/tandem.store.v1.rs");

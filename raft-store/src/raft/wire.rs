@@ -18,7 +18,7 @@ pub(crate) mod proto {
         reason = "generated code: its documentation is the .proto file"
     )]
 
-    tonic::include_proto!("tandem.raft.v1");
+    include!("../../proto/generated/tandem.raft.v1.rs");
 }
 
 type StreamResult = Result<Option<LogId>, StreamAppendError<super::TypeConfig>>;
