@@ -57,12 +57,14 @@ Exit codes:
   6  rejected: the request is invalid or conflicts with the current state
   7  timeout: a change may or may not have been applied";
 
-/// The version and commit of this build.
-pub(crate) const VERSION: &str = build_info::version!();
+/// Returns the command line of a build with this version.
+pub(crate) fn command(version: &'static str) -> clap::Command {
+    <Cli as clap::CommandFactory>::command().version(version)
+}
 
 /// Manage a Tandem BNG cluster.
 #[derive(Parser)]
-#[command(name = "bngctl", version = VERSION, after_help = AFTER_HELP, max_term_width = 100)]
+#[command(name = "bngctl", after_help = AFTER_HELP, max_term_width = 100)]
 pub(crate) struct Cli {
     #[command(flatten)]
     pub(crate) global: Global,

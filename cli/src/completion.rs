@@ -1,12 +1,12 @@
 //! Shell completion. The shell calls `bngctl` for each Tab, so names can come from the cluster.
 
-use crate::args::Cli;
+use crate::args::{self, Cli};
 use crate::error::CliError;
 use crate::global::Global;
 use crate::{login, output};
 use api::ReadLevel;
 use api::types::local_user::LocalUserQuery;
-use clap::{Arg, Command, CommandFactory as _, Parser as _};
+use clap::{Arg, Command, Parser as _};
 use clap_complete::env::Shells;
 use clap_complete::{ArgValueCompleter, CompleteEnv, CompletionCandidate, Shell};
 use std::ffi::OsStr;
@@ -124,9 +124,9 @@ fn with_names(command: Command, family: &str) -> Command {
 }
 
 /// If a shell asks for completions, prints them and exits. Must run before any thread starts.
-pub(crate) fn answer_shell() {
+pub(crate) fn answer_shell(version: &'static str) {
     let command = || {
-        Cli::command().mut_subcommands(|family| {
+        args::command(version).mut_subcommands(|family| {
             let name = family.get_name().to_owned();
             with_names(family, &name)
         })

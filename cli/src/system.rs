@@ -1,15 +1,14 @@
 //! `bngctl version` and man pages.
 
-use crate::args::{Cli, VERSION};
+use crate::args;
 use crate::error::CliError;
 use crate::global::Global;
 use crate::output;
-use clap::CommandFactory;
 use std::path::Path;
 
-pub(crate) async fn version(global: &Global) -> Result<(), CliError> {
+pub(crate) async fn version(global: &Global, version: &str) -> Result<(), CliError> {
     if !global.json {
-        output::line(format!("bngctl {VERSION}"))?;
+        output::line(format!("bngctl {version}"))?;
     }
     let answer = global.client()?.version().await?;
     output::answer(global.json, &answer, |v| {
@@ -18,6 +17,6 @@ pub(crate) async fn version(global: &Global) -> Result<(), CliError> {
 }
 
 /// Writes one man page for `bngctl` and one for each command.
-pub(crate) fn man(dir: &Path) -> Result<(), CliError> {
-    clap_mangen::generate_to(Cli::command(), dir).map_err(|e| CliError::file(dir, e))
+pub(crate) fn man(dir: &Path, version: &'static str) -> Result<(), CliError> {
+    clap_mangen::generate_to(args::command(version), dir).map_err(|e| CliError::file(dir, e))
 }
