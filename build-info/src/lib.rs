@@ -26,10 +26,36 @@ pub fn version(_: TokenStream) -> TokenStream {
     })
 }
 
+/// Expands to the time of the source in Unix seconds, an `Option<u64>`: `SOURCE_DATE_EPOCH`, or else the time of `HEAD`.
+///
+/// The macro asks git itself, because setting that variable for each commit would compile the C libraries again.
+#[proc_macro]
+pub fn source_date_s(_: TokenStream) -> TokenStream {
+    let given = env::var("SOURCE_DATE_EPOCH").ok();
+    let date = given.or_else(|| commit_time(&workspace_root()));
+    let date_s = date.and_then(|date| date.parse::<u64>().ok());
+    expand(|_| format!("const _: Option<&str> = option_env!(\"SOURCE_DATE_EPOCH\"); {date_s:?}"))
+}
+
+fn workspace_root() -> PathBuf {
+    PathBuf::from(env::var_os("CARGO_MANIFEST_DIR").unwrap_or_default()).join("..")
+}
+
+/// Whether `root` is a git checkout. An archive may be unpacked inside another repository.
+fn is_checkout(root: &Path) -> bool {
+    root.join(".git").exists()
+}
+
+fn commit_time(root: &Path) -> Option<String> {
+    if !is_checkout(root) {
+        return None;
+    }
+    git(root, &["log", "-1", "--format=%ct"])
+}
+
 /// Returns a block whose value is `expression`, and whose unused constants tell cargo when to compile it again.
 fn expand(expression: impl Fn(Option<&str>) -> String) -> TokenStream {
-    let package = PathBuf::from(env::var_os("CARGO_MANIFEST_DIR").unwrap_or_default());
-    let code = match Source::find(&package.join(".."), env::var("TANDEM_COMMIT").ok()) {
+    let code = match Source::find(&workspace_root(), env::var("TANDEM_COMMIT").ok()) {
         Ok(source) => {
             let mut code = "const _: Option<&str> = option_env!(\"TANDEM_COMMIT\");".to_owned();
             for file in source.files.iter().filter_map(|file| file.to_str()) {
@@ -60,8 +86,7 @@ impl Source {
             }
             return Ok(Self { commit: Some(commit), files: Vec::new() });
         }
-        // An archive may be unpacked inside another repository.
-        if !root.join(".git").exists() {
+        if !is_checkout(root) {
             return Ok(Self::default());
         }
         // A packed branch has no file of its own, and the reflog can be turned off.
@@ -128,6 +153,8 @@ mod tests {
         let commit = |given: &str| Source::find(&archive, Some(given.into())).map(|s| s.commit);
         assert_eq!(Source::find(&archive, None), Ok(Source::default()));
         assert_eq!(commit(""), Ok(None));
+        assert_eq!(commit_time(&archive), None);
+        assert!(commit_time(dir.path()).unwrap().parse::<u64>().is_ok());
         assert_eq!(commit("820656aa"), Ok(Some("820656aa".into())));
         assert!(commit("a\"b").unwrap_err().contains("letters and digits"));
     }

@@ -88,7 +88,7 @@ const EXIT_NO_PERMISSION: u8 = 77;
 const EXIT_CONFIG: u8 = 78;
 
 fn main() -> ExitCode {
-    let source_date_s = option_env!("SOURCE_DATE_EPOCH").and_then(|date| date.parse().ok());
+    let source_date_s = build_info::source_date_s!();
     BuildInfo { commit: build_info::commit!(), source_date_s }.install();
     if std::fs::read("/proc/self/comm").is_ok_and(|name| name == b"exe\n") {
         // After `restart`. Tools such as `pgrep` look for this name.

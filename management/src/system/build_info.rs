@@ -9,7 +9,7 @@ static CURRENT: OnceLock<BuildInfo> = OnceLock::new();
 pub struct BuildInfo {
     /// Abbreviated hash.
     pub commit: Option<&'static str>,
-    /// Time of the last source change in Unix seconds. Only the build of a package sets it.
+    /// Time of the last source change in Unix seconds.
     pub source_date_s: Option<u64>,
 }
 
