@@ -14,6 +14,7 @@ mod link;
 pub(crate) mod loader;
 pub(crate) mod map;
 pub(crate) mod nat_networks;
+pub(crate) mod objects;
 pub(crate) mod policing;
 pub(crate) mod prefixes;
 pub(crate) mod rate;

@@ -579,7 +579,7 @@ async fn open_empty_rules(nft: &Nft, cfg: &Config) -> Result<(), DataplaneError>
         remote: &RemoteSubscribers::default(),
         services: &Services::default(),
         has_vpn_group: false,
-        endpoints: &BTreeMap::new(),
+        endpoints: &BTreeSet::new(),
         isolate_nat: false,
     };
     nft.open(cfg, &BTreeMap::new(), empty, None).await

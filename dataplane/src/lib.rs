@@ -33,6 +33,7 @@ pub use config::{
 };
 pub use ebpf::capture::{CaptureHost, CapturedFrame};
 pub use ebpf::fence_view::FenceView;
+pub use ebpf::objects::use_ebpf_objects;
 pub use ebpf::policing::{ControlKind, ControlLimits, PolicedLine};
 pub use ebpf::sampling::{Sample, SampledFlow};
 pub use error::DataplaneError;

@@ -45,6 +45,9 @@ pub struct ForwardArgs {
     /// Run only the rows whose name contains this word, such as `busy`, and those that measure reception.
     #[arg(long, value_name = "WORD")]
     pub only: Option<String>,
+    /// Load the eBPF objects in this directory instead of the built-in ones.
+    #[arg(long, value_name = "DIR")]
+    pub ebpf: Option<std::path::PathBuf>,
     /// Print a final line of JSON.
     #[arg(long)]
     pub json: bool,
@@ -190,6 +193,9 @@ pub fn run(args: &ForwardArgs) -> Result<()> {
     let most = Subscriber::MAX;
     let are_valid = [args.subscribers, args.provider].iter().all(|n| (2..=most).contains(n));
     ensure!(are_valid, "--subscribers and --provider must be between 2 and {most}");
+    if let Some(dir) = &args.ebpf {
+        dataplane::use_ebpf_objects(dir).with_context(|| format!("--ebpf {}", dir.display()))?;
+    }
     let report = measure(args)?;
     if args.json {
         println!("{}", serde_json::to_string(&report)?);

@@ -23,6 +23,9 @@ pub struct KernelArgs {
     /// The test binary built by cargo.
     #[arg(long)]
     pub tests: PathBuf,
+    /// Load the eBPF objects in this directory instead of those in the test binary.
+    #[arg(long, value_name = "DIR")]
+    pub ebpf: Option<PathBuf>,
     /// Only tests with this in their name.
     pub filter: Option<String>,
     /// Print only a final line of JSON.
@@ -85,7 +88,10 @@ pub(crate) fn command_line(tests: &Path, filter: &str) -> Result<String> {
 
 async fn in_guest(dir: &Path, args: &KernelArgs) -> Result<String> {
     let filter = args.filter.as_deref().unwrap_or_default();
-    let script = command_line(&args.tests, filter)?;
+    let mut script = command_line(&args.tests, filter)?;
+    if let Some(dir) = &args.ebpf {
+        script = format!("TANDEM_EBPF_DIR={HOST}{} {script}", dir.canonicalize()?.display());
+    }
     let machine = Machine {
         dir,
         memory_mib: MEMORY_MIB,

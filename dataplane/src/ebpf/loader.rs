@@ -26,7 +26,7 @@ use aya::maps::lpm_trie::LpmTrie;
 use aya::maps::{Array, HashMap, Map, MapData, MapError, PerCpuArray, PerCpuHashMap, RingBuf};
 use aya::programs::tc::{NlOptions, SchedClassifierLink, TcAttachOptions, TcHandle};
 use aya::programs::{Program, ProgramError, SchedClassifier, TcAttachType, tc};
-use aya::{Ebpf, EbpfLoader, Pod, include_bytes_aligned};
+use aya::{Ebpf, EbpfLoader, Pod};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
@@ -55,8 +55,6 @@ const HAS_BANS: &str = ".data.has_bans";
 /// The sizes of a CPU's route caches, as in `bpf/routes.h`.
 const ROUTES4_BITS: u32 = 14;
 const ROUTES6_BITS: u32 = 12;
-
-pub(super) static OBJECT: &[u8] = include_bytes_aligned!(concat!(env!("OUT_DIR"), "/tandem.bpf.o"));
 
 /// The eBPF maps, either reused from a previous process or new.
 pub(crate) struct Maps {
@@ -214,7 +212,7 @@ fn load_programs(pins: &Path, flows: u32) -> Result<Ebpf, DataplaneError> {
         .map_max_entries("limit_views", present_cpus * shared_limits::VIEWS_PER_CPU)
         .map_max_entries("flow_table", flows)
         .override_global("cache_sets", &sets, true)
-        .load(OBJECT)
+        .load(&super::objects::in_use().tandem)
         .map_err(|e| load_error(&e))?;
     for name in TC_PROGRAMS {
         let tc: &mut SchedClassifier = program(&mut ebpf, name)?;

@@ -60,7 +60,8 @@ fn deepest_chain(program: &[bpf_insn], start: usize) -> Vec<u32> {
 #[test]
 fn every_program_leaves_room_on_the_stack() {
     let mut deepest_bytes = 0;
-    for object in [super::loader::OBJECT, super::trace::OBJECT] {
+    let objects = super::objects::in_use();
+    for object in [&objects.tandem, &objects.trace] {
         let mut object = Object::parse(object).unwrap();
         let sections = object.functions.keys().map(|(section, _)| *section).collect();
         object.relocate_calls(&sections).unwrap();
@@ -79,7 +80,7 @@ fn every_program_leaves_room_on_the_stack() {
 
 #[test]
 fn every_program_uses_at_most_64_maps() {
-    let mut object = Object::parse(super::loader::OBJECT).unwrap();
+    let mut object = Object::parse(&super::objects::in_use().tandem).unwrap();
     let sections = object.functions.keys().map(|(section, _)| *section).collect();
     let maps = std::mem::take(&mut object.maps);
     let numbered = maps.iter().zip(1..).map(|((name, map), fd)| (name.as_str(), fd, map));

@@ -8,9 +8,7 @@ use crate::interfaces::devices::Devices;
 use aya::maps::{Array, HashMap, Map, MapData};
 use aya::programs::BtfTracePoint;
 use aya::programs::links::FdLink;
-use aya::{Btf, Ebpf, EbpfLoader, include_bytes_aligned};
-
-pub(super) static OBJECT: &[u8] = include_bytes_aligned!(concat!(env!("OUT_DIR"), "/trace.bpf.o"));
+use aya::{Btf, Ebpf, EbpfLoader};
 
 /// The tracepoints at which frames are lost. Each program has the name of its tracepoint.
 const LOSSES: [&str; 7] = [
@@ -70,7 +68,7 @@ impl Programs {
             .default_map_pin_directory(&self.pins)
             .override_global("net_cookie", &cookie, true)
             .override_global("queue_ids", &queue_ids, true)
-            .load(OBJECT)
+            .load(&super::objects::in_use().trace)
             .map_err(|e| failed(&e))?;
         let mut billing = None;
         for name in LOSSES.into_iter().chain(has_queues.then_some(BILLING)) {

@@ -16,7 +16,7 @@ use std::net::Ipv4Addr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::process::Command;
-use std::sync::{LazyLock, Mutex, PoisonError};
+use std::sync::{LazyLock, Mutex, Once, PoisonError};
 use std::time::Duration;
 
 use crate::frame::{Encap, Udp, read_udp};
@@ -43,6 +43,16 @@ static HAS_NFTABLES: LazyLock<bool> = LazyLock::new(|| {
     let probe = Command::new("unshare").args(["--net", "nft", "add table inet probe"]).output();
     probe.is_ok_and(|out| out.status.success())
 });
+
+/// Uses the eBPF objects in `TANDEM_EBPF_DIR`, if it is set. `cargo xtask kernel` sets it after an edit of only those.
+fn choose_ebpf_objects() {
+    static CHOSEN: Once = Once::new();
+    CHOSEN.call_once(|| {
+        if let Some(dir) = std::env::var_os("TANDEM_EBPF_DIR") {
+            dataplane::use_ebpf_objects(dir.as_ref()).unwrap();
+        }
+    });
+}
 
 /// Whether the kernel has the BTF that tracepoint programs need.
 pub(crate) fn can_trace() -> bool {
@@ -129,6 +139,7 @@ impl Names {
         if !nix::unistd::geteuid().is_root() {
             return Err("not root".to_owned());
         }
+        choose_ebpf_objects();
         let part = |what: &str| format!("tdp-{}-{test}-{what}", std::process::id());
         let names = Self {
             client: part("c"),

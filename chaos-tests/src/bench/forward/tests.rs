@@ -14,6 +14,7 @@ fn long_run_every_gateway_forwards_every_packet_both_ways() {
         provider: 300,
         routes: 0,
         only: None,
+        ebpf: None,
         json: true,
     };
     // Use a separate thread, because `measure` changes its namespaces.
@@ -37,6 +38,7 @@ fn a_word_selects_its_rows_and_those_for_reception() {
             provider: 2,
             routes: 0,
             only,
+            ebpf: None,
             json: false,
         };
         selected(&args).map(|rows| rows.iter().map(|row| row.name).collect::<Vec<_>>())
@@ -57,6 +59,7 @@ fn more_new_flows_than_ports_are_refused_at_the_start() {
         provider: 2,
         routes: 0,
         only: Some(only.to_owned()),
+        ebpf: None,
         json: false,
     };
     let error = selected(&args(100, "new flows")).unwrap_err().to_string();
