@@ -150,6 +150,13 @@ mod tests {
     use super::*;
     use dataplane::SampledFlow;
 
+    /// Returns the source ports of the flows from 100.64.0.1 to 192.0.2.1 in a datagram. The ports follow the addresses.
+    fn source_ports(datagram: &[u8]) -> impl Iterator<Item = u16> {
+        let records = datagram.windows(10);
+        let records = records.filter(|record| record.starts_with(&[100, 64, 0, 1, 192, 0, 2, 1]));
+        records.map(|record| u16::from_be_bytes([record[8], record[9]]))
+    }
+
     #[tokio::test]
     async fn exports_of_several_bursts_are_queued_at_once_and_arrive_whole() {
         const FLOWS: u16 = 1000;
@@ -177,12 +184,18 @@ mod tests {
         sender.queue(flows.clone()).await.unwrap();
         sender.queue(flows).await.unwrap();
         assert_eq!(sender.progress.borrow().status.datagrams, 0, "the reader has not waited");
+        let mut ports = Vec::new();
         let receive = async {
             for _ in 0..datagrams {
-                collector.recv(&mut [0; 1500]).await.unwrap();
+                let mut datagram = [0; 1500];
+                let length = collector.recv(&mut datagram).await.unwrap();
+                ports.extend(source_ports(&datagram[..length]));
             }
         };
         tokio::time::timeout(Duration::from_secs(60), receive).await.unwrap();
+        ports.sort_unstable();
+        let each_twice: Vec<u16> = (0..FLOWS).flat_map(|port| [port, port]).collect();
+        assert_eq!(ports, each_twice);
         let status = sender.finish().await.status;
         assert_eq!(
             (status.datagrams, status.records, status.errors),

@@ -10,14 +10,8 @@ const VOLATILE_SECTIONS: [u32; 7] = [1, 12, 50, 150, 151, 152, 240];
 /// The section of documents, which are compared by collection instead.
 const DOCUMENTS_SECTION: u32 = 13;
 /// Collections that change on their own: refusals are audited, and webhooks are delivered in the background.
-const VOLATILE_COLLECTIONS: [Collection; 6] = [
-    Collection::AuditChange,
-    Collection::AuditSubscriber,
-    Collection::AuditLookup,
-    Collection::AuditRefused,
-    Collection::WebhookCursor,
-    Collection::WebhookDeadLetter,
-];
+const VOLATILE_COLLECTIONS: [Collection; 3] =
+    [Collection::AuditRefused, Collection::WebhookCursor, Collection::WebhookDeadLetter];
 /// The documents that the leader writes by a timer: the members' clocks, and the assignment log's limits in effect.
 const PERIODIC: [(Collection, &str); 3] = [
     (Collection::Setting, "clock"),
@@ -31,6 +25,15 @@ fn is_volatile(collection: Collection, key: &str) -> bool {
     let prefixes = ["blocklist/", "blocklist-state/", "acme-progress/"];
     let is_deleted_later = prefixes.iter().any(|prefix| key.starts_with(prefix));
     PERIODIC.contains(&(collection, key)) || (collection == Collection::Config && is_deleted_later)
+}
+
+/// Returns whether this is the audit record that precedes an operation, such as a failover, which may then be refused.
+fn is_announcement(collection: Collection, document: &raft_store::Document) -> bool {
+    if !collection.label().starts_with("audit") {
+        return false;
+    }
+    let record: serde_json::Value = serde_json::from_slice(&document.value).unwrap();
+    record["outcome"] == "requested"
 }
 
 /// The replicated state without its volatile parts.
@@ -53,6 +56,7 @@ impl StateSnapshot {
         let documents = stable.flat_map(|collection| {
             let all = state.documents(collection);
             let all = all.filter(move |(key, _)| !is_volatile(collection, key));
+            let all = all.filter(move |(_, document)| !is_announcement(collection, document));
             all.map(move |(key, document)| ((collection, key.to_owned()), document.clone()))
         });
         Self { sections, documents: documents.collect() }

@@ -3,8 +3,9 @@
 use super::*;
 use crate::support::snapshot::StateSnapshot;
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-/// Returns the number of changes in the audit log, which a [`StateSnapshot`] leaves out.
+/// Returns the number of changes in the audit log, with the requested ones that a [`StateSnapshot`] leaves out.
 fn recorded_changes(node: &Node) -> usize {
     node.state().documents(model::Collection::AuditChange).count()
 }
@@ -210,12 +211,20 @@ async fn writes_to_sessions_and_cluster_are_recorded_too() {
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_valid_logins_do_not_cause_a_lockout() {
     let node = Node::new(0).await;
-    // A slow machine turns some away as overloaded, which must not count as a failure either.
-    let status = async |user: &str, password: &str| loop {
-        let reply = node.login_as(user, password).await;
-        if reply.json["code"] != "overloaded" {
-            break reply.status.as_u16();
+    // A login is turned away as overloaded only after it has waited this long for its turn at the password hash. That
+    // happens on a slow machine, and must not count as a failure either.
+    const WAIT_MIN: Duration = Duration::from_secs(5);
+    const ATTEMPTS: usize = 10;
+    let status = async |user: &str, password: &str| {
+        for _ in 0..ATTEMPTS {
+            let sent = tokio::time::Instant::now();
+            let reply = node.login_as(user, password).await;
+            if reply.json["code"] != "overloaded" {
+                return reply.status.as_u16();
+            }
+            assert!(sent.elapsed() >= WAIT_MIN, "turned away after {:?}", sent.elapsed());
         }
+        panic!("turned away {ATTEMPTS} times");
     };
     let statuses = async |user: &str, password: &str| {
         BTreeSet::from_iter(
