@@ -8,6 +8,7 @@ use crate::access::checks::until;
 use crate::lab::cluster::{Cluster, NodeName, Profile, Settings, eventually, user_name};
 use crate::lab::faults::Fault;
 use crate::lab::freeradius::{FreeRadius, radclient};
+use crate::lab::outcome::end_check;
 use crate::lab::subscribers::{AuthMode, Mark, Plan, Subscribers};
 use crate::lab::topology::{self, Topology, mgmt};
 use crate::scenario::{DATA_NODES, judge, spinner};
@@ -147,7 +148,7 @@ impl Run {
 
     /// Records the result of a check.
     fn note(&mut self, what: &'static str, outcome: Result<()>) {
-        let error = outcome.err().map(|error| format!("{error:#}"));
+        let error = end_check(outcome).err().map(|error| format!("{error:#}"));
         if !self.quiet {
             println!("{what:<70} {}", error.as_deref().unwrap_or("ok"));
         }

@@ -19,6 +19,7 @@ mod report;
 pub use nemesis::FaultKind;
 
 use crate::lab::cluster::{NodeName, Settings, pause};
+use crate::lab::outcome::{Spoiled, note_violation};
 use crate::lab::stalls::Stalls;
 use crate::lab::subscribers::{Mark, Plan};
 use crate::scenario::Lab;
@@ -135,6 +136,11 @@ pub async fn run(args: ChaosArgs) -> Result<()> {
     if let Err(error) = outcome {
         eprintln!("chaos: seed {seed}: {error:#}\n{}", run.timeline);
         println!("{line}");
+        // The deadlines already allow for stalls, and the invariants must hold during them.
+        if error.is::<Spoiled>() {
+            return Err(error.context(format!("seed {seed}")));
+        }
+        note_violation();
         bail!("violation with seed {seed}: {error:#}");
     }
     drop(run);

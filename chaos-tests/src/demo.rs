@@ -6,7 +6,9 @@ use crate::counters::Watch;
 use crate::lab::cluster::{GROUP, Profile, Settings};
 
 use crate::lab::faults::Fault;
+use crate::lab::outcome::measured_during;
 use crate::lab::probe::{Losses, Percentiles};
+use crate::lab::stalls::Stalls;
 use crate::lab::subscribers::Plan;
 use crate::lab::topology::{Topology, mgmt};
 use crate::scenario::{DATA_NODES, Lab, Measured, cluster_table};
@@ -63,6 +65,7 @@ pub async fn run(args: DemoArgs) -> Result<Option<Lab>> {
     let owner = lab.cluster.owner().await?;
     let counters = Watch::start(&lab).await?;
     counters.wait_replicated(&lab).await?;
+    let stalls = Stalls::watch();
     let before = counters.snapshot(&lab).await?;
     print(format!(
         "killing the active node, {owner}, with SIGKILL while all sessions carry traffic ..."
@@ -100,13 +103,19 @@ pub async fn run(args: DemoArgs) -> Result<Option<Lab>> {
     }
     ensure!(kept == total, "{} of {total} sessions were lost or had to reconnect", total - kept);
     ensure!(owners == 1, "{owners} nodes sent from the virtual MAC at the same time");
-    let bound = Watch::between_reports(&lab);
+    let counted = check_counted(missing_kill, missing_planned, Watch::between_reports(&lab));
+    measured_during(&stalls, counted)?;
+    Ok(args.keep.then_some(lab))
+}
+
+/// A kill may lose the counts since the last report, and a planned failover none.
+fn check_counted(missing_kill: u64, missing_planned: u64, bound: u64) -> Result<()> {
     ensure!(
         missing_kill <= bound,
         "{missing_kill} packets uncounted after the kill, at most {bound}"
     );
     ensure!(missing_planned == 0, "{missing_planned} packets uncounted after the planned failover");
-    Ok(args.keep.then_some(lab))
+    Ok(())
 }
 
 fn report(print: &impl Fn(String), name: &str, m: &Measured) {

@@ -23,7 +23,7 @@ pub mod keepalived;
 pub mod loss;
 pub mod machine;
 pub mod netns;
-pub mod probe;
+pub mod outcome;
 pub(crate) mod qemu;
 pub mod quorum_faults;
 pub mod silence;

@@ -8,6 +8,7 @@ mod firewall;
 
 use crate::lab::cluster::{Cluster, NodeName, Profile, Settings, eventually, pause};
 use crate::lab::faults::Fault;
+use crate::lab::outcome::end_check;
 use crate::lab::topology::Topology;
 use crate::lab::wire::Watcher;
 use crate::scenario::{DATA_NODES, judge, spinner};
@@ -302,6 +303,7 @@ impl Run {
     }
 
     fn row(&mut self, what: &'static str, after: bool, outcome: Result<()>) {
+        let outcome = end_check(outcome);
         let cell = Some(outcome.map_or_else(|error| format!("{error:#}"), |()| "ok".to_owned()));
         match self.rows.iter_mut().find(|row| row.what == what) {
             Some(row) if after => row.after = cell,

@@ -7,6 +7,7 @@ use crate::lab::cluster::{
 };
 use crate::lab::faults::Fault;
 use crate::lab::freeradius::{FreeRadius, missing, radclient};
+use crate::lab::outcome::end_check;
 use crate::lab::topology::Topology;
 use crate::scenario::{DATA_NODES, judge, spinner};
 use anyhow::{Context as _, Result, ensure};
@@ -114,7 +115,7 @@ impl Run {
 
     /// Records the result of a check.
     fn note(&mut self, what: &str, when: &str, outcome: Result<()>) {
-        let error = outcome.err().map(|error| format!("{error:#}"));
+        let error = end_check(outcome).err().map(|error| format!("{error:#}"));
         let what = format!("{what}, {when}");
         if !self.quiet {
             println!("{what:<60} {}", error.as_deref().unwrap_or("ok"));

@@ -3,6 +3,7 @@
 pub use crate::lab::cluster::DATA_NODES;
 use crate::lab::cluster::{Cluster, NodeName, Settings, eventually, pause};
 use crate::lab::faults::Fault;
+use crate::lab::outcome::end_check;
 use crate::lab::probe::{Gap, Percentiles};
 use crate::lab::subscribers::{Kept, Plan, Subscribers};
 use crate::lab::wire::Watcher;
@@ -140,7 +141,7 @@ impl Lab {
         bar.finish_with_message("up");
         self.subscribers.probe(true);
         self.wait_ready(Duration::from_secs(20)).await?;
-        self.flowing(boottime_now()).await
+        end_check(self.flowing(boottime_now()).await)
     }
 
     /// Waits until every probed session has carried traffic in both directions after `since`.
@@ -225,7 +226,7 @@ impl Lab {
         let recovery = boottime_now().since(healed_at);
         self.probe_all().await?;
         let kept = self.subscribers.kept(&mark);
-        Ok(Measured { node, led, up, down, kept, recovery })
+        end_check(Ok(Measured { node, led, up, down, kept, recovery }))
     }
 
     async fn changed_owner(&self, from: NodeName, within: Duration) -> Result<NodeName> {

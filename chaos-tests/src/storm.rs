@@ -4,8 +4,8 @@
 mod flood;
 
 use crate::lab::cluster::{DATA_NODES, NodeName, Profile, Settings, eventually};
+use crate::lab::outcome::end_check;
 use crate::lab::probe::Percentiles;
-use crate::lab::stalls::Stalls;
 use crate::lab::subscribers::Plan;
 use crate::scenario::{Lab, spinner};
 use anyhow::{Context as _, Result, ensure};
@@ -89,7 +89,6 @@ impl fmt::Display for Round {
 pub async fn run(args: StormArgs) -> Result<()> {
     let lab = start(args).await?;
     let before = settled(&lab).await?;
-    let stalls = Stalls::watch();
     let nodes = roles(&lab, &before)?;
     let mut rounds = Vec::new();
     for name in ["dial", "redial"] {
@@ -106,29 +105,30 @@ pub async fn run(args: StormArgs) -> Result<()> {
     let leaders = after.term - before.term;
     let owners = epoch(&after) - epoch(&before);
     let on_wire = lab.watcher.owners_max();
-    let is_judged = !stalls.may_have_cost_a_lease();
+    end_check(is_stable(leaders, owners))?;
     flood::check(&lab, args.json).await?;
     let mut line = json!({
         "clients": args.clients,
         "leader_changes": leaders,
         "owner_changes": owners,
-        "changes_judged": is_judged,
         "owners_on_wire_max": on_wire,
     });
     for round in &rounds {
         line[round.name] = round.json();
     }
     println!("{line}");
-    if is_judged {
-        ensure!(leaders == 0, "{leaders} elections during the storm");
-        ensure!(owners == 0, "the group failed over {owners} times");
-    }
     ensure!(on_wire == 1, "{on_wire} nodes sent from the virtual MAC at one time");
     let sessions = after.groups.first().map_or(0, |group| group.sessions.pppoe);
     ensure!(usize::try_from(sessions)? == args.clients, "the cluster has {sessions} sessions");
     let bound = IDLE_KIB + PER_SUBSCRIBER_KIB * u64::try_from(args.clients)?;
     let most = rounds.iter().flat_map(|round| round.memory_kib).max().unwrap_or(0);
     ensure!(most <= bound, "a data node used {most} KiB, more than {bound}");
+    Ok(())
+}
+
+fn is_stable(elections: u64, failovers: u64) -> Result<()> {
+    ensure!(elections == 0, "{elections} elections during the storm");
+    ensure!(failovers == 0, "the group failed over {failovers} times");
     Ok(())
 }
 

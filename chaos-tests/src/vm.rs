@@ -6,6 +6,7 @@ use crate::access::checks::Checks;
 use crate::access::ipv6;
 use crate::lab::cluster::{PASSWORD, Settings, eventually, user_name};
 use crate::lab::faults::Fault;
+use crate::lab::outcome::measured_during;
 use crate::lab::qemu::{Boot, ConsoleLine, Guest};
 use crate::lab::stalls::Stalls;
 use crate::lab::subscribers::Plan;
@@ -224,7 +225,8 @@ impl Site {
         self.lab.measure(fault).await?;
         for (i, line) in LINES.iter().enumerate() {
             let name = format!("{} stays up after {what}", line.device);
-            checks.note("pppd", &name, self.stays_up(i, since, &stalls).await);
+            let stayed_up = self.stays_up(i, since).await;
+            checks.note("pppd", &name, measured_during(&stalls, stayed_up));
         }
         let kept = lac::has_first_tunnel(&self.lab.cluster, &self.guest).await;
         checks.note("xl2tpd", &format!("the tunnel stays up after {what}"), kept);
@@ -232,7 +234,7 @@ impl Site {
     }
 
     /// Checks that the new active node answers LCP echoes, pings never paused for long, and pppd did not reconnect.
-    async fn stays_up(&self, i: usize, since: Tick, stalls: &Stalls) -> Result<String> {
+    async fn stays_up(&self, i: usize, since: Tick) -> Result<String> {
         let taken_over = boottime_now();
         let log = || self.guest.output_of(&format!("pppd{i}"));
         eventually("LCP echoes are answered", TIMEOUT, || async {
@@ -252,11 +254,7 @@ impl Site {
             let answers: Vec<Tick> = answers.collect();
             let pauses = answers.windows(2).map(|pair| pair[1].since(pair[0]));
             let pause = pauses.max().context("fewer than two replies")?;
-            ensure!(
-                pause <= PAUSE_MAX + stalls.longest(),
-                "no {by} reply for {} ms",
-                pause.as_millis()
-            );
+            ensure!(pause <= PAUSE_MAX, "no {by} reply for {} ms", pause.as_millis());
             longest.push(format!("{} {} ms", by.trim_end_matches('-'), pause.as_millis()));
         }
         Ok(format!("longest gap between replies: {}", longest.join(", ")))

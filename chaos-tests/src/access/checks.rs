@@ -1,6 +1,7 @@
 //! Collects and prints check results.
 
 use crate::lab::cluster::eventually;
+use crate::lab::outcome::{Spoiled, end_check};
 use crate::scenario::judge;
 use anyhow::Result;
 use serde_json::{Map, Value, json};
@@ -12,6 +13,8 @@ use std::time::Duration;
 enum Outcome {
     Ok,
     Failed,
+    /// It failed during a stall of the host.
+    NotJudged,
     Skipped,
 }
 
@@ -20,8 +23,13 @@ impl Outcome {
         match self {
             Self::Ok => "ok",
             Self::Failed => "FAILED",
+            Self::NotJudged => "NOT JUDGED",
             Self::Skipped => "skipped",
         }
+    }
+
+    fn is_failure(self) -> bool {
+        matches!(self, Self::Failed | Self::NotJudged)
     }
 }
 
@@ -54,12 +62,13 @@ impl Checks {
 
     /// Records a check with its details or its error.
     pub(crate) fn note(&mut self, section: &'static str, name: &str, found: Result<String>) {
-        let (outcome, detail) = match found {
+        let (outcome, detail) = match end_check(found) {
             Ok(detail) => (Outcome::Ok, detail),
+            Err(error) if error.is::<Spoiled>() => (Outcome::NotJudged, format!("{error:#}")),
             Err(error) => (Outcome::Failed, format!("{error:#}")),
         };
         let row = Row { section, name: name.to_owned(), outcome, detail };
-        if outcome == Outcome::Failed {
+        if outcome.is_failure() {
             eprintln!("{row}");
         } else if !self.quiet {
             println!("{row}");
@@ -78,9 +87,9 @@ impl Checks {
         self.rows.iter().filter(|r| r.outcome == outcome).count()
     }
 
-    /// Number of failed checks.
+    /// Number of checks that failed or were not judged.
     pub(crate) fn failed(&self) -> usize {
-        self.count(Outcome::Failed)
+        self.rows.iter().filter(|row| row.outcome.is_failure()).count()
     }
 
     /// Prints the summary.
@@ -117,7 +126,7 @@ impl Checks {
     /// # Errors
     /// Lists the failed checks.
     pub(crate) fn judge(&self) -> Result<()> {
-        let error = |r: &Row| (r.outcome == Outcome::Failed).then(|| r.detail.clone());
+        let error = |r: &Row| r.outcome.is_failure().then(|| r.detail.clone());
         judge(&self.rows.iter().map(|r| (&r.name, error(r))).collect::<Vec<_>>())
     }
 
@@ -146,8 +155,9 @@ impl fmt::Display for Checks {
         for row in &self.rows {
             writeln!(f, "{row}")?;
         }
-        let [ok, failed, skipped] =
-            [Outcome::Ok, Outcome::Failed, Outcome::Skipped].map(|o| self.count(o));
+        let ok = self.count(Outcome::Ok);
+        let failed = self.failed();
+        let skipped = self.count(Outcome::Skipped);
         write!(f, "{ok} ok, {failed} failed, {skipped} skipped")
     }
 }

@@ -4,7 +4,6 @@
 use super::Site;
 use super::checks::Checks;
 use crate::lab::cluster::pause;
-use crate::lab::stalls::Stalls;
 use anyhow::{Context as _, Result, ensure};
 use nix::sys::signal::Signal;
 use std::time::Duration;
@@ -23,7 +22,6 @@ impl Site {
     }
 
     async fn pause_leader(&self) -> Result<String> {
-        let stalls = Stalls::watch();
         let cluster = &self.lab.cluster;
         let before = cluster.status().await?;
         let mut pauses = 0;
@@ -42,8 +40,7 @@ impl Site {
         self.lab.wait_ready(TIMEOUT).await?;
         let after = cluster.status().await?;
         let epoch = |status: &api::types::ClusterStatus| status.groups.first().map(|g| g.epoch);
-        let is_same = epoch(&before) == epoch(&after);
-        ensure!(is_same || stalls.may_have_cost_a_lease(), "the group failed over");
+        ensure!(epoch(&before) == epoch(&after), "the group failed over");
         ensure!(pauses > 0, "the leader was always the active node");
         Ok(format!("{pauses} times {} ms", PAUSE.as_millis()))
     }

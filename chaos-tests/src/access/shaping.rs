@@ -3,6 +3,7 @@
 use super::checks::{Checks, until};
 use super::{PPPOE, Site};
 use crate::lab::cluster::pause;
+use crate::lab::outcome::Spoiled;
 use crate::lab::stalls::Stalls;
 use crate::lab::subscribers::Load;
 use anyhow::{Result, ensure};
@@ -101,7 +102,7 @@ impl Site {
     pub(super) async fn check_rates(&self, checks: &mut Checks, rates: &Rates) {
         let mut measured = self.measure_undisturbed(rates).await;
         for _ in 1..TRIES {
-            if measured.is_ok() {
+            if !measured.as_ref().is_err_and(anyhow::Error::is::<Spoiled>) {
                 break;
             }
             measured = self.measure_undisturbed(rates).await;
@@ -127,7 +128,7 @@ impl Site {
         let measured = self.measure_rates(rates).await;
         self.lab.subscribers.load(Vec::new());
         let stalled = stalls.total();
-        ensure!(stalled < STALL_MAX, "the host stalled for {} ms", stalled.as_millis());
+        ensure!(stalled < STALL_MAX, Spoiled(stalled));
         measured
     }
 

@@ -9,7 +9,6 @@ use super::kea::{Kea, Mode};
 use super::perfdhcp::{self, Exchanges, Offer, PREFIX_LEN, RANGE, RELAY, SERVER};
 use crate::access::services::commit;
 use crate::lab::cluster::{GROUP, Settings, eventually, pause};
-use crate::lab::stalls::Stalls;
 use crate::lab::subscribers::{Plan, Wholesale};
 use crate::lab::wholesale;
 use crate::scenario::{Lab, spinner};
@@ -173,15 +172,14 @@ pub async fn run(args: SetupArgs) -> Result<()> {
         costs: BTreeMap::new(),
         turn: 0,
     };
-    let (owner, stalls) = (bench.lab.cluster.owner().await?, Stalls::watch());
+    let owner = bench.lab.cluster.owner().await?;
     for round in 0..args.rounds {
         let step = spinner(args.json, &format!("round {}/{}", round + 1, args.rounds));
         bench.round(round, &args).await?;
         step.finish_with_message(format!("round {}/{}: done", round + 1, args.rounds));
     }
     let now = bench.lab.cluster.owner().await?;
-    let is_same = owner == now || stalls.may_have_cost_a_lease();
-    ensure!(is_same, "the group moved from {owner} to {now} in load");
+    ensure!(owner == now, "the group moved from {owner} to {now} in load");
     let report = bench.report(plan_change::measure(&bench.lab.cluster).await?)?;
     if !args.json {
         print_table(&report);

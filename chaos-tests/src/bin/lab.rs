@@ -1,7 +1,8 @@
 //! The `lab` binary; `cargo xtask` builds and runs it.
 
 use anyhow::{Result, anyhow, bail};
-use chaos_tests::lab::{machine, topology};
+use chaos_tests::lab::outcome::{self, EXIT_NOT_JUDGED, Outcome};
+use chaos_tests::lab::{machine, stalls, topology};
 use chaos_tests::scenario::Lab;
 use chaos_tests::{
     aaa, access, bench, chaos, console, demo, install, interrupted, policy, radius, site, storm,
@@ -108,7 +109,12 @@ fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("lab: {error:#}");
-            ExitCode::FAILURE
+            let command: Vec<String> = std::env::args().collect();
+            eprintln!("to repeat only this lab, without a build: {}", command.join(" "));
+            match outcome::of_run() {
+                Outcome::NotJudged => ExitCode::from(EXIT_NOT_JUDGED),
+                Outcome::Failed | Outcome::Passed => ExitCode::FAILURE,
+            }
         }
     }
 }
@@ -184,6 +190,7 @@ fn run(task: Task) -> Result<()> {
 /// Builds the network and runs a task on it. Returns whether the nodes are left running.
 fn in_lab(task: Task, signals: SigSet) -> Result<bool> {
     demo::prepare()?;
+    stalls::monitor();
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     runtime.block_on(async {
@@ -198,11 +205,10 @@ fn in_lab(task: Task, signals: SigSet) -> Result<bool> {
             _ = interrupt.recv() => Err(anyhow!("interrupted")),
             _ = terminate.recv() => Err(anyhow!("terminated")),
             _ = hangup.recv(), if !outlives_terminal => Err(anyhow!("the terminal closed")),
-            kept = work(task) => kept,
+            kept = work(task) => outcome::end_check(kept),
         };
-        let kept = kept?;
-        check_for_panics(&daemon_logs())?;
-        match kept {
+        check_for_panics(&daemon_logs()).inspect_err(|_| outcome::note_violation())?;
+        match kept? {
             Some(lab) => demo::keep(lab).await,
             None => Ok(false),
         }

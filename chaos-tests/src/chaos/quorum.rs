@@ -2,6 +2,7 @@
 
 use super::{FaultKind, POLL, Run};
 use crate::lab::cluster::{Profile, pause};
+use crate::lab::outcome::Spoiled;
 use crate::lab::quorum_faults::QuorumFault;
 use crate::lab::subscribers::Mark;
 use anyhow::{Context as _, Result, anyhow, bail};
@@ -26,8 +27,7 @@ impl Run {
         let length = Duration::from_millis(self.rng.random_range(500..3000));
         self.run_workload(length.max(2 * lease)).await;
         let forwarded = self.wait_for_traffic().await;
-        // A fence that a host stall has closed may stay closed until the majority is back.
-        let is_excused = self.stalls.total().saturating_sub(stalled_before) >= lease / 2;
+        let stalled = self.stalls.total().saturating_sub(stalled_before);
         let starts = self.start_count();
         outstanding.heal(&mut self.lab.cluster).await.with_context(|| format!("heal {fault}"))?;
         self.faults.count(kind, outstanding.acted);
@@ -36,13 +36,15 @@ impl Run {
         let extra = kind.extra_recovery() + self.start_time(starts);
         self.lease_expiry.allow_delay(boottime_now().since(injected_at) + extra);
         self.recover(extra, mark).await?;
-        if !is_excused {
-            forwarded.with_context(|| format!("during {fault}"))?;
+        if let Some(violation) = outstanding.violation {
+            bail!("during {fault}: {violation}");
         }
-        match outstanding.violation {
-            Some(violation) => bail!("during {fault}: {violation}"),
-            None => Ok(()),
+        let forwarded = forwarded.with_context(|| format!("during {fault}"));
+        // A fence that a host stall has closed may stay closed until the majority is back.
+        if stalled >= lease / 2 {
+            return forwarded.context(Spoiled(stalled));
         }
+        forwarded
     }
 
     /// Waits until every stable session carries traffic. It needs no API, which the fault may have cut off.

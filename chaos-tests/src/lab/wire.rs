@@ -128,10 +128,15 @@ impl Watcher {
         lock(&self.shared.intervals).clone()
     }
 
-    /// The largest number of nodes that sent from the virtual MAC at one time on one side.
+    /// The largest number of nodes that sent from the virtual MAC at one time on one side. More than one fails the lab
+    /// even if the host has stalled, because the fence must hold then too.
     #[must_use]
     pub fn owners_max(&self) -> usize {
-        owners_max(&self.intervals())
+        let owners = owners_max(&self.intervals());
+        if owners > 1 {
+            super::outcome::note_violation();
+        }
+        owners
     }
 
     /// Returns the results of the per-frame checks so far.

@@ -3,7 +3,6 @@
 use super::endpoints::Channel;
 use super::{ALICE, IVAN, KATE, LEO, Run, TIMEOUT, WITNESSED};
 use crate::lab::cluster::{GROUP, eventually};
-use crate::lab::stalls::Stalls;
 use anyhow::{Context as _, Result, ensure};
 use api::types::ClusterStatus;
 use api::types::config::{CommitRequest, SetRequest};
@@ -86,7 +85,7 @@ impl Run {
             let group = status.groups.into_iter().find(|g| g.name == GROUP);
             anyhow::Ok(group.context("the group is gone")?.epoch)
         };
-        let (before, stalls) = (epoch().await?, Stalls::watch());
+        let before = epoch().await?;
         let mut ids = Vec::new();
         for to in ["any", "self"] {
             let rule = RuleRequest {
@@ -110,8 +109,7 @@ impl Run {
             self.cluster.request(async |c| c.delete_rule(&id).await).await?;
         }
         let after = epoch().await?;
-        let is_same = before == after || stalls.may_have_cost_a_lease();
-        ensure!(is_same, "the group failed over: epoch {before}, then {after}");
+        ensure!(before == after, "the group failed over: epoch {before}, then {after}");
         Ok(())
     }
 }
