@@ -247,9 +247,7 @@ impl Nemesis {
         let mut injected = Injected { nemesis: self, acted: false, stalled: None, removed: None };
         match self {
             // A degraded cluster rejects it, which is not a failure.
-            Self::Node(Fault::Planned, _) => {
-                injected.acted = lab.cluster.fail_over(false).await.is_ok()
-            }
+            Self::Node(Fault::Planned, _) => injected.acted = lab.cluster.planned().await.is_ok(),
             Self::Node(fault, node) => injected.acted = inject_node_fault(lab, fault, node).await?,
             Self::Cable(node, cable) => {
                 faults::links(node, &[cable], false)?;

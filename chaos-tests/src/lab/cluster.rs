@@ -15,8 +15,8 @@ pub use profile::Profile;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -398,34 +398,27 @@ impl Cluster {
     /// Runs a planned failover to the other data node and returns its duration in milliseconds.
     ///
     /// # Errors
-    /// Fails if the API rejects the request.
+    /// Fails if any node refuses. A scenario must first wait until the standby is ready, so that a refusal is false.
     pub async fn planned(&self) -> Result<u64> {
-        let request = self.failover_request(false).await;
-        let forced = FailoverRequest { force: true, ..request.clone() };
-        let call = async |client: &api::Client| match client.failover(GROUP, &request).await {
-            // For example, the BGP session of a node that has just restarted is not up yet.
-            Err(error) if error.code() == Some("not_eligible") => {
-                client.failover(GROUP, &forced).await
+        // The request names the target, so that a retry after a lost response does not move the group back.
+        let owner = self.owner().await?;
+        let standby = (0..DATA_NODES).map(NodeName).find(|node| *node != owner);
+        let request = FailoverRequest { to: standby.map(|node| node.to_string()), force: false };
+        let refusal = OnceLock::new();
+        let call = async |client: &api::Client| {
+            let answer = client.failover(GROUP, &request).await;
+            if let Err(error) = &answer
+                && error.code() == Some("not_eligible")
+            {
+                refusal.get_or_init(|| error.to_string());
             }
-            result => result,
+            answer
         };
-        Ok(self.request(call).await?.took_ms)
-    }
-
-    /// Like [`Self::planned`], but overrules the health checks only with `force`.
-    ///
-    /// # Errors
-    /// Fails if every node refuses.
-    pub async fn fail_over(&self, force: bool) -> Result<u64> {
-        let request = self.failover_request(force).await;
-        Ok(self.request(async |c| c.failover(GROUP, &request).await).await?.took_ms)
-    }
-
-    /// Names the target, so that a retry after a lost response does not move the group back.
-    async fn failover_request(&self, force: bool) -> FailoverRequest {
-        let owner = self.owner().await.ok();
-        let to = (0..DATA_NODES).map(NodeName).find(|node| owner.is_some_and(|o| o != *node));
-        FailoverRequest { to: to.map(|n| n.to_string()), force }
+        let moved = self.request(call).await;
+        if let Some(refusal) = refusal.get() {
+            bail!("the planned failover was refused: {refusal}");
+        }
+        Ok(moved?.took_ms)
     }
 
     /// Sends a signal to a node's daemon.
