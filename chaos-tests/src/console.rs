@@ -65,7 +65,7 @@ pub struct ConsoleArgs {
     /// Save pictures of every page in this directory, in each size and colour scheme.
     #[arg(long, value_name = "DIR")]
     pub screenshots: Option<PathBuf>,
-    /// Use Chromium's headless shell, check accessibility in only one size and colour scheme, and leave out ReDoc.
+    /// Use Chromium's headless shell, and check escaping and accessibility on only one page.
     #[arg(long)]
     pub quick: bool,
     /// Print only one line of JSON at the end.
@@ -95,8 +95,7 @@ async fn scenario(checks: &mut Checks, args: &ConsoleArgs) -> Result<()> {
     let lab = start_lab(args.json).await?;
     let owner = lab.cluster.owner().await?;
     let browser = Browser::start(&hosts(&lab, owner), args.quick.then_some(HEADLESS_SHELL)).await?;
-    let views = &pages::CHECKED_VIEWS[..if args.quick { 1 } else { pages::CHECKED_VIEWS.len() }];
-    let mut site = Site { browser, lab, axe, views, screenshots: args.screenshots.clone() };
+    let mut site = Site { browser, lab, axe, screenshots: args.screenshots.clone() };
     match &args.oidc_provider {
         Some(dir) => site.check_sso(checks, dir).await?,
         None => checks.skip("login", "single sign-on", "oidc-provider is not installed"),
@@ -125,8 +124,10 @@ async fn scenario(checks: &mut Checks, args: &ConsoleArgs) -> Result<()> {
     let _radius = forms::start_radius()?;
     site.uses_forms(checks).await;
     support_jobs(checks, &site).await;
-    site.check_all_pages(checks).await?;
-    if !args.quick {
+    if args.quick {
+        site.check_menu_page(checks, "Subscribers").await;
+    } else {
+        site.check_all_pages(checks).await?;
         checks.note("pages", "ReDoc shows the API without the Internet", site.shows_redoc().await);
     }
     let moved = aifw::moves_group(&site.lab).await;
@@ -222,8 +223,6 @@ struct Site {
     lab: Lab,
     /// Source code of axe-core.
     axe: Option<String>,
-    /// The widths and colour schemes that it checks.
-    views: &'static [(u32, &'static str)],
     screenshots: Option<PathBuf>,
 }
 

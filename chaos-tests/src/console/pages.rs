@@ -21,8 +21,7 @@ const FINDINGS: &str = include_str!("findings.js");
 const WIDTHS: [u32; 2] = [360, 1400];
 const SCHEMES: [&str; 2] = ["light", "dark"];
 /// The views that axe-core checks. It is slow, and the colours are the same at each width.
-pub(super) const CHECKED_VIEWS: [(u32, &str); 3] =
-    [(1400, "dark"), (360, "light"), (1400, "light")];
+const CHECKED_VIEWS: [(u32, &str); 3] = [(1400, "dark"), (360, "light"), (1400, "light")];
 
 /// Returns the untrusted strings that a page must show, besides the site name, which is on every page.
 fn untrusted_on(page: &str) -> Vec<String> {
@@ -48,6 +47,12 @@ impl Site {
         Ok(())
     }
 
+    /// Checks one page of the menu.
+    pub(super) async fn check_menu_page(&self, checks: &mut Checks, page: &str) {
+        let opened = self.open_page(page).await;
+        self.check_page(checks, page, opened, untrusted_on(page)).await;
+    }
+
     /// Checks every page of the menu, the list of refused logins and the pages of two subscribers.
     ///
     /// # Errors
@@ -58,8 +63,7 @@ impl Site {
             menu.as_array().into_iter().flatten().filter_map(Value::as_str).collect();
         ensure!(!menu.is_empty(), "the page has no menu");
         for page in menu {
-            let opened = self.open_page(page).await;
-            self.check_page(checks, page, opened, untrusted_on(page)).await;
+            self.check_menu_page(checks, page).await;
         }
         let opened = self.refused().await;
         self.check_page(
@@ -125,8 +129,7 @@ impl Site {
         let text = text.map(|()| String::new());
         checks.note("pages", &format!("{page}: untrusted input is escaped"), text);
         if let Some(axe) = self.axe.as_ref().filter(|_| is_open) {
-            let accessible =
-                self.browser.is_accessible(axe, self.views).await.map(|()| String::new());
+            let accessible = self.browser.is_accessible(axe).await.map(|()| String::new());
             checks.note("pages", &format!("{page}: accessible"), accessible);
         }
         if let Some(dir) = &self.screenshots {
@@ -162,11 +165,11 @@ impl Browser {
         Ok(())
     }
 
-    /// Runs axe-core, given as source code, at each width and colour scheme of `views`.
-    async fn is_accessible(&self, axe: &str, views: &[(u32, &str)]) -> Result<()> {
+    /// Runs axe-core, given as source code, at each width and colour scheme of [`CHECKED_VIEWS`].
+    async fn is_accessible(&self, axe: &str) -> Result<()> {
         self.run(axe, &json!([])).await?;
         let mut all: BTreeMap<String, Vec<String>> = BTreeMap::new();
-        for &(width, scheme) in views {
+        for (width, scheme) in CHECKED_VIEWS {
             self.resize(width, scheme).await?;
             let found = self.run(FINDINGS, &json!([scheme])).await?;
             for one in found.as_array().into_iter().flatten().filter_map(Value::as_str) {
