@@ -56,6 +56,9 @@ pub struct HardwareArgs {
     /// The binary of the data plane's kernel tests.
     #[arg(long)]
     tests: Option<PathBuf>,
+    /// Run only the kernel tests whose name contains one of these space-separated words.
+    #[arg(long, value_name = "WORDS", default_value = "")]
+    test_filter: String,
     /// Directory with the eBPF objects of each compiler, such as `clang-19/tandem.bpf.o`.
     #[arg(long)]
     objects: Option<PathBuf>,
@@ -81,6 +84,17 @@ impl HardwareArgs {
         let path = self.bngd.clone().map_or_else(|| sibling("bngd"), Ok)?;
         path.canonicalize().with_context(|| format!("there is no {}", path.display()))
     }
+}
+
+/// Prints the name of each case.
+///
+/// # Errors
+/// Fails if the cases cannot be listed.
+pub fn print_cases() -> Result<()> {
+    for case in cases::select(&[])? {
+        println!("{}", case.name());
+    }
+    Ok(())
 }
 
 /// Prints the flags that the selected cases need, one on each line.
@@ -175,8 +189,8 @@ async fn run_case(
             let tests = args.tests.as_deref().context("--tests is needed")?;
             let guest = &mut site.guest;
             guest.reset().await?;
-
-            let script = kernel::command_line(tests, cases::KERNEL_TESTS_FILTER)?;
+            let filter = format!("{} {}", cases::KERNEL_TESTS_FILTER, args.test_filter);
+            let script = kernel::command_line(tests, &filter)?;
             let show_progress = |line: &str| {
                 if line.starts_with("running ") || line.starts_with("test ") {
                     eprintln!("{line}");

@@ -24,6 +24,9 @@ enum Task {
     Kernel(kernel::KernelArgs),
     /// Run the daemon with emulated NICs, and account for every frame.
     Hardware(hardware::HardwareArgs),
+    /// Print the names of the cases of `hardware`; used by `cargo xtask`.
+    #[command(hide = true)]
+    HardwareCases,
     /// Print the flags of `hardware` that these cases need; used by `cargo xtask`.
     #[command(hide = true)]
     HardwareNeeds {
@@ -45,6 +48,7 @@ fn main() -> ExitCode {
 fn run(task: Task) -> Result<()> {
     match task {
         Task::Watch(args) => powercut::watch(&args),
+        Task::HardwareCases => hardware::print_cases(),
         Task::HardwareNeeds { only } => hardware::print_needs(&only),
         Task::Hardware(args) => {
             install_tls()?;
