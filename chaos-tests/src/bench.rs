@@ -1,15 +1,15 @@
 //! Benchmarks, each measured against a baseline in the same run.
 
 pub mod api;
-mod connections;
 pub mod console;
 mod etcd;
 mod failover;
 pub mod forward;
+mod hosts;
 mod kea;
 pub mod limits;
 pub mod lns;
-mod load;
+mod new_flows;
 mod perfdhcp;
 pub mod restart;
 pub mod routed;

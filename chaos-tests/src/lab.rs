@@ -28,7 +28,6 @@ pub(crate) mod qemu;
 pub mod quorum_faults;
 pub mod silence;
 pub mod stalls;
-pub mod subscribers;
 pub mod topology;
 pub(crate) mod vpn;
 pub mod wall_clock;
@@ -36,4 +35,5 @@ pub(crate) mod wholesale;
 pub mod wire;
 
 pub use cluster::{Cluster, NodeName};
+pub use generators::{probe, subscribers};
 pub use topology::Topology;

@@ -109,3 +109,33 @@ pub fn feed(program: &str, args: &[&str], input: &str) -> Result<Vec<u8>> {
 pub fn sysctl(path: &str, value: &str) -> Result<()> {
     std::fs::write(format!("/proc/sys/{path}"), value).with_context(|| format!("cannot set {path}"))
 }
+
+/// Calls `open` inside a namespace, for example to create sockets there, and returns to the current one.
+///
+/// # Errors
+/// The error of `open`, or as [`enter`].
+pub fn within<T>(namespace: &str, open: impl FnOnce() -> Result<T>) -> Result<T> {
+    let home = std::fs::File::open("/proc/thread-self/ns/net")?;
+    enter(namespace)?;
+    let opened = open();
+    nix::sched::setns(home, nix::sched::CloneFlags::CLONE_NEWNET)?;
+    opened
+}
+
+/// Runs `work` on a new thread with its own runtime, inside a namespace.
+pub fn thread_in<F, Fut>(
+    namespace: &str,
+    name: &str,
+    work: F,
+) -> std::io::Result<std::thread::JoinHandle<Result<()>>>
+where
+    F: FnOnce() -> Fut + Send + 'static,
+    Fut: Future<Output = Result<()>>,
+{
+    let namespace = namespace.to_owned();
+    std::thread::Builder::new().name(name.to_owned()).spawn(move || {
+        enter(&namespace)?;
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        runtime.block_on(work())
+    })
+}

@@ -1,7 +1,6 @@
 //! `bench api`: API throughput and latency with subscribers connected, compared with etcd.
 
-use super::etcd::{Etcd, Putter, Scratch};
-use super::load::{self, Caller, Tally};
+use super::etcd::{Etcd, Scratch};
 use crate::lab::cluster::{NodeName, Settings, eventually, pool};
 use crate::lab::probe::Percentiles;
 use crate::lab::subscribers::{Kept, Plan};
@@ -9,7 +8,9 @@ use crate::lab::topology::{self, Topology};
 use crate::scenario::{DATA_NODES, Lab, spinner};
 use anyhow::{Context as _, Result, ensure};
 use api::ReadLevel;
-use api::types::{InitRequest, RateRequest, SubscriberQuery};
+use api::types::{InitRequest, SubscriberQuery};
+use generators::requests::tandem::{self, Writer};
+use generators::requests::{Tally, Turn, etcd};
 use model::SessionId;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -190,31 +191,27 @@ impl Bench {
     }
 
     async fn turn(&self, target: Target, work: Work, sessions: &[SessionId]) -> Result<Tally> {
-        let lasts = Duration::from_secs(self.args.seconds);
-        let level = match work {
+        let turn = Turn { warm_up: WARM_UP, lasts: Duration::from_secs(self.args.seconds) };
+        let client = client(&self.lab, target).await?;
+        match work {
             Work::EtcdWrite => {
                 let leader = self.etcd.leader().await?;
                 let member = if target == Target::Leader { leader } else { (leader + 1) % 3 };
-                let putter = |i| anyhow::Ok(Putter::new(self.etcd.connect(member)?, i));
-                let callers = (0..sessions.len()).map(putter).collect::<Result<Vec<_>>>()?;
-                return Ok(load::run(callers, WARM_UP, lasts).await?.1);
+                let channels = sessions.iter().map(|_| self.etcd.connect(member));
+                etcd::put(channels.collect::<Result<_>>()?, turn).await?
             }
-            Work::Write => None,
-            Work::ReadLocal => Some(ReadLevel::Local),
-            Work::ReadLinearizable => Some(ReadLevel::Linearizable),
-        };
-        let client = client(&self.lab, target).await?;
-        let Some(level) = level else {
-            let writer = |id: &SessionId| Writer::new(client.clone(), *id);
-            let callers = sessions.iter().map(writer).collect();
-            let (callers, tally) = load::run(callers, WARM_UP, lasts).await?;
-            for writer in callers {
-                writer.check().await?;
+            Work::Write => {
+                let (writers, tally) = tandem::write(&client, sessions, turn).await??;
+                for writer in &writers {
+                    check_written(&client, writer).await?;
+                }
+                Ok(tally)
             }
-            return Ok(tally);
-        };
-        let reader = |id: &SessionId| Reader { client: client.clone(), id: *id, level };
-        Ok(load::run(sessions.iter().map(reader).collect(), WARM_UP, lasts).await?.1)
+            Work::ReadLocal => tandem::read(&client, sessions, ReadLevel::Local, turn).await?,
+            Work::ReadLinearizable => {
+                tandem::read(&client, sessions, ReadLevel::Linearizable, turn).await?
+            }
+        }
     }
 }
 
@@ -228,58 +225,16 @@ pub(super) async fn client(lab: &Lab, target: Target) -> Result<api::Client> {
     Ok(lab.cluster.client(node).clone())
 }
 
-/// Reads one session.
-struct Reader {
-    client: api::Client,
-    id: SessionId,
-    level: ReadLevel,
-}
-
-impl Caller for Reader {
-    async fn call(&mut self) -> Result<()> {
-        self.client.subscriber(self.id, self.level).await?;
-        Ok(())
-    }
-}
-
-/// Writes increasing rates to one session.
-pub(super) struct Writer {
-    client: api::Client,
-    id: SessionId,
-    sent: u64,
-    acked: u64,
-}
-
-/// High enough that the written rates limit no traffic.
-const RATE_MIN: u64 = 1_000_000_000;
-
-impl Caller for Writer {
-    async fn call(&mut self) -> Result<()> {
-        self.sent = self.sent.max(RATE_MIN) + 1;
-        let request = RateRequest { rate_down: self.sent, rate_up: self.sent };
-        self.client.set_rate(self.id, &request).await?;
-        self.acked = self.sent;
-        Ok(())
-    }
-}
-
-impl Writer {
-    pub(super) fn new(client: api::Client, id: SessionId) -> Self {
-        Self { client, id, sent: 0, acked: 0 }
-    }
-
-    /// Fails unless the session has the last acknowledged rate or a later one.
-    async fn check(self) -> Result<()> {
-        let what = format!("session {} is read", self.id);
-        let rate = eventually(&what, CREATE_TIMEOUT, || async {
-            Ok(self.client.subscriber(self.id, ReadLevel::Linearizable).await?.data.rate_down_bps)
-        })
-        .await?;
-        // An unacknowledged write may have been applied too.
-        let known = self.acked..=self.sent;
-        ensure!(known.contains(&rate), "session {} has {rate}, not {known:?}", self.id);
-        Ok(())
-    }
+/// Fails unless the writer's session has the last acknowledged rate or a later one.
+async fn check_written(client: &api::Client, writer: &Writer) -> Result<()> {
+    let id = writer.session();
+    let rate = eventually(&format!("session {id} is read"), CREATE_TIMEOUT, || async {
+        Ok(client.subscriber(id, ReadLevel::Linearizable).await?.data.rate_down_bps)
+    })
+    .await?;
+    let known = writer.possible_rates();
+    ensure!(known.contains(&rate), "session {id} has {rate}, not {known:?}");
+    Ok(())
 }
 
 /// Creates static subscribers through the API until the cluster has `listed` sessions.
@@ -321,9 +276,8 @@ async fn list_pages(lab: &Lab, listed: usize) -> Result<Percentiles> {
     for target in [Target::Leader, Target::Follower] {
         let client = client(lab, target).await?;
         let mut page = async |query: &SubscriberQuery| {
-            let sent = Instant::now();
-            let page = client.subscribers(query, ReadLevel::Linearizable).await?.data;
-            took.push(sent.elapsed());
+            let (page, latency) = tandem::list(client.clone(), query.clone()).await??;
+            took.push(latency);
             anyhow::Ok(page)
         };
         let limit = Some(SubscriberQuery::LIMIT_MAX);

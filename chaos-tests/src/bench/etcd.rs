@@ -1,7 +1,6 @@
 //! Baseline for replicated writes: three etcd members in the nodes' namespaces, on the same disk, with the same kind of
 //! TLS certificates.
 
-use super::load::Caller;
 use crate::lab::cluster::eventually;
 use crate::lab::topology::{SCRATCH_DIR, mgmt, node_name, node_ns};
 use anyhow::{Context as _, Result, ensure};
@@ -11,61 +10,11 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
-use tonic::Request;
-use tonic::client::Grpc;
-use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::{Channel, Endpoint};
-use tonic_prost::ProstCodec;
 
 const MEMBERS: usize = 3;
 /// Timeout for electing a leader.
 const FORMING: Duration = Duration::from_secs(30);
-/// Request timeout; the same as Tandem's.
-const CALL_WITHIN: Duration = Duration::from_secs(5);
-
-/// `etcdserverpb.PutRequest`, as far as it is used.
-#[derive(Clone, PartialEq, prost::Message)]
-struct PutRequest {
-    #[prost(bytes = "vec", tag = "1")]
-    key: Vec<u8>,
-    #[prost(bytes = "vec", tag = "2")]
-    value: Vec<u8>,
-}
-
-/// `etcdserverpb.PutResponse`; no field is needed.
-#[derive(Clone, PartialEq, prost::Message)]
-struct PutResponse {}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct StatusRequest {}
-
-/// `etcdserverpb.StatusResponse`.
-#[derive(Clone, PartialEq, prost::Message)]
-struct StatusResponse {
-    #[prost(message, optional, tag = "1")]
-    header: Option<ResponseHeader>,
-    #[prost(uint64, tag = "4")]
-    leader: u64,
-}
-
-/// `etcdserverpb.ResponseHeader`.
-#[derive(Clone, PartialEq, prost::Message)]
-struct ResponseHeader {
-    #[prost(uint64, tag = "2")]
-    member_id: u64,
-}
-
-async fn unary<A, B>(channel: &Channel, path: &'static str, message: A) -> Result<B>
-where
-    A: prost::Message + 'static,
-    B: prost::Message + Default + 'static,
-{
-    let mut grpc = Grpc::new(channel.clone());
-    grpc.ready().await?;
-    let path = PathAndQuery::from_static(path);
-    let call = grpc.unary(Request::new(message), path, ProstCodec::<A, B>::default());
-    Ok(tokio::time::timeout(CALL_WITHIN, call).await??.into_inner())
-}
 
 /// A running etcd cluster, killed on drop.
 pub(super) struct Etcd {
@@ -122,10 +71,7 @@ impl Etcd {
     /// Fails if there is no leader.
     pub(super) async fn leader(&self) -> Result<usize> {
         for i in 0..MEMBERS {
-            let path = "/etcdserverpb.Maintenance/Status";
-            let status: StatusResponse = unary(&self.connect(i)?, path, StatusRequest {}).await?;
-            let me = status.header.map_or(0, |header| header.member_id);
-            if me != 0 && me == status.leader {
+            if generators::requests::etcd::is_leader(&self.connect(i)?).await? {
                 return Ok(i);
             }
         }
@@ -173,31 +119,6 @@ fn spawn(i: usize, home: &Path) -> Result<Child> {
         .stderr(log)
         .spawn()
         .context("cannot run etcd; is the package etcd-server installed?")
-}
-
-/// Writes one key repeatedly, as the Tandem benchmark writes one session.
-pub(super) struct Putter {
-    channel: Channel,
-    key: Vec<u8>,
-    next: u64,
-}
-
-impl Putter {
-    /// Writes the key of caller `i`.
-    pub(super) fn new(channel: Channel, i: usize) -> Self {
-        Self { channel, key: format!("/sessions/{i}/rate").into_bytes(), next: 0 }
-    }
-}
-
-impl Caller for Putter {
-    async fn call(&mut self) -> Result<()> {
-        self.next += 1;
-        // Same body as Tandem's request; etcd just writes no audit record.
-        let value = format!("{{\"rate_down\":{},\"rate_up\":{}}}", self.next, self.next);
-        let request = PutRequest { key: self.key.clone(), value: value.into_bytes() };
-        let PutResponse {} = unary(&self.channel, "/etcdserverpb.KV/Put", request).await?;
-        Ok(())
-    }
 }
 
 /// On-disk data directory for both clusters; removed with the lab.

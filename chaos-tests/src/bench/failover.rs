@@ -3,9 +3,8 @@
 mod quorum;
 mod steady;
 
-use super::connections::{
-    self, Connections, FlowGenerator, Hosts, NewFlows, Outcome, with_private_pool, with_public_pool,
-};
+use super::hosts::{Hosts, with_private_pool, with_public_pool};
+use super::new_flows::{FlowGenerator, Report as NewFlows};
 use crate::lab::churn::Churn;
 use crate::lab::cluster::{Profile, Settings};
 use crate::lab::faults::Fault;
@@ -15,6 +14,7 @@ use crate::lab::quorum_faults::QuorumFault;
 use crate::lab::subscribers::{Kept, Plan};
 use crate::scenario::{Lab, Measured};
 use anyhow::{Context as _, Result, ensure};
+use generators::connections::{self, Connections, Outcome};
 use serde_json::{Map, Value, json};
 use std::fmt;
 use std::str::FromStr;
@@ -232,7 +232,7 @@ async fn measure_faults(
             .await?;
         for run in 1..=args.runs {
             let open = match hosts {
-                Some(hosts) => Some(Connections::open(hosts, args.connections).await?),
+                Some(hosts) => Some(hosts.connect(args.connections).await?),
                 None => None,
             };
             if let Some(generator) = &mut generator {

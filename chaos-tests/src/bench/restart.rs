@@ -2,15 +2,16 @@
 
 mod aged;
 
-use super::api::{Writer, keep_data_in};
+use super::api::keep_data_in;
 use super::etcd::Scratch;
-use super::load::Caller as _;
 use crate::lab::cluster::{Cluster, DATA_NODES, GROUP, NodeName, Settings, eventually, pause};
 use crate::lab::subscribers::Plan;
 use crate::scenario::{Lab, spinner};
 use anyhow::{Result, bail, ensure};
 use api::ReadLevel;
 use api::types::{FailoverRequest, SubscriberQuery};
+use generators::requests::Caller as _;
+use generators::requests::tandem::Writer;
 use serde_json::{Map, Value, json};
 use std::time::Duration;
 use tokio::task::JoinSet;

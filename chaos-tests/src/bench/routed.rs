@@ -5,7 +5,7 @@ mod bad_neighbor;
 mod faults;
 pub(super) mod routers;
 
-use super::connections::{Connections, FORWARDED, Hosts, with_private_pool};
+use super::hosts::{FORWARDED, Hosts, with_private_pool};
 use crate::access::checks::{Checks, until};
 use crate::access::ipv6;
 use crate::lab::cluster::{
@@ -337,7 +337,7 @@ impl Site {
     /// Injects every fault. Returns the outages of IPv4 and of IPv6.
     async fn measure_all(&mut self, hosts: &Hosts, checks: &mut Checks) -> Result<(Gaps, Gaps)> {
         let (protocol, args) = (self.protocol, self.args);
-        let connections = Connections::open(hosts, CONNECTIONS).await?;
+        let connections = hosts.connect(CONNECTIONS).await?;
         let (mut gaps, mut gaps6) = (Gaps::new(), Gaps::new());
         for &fault in RoutedFault::of(protocol, args) {
             let (mut runs, mut runs6, lost_before) = (Vec::new(), Vec::new(), self.lost);

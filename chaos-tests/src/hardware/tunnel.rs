@@ -4,7 +4,7 @@ use super::machine::Guest;
 use super::site::PPPOE;
 use crate::lab::netns::{self, ip_batch};
 use crate::lab::subscribers::{SimulatedLac, Wholesale};
-use crate::lab::wholesale::{self, NAMESPACE, ROUTER, SHARED_ENDPOINT};
+use crate::lab::wholesale::{self, LAC_NAMESPACE, ROUTER, SHARED_ENDPOINT};
 use crate::vm::lac::packets_through_daemon;
 use anyhow::{Result, ensure};
 use std::path::Path;
@@ -21,7 +21,7 @@ const WAKEUPS_MIN: u64 = 10;
 
 /// Connects or disconnects the LAC's network, which the first L2TP case builds.
 pub(super) fn set_reachable(is_reachable: bool) -> Result<()> {
-    if is_reachable && !Path::new(netns::NAMES).join(NAMESPACE).exists() {
+    if is_reachable && !Path::new(netns::NAMES).join(LAC_NAMESPACE).exists() {
         wholesale::build()?;
     }
     let value = u8::from(is_reachable).to_string();
@@ -43,8 +43,8 @@ pub(super) fn open_lac() -> Result<SimulatedLac> {
 /// Makes the LAC fragment its full-size packets during `work`.
 pub(super) async fn with_fragments(work: impl Future<Output = Result<()>>) -> Result<()> {
     let route = format!("{SHARED_ENDPOINT} via {ROUTER} mtu 1400");
-    ip_batch(Some(NAMESPACE), &format!("route add {route}\n"))?;
-    work.await.and(ip_batch(Some(NAMESPACE), &format!("route del {route}\n")))
+    ip_batch(Some(LAC_NAMESPACE), &format!("route add {route}\n"))?;
+    work.await.and(ip_batch(Some(LAC_NAMESPACE), &format!("route del {route}\n")))
 }
 
 /// Checks that the core's frames were steered to other CPUs. On a shared core, only those of tunnels are.

@@ -8,6 +8,8 @@ use super::topology::{Topology, mgmt, node_name, node_ns};
 use super::{disk, netns, wall_clock};
 use anyhow::{Context as _, Result, anyhow, bail};
 use api::types::{ClusterStatus, FailoverRequest, InitRequest, RaftState};
+pub use generators::network::{PASSWORD, user_name};
+pub use generators::wait::{eventually, pause};
 pub(crate) use members::pool;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -18,14 +20,11 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use tokio::time::Instant;
 
 /// Name of the lab's group, or of the first one.
 pub const GROUP: &str = "g1";
 /// API administrator of the lab.
 pub const ADMIN: (&str, &str) = ("admin", "lab-admin-password");
-/// Password of every simulated PPPoE user.
-pub const PASSWORD: &str = "lab-secret";
 
 /// Number of data nodes; a lab also has one witness.
 pub const DATA_NODES: usize = 2;
@@ -527,45 +526,6 @@ impl Drop for Cluster {
             let _ = child.wait();
         }
     }
-}
-
-/// PPP user of subscriber `i`.
-#[must_use]
-pub fn user_name(i: usize) -> String {
-    format!("user{i}@lab")
-}
-
-/// Retries `attempt` until it succeeds or `within` has passed.
-///
-/// # Errors
-/// The last error, with `what` as context.
-pub async fn eventually<T, F, Fut>(what: &str, within: Duration, mut attempt: F) -> Result<T>
-where
-    F: FnMut() -> Fut,
-    Fut: Future<Output = Result<T>>,
-{
-    let first = Instant::now();
-    loop {
-        let began = Instant::now();
-        match attempt().await {
-            Ok(value) => return Ok(value),
-            Err(error) if first.elapsed() >= within => {
-                return Err(error.context(format!("not within {} s: {what}", within.as_secs())));
-            }
-            Err(_) => pause(poll_interval(first.elapsed(), began.elapsed())).await,
-        }
-    }
-}
-
-/// Returns the pause after a failed attempt that `took` so long. An attempt may start a program or load a debug build, so
-/// slow ones take only a fifth of a long wait. That prolongs the wait by at most an eighth.
-fn poll_interval(waited: Duration, took: Duration) -> Duration {
-    (4 * took).min(waited / 8).clamp(Duration::from_millis(25), Duration::from_secs(1))
-}
-
-/// Sleeps for a fixed time. To wait for a condition, use [`eventually`].
-pub async fn pause(time: Duration) {
-    tokio::time::sleep(time).await;
 }
 
 /// Returns the path of a binary in the same directory as this executable.

@@ -3,11 +3,12 @@
 use super::netns::{self, ip_batch, run};
 use super::{disk, wall_clock};
 use anyhow::{Result, bail};
+pub use generators::network::{TARGET, TARGET6};
 use model::MacAddr;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::fmt::Write as _;
-use std::net::{Ipv4Addr, Ipv6Addr};
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 /// Data directory of the lab's nodes, on a tmpfs.
@@ -18,10 +19,6 @@ pub const SCRATCH_DIR: &str = "/var/tmp/tandem-bench";
 pub const PIN_ROOT: &str = "/sys/fs/bpf/tandem";
 /// The group's virtual IP address on the core network.
 pub const CORE_VIP: Ipv4Addr = Ipv4Addr::new(10, 254, 0, 1);
-/// The probe target behind the core router.
-pub const TARGET: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 1);
-/// The IPv6 probe target.
-pub const TARGET6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0xffff, 0, 0, 0, 0, 1);
 /// IPv6 ranges of the lab's pools; the core routes them to the group.
 const POOLS6: [&str; 2] = ["2001:db8::/48", "2001:db8:6000::/35"];
 /// The core router's IPv6 address on the core network.

@@ -5,11 +5,13 @@ use super::netns::{ip_batch, run, within};
 use super::subscribers::mac_of;
 use super::topology::{Topology, WORK_DIR, node_ns};
 use anyhow::{Context as _, Result, ensure};
-use model::MacAddr;
+pub(crate) use generators::network::{
+    L2TPNS_LINK, LAC_NAMESPACE, LAN_GATEWAY, LAN_LINK, SIMULATED_LAC, TUNNEL_SECRET, lac_socket,
+};
 use model::l2tp::PORT;
 use serde_json::{Value, json};
 use std::fs::{self, File};
-use std::net::{Ipv4Addr, Ipv6Addr, UdpSocket};
+use std::net::{Ipv4Addr, Ipv6Addr};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -20,19 +22,11 @@ pub(crate) const SHARED_ENDPOINT: Ipv4Addr = Ipv4Addr::new(10, 254, 0, 2);
 pub(crate) const NETWORK: &str = "192.0.2.0/28";
 pub(crate) const ROUTER: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 14);
 pub(crate) const L2TPNS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
-/// The addresses in [`NAMESPACE`]: the simulated LAC, one more allowed LAC, and one that the cluster does not know.
-pub(crate) const SIMULATED: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 2);
+/// Further addresses in [`LAC_NAMESPACE`]: one more allowed LAC, and one that the cluster does not know.
 pub(crate) const SPARE: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 3);
 pub(crate) const UNKNOWN: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 9);
-pub(crate) const NAMESPACE: &str = "tdm-c-lac";
-pub(crate) const SECRET: &str = "tunnel-secret";
 /// The core router's interface towards the LACs.
 pub(crate) const LAC_LINK: &str = "lac";
-/// The interfaces of `tdm-sub` towards l2tpns and towards the hosts behind subscribers.
-pub(crate) const L2TPNS_LINK: &str = "dsl";
-pub(crate) const LAN_LINK: &str = "lan";
-/// The MAC address of those hosts' gateway.
-pub(crate) const LAN_GATEWAY: MacAddr = MacAddr([0x02, 0x6c, 0, 0, 0, 2]);
 const L2TPNS_NAMESPACE: &str = "tdm-c-l2tpns";
 const TOPOLOGY: Topology = Topology { nodes: DATA_NODES + 1 };
 
@@ -46,29 +40,24 @@ pub(crate) fn build() -> Result<()> {
     for setting in ["ipv4/ip_forward", "ipv6/conf/all/forwarding"] {
         within("tdm-core", || Ok(fs::write(format!("/proc/sys/net/{setting}"), "1")?))?;
     }
-    for (name, address) in [("l2tpns", L2TPNS), ("lac", SIMULATED)] {
+    for (name, address) in [("l2tpns", L2TPNS), ("lac", SIMULATED_LAC)] {
         let ns = TOPOLOGY.add_host(LAC_LINK, name, &format!("{address}/28"))?;
         ip_batch(Some(&ns), &format!("route add default via {ROUTER}\n"))?;
     }
-    ip_batch(Some(NAMESPACE), &format!("addr add {SPARE} dev acc\naddr add {UNKNOWN} dev acc\n"))?;
+    ip_batch(
+        Some(LAC_NAMESPACE),
+        &format!("addr add {SPARE} dev acc\naddr add {UNKNOWN} dev acc\n"),
+    )?;
     TOPOLOGY.add_link(L2TPNS_LINK, [("tdm-sub", L2TPNS_LINK), (L2TPNS_NAMESPACE, L2TPNS_LINK)])
 }
 
 /// Returns the cluster's `l2tp` section. Hellos are frequent, so that they coincide with takeovers.
 pub(crate) fn settings(lns: Ipv4Addr) -> Value {
     let lacs = json!({
-        "l2tpns": { "address": L2TPNS, "secret": SECRET },
-        "simulated": { "address": format!("{SIMULATED}/31"), "secret": SECRET },
+        "l2tpns": { "address": L2TPNS, "secret": TUNNEL_SECRET },
+        "simulated": { "address": format!("{SIMULATED_LAC}/31"), "secret": TUNNEL_SECRET },
     });
     json!({ "address": lns, "hello_interval": 5, "lacs": lacs })
-}
-
-/// Returns a non-blocking socket from an address in [`NAMESPACE`] to the endpoint.
-pub(crate) fn socket(from: Ipv4Addr, lns: Ipv4Addr) -> Result<UdpSocket> {
-    let socket = within(NAMESPACE, || Ok(UdpSocket::bind((from, 0))?))?;
-    socket.connect((lns, PORT))?;
-    socket.set_nonblocking(true)?;
-    Ok(socket)
 }
 
 /// Returns the data nodes that listen on the L2TP port.
@@ -159,12 +148,12 @@ set bind_address 192.0.2.129
 set iftun_address 192.0.2.129
 set bind_address_remotelns {L2TPNS}
 set bind_portremotelns {PORT}
-set l2tp_secret "{SECRET}"
+set l2tp_secret "{TUNNEL_SECRET}"
 set primary_radius 127.0.0.1
 set radius_secret "unused"
 set radius_authtypes "pap"
 set pppoe_if_to_bind "{L2TPNS_LINK}"
-setforward @lab {lns} {PORT} {SECRET}
+setforward @lab {lns} {PORT} {TUNNEL_SECRET}
 "#
     );
     let path = format!("{WORK_DIR}/l2tpns.conf");

@@ -5,7 +5,7 @@ use crate::access::services::commit;
 use crate::lab::cluster::{Cluster, eventually};
 use crate::lab::netns::{self, ip_batch};
 use crate::lab::qemu::Guest;
-use crate::lab::wholesale::{ROUTER, SECRET, SHARED_ENDPOINT};
+use crate::lab::wholesale::{ROUTER, SHARED_ENDPOINT, TUNNEL_SECRET};
 use anyhow::{Result, ensure};
 use api::ReadLevel;
 use serde_json::json;
@@ -22,7 +22,7 @@ const THROUGH_DAEMON: &str = "reason=\"through_daemon\"";
 /// Returns the variables for `guest.sh`.
 pub(super) fn parameters() -> String {
     format!(
-        "LNS={SHARED_ENDPOINT} LAC={LAC} ROUTER={ROUTER} LAC_MTU={LINK_MTU_BYTES} SECRET={SECRET}"
+        "LNS={SHARED_ENDPOINT} LAC={LAC} ROUTER={ROUTER} LAC_MTU={LINK_MTU_BYTES} TUNNEL_SECRET={TUNNEL_SECRET}"
     )
 }
 
@@ -36,7 +36,7 @@ pub(super) async fn prepare(cluster: &Cluster) -> Result<()> {
     ip_batch(Some("tdm-core"), &link)?;
     netns::within("tdm-core", || Ok(std::fs::write("/proc/sys/net/ipv4/ip_forward", "1")?))?;
     // Hellos are not replicated, so with frequent ones each takeover starts from old sequence numbers.
-    let lacs = json!({ "xl2tpd": { "address": LAC, "secret": SECRET } });
+    let lacs = json!({ "xl2tpd": { "address": LAC, "secret": TUNNEL_SECRET } });
     let value = json!({ "address": SHARED_ENDPOINT, "hello_interval": 1, "lacs": lacs });
     commit(cluster, "l2tp", value).await.map(drop)
 }

@@ -6,7 +6,7 @@ use crate::access::checks::until;
 use crate::lab::cluster::{PASSWORD, user_name};
 use crate::lab::freeradius::{FreeRadius, radclient};
 use crate::lab::topology::{CORE_VIP, mgmt};
-use crate::lab::wholesale::SIMULATED;
+use crate::lab::wholesale::SIMULATED_LAC;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -24,7 +24,7 @@ pub(super) fn start_server() -> Result<FreeRadius> {
             format!("client nodes {{\n\tipaddr = 10.255.0.0/24\n\tsecret = {SECRET}\n}}\n");
         fs::write(dir.join("clients.conf"), clients)?;
         let users = format!(
-            "DEFAULT Tunnel-Type == L2TP, Tunnel-Client-Endpoint == \"{SIMULATED}\", \
+            "DEFAULT Tunnel-Type == L2TP, Tunnel-Client-Endpoint == \"{SIMULATED_LAC}\", \
              Cleartext-Password := \"{PASSWORD}\"\n\tFramed-Pool = \"private\"\n"
         );
         Ok(fs::write(dir.join("mods-config/files/authorize"), users)?)
@@ -108,7 +108,7 @@ impl Site {
             ("NAS-Port-Type", "Virtual"),
             ("Calling-Station-Id", &format!("line-{PRIVATE}")),
             ("Connect-Info", "100000000/40000000"),
-            ("Tunnel-Client-Endpoint:0", &SIMULATED.to_string()),
+            ("Tunnel-Client-Endpoint:0", &SIMULATED_LAC.to_string()),
             ("Tunnel-Server-Endpoint:0", &self.args.endpoint().to_string()),
             ("Tunnel-Client-Auth-Id:0", "lac"),
         ] {

@@ -7,7 +7,7 @@ use crate::lab::cluster::eventually;
 use crate::lab::netns::within;
 use crate::lab::quorum_faults::standby_of;
 use crate::lab::topology::node_ns;
-use crate::lab::wholesale::{self, SECRET, SPARE, UNKNOWN};
+use crate::lab::wholesale::{self, SPARE, TUNNEL_SECRET, UNKNOWN};
 use anyhow::{Context as _, Result, ensure};
 use api::ReadLevel;
 use dataplane::boottime_now;
@@ -79,7 +79,7 @@ pub(super) fn no_port() -> Result<String> {
 
 impl Site {
     fn tunnel(&self, from: Ipv4Addr, settings: Settings) -> Result<Tunnel> {
-        let socket = wholesale::socket(from, self.args.endpoint())?;
+        let socket = wholesale::lac_socket(from, self.args.endpoint())?;
         Ok(Tunnel { lac: Concentrator::new(settings), socket, received: 0 })
     }
 
@@ -150,7 +150,7 @@ impl Site {
     pub(super) async fn drain(&self) -> Result<String> {
         let mut tunnel = self.tunnel(
             SPARE,
-            Settings { id: 2, secret: Some(Secret::new(SECRET)), ..Settings::default() },
+            Settings { id: 2, secret: Some(Secret::new(TUNNEL_SECRET)), ..Settings::default() },
         )?;
         let first = tunnel.call().await?.context("the first call was refused")?;
         let id = tunnel.lac.peer_tunnel().context("the tunnel has ended")?;

@@ -2,7 +2,7 @@
 
 use super::{EACH, Site};
 use crate::access::checks::Checks;
-use crate::bench::connections::{Connections, place};
+use crate::bench::hosts::place;
 use crate::lab::churn::Churn;
 use crate::lab::cluster::pause;
 use crate::lab::faults::Fault;
@@ -10,6 +10,7 @@ use crate::lab::probe::Percentiles;
 use crate::lab::subscribers::SubscriberState;
 use crate::lab::topology::{TARGET, TARGET6};
 use anyhow::{Context as _, Result, ensure};
+use generators::connections::Connections;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -46,7 +47,7 @@ impl Site {
         let targets = [IpAddr::from(TARGET), TARGET6.into()];
         let servers = targets.map(|target| place("tdm-core", target)).into();
         let path = |n: usize| place(&hosts[n / 2 % hosts.len()], targets[n % 2]);
-        let connections = Connections::open_between(servers, path, CONNECTIONS).await?;
+        let connections = Connections::open(servers, path, CONNECTIONS).await?;
         let tunnels = self.used_tunnels().await?;
         ensure!(tunnels.len() > usize::from(self.args.tunnels), "only {tunnels:?} have sessions");
         let (subscribers, plan) = (self.lab.subscribers.handle(), self.args.plan());

@@ -5,7 +5,7 @@ use crate::access::checks::{Checks, until};
 use crate::access::ipv6;
 use crate::lab::netns::{ip_batch, run, within};
 use crate::lab::topology::{TARGET, TARGET6};
-use crate::lab::wholesale::{self, LAC_LINK, NAMESPACE, ROUTER, SIMULATED, SPARE};
+use crate::lab::wholesale::{self, LAC_LINK, LAC_NAMESPACE, ROUTER, SIMULATED_LAC, SPARE};
 use anyhow::{Context as _, Result, ensure};
 use dataplane::boottime_now;
 use ether::Udp4;
@@ -151,12 +151,12 @@ impl Site {
     async fn outer_fragments(&self, hosts: &[String]) -> Result<String> {
         let routes = |verb| {
             ip_batch(
-                Some(NAMESPACE),
+                Some(LAC_NAMESPACE),
                 &format!("route {verb} {} via {ROUTER} mtu 1000\n", self.args.endpoint()),
             )?;
             ip_batch(
                 Some(CORE),
-                &format!("route {verb} {SIMULATED} dev {LAC_LINK} mtu lock 1000\n"),
+                &format!("route {verb} {SIMULATED_LAC} dev {LAC_LINK} mtu lock 1000\n"),
             )
         };
         let before = self.events("l2tp_data", "through_daemon").await?;
@@ -175,7 +175,7 @@ impl Site {
             ids.with_context(|| format!("the interface is {}", summary.interface))?;
         let own =
             self.lab.subscribers.shared().lac.socket.get().context("the LAC has no socket")?;
-        let other = udp(NAMESPACE, SPARE, own.local_addr()?.port())?;
+        let other = udp(LAC_NAMESPACE, SPARE, own.local_addr()?.port())?;
         let (closed, open) = (udp(CORE, TARGET, 0)?, udp(CORE, TARGET, 0)?);
         for (from, to) in [(&other, &closed), (own, &open)] {
             let (src, dst_port) = (summary.ip_address, to.local_addr()?.port());

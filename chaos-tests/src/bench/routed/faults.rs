@@ -3,13 +3,13 @@
 use super::routers::{ROUTERS, link};
 use super::{CUSTOMER_NETWORKS, GROUP_NETWORKS, Protocol, RoutedArgs, Site, TIMEOUT};
 use crate::access::checks::until;
-use crate::bench::connections::Connections;
 use crate::lab::cluster::{DATA_NODES, NodeName, eventually};
 use crate::lab::netns::{ip_batch, run};
 use crate::lab::probe::Percentiles;
 use crate::lab::topology::node_ns;
 use anyhow::{Context as _, Result, ensure};
 use dataplane::boottime_now;
+use generators::connections::Connections;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 

@@ -1,20 +1,25 @@
 //! Client side of the connections. One thread runs them all, since a socket stays in the namespace where it was
 //! created.
 
-use super::hosts::Place;
 use super::server::tcp_socket;
-use super::{Kind, MESSAGE_BYTES, POLL, Shared};
-use crate::lab::netns::enter;
+use super::{Kind, MESSAGE_BYTES, POLL, Place, Shared};
 use anyhow::Result;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::thread::JoinHandle;
+use testbed::netns::{enter, thread_in};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpSocket, TcpStream, UdpSocket};
 use tokio::task::LocalSet;
 
+/// Starts the clients' thread.
+pub(super) fn start(shared: Arc<Shared>, paths: Vec<Place>) -> Result<JoinHandle<Result<()>>> {
+    Ok(thread_in("tdm-sub", "clients", move || run(shared, paths))?)
+}
+
 /// Opens all connections, each on its path, and runs until stopped.
-pub(super) async fn run(shared: Arc<Shared>, paths: Vec<Place>) -> Result<()> {
+async fn run(shared: Arc<Shared>, paths: Vec<Place>) -> Result<()> {
     LocalSet::new()
         .run_until(async move {
             for (at, (namespace, server)) in paths.into_iter().enumerate() {

@@ -1,9 +1,9 @@
 //! Forwarding between simulated subscribers and hosts with the kernel's IP stack. A host has its subscriber's MAC address.
 
 use super::host::{Host, index_of};
-use crate::lab::probe::SUBSCRIBER_PORT;
-use crate::lab::topology::TARGET6;
-use crate::lab::wholesale::{LAN_GATEWAY, LAN_LINK};
+use crate::network::TARGET6;
+use crate::network::{LAN_GATEWAY, LAN_LINK};
+use crate::probe::SUBSCRIBER_PORT;
 use dataplane::PacketSocket;
 use ether::{Frame, Ipv6, Udp4, Udp6, ethertype};
 use model::MacAddr;

@@ -1,5 +1,8 @@
 //! Closed-loop load generator: each caller sends one request at a time.
 
+pub mod etcd;
+pub mod tandem;
+
 use anyhow::Result;
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -9,27 +12,27 @@ use tokio::time::Instant;
 const BACKOFF: Duration = Duration::from_millis(10);
 
 /// A client with one request in flight at a time.
-pub(super) trait Caller: Send + 'static {
+pub trait Caller: Send + 'static {
     /// Sends one request and waits for the response.
     fn call(&mut self) -> impl Future<Output = Result<()>> + Send;
 }
 
 /// Results of one or more rounds.
 #[derive(Debug, Default)]
-pub(super) struct Tally {
+pub struct Tally {
     /// Latency of each successful request.
-    pub(super) answered: Vec<Duration>,
+    pub answered: Vec<Duration>,
     /// Calls that did not succeed.
-    pub(super) failed: usize,
+    pub failed: usize,
     /// The first error.
-    pub(super) failure: Option<String>,
+    pub failure: Option<String>,
     /// Duration of the measurement.
-    pub(super) lasted: Duration,
+    pub lasted: Duration,
 }
 
 impl Tally {
     /// Successful requests per second.
-    pub(super) fn per_s(&self) -> f64 {
+    pub fn per_s(&self) -> f64 {
         let answered = u32::try_from(self.answered.len()).unwrap_or(u32::MAX);
         f64::from(answered) / self.lasted.as_secs_f64().max(0.001)
     }
@@ -42,21 +45,24 @@ impl Tally {
     }
 
     /// Adds another round.
-    pub(super) fn add(&mut self, other: Self) {
+    pub fn add(&mut self, other: Self) {
         self.lasted += other.lasted;
         self.merge(other);
     }
 }
 
-/// Runs all callers for an unmeasured `warm_up` and then measures for `lasts`.
-///
-/// # Errors
-/// Fails if a caller panicked.
-pub(super) async fn run<C: Caller>(
-    callers: Vec<C>,
-    warm_up: Duration,
-    lasts: Duration,
-) -> Result<(Vec<C>, Tally)> {
+/// One measurement.
+#[derive(Clone, Copy, Debug)]
+pub struct Turn {
+    /// The unmeasured start, while connections open and caches fill.
+    pub warm_up: Duration,
+    /// The measured time after it.
+    pub lasts: Duration,
+}
+
+/// Runs all callers for one turn. Fails if a caller panicked.
+async fn run<C: Caller>(callers: Vec<C>, turn: Turn) -> Result<(Vec<C>, Tally)> {
+    let Turn { warm_up, lasts } = turn;
     let from = Instant::now() + warm_up;
     let until = from + lasts;
     let mut running: JoinSet<_> =
@@ -112,8 +118,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn only_responses_within_the_window_count() {
         let callers = vec![Slow(0), Slow(0)];
-        let (callers, tally) =
-            run(callers, Duration::from_millis(100), Duration::from_secs(1)).await.unwrap();
+        let turn = Turn { warm_up: Duration::from_millis(100), lasts: Duration::from_secs(1) };
+        let (callers, tally) = run(callers, turn).await.unwrap();
         // Each of the two callers completes three requests, one failure and its backoff per 50 ms.
         assert!((118..=122).contains(&tally.answered.len()), "{tally:?}");
         assert!((38..=42).contains(&tally.failed), "{tally:?}");

@@ -68,7 +68,7 @@ fn new_tunnel(id: u16) -> Concentrator {
 
 impl Relay {
     /// The tunnels' secret.
-    pub const SECRET: &str = crate::lab::wholesale::SECRET;
+    pub const SECRET: &str = crate::network::TUNNEL_SECRET;
 
     /// Returns a LAC that puts subscriber `i` into tunnel `i % tunnel_count + 1`. See [`super::Wholesale`].
     #[must_use]

@@ -1,13 +1,13 @@
 //! Server side of the connections. A connection's first four bytes are its index, which determines its
 //! kind.
 
-use super::hosts::Place;
-use super::{Kind, MAX, MESSAGE_BYTES, POLL, Shared};
-use crate::lab::netns::enter;
+use super::{Kind, MAX, MESSAGE_BYTES, POLL, Place, Shared};
 use anyhow::Result;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::thread::JoinHandle;
+use testbed::netns::{enter, thread_in};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
 use tokio::sync::oneshot;
@@ -17,12 +17,17 @@ pub(super) fn tcp_socket(server: SocketAddr) -> std::io::Result<TcpSocket> {
     if server.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }
 }
 
-/// Runs a server in each place until stopped.
-pub(super) async fn run(
+/// Starts the servers' thread, which signals `ready` when they listen.
+pub(super) fn start(
     shared: Arc<Shared>,
-    places: Vec<Place>,
-    ready: oneshot::Sender<()>,
-) -> Result<()> {
+    servers: Vec<Place>,
+    ready: tokio::sync::oneshot::Sender<()>,
+) -> Result<JoinHandle<Result<()>>> {
+    Ok(thread_in("tdm-core", "server", move || run(shared, servers, ready))?)
+}
+
+/// Runs a server in each place until stopped.
+async fn run(shared: Arc<Shared>, places: Vec<Place>, ready: oneshot::Sender<()>) -> Result<()> {
     let tasks = LocalSet::new();
     for (namespace, address) in places {
         enter(&namespace)?;

@@ -16,13 +16,12 @@ mod relay;
 
 pub use host::{Host, HostEvent, Kind, index_of, mac_of};
 pub use ipv6::{Addresses, Ipv6State, SOURCES};
-pub(crate) use lac::SimulatedLac;
-pub use lac::{LacState, Wholesale};
+pub use lac::{LacState, SimulatedLac, Wholesale};
 pub use load::Load;
 pub use relay::Relay;
 
-use super::netns;
-use super::probe::{Gap, Track};
+use crate::probe::{Gap, Track};
+use crate::wait::eventually;
 use anyhow::{Result, bail};
 use dataplane::boottime_now;
 use line::Line;
@@ -33,6 +32,7 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::time::Duration;
+use testbed::netns;
 use tokio::time::{Interval, MissedTickBehavior};
 
 /// Ticks of the probe scheduler in one probe interval.
@@ -255,7 +255,8 @@ impl SubscriberState {
         (bits != 0).then(|| SocketAddrV4::new(address.into(), port))
     }
 
-    pub(crate) fn seen_from(&self, outside: SocketAddrV4) {
+    /// Records the source address with which a probe arrived at the core.
+    pub fn seen_from(&self, outside: SocketAddrV4) {
         let bits = u64::from(u32::from(*outside.ip())) << 16 | u64::from(outside.port());
         self.outside.store(bits, Ordering::Release);
     }
@@ -405,7 +406,7 @@ impl Subscribers {
         for i in 0..self.plan.total() {
             self.send(SubscriberCommand::Vanish(i));
         }
-        super::cluster::eventually("all subscribers are down", Duration::from_secs(10), || async {
+        eventually("all subscribers are down", Duration::from_secs(10), || async {
             anyhow::ensure!(self.up() == (0, 0), "some are still up");
             Ok(())
         })
@@ -425,7 +426,7 @@ impl Subscribers {
     /// Fails on timeout.
     pub async fn vanish(&self, i: usize) -> Result<()> {
         self.send(SubscriberCommand::Vanish(i));
-        super::cluster::eventually("the subscriber is down", Duration::from_secs(5), || async {
+        eventually("the subscriber is down", Duration::from_secs(5), || async {
             anyhow::ensure!(self.shared.seen[i].address().is_none(), "address assigned");
             Ok(())
         })

@@ -1,7 +1,7 @@
 //! The simulated LAC: a [`Relay`] on one UDP socket.
 
 use super::{Relay, Shared};
-use crate::lab::wholesale::{self, SIMULATED};
+use crate::network::{SIMULATED_LAC, lac_socket};
 use anyhow::Result;
 use ether::Frame;
 use model::Tick;
@@ -41,15 +41,20 @@ pub struct LacState {
     pub socket: OnceLock<std::net::UdpSocket>,
 }
 
-pub(crate) struct SimulatedLac {
+/// A LAC that carries the subscribers' PPP in tunnels to the cluster.
+pub struct SimulatedLac {
     relay: Relay,
     shared: Arc<Shared>,
     socket: UdpSocket,
 }
 
 impl SimulatedLac {
-    pub(crate) fn open(plan: Wholesale, shared: Arc<Shared>) -> Result<Self> {
-        let socket = wholesale::socket(SIMULATED, plan.lns)?;
+    /// Opens its socket. The tunnels open with their first calls.
+    ///
+    /// # Errors
+    /// Fails if the lab has no wholesale network.
+    pub fn open(plan: Wholesale, shared: Arc<Shared>) -> Result<Self> {
+        let socket = lac_socket(SIMULATED_LAC, plan.lns)?;
         setsockopt(&socket, sockopt::RcvBufForce, &BUFFER_BYTES)?;
         setsockopt(&socket, sockopt::SndBufForce, &BUFFER_BYTES)?;
         let socket = UdpSocket::from_std(shared.lac.socket.get_or_init(|| socket).try_clone()?)?;
@@ -57,7 +62,7 @@ impl SimulatedLac {
     }
 
     /// Waits for a datagram; forever without a LAC.
-    pub(crate) async fn readable(lac: Option<&Self>) {
+    pub async fn readable(lac: Option<&Self>) {
         match lac {
             Some(lac) => drop(lac.socket.readable().await),
             None => std::future::pending().await,
@@ -65,14 +70,14 @@ impl SimulatedLac {
     }
 
     /// Reads the server's datagrams, without waiting.
-    pub(crate) fn receive(&mut self, buf: &mut [u8], now: Tick) {
+    pub fn receive(&mut self, buf: &mut [u8], now: Tick) {
         while let Ok(len) = self.socket.try_recv(buf) {
             self.relay.receive(&buf[..len], now);
         }
     }
 
     /// Handles a frame of subscriber `i`.
-    pub(crate) fn on_frame(&mut self, i: usize, frame: &Frame<'_>) {
+    pub fn on_frame(&mut self, i: usize, frame: &Frame<'_>) {
         self.relay.on_frame(i, frame);
         self.flush();
     }
@@ -85,7 +90,7 @@ impl SimulatedLac {
     }
 
     /// Sends the control messages that are due. Returns the frames for subscribers.
-    pub(crate) fn poll(&mut self, now: Tick) -> Vec<Vec<u8>> {
+    pub fn poll(&mut self, now: Tick) -> Vec<Vec<u8>> {
         let (frames, state) = (self.relay.poll(now), &self.shared.lac);
         state.tunnels_ended.store(self.relay.tunnels_ended, Ordering::Relaxed);
         state.proxy_accepted.store(self.relay.proxy_accepted, Ordering::Relaxed);

@@ -7,6 +7,7 @@ use crate::scenario::Lab;
 use anyhow::{Result, ensure};
 use api::types::config::{CommitRequest, Ipv6Config, SetRequest};
 use api::types::{InitRequest, NatInit, PoolInit};
+use generators::connections::{Connections, Place};
 use model::MacAddr;
 use serde_json::json;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -22,21 +23,18 @@ const LINKS6: &str = "2001:db8:6000::/40";
 /// Second byte of the IPv4 networks of the two pools.
 const NETWORKS: [u8; 2] = [66, 67];
 /// The address that is forwarded to the first subscriber.
-pub(in crate::bench) const FORWARDED: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 80);
+pub(super) const FORWARDED: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 80);
 /// TCP and UDP port of the servers.
 const PORT: u16 = 9100;
 const CORE: &str = "tdm-core";
 const SLAAC_WITHIN: Duration = Duration::from_secs(30);
 
-/// A namespace, and the address of a server that listens or is reached there.
-pub(in crate::bench) type Place = (String, SocketAddr);
-
-pub(in crate::bench) fn place(namespace: &str, address: impl Into<IpAddr>) -> Place {
+pub(super) fn place(namespace: &str, address: impl Into<IpAddr>) -> Place {
     (namespace.to_owned(), SocketAddr::new(address.into(), PORT))
 }
 
 /// Adds the pools of the [`Hosts`], the first with CGNAT.
-pub(in crate::bench) fn with_private_pool(request: &mut InitRequest) {
+pub(super) fn with_private_pool(request: &mut InitRequest) {
     add_pools(
         request,
         Some(NatInit { public: PUBLIC.into(), ports_per_block: PORTS_PER_BLOCK, extra_blocks: 0 }),
@@ -44,7 +42,7 @@ pub(in crate::bench) fn with_private_pool(request: &mut InitRequest) {
 }
 
 /// Adds the pools of the [`Hosts`], without NAT.
-pub(in crate::bench) fn with_public_pool(request: &mut InitRequest) {
+pub(super) fn with_public_pool(request: &mut InitRequest) {
     add_pools(request, None);
 }
 
@@ -75,7 +73,7 @@ fn add_pools(request: &mut InitRequest, nat: Option<NatInit>) {
 }
 
 /// Subscribers on the access switch, by namespace; they last as long as the lab.
-pub(in crate::bench) struct Hosts {
+pub(super) struct Hosts {
     pub(super) private: Vec<String>,
     public: Vec<String>,
     ipv6: Vec<String>,
@@ -90,7 +88,7 @@ impl Hosts {
     ///
     /// # Errors
     /// Fails if a namespace cannot be created or an API request fails.
-    pub(in crate::bench) async fn plug_in(lab: &Lab) -> Result<Self> {
+    pub(super) async fn plug_in(lab: &Lab) -> Result<Self> {
         let private = plug_in(lab, NETWORKS[0], HOSTS).await?;
         let public = plug_in(lab, NETWORKS[1], PUBLIC_HOSTS).await?;
         let add = |n| {
@@ -126,12 +124,17 @@ impl Hosts {
     }
 
     /// Returns the namespaces of a host behind CGNAT and of one with a public address.
-    pub(in crate::bench) fn one_of_each(&self) -> [&str; 2] {
+    pub(super) fn one_of_each(&self) -> [&str; 2] {
         [&self.private[0], &self.public[0]]
     }
 
+    /// Opens `count` connections between the hosts and the core.
+    pub(super) async fn connect(&self, count: usize) -> Result<Connections> {
+        Connections::open(self.servers(), |n| self.path(n), count).await
+    }
+
     /// Returns where the servers listen.
-    pub(super) fn servers(&self) -> Vec<Place> {
+    fn servers(&self) -> Vec<Place> {
         vec![
             place(CORE, TARGET),
             place(CORE, TARGET6),
@@ -141,7 +144,7 @@ impl Hosts {
 
     /// Returns a client's namespace and its server. The paths take turns: CGNAT, public IPv4, IPv6, and from the core to
     /// the port forward.
-    pub(super) fn path(&self, n: usize) -> Place {
+    fn path(&self, n: usize) -> Place {
         let host = |hosts: &[String]| hosts[n / 4 % hosts.len()].clone();
         match n % 4 {
             0 => place(&host(&self.private), TARGET),

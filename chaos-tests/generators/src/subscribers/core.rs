@@ -3,8 +3,8 @@
 use super::load::{self, BYTES, LoadPace};
 use super::pace::Pacer;
 use super::{Plan, Shared};
-use crate::lab::probe::{Probe, SUBSCRIBER_PORT, TARGET_PORT};
-use crate::lab::topology::TARGET;
+use crate::network::TARGET;
+use crate::probe::{Probe, SUBSCRIBER_PORT, TARGET_PORT};
 use anyhow::Result;
 use dataplane::boottime_now;
 use model::Tick;

@@ -5,28 +5,22 @@
 //! client accepts replies only from the address that it sends to, so a flow whose translation changes counts as dead.
 
 mod client;
-mod hosts;
-mod new_flows;
 mod server;
 
-pub(super) use hosts::{FORWARDED, Hosts, Place, place, with_private_pool, with_public_pool};
-pub(super) use new_flows::{FlowGenerator, Report as NewFlows};
-
-use crate::lab::cluster::{eventually, pause};
-use crate::lab::netns::thread_in;
-use crate::lab::probe::{Percentiles, Track};
+use crate::probe::{Percentiles, Track};
 use anyhow::{Result, anyhow, ensure};
 use dataplane::boottime_now;
 use model::Tick;
 use serde::Serialize;
 use std::fmt;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
 
 /// Maximum number of connections; leaves room in the port blocks for mappings from earlier runs.
-pub(super) const MAX: usize = 4000;
+pub const MAX: usize = 4000;
 /// Total message rate of all connections, and the minimum interval on one connection.
 const MESSAGES_PER_S: u64 = 5000;
 const INTERVAL_MIN: Duration = Duration::from_millis(20);
@@ -36,6 +30,9 @@ const OPEN_WITHIN: Duration = Duration::from_secs(30);
 /// Timeout for a surviving connection to carry data after the cluster has recovered.
 const ALIVE_WITHIN: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(20);
+
+/// A namespace, and the address of a server that listens or is reached there.
+pub type Place = (String, SocketAddr);
 
 /// Traffic pattern of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,7 +99,7 @@ impl Shared {
 
 /// Connection survival, summed over all runs of a fault.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Outcome {
+pub struct Outcome {
     before: usize,
     after: usize,
     /// Dead connections by kind.
@@ -112,21 +109,27 @@ pub(super) struct Outcome {
 
 /// [`Outcome`] as it appears in the JSON report.
 #[derive(Clone, Copy, Debug, Serialize)]
-pub(super) struct Survival {
-    pub(super) before: usize,
-    pub(super) after: usize,
-    pub(super) silence_ms: Silence,
+pub struct Survival {
+    /// Connections that were open before the fault.
+    pub before: usize,
+    /// Those that carried data afterwards.
+    pub after: usize,
+    /// How long the survivors were silent.
+    pub silence_ms: Silence,
 }
 
 /// Percentiles of the longest stall of each surviving, non-idle connection.
 #[derive(Clone, Copy, Debug, Serialize)]
-pub(super) struct Silence {
-    pub(super) p50: f64,
-    pub(super) max: f64,
+pub struct Silence {
+    /// The median.
+    pub p50: f64,
+    /// The longest.
+    pub max: f64,
 }
 
 impl Outcome {
-    pub(super) fn add(&mut self, other: &Self) {
+    /// Adds another run.
+    pub fn add(&mut self, other: &Self) {
         self.before += other.before;
         self.after += other.after;
         self.dead.iter_mut().zip(other.dead).for_each(|(sum, dead)| *sum += dead);
@@ -134,7 +137,7 @@ impl Outcome {
     }
 
     /// Returns the summary; `None` without connections.
-    pub(super) fn survival(&self) -> Option<Survival> {
+    pub fn survival(&self) -> Option<Survival> {
         let Percentiles { p50, max, .. } = Percentiles::of(&mut self.silences.clone());
         let silence_ms = Silence { p50, max };
         (self.before > 0).then_some(Survival { before: self.before, after: self.after, silence_ms })
@@ -155,22 +158,18 @@ impl fmt::Display for Outcome {
 }
 
 /// Open connections, closed on drop.
-pub(super) struct Connections {
+pub struct Connections {
     shared: Arc<Shared>,
     threads: Vec<std::thread::JoinHandle<Result<()>>>,
 }
 
 impl Connections {
     /// Opens `count` connections, an equal number of each kind, and waits until data has come through each.
+    /// `path` returns the namespace and the server of the nth client.
     ///
     /// # Errors
     /// Fails if a connection does not open in time.
-    pub(super) async fn open(hosts: &Hosts, count: usize) -> Result<Self> {
-        Self::open_between(hosts.servers(), |n| hosts.path(n), count).await
-    }
-
-    /// Like [`Self::open`], with any servers. `path` returns the namespace and the server of the nth client.
-    pub(super) async fn open_between(
+    pub async fn open(
         servers: Vec<Place>,
         path: impl Fn(usize) -> Place,
         count: usize,
@@ -183,22 +182,25 @@ impl Connections {
             stop: AtomicBool::new(false),
         });
         let (ready, listening) = tokio::sync::oneshot::channel();
-        let at_server = shared.clone();
-        let server =
-            thread_in("tdm-core", "server", move || server::run(at_server, servers, ready))?;
+        let server = server::start(shared.clone(), servers, ready)?;
         let mut this = Self { shared: shared.clone(), threads: vec![server] };
         listening.await.map_err(|_| anyhow!("the server failed to start"))?;
         // Each path has connections of all kinds.
         let paths = (0..count).map(|at| path(at / KINDS.len())).collect();
-        let clients = thread_in("tdm-sub", "clients", move || client::run(shared, paths))?;
-        this.threads.push(clients);
-        let opened = eventually("all connections are open", OPEN_WITHIN, || async {
-            let silent = this.silent_since(Tick::ZERO);
-            ensure!(silent == 0, "{silent} of {count} are not open");
-            Ok(())
-        });
-        opened.await?;
+        this.threads.push(client::start(shared, paths)?);
+        this.wait_for_data(Tick::ZERO, OPEN_WITHIN).await;
+        let silent = this.silent_since(Tick::ZERO);
+        ensure!(silent == 0, "{silent} of {count} connections did not open in {OPEN_WITHIN:?}");
         Ok(this)
+    }
+
+    /// Waits until every connection has carried data after `since`, or `within` has passed.
+    async fn wait_for_data(&self, since: Tick, within: Duration) {
+        let began = boottime_now();
+        let mut polls = tokio::time::interval(POLL);
+        while self.silent_since(since) > 0 && boottime_now().since(began) < within {
+            polls.tick().await;
+        }
     }
 
     fn silent_since(&self, since: Tick) -> usize {
@@ -206,19 +208,17 @@ impl Connections {
     }
 
     /// Begins a measurement.
-    pub(super) fn mark(&self) {
+    pub fn mark(&self) {
         self.shared.rows.iter().for_each(|row| row.track.arm());
     }
 
     /// Probes the idle connections and returns the outcome of all connections since the mark.
-    pub(super) async fn judge(&self) -> Outcome {
+    pub async fn judge(&self) -> Outcome {
         let now = boottime_now();
         let silence = |at: &usize| self.shared.rows[*at].track.silence(now);
         let silences: Vec<Duration> = (0..self.shared.rows.len()).map(|at| silence(&at)).collect();
         self.shared.wake_idle.send_replace(());
-        while self.silent_since(now) > 0 && boottime_now().since(now) < ALIVE_WITHIN {
-            pause(POLL).await;
-        }
+        self.wait_for_data(now, ALIVE_WITHIN).await;
         let alive: Vec<usize> =
             (0..silences.len()).filter(|at| self.shared.is_alive(*at, now)).collect();
         let mut dead = [silences.len() / KINDS.len(); KINDS.len()];

@@ -24,7 +24,7 @@ const BEHIND: &str = "tandem_nat_mappings_behind_milliseconds{";
 
 /// Rate of new flows, and the standby's replication lag.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
-pub(in crate::bench) struct Report {
+pub(super) struct Report {
     /// New flows per second.
     per_s: f64,
     /// Maximum number of NAT mappings on a node.
@@ -34,7 +34,7 @@ pub(in crate::bench) struct Report {
 }
 
 /// Generates new flows until dropped.
-pub(in crate::bench) struct FlowGenerator {
+pub(super) struct FlowGenerator {
     stop: Arc<AtomicBool>,
     begun: Arc<AtomicU64>,
     since: Tick,
@@ -47,7 +47,7 @@ impl FlowGenerator {
     ///
     /// # Errors
     /// Fails if a thread cannot start.
-    pub(in crate::bench) fn start(hosts: &Hosts, per_s: u64) -> Result<Self> {
+    pub(super) fn start(hosts: &Hosts, per_s: u64) -> Result<Self> {
         let (stop, begun) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
         let mut threads = Vec::new();
         for namespace in &hosts.private {
@@ -62,7 +62,7 @@ impl FlowGenerator {
     ///
     /// # Errors
     /// Fails if a node does not respond.
-    pub(in crate::bench) async fn sample(&mut self, lab: &Lab) -> Result<()> {
+    pub(super) async fn sample(&mut self, lab: &Lab) -> Result<()> {
         let seconds = boottime_now().since(self.since).as_secs_f64();
         let begun = u32::try_from(self.begun.load(Ordering::Relaxed)).unwrap_or(u32::MAX);
         self.report.per_s = (f64::from(begun) / seconds.max(1.0)).round();
@@ -79,7 +79,7 @@ impl FlowGenerator {
         Ok(())
     }
 
-    pub(in crate::bench) fn report(&self) -> Report {
+    pub(super) fn report(&self) -> Report {
         self.report
     }
 }

@@ -1,7 +1,7 @@
 //! One simulated subscriber.
 
 use super::ipv6::{Ipv6Host, group_mac};
-use crate::lab::cluster::{PASSWORD, user_name};
+use crate::network::{PASSWORD, user_name};
 use ether::{Arp, ArpOperation, Frame, Ipv6, Udp4, ethertype};
 use model::{MacAddr, Secret, Tick, Vlans};
 use ppp::InterfaceIds;
@@ -414,7 +414,7 @@ impl Host {
     }
 
     /// Encapsulates an IPv6 packet; `None` until the next hop is known.
-    pub(crate) fn wrap_ipv6(&self, packet: &[u8]) -> Option<Vec<u8>> {
+    pub fn wrap_ipv6(&self, packet: &[u8]) -> Option<Vec<u8>> {
         if self.sid.is_some() {
             return self.ppp_frame(PPP_IPV6, packet);
         }

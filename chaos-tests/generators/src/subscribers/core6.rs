@@ -3,8 +3,8 @@
 use super::ipv6::{PROBE_INTERVAL, SOURCES};
 use super::pace::Pace;
 use super::{Plan, Shared};
-use crate::lab::probe::{Probe, STRAY_SEQ, SUBSCRIBER_PORT, TARGET_PORT};
-use crate::lab::topology::TARGET6;
+use crate::network::TARGET6;
+use crate::probe::{Probe, STRAY_SEQ, SUBSCRIBER_PORT, TARGET_PORT};
 use anyhow::Result;
 use dataplane::boottime_now;
 use std::net::SocketAddr;

@@ -1,6 +1,6 @@
 //! Load generator: offers more than a session's rate limit, so that the received rate shows the limit.
 
-use crate::lab::probe::Probe;
+use crate::probe::Probe;
 use model::Tick;
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! IPv6 stack of a simulated subscriber: router discovery, SLAAC, and DHCPv6 for an address and a delegated prefix.
 
-use crate::lab::probe::Track;
+use crate::probe::Track;
 use dhcp::nd::wire::{ALL_ROUTERS, Message, Packet};
 use dhcp::v6::client::{Action, Client, Config, Event};
 use dhcp::v6::wire::{ALL_SERVERS, CLIENT_PORT, SERVER_PORT};
