@@ -1,0 +1,1 @@
+//! Gives every debug build the same features of each library. The crate has no code; see its `Cargo.toml`.
