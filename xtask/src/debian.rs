@@ -1,5 +1,6 @@
 //! Debian packages required by the build, the labs and the tests.
 
+use crate::archive::{Archive, BOOKWORM_SUITES};
 use crate::host::{self, LogTarget};
 use anyhow::{Result, bail};
 use std::io::{BufRead as _, IsTerminal as _, Write as _};
@@ -60,11 +61,17 @@ pub(crate) const VM: PackageSet =
 pub(crate) const MODULES: PackageSet =
     PackageSet { reason: "to load a guest's kernel modules", packages: &["kmod"] };
 
-/// Optional tools, without which tests are skipped.
-pub(crate) const LINTERS: PackageSet = PackageSet {
-    reason: "to check the Debian package and the alert rules",
-    packages: &["lintian", "prometheus"],
-};
+/// `promtool`.
+pub(crate) const PROMETHEUS: PackageSet =
+    PackageSet { reason: "to test the alert rules", packages: &["prometheus"] };
+
+/// Debian's checker of packages.
+pub(crate) const LINTIAN: PackageSet =
+    PackageSet { reason: "to check the Debian package", packages: &["lintian"] };
+
+/// Suricata 7, which Debian 12 has only in its backports.
+pub(crate) const SURICATA: PackageSet =
+    PackageSet { reason: "to test intrusion detection", packages: &["suricata"] };
 
 /// The compilers of Debian 12 and 13, with which the eBPF programs must load.
 pub(crate) const COMPILERS: [PackageSet; 2] = [
@@ -149,7 +156,7 @@ pub(crate) const SNMP: PackageSet =
     PackageSet { reason: "to test SNMP", packages: &["snmpd", "snmp", "snmptrapd"] };
 
 /// Packages whose service Debian enables and starts on installation. The lab needs only the binaries.
-const SERVICES: [(&str, &str); 16] = [
+const SERVICES: [(&str, &str); 17] = [
     ("bird2", "bird"),
     ("charon-systemd", "strongswan"),
     ("freeradius", "freeradius"),
@@ -164,6 +171,7 @@ const SERVICES: [(&str, &str); 16] = [
     ("snmpd", "snmpd"),
     ("snmptrapd", "snmptrapd"),
     ("snmptrapd", "snmptrapd.socket"),
+    ("suricata", "suricata"),
     ("unbound", "unbound"),
     ("xl2tpd", "xl2tpd"),
 ];
@@ -172,6 +180,27 @@ pub(crate) const ROUTING: PackageSet = PackageSet {
     reason: "to test with FRR and BIRD",
     packages: &["frr", "frr-pythontools", "bird2", "fping"],
 };
+
+/// Everything that `cargo xtask test` installs at its start.
+pub(crate) const ALL_TESTS: &[PackageSet] = &[
+    LAB,
+    TESTS,
+    CHAOS,
+    DHCP_CLIENTS,
+    MANAGED_SERVICES,
+    RADIUS,
+    L2TP,
+    COLLECTORS,
+    SNMP,
+    OUTSIDE_SERVERS,
+    ROUTING,
+    BROWSER,
+    VM,
+    GUESTS,
+    PACKAGE,
+    HOST_MANAGEMENT,
+    PROMETHEUS,
+];
 
 /// Installs the missing packages of `sets` and prints why each is needed.
 ///
@@ -204,9 +233,7 @@ pub(crate) fn ensure(sets: &[PackageSet], log: LogTarget) -> Result<()> {
     if !host::is_root() {
         bail!("installing packages requires root; run: sudo sh -c '{install}'");
     }
-    if std::io::stdin().is_terminal() && !confirm(&install)? {
-        bail!("installation declined; to install manually, run: {install}");
-    }
+    confirm(&install)?;
     // Stale package lists may be good enough, so a failed update is not fatal.
     if let Err(error) = apt(&["update"], log) {
         log.print(&format!("{error:#}; continuing with the existing package lists"));
@@ -216,13 +243,43 @@ pub(crate) fn ensure(sets: &[PackageSet], log: LogTarget) -> Result<()> {
         host::succeeds(Command::new("systemctl").args(["mask", "--runtime", "l2tpns"]));
     }
     apt(&[&["install", "-y", "--no-install-recommends"], missing.as_slice()].concat(), log)?;
-    for (_, service) in SERVICES.iter().filter(|(package, _)| missing.contains(package)) {
+    disable_services(&missing);
+    Ok(())
+}
+
+/// Like [`ensure`], but on Debian 12 it takes the packages from the backports. The host's apt sources stay as they are.
+///
+/// # Errors
+/// When a missing package cannot be installed.
+pub(crate) fn ensure_backport(set: PackageSet, log: LogTarget) -> Result<()> {
+    if !is_bookworm() || set.packages.iter().all(|package| is_installed(package)) {
+        return ensure(&[set], log);
+    }
+    let backports = BOOKWORM_SUITES[1];
+    log.print(&format!("missing {}: {}", set.reason, set.packages.join(" ")));
+    confirm(&format!("apt-get install -t {backports} {}", set.packages.join(" ")))?;
+    let archive = Archive::backports()?;
+    host::check(archive.command("apt-get").arg("update"), log)?;
+    let mut install = archive.command("apt-get");
+    install.args(["-o", "Dir::State::status=/var/lib/dpkg/status"]);
+    install.args(["install", "-y", "--no-install-recommends", "--no-remove", "-t", backports]);
+    host::check(install.args(set.packages).env("DEBIAN_FRONTEND", "noninteractive"), log)?;
+    disable_services(set.packages);
+    Ok(())
+}
+
+/// Returns whether this host runs Debian 12.
+pub(crate) fn is_bookworm() -> bool {
+    std::fs::read_to_string("/etc/os-release").is_ok_and(|text| text.contains(BOOKWORM_SUITES[0]))
+}
+
+fn disable_services(installed: &[&str]) {
+    for (_, service) in SERVICES.iter().filter(|(package, _)| installed.contains(package)) {
         // Failures are ignored: in a container without an init system the service is not running anyway.
         host::succeeds(Command::new("systemctl").args(["disable", service]));
         host::succeeds(Command::new("update-rc.d").args([service, "disable"]));
         host::succeeds(Command::new("invoke-rc.d").args([service, "stop"]));
     }
-    Ok(())
 }
 
 /// Installs the sets that this release of Debian has, and logs the others.
@@ -238,13 +295,22 @@ fn apt(args: &[&str], log: LogTarget) -> Result<()> {
     host::check(Command::new("apt-get").args(args).env("DEBIAN_FRONTEND", "noninteractive"), log)
 }
 
-/// Prompts for confirmation on standard error, so that standard output stays clean.
-fn confirm(install: &str) -> Result<bool> {
+/// On a terminal, asks before `install` runs. The prompt goes to standard error, so that standard output stays clean.
+///
+/// # Errors
+/// When the user declines.
+pub(crate) fn confirm(install: &str) -> Result<()> {
+    if !std::io::stdin().is_terminal() {
+        return Ok(());
+    }
     eprint!("run `{install}`? [Y/n] ");
     std::io::stderr().flush()?;
     let mut answer = String::new();
     std::io::stdin().lock().read_line(&mut answer)?;
-    Ok(matches!(answer.trim(), "" | "y" | "Y" | "yes"))
+    if !matches!(answer.trim(), "" | "y" | "Y" | "yes") {
+        bail!("installation declined; to install manually, run: {install}");
+    }
+    Ok(())
 }
 
 fn is_installed(package: &str) -> bool {

@@ -1,8 +1,8 @@
 //! `cargo xtask dev`: one node with a simulated data plane, without root.
 
-use crate::debian;
 use crate::host::LogTarget;
-use crate::lab::{self, Profile};
+use crate::lab;
+use crate::programs::{self, Profile, Program};
 use anyhow::Result;
 use std::process::ExitCode;
 
@@ -22,8 +22,8 @@ pub(crate) struct Options {
 /// # Errors
 /// When the build fails or packages are missing. The message contains the command that installs them.
 pub(crate) fn run(options: &Options) -> Result<ExitCode> {
-    let lab = lab::build(&[debian::BUILD], Profile::Debug, LogTarget::Stdout)?;
-    let mut bngd = std::process::Command::new(lab.with_file_name("bngd"));
+    let dir = programs::build(Profile::Debug, &[Program::Bngd], LogTarget::Stdout)?;
+    let mut bngd = std::process::Command::new(Program::Bngd.path(&dir));
     bngd.args(["dev", "--sessions", &options.sessions.to_string()]).args(&options.flags);
     lab::start(bngd, false)
 }

@@ -3,9 +3,9 @@
 mod qemu;
 
 use crate::host::{self, LogTarget};
-use crate::lab::{self, Profile};
+use crate::programs::{self, Profile, Program};
 use crate::vm::image::{Contents, Image};
-use crate::{debian, guests, vm};
+use crate::{debian, ebpf, guests, lab, vm};
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
@@ -18,6 +18,9 @@ const INITRAMFS: Contents = Contents {
     modules: &["virtio_pci", "9pnet_virtio", "9p"],
     has_pppd: false,
 };
+
+/// The case that runs the data plane's tests.
+pub(crate) const KERNEL_TESTS_CASE: &str = "6.1/kernel-tests";
 
 /// Flags of `hardware`.
 #[derive(clap::Args)]
@@ -44,10 +47,13 @@ impl Hardware {
             return Ok(guests::skip(&reason, self.json));
         }
         let log = LogTarget::for_json(self.json);
-        let sets = [debian::BUILD, debian::LAB, debian::TESTS, debian::MODULES];
-        lab::build(&sets, Profile::Debug, log)?;
-        let mut command = host::command(guests::binary()?);
-        command.args(arguments(&self.only, log)?);
+        let packages = [debian::TESTS, debian::MODULES];
+        let mut command = lab::prepare(guests::GUESTS, &packages, Profile::Debug, self.json)?;
+        let dir = Profile::Debug.dir()?;
+        if needs(&dir, &self.only)?.iter().any(|need| need == "tests") {
+            programs::build(Profile::Debug, &[Program::KernelTests], log)?;
+        }
+        command.args(arguments(&dir, &self.only, log)?);
         if let Some(dir) = &self.bin {
             // The lab runs in the repository's root.
             command.arg("--bngd").arg(std::path::absolute(dir)?.join("bngd"));
@@ -56,19 +62,31 @@ impl Hardware {
     }
 }
 
-/// Fetches or builds what the selected cases need, and returns the arguments of the `guests` binary.
+/// Returns the names of all cases. `dir` has the programs.
+///
+/// # Errors
+/// When `guests` does not run.
+pub(crate) fn cases(dir: &Path) -> Result<Vec<String>> {
+    host::output_lines(host::command(Program::Guests.path(dir)).arg("hardware-cases"))
+}
+
+/// Returns the flags of `guests hardware` that the selected cases need.
+fn needs(dir: &Path, only: &[String]) -> Result<Vec<String>> {
+    host::output_lines(host::command(Program::Guests.path(dir)).arg("hardware-needs").args(only))
+}
+
+/// Fetches or compiles what the selected cases need, and returns the arguments of `guests`. `dir` has the programs.
 ///
 /// # Errors
 /// When a word matches no case, or a download or build fails.
-pub(crate) fn arguments(only: &[String], log: LogTarget) -> Result<Vec<String>> {
-    let needs = host::output(host::command(guests::binary()?).arg("hardware-needs").args(only))?;
+pub(crate) fn arguments(dir: &Path, only: &[String], log: LogTarget) -> Result<Vec<String>> {
     let mut arguments = vec!["hardware".to_owned()];
     let mut add = |flag: &str, path: &Path| arguments.push(format!("--{flag}={}", path.display()));
     add("qemu", &qemu::find(log)?);
-    for need in String::from_utf8(needs.stdout)?.lines() {
-        match need {
-            "tests" => add("tests", &guests::kernel_tests()?),
-            "objects" => add("objects", &compile_objects(log)?),
+    for need in &needs(dir, only)? {
+        match need.as_str() {
+            "tests" => add("tests", &Program::KernelTests.path(dir)),
+            "objects" => add("objects", &compile_objects(dir, log)?),
             release => {
                 let Image { kernel, initrd } = Image::build(release, &INITRAMFS, log)?;
                 add(release, &kernel);
@@ -79,25 +97,18 @@ pub(crate) fn arguments(only: &[String], log: LogTarget) -> Result<Vec<String>> 
     Ok([&arguments, only].concat())
 }
 
-/// Runs the data plane's build script with each compiler that is available. Returns a directory with a subdirectory
-/// for each.
-fn compile_objects(log: LogTarget) -> Result<PathBuf> {
+/// Compiles the eBPF programs with each compiler that is available. Returns a directory with a subdirectory for each.
+fn compile_objects(dir: &Path, log: LogTarget) -> Result<PathBuf> {
     debian::ensure_available(&debian::COMPILERS, log);
-    let script = guests::dataplane_build_script()?;
-    let (objects, source) =
-        (host::target_dir()?.join("vm/objects"), host::root().join("dataplane"));
+    let objects = dir.join("ebpf-by-compiler");
     for clang in debian::COMPILERS.iter().flat_map(|set| set.packages) {
         let out = objects.join(clang);
         if out.exists() {
             std::fs::remove_dir_all(&out)?;
         }
-        if !host::succeeds(Command::new(clang).arg("--version")) {
-            continue;
+        if host::succeeds(Command::new(clang).arg("--version")) {
+            host::check(ebpf::compiler(&out)?.env("CLANG", clang), log)?;
         }
-        std::fs::create_dir_all(&out)?;
-        let mut build = Command::new(&script);
-        build.current_dir(&source).env("CARGO_MANIFEST_DIR", &source).env("OUT_DIR", &out);
-        host::check(build.env("CARGO_CFG_TARGET_ARCH", "x86_64").env("CLANG", clang), log)?;
     }
     Ok(objects)
 }

@@ -7,9 +7,8 @@ use std::io::{BufRead as _, BufReader, Read};
 use std::os::fd::AsFd as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output, Stdio};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc;
+use std::process::{Command, ExitStatus, Output, Stdio};
+use std::sync::{OnceLock, mpsc};
 use std::time::Instant;
 
 /// Destination of progress messages and of the standard output of child processes.
@@ -51,30 +50,6 @@ pub(crate) fn root() -> PathBuf {
     manifest.parent().map_or(manifest.clone(), Path::to_path_buf)
 }
 
-/// Whether [`build_once`] was called.
-static BUILD_ONCE: AtomicBool = AtomicBool::new(false);
-/// The environment of [`build_once`]. With huge pages for its allocator, rustc takes fewer page faults.
-const CLEAN_BUILD: [(&str, &str); 3] = [
-    ("CARGO_INCREMENTAL", "0"),
-    ("CARGO_PROFILE_DEV_DEBUG", "0"),
-    ("MALLOC_CONF", "thp:always,metadata_thp:always"),
-];
-
-/// Makes all later cargo commands suit a clean build: no incremental state and no line tables, unless the environment
-/// asks for them, and clippy as the workspace's compiler. The dependencies are shared with other builds, but the
-/// workspace's crates are not.
-///
-/// `cargo clippy` would analyse every crate and library a second time. The price is that clippy turns off MIR
-/// optimisations, which matters only for a release build.
-pub(crate) fn build_once() {
-    BUILD_ONCE.store(true, Ordering::Relaxed);
-}
-
-/// Whether the build runs clippy's lints.
-pub(crate) fn builds_with_clippy() -> bool {
-    BUILD_ONCE.load(Ordering::Relaxed)
-}
-
 /// Returns a command for the cargo that started xtask, without xtask's own package variables. Build scripts that track
 /// those would rerun, and half of the tree would be built twice.
 pub(crate) fn cargo() -> Command {
@@ -98,10 +73,6 @@ fn with_environment(mut cargo: Command) -> Command {
             cargo.env_remove(name);
         }
     }
-    if BUILD_ONCE.load(Ordering::Relaxed) {
-        let unset = CLEAN_BUILD.into_iter().filter(|(name, _)| std::env::var_os(name).is_none());
-        cargo.envs(unset).env("RUSTC_WORKSPACE_WRAPPER", "clippy-driver");
-    }
     cargo
 }
 
@@ -110,6 +81,13 @@ pub(crate) fn command(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
     command.current_dir(root());
     command
+}
+
+/// Returns a git command. The checkout may belong to another user, as in a container or under `sudo`.
+pub(crate) fn git() -> Command {
+    let mut git = command("git");
+    git.args(["-c", "safe.directory=*"]);
+    git
 }
 
 /// Like [`command`], under `SCHED_IDLE`: the program gets only the CPU time that no other process wants.
@@ -143,12 +121,19 @@ pub(crate) fn output(command: &mut Command) -> Result<Output> {
     }
 }
 
-/// Runs a command and passes each line of its standard output and standard error to `line` as it arrives. Returns
-/// whether the command succeeded.
+/// Like [`output`], and returns the lines.
+///
+/// # Errors
+/// When it cannot start or exits with a failure.
+pub(crate) fn output_lines(command: &mut Command) -> Result<Vec<String>> {
+    Ok(String::from_utf8(output(command)?.stdout)?.lines().map(str::to_owned).collect())
+}
+
+/// Runs a command and passes each line of its standard output and standard error to `line` as it arrives.
 ///
 /// # Errors
 /// When it cannot start.
-pub(crate) fn lines(command: &mut Command, mut line: impl FnMut(&str)) -> Result<bool> {
+pub(crate) fn lines(command: &mut Command, mut line: impl FnMut(&str)) -> Result<ExitStatus> {
     let mut child = command
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
@@ -172,16 +157,21 @@ pub(crate) fn lines(command: &mut Command, mut line: impl FnMut(&str)) -> Result
     for text in rx {
         line(&text);
     }
-    Ok(child.wait()?.success())
+    Ok(child.wait()?)
 }
 
 /// Returns the output of `cargo metadata` for the workspace, without dependencies.
 ///
 /// # Errors
 /// When a manifest is invalid.
-pub(crate) fn metadata() -> Result<Value> {
+pub(crate) fn metadata() -> Result<&'static Value> {
+    static METADATA: OnceLock<Value> = OnceLock::new();
+    if let Some(metadata) = METADATA.get() {
+        return Ok(metadata);
+    }
     let args = ["metadata", "--locked", "--no-deps", "--format-version", "1"];
-    Ok(serde_json::from_slice(&output(cargo().args(args))?.stdout)?)
+    let metadata = serde_json::from_slice(&output(cargo().args(args))?.stdout)?;
+    Ok(METADATA.get_or_init(|| metadata))
 }
 
 /// Returns cargo's target directory.

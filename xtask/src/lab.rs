@@ -1,14 +1,18 @@
 //! Tasks that build the binaries and run a lab: `demo`, `lab`, `bench` and `chaos`.
 
-use crate::console;
 use crate::debian::{self, PackageSet};
 use crate::host::{self, LogTarget};
+use crate::programs::{self, Profile, Program};
+use crate::{console, ebpf, tools};
 use anyhow::{Context as _, Result, bail};
 use serde_json::Value;
-use std::ffi::OsStr;
 use std::os::unix::process::CommandExt as _;
-use std::path::PathBuf;
 use std::process::{Command, ExitCode};
+
+/// The programs of most labs.
+pub(crate) const LAB: &[Program] = &[Program::Lab, Program::Bngd];
+/// The programs of the labs that also run `bngctl`.
+pub(crate) const LAB_AND_CLI: &[Program] = &[Program::Lab, Program::Bngd, Program::Bngctl];
 
 /// Flags of `demo`.
 #[derive(clap::Args)]
@@ -37,9 +41,8 @@ impl Demo {
     /// When not run as root, or when installing packages, building or starting the lab fails.
     pub(crate) fn run(&self) -> Result<ExitCode> {
         require_root()?;
-        let profile = Profile::of(self.release);
-        let lab = build(&[debian::BUILD, debian::LAB], profile, LogTarget::for_json(self.json))?;
-        let mut command = host::command(lab);
+        let programs = if self.keep { LAB_AND_CLI } else { LAB };
+        let mut command = prepare(programs, &[], Profile::of(self.release), self.json)?;
         command.arg("demo").args([
             "--pppoe",
             &self.pppoe.to_string(),
@@ -183,15 +186,19 @@ impl LabTask {
     pub(crate) fn run(&self) -> Result<ExitCode> {
         require_root()?;
         match self {
-            Self::Access { json } => scenario(
-                &["access"],
-                &[debian::DHCP_CLIENTS, debian::ROUTING, debian::TESTS],
-                *json,
-            ),
+            Self::Access { json } => {
+                let packages = [debian::DHCP_CLIENTS, debian::ROUTING, debian::TESTS];
+                let mut command = prepare(LAB_AND_CLI, &packages, Profile::Debug, *json)?;
+                command.arg("access");
+                start(command, *json)
+            }
             Self::Companions { json } => {
                 scenario(&["companions"], &[debian::DHCP_CLIENTS, debian::MANAGED_SERVICES], *json)
             }
-            Self::Addons { json } => scenario(&["addons"], &[debian::DHCP_CLIENTS], *json),
+            Self::Addons { json } => {
+                tools::ensure_addons(LogTarget::for_json(*json));
+                scenario(&["addons"], &[debian::DHCP_CLIENTS], *json)
+            }
             Self::Noc { json } => scenario(
                 &["noc"],
                 &[debian::DHCP_CLIENTS, debian::RADIUS, debian::COLLECTORS, debian::SNMP],
@@ -201,15 +208,13 @@ impl LabTask {
                 scenario(&["core"], &[debian::DHCP_CLIENTS, debian::MANAGED_SERVICES], *json)
             }
             Self::Routed { json, routes, release } => {
-                let sets = [debian::BUILD, debian::LAB, debian::ROUTING];
-                let mut command =
-                    host::command(build(&sets, Profile::of(*release), LogTarget::for_json(*json))?);
+                let mut command = prepare(LAB, &[debian::ROUTING], Profile::of(*release), *json)?;
                 command.args(["routed", "--routes", &routes.to_string()]);
                 start(command, *json)
             }
             Self::Model { json, from, minutes } => {
-                debian::ensure(&[debian::LAB], LogTarget::for_json(*json))?;
-                let mut command = host::command(crate::model::build(LogTarget::for_json(*json))?);
+                let mut command =
+                    prepare(&[Program::Reference, Program::Bngd], &[], Profile::Debug, *json)?;
                 command.args(["--lab", &minutes.to_string(), "--from", &from.to_string()]);
                 start(command, *json)
             }
@@ -226,20 +231,19 @@ impl LabTask {
             ),
             Self::Radius { json } => scenario(&["radius"], &[debian::RADIUS], *json),
             Self::Storm { json, clients, release } => {
-                let sets = [debian::BUILD, debian::LAB];
-                let lab = build(&sets, Profile::of(*release), LogTarget::for_json(*json))?;
-                let mut command = host::command(lab);
+                let mut command = prepare(LAB, &[], Profile::of(*release), *json)?;
                 command.args(["storm", "--clients", &clients.to_string()]);
                 start(command, *json)
             }
             Self::Aaa { json } => scenario(&["aaa", "--long"], &[debian::RADIUS], *json),
             Self::Console { json } => {
-                let arguments = console::arguments(LogTarget::for_json(*json))?;
-                scenario(&arguments, &[debian::BROWSER, debian::RADIUS], *json)
+                let packages = [debian::BROWSER, debian::RADIUS];
+                let mut command = prepare(LAB_AND_CLI, &packages, Profile::Debug, *json)?;
+                command.args(console::arguments(LogTarget::for_json(*json))?);
+                start(command, *json)
             }
             Self::Clean => {
-                let lab = build(&[debian::BUILD, debian::LAB], Profile::Debug, LogTarget::Stdout)?;
-                let mut command = host::command(lab);
+                let mut command = prepare(&[Program::Lab], &[], Profile::Debug, false)?;
                 command.arg("clean");
                 start(command, false)
             }
@@ -250,20 +254,15 @@ impl LabTask {
 fn l2tp(flags: &[String]) -> Result<ExitCode> {
     let own = ["--json", "--release"];
     let [json, release] = own.map(|name| flags.iter().any(|flag| flag == name));
-    let sets = [debian::BUILD, debian::LAB, debian::L2TP, debian::RADIUS, debian::ROUTING];
-    let mut command = host::command(build(&sets, Profile::of(release), LogTarget::for_json(json))?);
+    let packages = [debian::L2TP, debian::RADIUS, debian::ROUTING];
+    let mut command = prepare(LAB, &packages, Profile::of(release), json)?;
     command.arg("l2tp").args(flags.iter().filter(|flag| !own.contains(&flag.as_str())));
     start(command, json)
 }
 
 /// Builds the lab and runs one scenario. `packages` lists the scenario's additional requirements.
-fn scenario(
-    arguments: &[impl AsRef<OsStr>],
-    packages: &[PackageSet],
-    json: bool,
-) -> Result<ExitCode> {
-    let sets = [&[debian::BUILD, debian::LAB][..], packages].concat();
-    let mut command = host::command(build(&sets, Profile::Debug, LogTarget::for_json(json))?);
+fn scenario(arguments: &[&str], packages: &[PackageSet], json: bool) -> Result<ExitCode> {
+    let mut command = prepare(LAB, packages, Profile::Debug, json)?;
     command.args(arguments);
     start(command, json)
 }
@@ -326,22 +325,29 @@ impl Bench {
         };
         require_root()?;
         let json = flags.iter().any(|f| f == "--json");
-        let sets: Vec<PackageSet> =
-            [debian::BUILD, debian::LAB].into_iter().chain(baseline).collect();
-        let log = LogTarget::for_json(json);
-        let lab = if matches!(self, Self::Forward { .. }) {
-            // It runs no daemon, which takes most of a release build's time.
-            debian::ensure(&sets, log)?;
-            let args = ["build", "--locked", "--release", "-p", "chaos-tests", "--bin", "lab"];
-            host::check(host::cargo().args(args), log)?;
-            binary(Profile::Release)?
+        let mut command = if matches!(self, Self::Forward { .. }) {
+            prepare_forward(json)?
         } else {
-            build(&sets, Profile::Release, log)?
+            let mut lab = prepare(LAB, baseline.as_slice(), Profile::Release, json)?;
+            lab.arg(task);
+            lab
         };
-        let mut command = host::command(lab);
-        command.arg(task).args(flags.iter().filter(|f| *f != "--json"));
+        command.args(flags.iter().filter(|f| *f != "--json"));
         start(command, json)
     }
+}
+
+/// The forwarding benchmark runs no daemon, and can load the eBPF programs from files.
+fn prepare_forward(json: bool) -> Result<Command> {
+    let log = LogTarget::for_json(json);
+    debian::ensure(&[debian::BUILD, debian::LAB], log)?;
+    let objects = ebpf::build(Profile::Release, &[Program::Lab], log)?;
+    let mut command = host::command(Program::Lab.path(&Profile::Release.dir()?));
+    command.arg("bench-forward");
+    if let Some(objects) = objects {
+        command.arg("--ebpf").arg(objects);
+    }
+    Ok(command)
 }
 
 /// Flags of `chaos`.
@@ -371,10 +377,7 @@ impl Chaos {
     /// When not run as root, or when installing packages, building or starting the lab fails.
     pub(crate) fn run(&self) -> Result<ExitCode> {
         require_root()?;
-        let profile = Profile::of(self.release);
-        let sets = [debian::BUILD, debian::LAB, debian::CHAOS];
-        let lab = build(&sets, profile, LogTarget::for_json(self.json))?;
-        let mut command = host::command(lab);
+        let mut command = prepare(LAB, &[debian::CHAOS], Profile::of(self.release), self.json)?;
         command.args(["chaos", "--minutes", &self.minutes.to_string()]);
         if let Some(seed) = self.seed {
             command.args(["--seed", &seed.to_string()]);
@@ -383,28 +386,6 @@ impl Chaos {
             command.args(["--faults", faults]);
         }
         start(command, self.json)
-    }
-}
-
-/// Cargo build profile.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Profile {
-    /// For tests and demos.
-    Debug,
-    /// For benchmarks.
-    Release,
-}
-
-impl Profile {
-    fn of(release: bool) -> Self {
-        if release { Self::Release } else { Self::Debug }
-    }
-
-    fn dir_name(self) -> &'static str {
-        match self {
-            Self::Debug => "debug",
-            Self::Release => "release",
-        }
     }
 }
 
@@ -419,40 +400,20 @@ pub(crate) fn require_root() -> Result<()> {
     Ok(())
 }
 
-/// Installs `sets`, builds `bngd`, `bngctl` and `lab`, and returns the path of `lab`.
+/// Installs what every lab needs and `packages`, builds `programs`, and returns the command that starts the first.
 ///
 /// # Errors
 /// When a package or the build fails.
-pub(crate) fn build(sets: &[PackageSet], profile: Profile, log: LogTarget) -> Result<PathBuf> {
-    debian::ensure(sets, log)?;
-    compile(profile, log, &[])?;
-    binary(profile)
-}
-
-/// Builds `bngd`, `bngctl` and `lab`, with the extra environment variables `build_env`.
-///
-/// # Errors
-/// When the build fails.
-pub(crate) fn compile(profile: Profile, log: LogTarget, build_env: &[(&str, &str)]) -> Result<()> {
-    let mut cargo = host::cargo();
-    cargo.envs(build_env.iter().copied());
-    cargo.args(["build", "--locked", "--bins"]);
-    match profile {
-        // Selecting an example enables the features of dev-dependencies, so this shares its artifacts with the tests.
-        Profile::Debug => cargo.args(["--workspace", "--example", "openapi"]),
-        Profile::Release => {
-            cargo.args(["--release", "-p", "node", "-p", "cli", "-p", "chaos-tests"])
-        }
-    };
-    host::check(&mut cargo, log)
-}
-
-/// Returns the path of the `lab` binary.
-///
-/// # Errors
-/// When `cargo metadata` fails.
-pub(crate) fn binary(profile: Profile) -> Result<PathBuf> {
-    Ok(host::target_dir()?.join(profile.dir_name()).join("lab"))
+pub(crate) fn prepare(
+    programs: &[Program],
+    packages: &[PackageSet],
+    profile: Profile,
+    json: bool,
+) -> Result<Command> {
+    let log = LogTarget::for_json(json);
+    debian::ensure(&[&[debian::BUILD, debian::LAB], packages].concat(), log)?;
+    let dir = programs::build(profile, programs, log)?;
+    Ok(host::command(programs[0].path(&dir)))
 }
 
 /// Runs the lab. With `json`, standard output receives only the JSON result, after the lab has exited.
@@ -467,11 +428,11 @@ pub(crate) fn start(mut command: Command, json: bool) -> Result<ExitCode> {
     }
     command.arg("--json");
     let mut last = LastObject::default();
-    let succeeded = host::lines(&mut command, |line| last.line(line, |text| eprintln!("{text}")))?;
+    let status = host::lines(&mut command, |line| last.line(line, |text| eprintln!("{text}")))?;
     if let Some(line) = last.0 {
         println!("{line}");
     }
-    Ok(if succeeded { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(if status.success() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 /// The last JSON object that a command printed.

@@ -3,10 +3,12 @@
 //! xtask compiles in seconds and depends on no other workspace crate, because it runs before their Debian build
 //! dependencies are installed.
 
+mod archive;
 mod console;
 mod debian;
 mod dev;
-mod docs;
+mod ebpf;
+mod generated;
 mod guests;
 mod hardware;
 mod host;
@@ -14,9 +16,11 @@ mod lab;
 mod model;
 mod openapi;
 mod package;
+mod programs;
 mod sim;
 mod test;
 mod tidy;
+mod tools;
 mod upgrade;
 mod vm;
 mod workspace;
@@ -39,8 +43,10 @@ enum Task {
     Demo(lab::Demo),
     /// Run one node with simulated subscribers, for the web console and the API. Does not need root.
     Dev(dev::Options),
-    /// Run all CI checks.
+    /// Run the tests: all unit tests and a lab for each feature, or with --all also the long ones.
     Test(test::Options),
+    /// Run the unit tests of one crate.
+    Unit(test::unit::Options),
     /// Run a lab scenario, or clean up after one.
     #[command(subcommand)]
     Lab(lab::LabTask),
@@ -71,6 +77,8 @@ enum Task {
     },
     /// Regenerate the configuration and bngctl references in docs/reference.
     Docs,
+    /// Regenerate the Rust code of the protobuf messages in raft-store/proto.
+    Proto,
     /// Build the Debian package.
     Package(package::Options),
     /// Check repository rules: crate dependencies, event ids, metrics, file sizes, unfinished code, fuzz targets.
@@ -91,7 +99,9 @@ fn run(task: Task) -> Result<ExitCode> {
     match task {
         Task::Demo(demo) => demo.run(),
         Task::Dev(options) => dev::run(&options),
-        Task::Docs => docs::write().map(|()| ExitCode::SUCCESS),
+        Task::Docs => generated::docs().map(|()| ExitCode::SUCCESS),
+        Task::Proto => generated::proto().map(|()| ExitCode::SUCCESS),
+        Task::Unit(options) => test::unit::run(&options).map(|()| ExitCode::SUCCESS),
         Task::Test(options) => test::run(&options),
         Task::Lab(task) => task.run(),
         Task::Bench(bench) => bench.run(),

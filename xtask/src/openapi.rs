@@ -1,8 +1,7 @@
 //! `cargo xtask openapi`: generates or checks the committed OpenAPI document.
 
-use crate::debian;
 use crate::host::{self, LogTarget};
-use crate::lab::{self, Profile};
+use crate::programs::{self, Profile, Program};
 use anyhow::{Context as _, Result, bail};
 
 const DOCUMENT: &str = "docs/openapi/tandem.json";
@@ -36,8 +35,8 @@ pub(crate) fn check() -> Result<()> {
 }
 
 fn generate() -> Result<String> {
-    let lab = lab::build(&[debian::BUILD], Profile::Debug, LogTarget::Stderr)?;
-    let out = host::output(&mut host::command(lab.with_file_name("examples/openapi")))?;
+    let dir = programs::build(Profile::Debug, &[Program::OpenApi], LogTarget::Stderr)?;
+    let out = host::output(&mut host::command(Program::OpenApi.path(&dir)))?;
     let text = String::from_utf8(out.stdout).context("the document is not UTF-8")?;
     serde_json::from_str::<serde_json::Value>(&text).context("the document is not JSON")?;
     Ok(text)

@@ -8,7 +8,7 @@ mod tree;
 
 use crate::debian;
 use crate::host::{self, LogTarget};
-use crate::lab::{self, Profile};
+use crate::programs::{self, Profile, Program};
 use anyhow::{Context as _, Result, bail};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
@@ -41,14 +41,14 @@ pub(crate) fn run(options: &Options) -> Result<ExitCode> {
     let profile = if options.debug { Profile::Debug } else { Profile::Release };
     debian::ensure(&[debian::BUILD, debian::PACKAGE], LogTarget::Stdout)?;
     if !options.no_build {
-        lab::compile(profile, LogTarget::Stdout, &[("SOURCE_DATE_EPOCH", &source_date()?)])?;
+        programs::build(profile, &[Program::Bngd, Program::Bngctl], LogTarget::Stdout)?;
     }
     let out = match &options.out {
         // Resolve against the user's working directory, because commands run in the root of the checkout.
         Some(dir) => std::path::absolute(dir)?,
         None => default_out_dir()?,
     };
-    let deb = assemble(profile, &out)?;
+    let deb = assemble(profile, &profile.dir()?, &out)?;
     println!("{}", deb.display());
     Ok(ExitCode::SUCCESS)
 }
@@ -57,7 +57,7 @@ pub(crate) fn run(options: &Options) -> Result<ExitCode> {
 ///
 /// # Errors
 /// When `cargo metadata` fails.
-pub(crate) fn default_out_dir() -> Result<PathBuf> {
+fn default_out_dir() -> Result<PathBuf> {
     Ok(host::target_dir()?.join("package"))
 }
 
@@ -99,15 +99,13 @@ fn debian_version(reported: &str, time: &str) -> Result<String> {
     Ok(format!("{version}{}-{DEBIAN_REVISION}", commit.unwrap_or_default()))
 }
 
-/// Packs the existing binaries and returns the path of the package.
+/// Packs the binaries in `bin_dir` and returns the path of the package.
 ///
 /// # Errors
 /// When a binary is missing or packing fails.
-pub(crate) fn assemble(profile: Profile, out: &Path) -> Result<PathBuf> {
-    let bin_dir = lab::binary(profile)?;
-    let bin_dir = bin_dir.parent().context("the binary path has no parent directory")?;
+pub(crate) fn assemble(profile: Profile, bin_dir: &Path, out: &Path) -> Result<PathBuf> {
     let release = Release::find(bin_dir)?;
-    let stage = default_out_dir()?.join("stage");
+    let stage = bin_dir.join("package-stage");
     if stage.exists() {
         std::fs::remove_dir_all(&stage)?;
     }
@@ -130,9 +128,8 @@ pub(crate) fn assemble(profile: Profile, out: &Path) -> Result<PathBuf> {
 
 /// Returns `SOURCE_DATE_EPOCH`, or else the Unix time of the last commit.
 fn source_date() -> Result<String> {
-    let log = ["-c", "safe.directory=*", "log", "-1", "--format=%ct"];
     std::env::var("SOURCE_DATE_EPOCH")
-        .or_else(|_| first_line(host::command("git").args(log)))
+        .or_else(|_| first_line(host::git().args(["log", "-1", "--format=%ct"])))
         .context("without a git repository, set SOURCE_DATE_EPOCH")
 }
 

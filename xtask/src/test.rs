@@ -1,191 +1,216 @@
-//! `cargo xtask test`: everything that CI runs, and the schedule that keeps it short.
+//! `cargo xtask test`: selects steps, builds their programs, runs them and records the results.
+//!
+//! [`steps`] lists the steps, [`schedule`] decides which run side by side, and [`record`] remembers their results.
 
+mod features;
+mod record;
 mod report;
+mod schedule;
+mod site;
 mod steps;
+pub(crate) mod unit;
 mod verdicts;
+mod work;
 
-use anyhow::{Result, ensure};
-use report::{Report, Step};
+use crate::host::{self, LogTarget};
+use crate::programs::{self, Profile, Program};
+use crate::{debian, tools};
+use anyhow::{Result, bail, ensure};
+use record::Record;
+use report::{Done, Report};
+use schedule::Schedule;
+use site::Site;
+use std::collections::BTreeSet;
 use std::io::IsTerminal as _;
 use std::process::ExitCode;
-
-/// Static checks that take seconds.
-const CHECKS: &[Step] = &[
-    Step::new("format", steps::format),
-    Step::new("tidy", steps::tidy),
-    Step::new("cargo-deny", steps::deny),
-];
-
-/// Labs that measure rates or recovery times with the default timers. Nothing runs beside them: a hypervisor may pause a
-/// virtual machine whose CPUs are all busy, whatever the priority of the work.
-const ALONE: &[Step] = &[
-    Step::new("lab: demo", steps::demo),
-    Step::new("lab: storm", steps::storm),
-    Step::new("lab: access", steps::access),
-    Step::new("lab: limits", steps::limits),
-    Step::new("lab: chaos", steps::chaos),
-];
-
-/// The other steps that have deadlines. Stages run one after the other, and the lists of a stage side by side.
-const STAGES: &[&[&[Step]]] = &[
-    &[&[Step::new("unit tests", steps::unit)]],
-    // A user-mode Linux guest has one CPU, and the hardware lab has no deadlines.
-    &[
-        &[
-            Step::new("kernel", steps::kernel),
-            Step::new("lab: aaa", steps::aaa),
-            Step::new("lab: policy", steps::policy),
-            Step::new("lab: radius", steps::radius),
-        ],
-        &[Step::new("hardware", steps::hardware), Step::new("powercut", steps::powercut)],
-    ],
-    // With the default timers, these fail when they are short of CPU time.
-    &[&[Step::new("lab: vm", steps::vm), Step::new("package: setup", steps::package_setup)]],
-    // These use the slow timers, and spend much of their time waiting. The browser and the package need the most CPU time.
-    &[
-        &[
-            Step::new("lab: console", steps::console),
-            Step::new("lab: noc", steps::noc),
-            Step::new("lab: core", steps::core),
-            Step::new("lab: companions", steps::companions),
-            Step::new("lab: site", steps::site),
-            Step::new("lab: addons", steps::addons),
-        ],
-        &[
-            Step::new("lab: billing", steps::billing),
-            Step::new("lab: routed", steps::routed),
-            Step::new("package: by hand", steps::package_by_hand),
-            Step::new("lab: l2tp", steps::l2tp),
-        ],
-    ],
-];
-
-/// The steps that `--all` adds, one at a time: larger sizes, whole matrices, and tests of the lab's own tools.
-const LONG: &[Step] = &[
-    Step::new("long: unit tests", steps::long_unit),
-    Step::new("long: interrupted", steps::interrupted),
-    Step::new("long: setup", steps::setup),
-    Step::new("long: site", steps::long_site),
-    Step::new("long: package", steps::long_package_setup),
-    Step::new("long: lintian", steps::lintian),
-    Step::new("long: routed", steps::long_routed),
-    Step::new("long: l2tp", steps::long_l2tp),
-    Step::new("long: l2tp routed", steps::routed_l2tp),
-    Step::new("long: limits", steps::long_limits),
-    Step::new("long: model", steps::long_model),
-    Step::new("long: planted bugs", steps::planted_bugs),
-    Step::new("long: planted model bugs", steps::planted_model_bugs),
-    Step::new("long: chaos", steps::long_chaos),
-    Step::new("long: console", steps::long_console),
-    Step::new("long: powercut", steps::long_powercut),
-    Step::new("long: fuzz corpus", steps::long_fuzz),
-    Step::new("long: kernel", steps::long_kernel),
-    Step::new("long: hardware", steps::long_hardware),
-    Step::new("long: upgrade", steps::upgrade),
-];
-
-/// Steps without timing assertions. They run at idle priority, on the CPU time that the others leave. The fuzz corpus is
-/// first because it needs no cargo: the unit tests must get cargo's lock on the target directory before these do.
-const BACKGROUND: &[Step] = &[
-    Step::new("fuzz corpus", steps::fuzz),
-    Step::new("clippy", steps::clippy),
-    Step::new("alert rules", steps::alert_rules),
-    Step::new("reference model", steps::reference_model),
-    Step::new("simulation", steps::simulation),
-    Step::new("doc tests", steps::doc),
-];
+use std::time::Duration;
+use steps::{Load, Step, Tier};
 
 /// The steps that `--fast` leaves out.
-const SLOW: [&str; 3] = ["hardware", "lab: vm", "lab: chaos"];
+const SLOW: [&str; 2] = ["hardware", "chaos"];
 
 /// Flags of `test`.
-#[derive(clap::Args)]
+#[derive(clap::Args, Default)]
 pub(crate) struct Options {
-    /// Run only the steps whose name contains one of these words, after the build.
+    /// Run only the step with this name, or else those whose name contains this word. --status lists the names.
     #[arg(value_name = "STEP")]
     only: Vec<String>,
-    /// Leave out the virtual machines and chaos.
+    /// Leave out the virtual machine and chaos.
     #[arg(long)]
     fast: bool,
-    /// Also run the larger sizes, all cases of `hardware`, and `upgrade`, and install optional tools. Takes hours.
+    /// Also run the long steps, and leave out those that have a valid pass. All of them take hours.
     #[arg(long, conflicts_with = "fast")]
     all: bool,
+    /// Start only steps that are expected to end within this time. The next run continues with the others.
+    #[arg(long, value_name = "N", requires = "all")]
+    minutes: Option<u64>,
     /// Run one step at a time, for example to rule out load as the cause of a failure.
     #[arg(long)]
     serial: bool,
+    /// Show the last result of each step, and whether it is still valid.
+    #[arg(long, exclusive = true)]
+    status: bool,
 }
 
 impl Options {
-    fn select(&self, steps: &[Step]) -> Vec<Step> {
-        let is_selected = |step: &&Step| {
-            (self.only.is_empty() || self.only.iter().any(|word| step.name.contains(word)))
-                && !(self.fast && SLOW.contains(&step.name))
-        };
-        steps.iter().filter(is_selected).copied().collect()
+    /// Returns the steps that the flags and words select.
+    fn select(&self, steps: &[Step]) -> Result<Vec<Step>> {
+        let mut in_tier = steps.to_vec();
+        in_tier.retain(|step| match step.tier {
+            Tier::Both => true,
+            Tier::Short => !self.all,
+            Tier::Long => self.all,
+        });
+        if self.fast {
+            in_tier.retain(|step| !SLOW.contains(&step.name));
+        }
+        if self.only.is_empty() {
+            return Ok(in_tier);
+        }
+        let mut names = BTreeSet::new();
+        for word in &self.only {
+            // With `--all`, the name of a short form selects the long forms that replace it.
+            let by_name = if self.all { &in_tier } else { steps };
+            if by_name.iter().any(|step| step.name == word) {
+                names.insert(word.as_str());
+                continue;
+            }
+            let matching = in_tier.iter().map(|step| step.name).filter(|name| name.contains(word));
+            let matching: Vec<&str> = matching.collect();
+            if matching.is_empty() {
+                bail!("no step matches {word:?}; the steps are: {}", names_of(steps));
+            }
+            names.extend(matching);
+        }
+        Ok(steps.iter().filter(|step| names.contains(step.name)).copied().collect())
     }
 }
 
-/// Installs the tests' packages during the build, and returns whether the build succeeded.
-fn install_and_build(options: &Options, report: &Report) -> bool {
-    let install = || {
-        report.run(Step::new("packages", steps::packages));
-        if options.all {
-            report.run(Step::new("optional packages", steps::optional_packages));
-        }
-    };
-    std::thread::scope(|scope| {
-        // On a terminal, the compiler's output would hide the prompt for the installation.
-        if options.serial || std::io::stdin().is_terminal() {
-            install();
-        } else {
-            scope.spawn(install);
-        }
-        report.run(Step::new("build", steps::build))
-    })
+fn names_of<'a>(steps: impl IntoIterator<Item = &'a Step>) -> String {
+    steps.into_iter().map(|step| step.name).collect::<Vec<_>>().join(", ")
 }
 
-/// Runs the steps and prints the summary. A failed build skips the steps after it; no other failure stops the run.
+/// Runs the steps and prints the summary. A failed build ends the run; no other failure does.
 ///
 /// # Errors
-/// When a word on the command line matches no step. A failed step shows only in the exit code.
+/// When a word on the command line matches no step, or the build fails. A failed step shows only in the exit code.
 pub(crate) fn run(options: &Options) -> Result<ExitCode> {
-    let long = if options.all { LONG } else { &[] };
-    let with_deadlines = [ALONE, &STAGES.concat().concat()].concat();
-    let after_build = [&with_deadlines, BACKGROUND, long].concat();
-    let all = [CHECKS, &after_build].concat();
-    let names: Vec<&str> = all.iter().map(|step| step.name).collect();
-    for word in &options.only {
-        let is_known = names.iter().any(|name| name.contains(word));
-        ensure!(is_known, "no step matches {word:?}; the steps are: {}", names.join(", "));
+    let all_steps = steps::all();
+    let record = Record::open()?;
+    if options.status {
+        print!("{}", record.status(&all_steps));
+        return Ok(ExitCode::SUCCESS);
+    }
+    let mut selected = options.select(&all_steps)?;
+    if options.all {
+        let count = selected.len();
+        selected.retain(|step| !record.has_valid_pass(step));
+        println!("{} of {count} steps have a valid pass", count - selected.len());
+    }
+    let budget = options.minutes.map(|minutes| Duration::from_secs(minutes.saturating_mul(60)));
+    if let Some(shortest) = selected.iter().map(Step::expected).min() {
+        let minutes = shortest.as_secs() / 60;
+        let fits = budget.is_none_or(|budget| shortest < budget);
+        ensure!(fits, "the shortest remaining step takes {minutes} minutes: raise --minutes");
+    }
+    debian::ensure(&[debian::BUILD], LogTarget::Stdout)?;
+    let report = Report::start(selected.len());
+    let site = Site::new()?;
+    let schedule = Schedule { site: &site, report: &report, record: &record, budget };
+
+    // These need no build, and should not wait for it.
+    let (checks, after_build): (Vec<Step>, Vec<Step>) =
+        selected.iter().partition(|step| step.load == Load::BeforeBuild);
+    schedule.one_by_one(&checks);
+    if !after_build.is_empty() {
+        install_and_build(&after_build, &site, &report)?;
+        schedule.run(&after_build, options.serial);
     }
 
-    // `upgrade` runs as a command of its own, which uses the incremental build.
-    if options.only.is_empty() && !options.all {
-        crate::host::build_once();
+    print!("{}", report.summary());
+    if options.all {
+        print_remaining(&all_steps, &record);
+    } else if options.only.is_empty() {
+        let long = all_steps.iter().filter(|step| step.tier == Tier::Long);
+        println!("Only `cargo xtask test --all` runs: {}", names_of(long));
     }
-    let report = Report::start();
-    report.run(Step::new("build packages", steps::build_packages));
-    report.run_all(&options.select(CHECKS));
-    let in_order = options.select(&after_build);
-    if !install_and_build(options, &report) {
-        in_order.iter().for_each(|step| report.skip(step.name, "the build failed"));
-    } else if options.serial {
-        report.run_all(&in_order);
+    // `--all` is what a release needs, so there a step that cannot run is not good enough.
+    let repeats = report.repeat_commands(options.all);
+    println!("{}", report.totals());
+    if repeats.is_empty() {
+        return Ok(ExitCode::SUCCESS);
+    }
+    println!("\nTo repeat only what did not pass:\n    {}", repeats.join("\n    "));
+    Ok(ExitCode::FAILURE)
+}
+
+fn print_remaining(steps: &[Step], record: &Record) {
+    let of_all = steps.iter().filter(|step| step.tier != Tier::Short);
+    let remaining: Vec<&Step> = of_all.filter(|step| !record.has_valid_pass(step)).collect();
+    if remaining.is_empty() {
+        println!("Every step of --all has a valid pass.");
     } else {
-        report.run_all(&options.select(ALONE));
-        std::thread::scope(|scope| {
-            scope.spawn(|| report.run_all(&options.select(BACKGROUND)));
-            for stage in STAGES {
-                std::thread::scope(|scope| {
-                    for steps in *stage {
-                        scope.spawn(|| report.run_all(&options.select(steps)));
-                    }
-                });
-            }
-        });
-        report.repeat_disturbed(&with_deadlines);
-        report.run_all(&options.select(long));
+        println!("`cargo xtask test --all` continues with: {}", names_of(remaining));
     }
-    println!("{report}");
-    Ok(if report.failed() == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Installs the tests' packages during the build, and copies the programs to the site.
+fn install_and_build(steps: &[Step], site: &Site, report: &Report) -> Result<()> {
+    let needed: BTreeSet<Program> = steps.iter().flat_map(|step| step.programs).copied().collect();
+    let needed = Vec::from_iter(needed);
+    let started = host::now();
+    std::thread::scope(|scope| {
+        // On a terminal, the compiler's output would hide the prompt for the installation.
+        if std::io::stdin().is_terminal() {
+            install(report);
+        } else {
+            scope.spawn(|| install(report));
+        }
+        if needed.is_empty() {
+            return Ok(());
+        }
+        let built = programs::build(Profile::Debug, &needed, LogTarget::Stdout)?;
+        site.copy_programs(&built, &needed)
+    })?;
+    report.note_build(started.elapsed());
+    Ok(())
+}
+
+/// A failure counts like that of a step, but the steps still run: many need no packages.
+fn install(report: &Report) {
+    report.run_extra("packages", "cargo xtask test", |_| {
+        debian::ensure(debian::ALL_TESTS, LogTarget::Stdout)?;
+        tools::ensure_addons(LogTarget::Stdout);
+        Ok(Done::passed())
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn selected(all: bool, words: &[&str]) -> Result<Vec<&'static str>> {
+        let only = words.iter().map(|&word| word.to_owned()).collect();
+        let options = Options { only, all, ..Options::default() };
+        Ok(options.select(&steps::all())?.iter().map(|step| step.name).collect())
+    }
+
+    #[test]
+    fn a_long_form_replaces_its_short_form() {
+        assert_eq!(selected(false, &["chaos"]).unwrap(), ["chaos"]);
+        assert_eq!(selected(true, &["chaos"]).unwrap(), ["chaos-long"]);
+        for short in steps::all().iter().filter(|step| step.tier == Tier::Short) {
+            let long = selected(true, &[short.name]).unwrap();
+            assert!(long.iter().all(|name| name.starts_with(short.name) && *name != short.name));
+        }
+    }
+
+    #[test]
+    fn the_name_of_a_step_selects_only_that_step() {
+        for step in steps::all() {
+            assert_eq!(selected(false, &[step.name]).unwrap(), [step.name]);
+        }
+        let error = selected(false, &["nothing"]).unwrap_err().to_string();
+        assert!(error.contains("the steps are: format, "), "{error}");
+    }
 }

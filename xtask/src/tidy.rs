@@ -9,9 +9,11 @@ mod modules;
 mod sources;
 mod version;
 
-use crate::host;
+use crate::{host, workspace};
 use anyhow::{Context as _, Result, bail};
 use std::path::Path;
+
+const GENERATED_CODE: &str = "raft-store/proto/generated/";
 
 /// A file of the repository and its contents.
 pub(crate) struct Source {
@@ -39,7 +41,7 @@ impl Source {
 /// When a check has findings or the files cannot be read.
 pub(crate) fn run() -> Result<()> {
     let files = files()?;
-    let crates = crates::crates(&host::metadata()?)?;
+    let crates = workspace::crates()?;
     let findings: Vec<String> = [
         crates::check(&crates),
         modules::check(&files, &crates),
@@ -61,26 +63,16 @@ pub(crate) fn run() -> Result<()> {
     bail!("tidy: {} findings", findings.len())
 }
 
-/// Reads all tracked files, and untracked files that are not ignored.
+/// Reads the files of the checkout, except for generated code.
 fn files() -> Result<Vec<Source>> {
-    // Allow a checkout owned by another user, as in a container: nothing in it is executed.
-    let args =
-        ["-c", "safe.directory=*", "ls-files", "-z", "--cached", "--others", "--exclude-standard"];
-    let listed = host::output(host::command("git").args(args))?;
-    let mut paths: Vec<&str> =
-        listed.stdout.split(|b| *b == 0).filter_map(|p| std::str::from_utf8(p).ok()).collect();
-    paths.sort_unstable();
-    paths.dedup();
-    let root = host::root();
     let mut files = Vec::new();
-    for path in paths.into_iter().filter(|p| !p.is_empty()) {
-        let full = root.join(path);
-        // Skip symlinks and uncommitted deletions.
-        if !std::fs::symlink_metadata(&full).is_ok_and(|m| m.is_file()) {
+    for path in workspace::files()? {
+        if path.starts_with(GENERATED_CODE) {
             continue;
         }
-        let bytes = std::fs::read(&full).with_context(|| format!("cannot read {path}"))?;
-        files.push(Source { path: path.to_owned(), text: String::from_utf8(bytes).ok() });
+        let bytes = std::fs::read(host::root().join(&path));
+        let bytes = bytes.with_context(|| format!("cannot read {path}"))?;
+        files.push(Source { path, text: String::from_utf8(bytes).ok() });
     }
     Ok(files)
 }

@@ -2,14 +2,15 @@
 
 use crate::debian;
 use crate::host::{self, LogTarget};
-use crate::lab::{self, Profile};
+use crate::lab;
+use crate::programs::Profile;
 use anyhow::{Context as _, Result, ensure};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 /// The commit of the latest release, 0.4.0.
-const LATEST_RELEASE: &str = "1e305c94";
+pub(crate) const LATEST_RELEASE: &str = "1e305c94";
 
 /// Flags of `upgrade`.
 #[derive(clap::Args)]
@@ -33,26 +34,32 @@ impl Upgrade {
     pub(crate) fn run(&self) -> Result<ExitCode> {
         lab::require_root()?;
         let log = LogTarget::for_json(self.json);
-        debian::ensure(&[debian::BUILD, debian::LAB], log)?;
+        debian::ensure(&[debian::BUILD], log)?;
         let old_bin = match &self.old_bin {
             // The lab runs in the repository's root.
             Some(dir) => std::path::absolute(dir)?,
-            None => build(&host::root(), &self.from, &host::target_dir()?.join("upgrade"), log)?,
+            None => build_release(&self.from, log)?,
         };
         ensure!(old_bin.join("bngd").is_file(), "there is no bngd in {}", old_bin.display());
-        lab::compile(Profile::Debug, log, &[])?;
-        let mut command = host::command(lab::binary(Profile::Debug)?);
+        let mut command = lab::prepare(lab::LAB_AND_CLI, &[], Profile::Debug, self.json)?;
         command.args(["upgrade", "--old-bin"]).arg(old_bin);
         lab::start(command, self.json)
     }
 }
 
+/// Builds the `bngd` of a former release once, and returns its directory.
+///
+/// # Errors
+/// When the repository does not have the commit, or the build fails.
+pub(crate) fn build_release(commit: &str, log: LogTarget) -> Result<PathBuf> {
+    build(&host::root(), commit, &host::target_dir()?.join("upgrade"), log)
+}
+
 /// Builds the `bngd` of `commit`, unless `cache` has it, and returns its directory.
 fn build(repository: &Path, commit: &str, cache: &Path, log: LogTarget) -> Result<PathBuf> {
     let git = || {
-        let mut git = host::command("git");
-        // The repository may belong to another user than root.
-        git.current_dir(repository).args(["-c", "safe.directory=*"]);
+        let mut git = host::git();
+        git.current_dir(repository);
         git
     };
     let revision = format!("{commit}^{{commit}}");
@@ -74,6 +81,9 @@ fn build(repository: &Path, commit: &str, cache: &Path, log: LogTarget) -> Resul
     host::check(host::command("tar").current_dir(&source).arg("-xf").arg(&archive), log)?;
     let mut cargo = host::cargo();
     cargo.current_dir(&source).env("TANDEM_COMMIT", &hash);
+    // It is built only once, and neither debugged nor linted.
+    cargo.env("RUSTC_WORKSPACE_WRAPPER", "");
+    cargo.env("CARGO_INCREMENTAL", "0").env("CARGO_PROFILE_DEV_DEBUG", "false");
     cargo.args(["build", "--locked", "-p", "node", "--bin", "bngd", "--target-dir", "target"]);
     host::check(&mut cargo, log)?;
     fs::rename(source.join("target/debug/bngd"), dir.join("bngd"))?;

@@ -1,19 +1,16 @@
 //! `cargo xtask vm`: runs subscribers in a virtual machine with Debian's kernel, independent of the host kernel's
 //! features.
 
-pub(crate) mod archive;
 pub(crate) mod image;
 
-use crate::debian::{self, PackageSet};
+use crate::debian;
 use crate::guests;
-use crate::host::{self, LogTarget};
-use crate::lab::{self, Profile};
+use crate::host::LogTarget;
+use crate::lab;
+use crate::programs::Profile;
 use anyhow::Result;
 use image::Image;
 use std::process::{Command, ExitCode};
-
-/// Packages required to run the guest.
-pub(crate) const PACKAGES: &[PackageSet] = &[debian::BUILD, debian::LAB, debian::VM];
 
 /// Default Debian release of the guest kernel. The kernel tests and power-cut tests use the Debian 12 kernel.
 pub(crate) const RELEASE: &str = "trixie";
@@ -40,8 +37,7 @@ impl Vm {
             return Ok(guests::skip(&reason, self.json));
         }
         let log = LogTarget::for_json(self.json);
-        let lab = lab::build(PACKAGES, Profile::Debug, log)?;
-        let mut command = host::command(lab);
+        let mut command = lab::prepare(lab::LAB, &[debian::VM], Profile::Debug, self.json)?;
         command.args(arguments(&self.release, log)?);
         lab::start(command, self.json)
     }

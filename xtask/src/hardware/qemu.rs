@@ -1,16 +1,14 @@
 //! Finds a QEMU that emulates Intel's igb, which needs version 8.
 
+use crate::archive::{Archive, BOOKWORM_SUITES, cached, unpack};
 use crate::debian;
 use crate::host::{self, LogTarget};
-use crate::vm::archive::{Archive, cached, unpack};
 use anyhow::{Result, ensure};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 const PROGRAM: &str = "qemu-system-x86_64";
-/// The release whose own QEMU is too old, and the suite with a newer one.
-const SUITES: [&str; 2] = ["bookworm", "bookworm-backports"];
 /// Runs the unpacked QEMU with the libraries, modules and firmware beside it.
 const WRAPPER: &str = r#"#!/bin/sh
 usr=$(dirname "$0")/usr
@@ -28,11 +26,9 @@ pub(super) fn find(log: LogTarget) -> Result<PathBuf> {
     if has_igb(&program) {
         return Ok(program);
     }
-    if std::fs::read_to_string("/etc/os-release")?.contains(SUITES[0]) {
-        let vm_dir = host::target_dir()?.join("vm");
-        let (archive, dir) =
-            (Archive::new(&SUITES, &vm_dir.join("apt-backports"))?, vm_dir.join("qemu"));
-        cached(&dir, |dir| unpack_backport(&archive, dir, log))?;
+    if debian::is_bookworm() {
+        let dir = host::target_dir()?.join("vm/qemu");
+        cached(&dir, |dir| unpack_backport(&Archive::backports()?, dir, log))?;
         program = dir.join(PROGRAM);
     } else {
         debian::ensure(&[debian::VM], log)?;
@@ -54,7 +50,7 @@ fn unpack_backport(archive: &Archive, dir: &Path, log: LogTarget) -> Result<()> 
     download.args(["-o", "Dir::State::status=/var/lib/dpkg/status", "-o", "Debug::NoLocking=1"]);
     download.arg("-o").arg(format!("Dir::Cache::archives={}", dir.display()));
     download.args(["install", "--download-only", "--yes", "--no-install-recommends"]);
-    host::check(download.args(["--target-release", SUITES[1], "qemu-system-x86"]), log)?;
+    host::check(download.args(["--target-release", BOOKWORM_SUITES[1], "qemu-system-x86"]), log)?;
     unpack(dir, &[], log)?;
     let wrapper = dir.join(PROGRAM);
     std::fs::write(&wrapper, WRAPPER)?;

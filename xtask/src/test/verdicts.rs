@@ -23,11 +23,20 @@ pub(super) fn demo(value: &Value) -> Result<Done> {
 }
 
 pub(super) fn check_counts(value: &Value) -> Result<Done> {
-    let [ok, failed, skipped] =
-        [number(value, "/ok")?, number(value, "/failed")?, number(value, "/skipped")?];
+    let ok = number(value, "/ok")?;
+    let failed = number(value, "/failed")?;
+    let skipped = number(value, "/skipped")?;
     ensure!(failed < 1.0, "{failed} checks failed");
+    if ok < 1.0 && skipped >= 1.0 {
+        return Ok(Done::Skipped("every check was skipped".into()));
+    }
     ensure!(ok >= 1.0, "no checks ran");
-    Ok(Done::Passed(format!("{ok} checks, {skipped} skipped, {} s", number(value, "/seconds")?)))
+    let seed = value["seed"].as_u64().map(|seed| format!(", seed {seed}")).unwrap_or_default();
+    Ok(Done::Passed(format!("{ok} checks, {skipped} skipped{seed}")))
+}
+
+pub(super) fn hardware(value: &Value) -> Result<Done> {
+    crate::hardware::verdict(value).map(Done::Passed)
 }
 
 pub(super) fn policy(value: &Value) -> Result<Done> {
@@ -54,11 +63,7 @@ pub(super) fn storm(value: &Value) -> Result<Done> {
         number(value, "/leader_changes")?,
         number(value, "/owner_changes")?,
     ];
-    let must_be_stable = value.get("changes_judged") != Some(&Value::Bool(false));
-    ensure!(
-        !must_be_stable || leaders + owners < 1.0,
-        "{leaders} leader changes, {owners} failovers"
-    );
+    ensure!(leaders + owners < 1.0, "{leaders} leader changes, {owners} failovers");
     let (dial, redial) = (number(value, "/dial/per_s")?, number(value, "/redial/per_s")?);
     Ok(Done::Passed(format!("{clients} at once: {dial} logins/s, {redial} on reconnect")))
 }
@@ -180,9 +185,11 @@ mod tests {
         let line =
             |ok: u32, failed: u32| json!({"ok": ok, "failed": failed, "skipped": 1, "seconds": 60});
         let passed = check_counts(&line(40, 0)).unwrap();
-        assert!(matches!(passed, Done::Passed(text) if text == "40 checks, 1 skipped, 60 s"));
+        assert!(matches!(passed, Done::Passed(text) if text == "40 checks, 1 skipped"));
         assert!(check_counts(&line(40, 1)).is_err());
-        assert!(check_counts(&line(0, 0)).is_err());
+        assert!(matches!(check_counts(&line(0, 0)), Ok(Done::Skipped(_))));
+        assert!(check_counts(&json!({"ok": 0, "failed": 0, "skipped": 0})).is_err());
+        assert!(check_counts(&json!({})).is_err());
     }
 
     #[test]

@@ -1,25 +1,12 @@
 //! Allowed dependencies between workspace crates, as described in `docs/internals/architecture.md`.
 
-use anyhow::{Context as _, Result};
-use serde_json::Value;
-use std::path::Path;
-
-/// A crate of the workspace.
-pub(crate) struct Crate {
-    /// Package name.
-    pub(crate) name: String,
-    /// Slash-separated directory, relative to the workspace root.
-    pub(crate) folder: String,
-    is_published: bool,
-    /// Dependencies within the workspace: the name, and whether it is a dev-dependency.
-    uses: Vec<(String, bool)>,
-}
+use crate::workspace::Crate;
 
 const PROTOCOLS: &str = "protocols/";
 /// The tests of `cli` may depend on `node`, which they run against.
 const CLI_TEST_DEPENDENCY: (&str, &str) = ("cli", "node");
 
-/// Crates and their allowed dependencies. Any crate may also use `model` as a dev-dependency.
+/// Crates and their allowed dependencies. Any crate may also have `model` and `workspace-hack` as dev-dependencies.
 const ALLOWED: &[(&str, &[&str])] = &[
     ("model", &[]),
     ("build-info", &[]),
@@ -32,6 +19,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("cli", &["api", "build-info"]),
     ("console", &["model", "api"]),
     ("xtask", &[]),
+    ("workspace-hack", &["platform"]),
 ];
 
 /// Upper-layer crates and their allowed dependencies. These may also use any protocol crate.
@@ -56,7 +44,8 @@ const UPPER_LAYERS: &[(&str, &[&str])] = &[
         ],
     ),
     ("fuzz", &["model", "raft-store"]),
-    ("chaos-tests", &["model", "dataplane", "testbed", "raft-store", "api"]),
+    ("generators", &["model", "dataplane", "testbed", "api"]),
+    ("chaos-tests", &["model", "dataplane", "testbed", "raft-store", "api", "generators"]),
     ("sim", &["model", "platform", "dataplane", "raft-store", "gateway", "chaos-tests"]),
     (
         "reference",
@@ -73,37 +62,6 @@ const UPPER_LAYERS: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// Reads the workspace from `cargo metadata`.
-///
-/// # Errors
-/// When the output does not have the documented format.
-pub(crate) fn crates(metadata: &Value) -> Result<Vec<Crate>> {
-    let root = metadata["workspace_root"].as_str().context("no workspace_root")?;
-    let packages = metadata["packages"].as_array().context("no packages")?;
-    packages.iter().map(|package| read(package, root)).collect()
-}
-
-fn read(package: &Value, root: &str) -> Result<Crate> {
-    let name = package["name"].as_str().context("a package without name")?;
-    let manifest = package["manifest_path"].as_str().context("a package without manifest_path")?;
-    let folder = Path::new(manifest).parent().and_then(|p| p.strip_prefix(root).ok());
-    let folder = folder.with_context(|| format!("{manifest} is outside of the workspace"))?;
-    let dependencies =
-        package["dependencies"].as_array().context("a package without dependencies")?;
-    let uses = dependencies
-        .iter()
-        .filter(|d| d["path"].is_string())
-        .map(|d| (d["name"].as_str().unwrap_or_default().to_owned(), d["kind"] == "dev"))
-        .collect();
-    Ok(Crate {
-        name: name.to_owned(),
-        folder: folder.to_string_lossy().into_owned(),
-        // `null` allows every registry, an empty list none.
-        is_published: !package["publish"].as_array().is_some_and(Vec::is_empty),
-        uses,
-    })
-}
-
 /// Checks each crate's name, `publish` setting and dependencies.
 pub(crate) fn check(crates: &[Crate]) -> Vec<String> {
     let mut findings = Vec::new();
@@ -119,8 +77,9 @@ pub(crate) fn check(crates: &[Crate]) -> Vec<String> {
             findings.push(format!("{manifest}: {name} lacks publish = false"));
         }
         for (used, is_dev) in &krate.uses {
-            let for_tests =
-                used == "model" || (name.as_str(), used.as_str()) == CLI_TEST_DEPENDENCY;
+            let for_tests = used == "model"
+                || used == "workspace-hack"
+                || (name.as_str(), used.as_str()) == CLI_TEST_DEPENDENCY;
             let allowed = may_use(krate, used, crates) || (*is_dev && for_tests);
             if !allowed {
                 findings.push(format!(
@@ -187,6 +146,8 @@ mod tests {
             ("chaos-tests", "dataplane", false, true),
             ("chaos-tests", "node", false, false),
             ("chaos-tests", "cli", true, false),
+            ("gateway", "workspace-hack", true, true),
+            ("gateway", "workspace-hack", false, false),
             ("xtask", "model", false, false),
             ("newcomer", "model", false, false),
         ];

@@ -1,13 +1,13 @@
 //! Checks that every crate that parses untrusted bytes has a fuzz target, and that every target is complete.
 
 use super::Source;
-use super::crates::Crate;
+use crate::workspace::Crate;
 
 const LIBRARY: &str = "fuzz/src/lib.rs";
 const MANIFEST: &str = "fuzz/Cargo.toml";
 
 /// Exempt crates: they parse only trusted input.
-const TOOLS: &[&str] = &["chaos-tests", "xtask", "cli", "fuzz"];
+const TOOLS: &[&str] = &["chaos-tests", "generators", "xtask", "cli", "fuzz"];
 
 /// Reports decoders without a fuzz target, and targets without a binary or corpus.
 pub(crate) fn check(files: &[Source], crates: &[Crate]) -> Vec<String> {
@@ -76,16 +76,17 @@ fn targets(library: &Source) -> Vec<(usize, &str)> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::crates::crates;
     use super::super::source;
     use super::*;
-    use serde_json::json;
 
     fn workspace() -> Vec<Crate> {
-        let package = |name: &str, folder: &str| json!({"name": name, "manifest_path": format!("/r/{folder}/Cargo.toml"), "dependencies": [], "publish": []});
-        let packages =
-            [package("quorum-lease", "protocols/quorum-lease"), package("model", "model")];
-        crates(&json!({"workspace_root": "/r", "packages": packages})).unwrap()
+        let krate = |name: &str, folder: &str| Crate {
+            name: name.to_owned(),
+            folder: folder.to_owned(),
+            is_published: false,
+            uses: Vec::new(),
+        };
+        vec![krate("quorum-lease", "protocols/quorum-lease"), krate("model", "model")]
     }
 
     #[test]

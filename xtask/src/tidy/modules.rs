@@ -1,7 +1,7 @@
 //! Dependencies between the modules of a crate: no large cycles, and only the allowed edges between subject folders.
 
 use super::Source;
-use super::crates::Crate;
+use crate::workspace::Crate;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The largest allowed dependency cycle, in modules.

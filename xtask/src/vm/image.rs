@@ -1,6 +1,6 @@
 //! Kernel and initramfs of a guest, built from Debian packages without installing them on the host.
 
-use super::archive::{Archive, cached, shell, unpack};
+use crate::archive::{Archive, cached, shell, unpack};
 use crate::host::{self, LogTarget};
 use anyhow::{Context as _, Result, ensure};
 use std::collections::BTreeSet;

@@ -6,6 +6,8 @@ use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+/// Debian 12, and the suite with newer programs for it.
+pub(crate) const BOOKWORM_SUITES: [&str; 2] = ["bookworm", "bookworm-backports"];
 /// Metapackage that depends on the newest kernel.
 const KERNEL: &str = "linux-image-amd64";
 
@@ -26,6 +28,16 @@ impl Archive {
             |suite| format!("deb [signed-by={keys}] http://deb.debian.org/debian {suite} main\n");
         std::fs::write(home.join("sources.list"), suites.iter().map(line).collect::<String>())?;
         Ok(Self { home: home.to_owned() })
+    }
+
+    /// Sets up apt for Debian 12 and its backports.
+    ///
+    /// # Errors
+    /// When the directory cannot be written.
+    pub(crate) fn backports() -> Result<Self> {
+        let home = host::target_dir()?.join("vm/apt-backports");
+        std::fs::create_dir_all(home.join("archives/partial"))?;
+        Self::new(&BOOKWORM_SUITES, &home)
     }
 
     /// Returns an `apt-get` or `apt-cache` command that uses only this archive.
@@ -49,7 +61,7 @@ impl Archive {
     ///
     /// # Errors
     /// When the archive is unreachable or lists no kernel.
-    pub(super) fn kernel(&self, log: LogTarget) -> Result<String> {
+    pub(crate) fn kernel(&self, log: LogTarget) -> Result<String> {
         let query = || -> Result<Option<String>> {
             let out = host::output(self.command("apt-cache").args(["depends", KERNEL]))?;
             let text = String::from_utf8_lossy(&out.stdout).into_owned();
@@ -95,7 +107,7 @@ pub(crate) fn unpack(dir: &Path, excluded: &[String], log: LogTarget) -> Result<
 }
 
 /// Runs a shell command in `dir`; `args` are `$0`, `$1` and so on.
-pub(super) fn shell(
+pub(crate) fn shell(
     line: &str,
     args: &[impl AsRef<OsStr>],
     dir: &Path,
