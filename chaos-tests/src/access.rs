@@ -149,6 +149,8 @@ async fn scenario(checks: &mut Checks, quiet: bool) -> Result<()> {
     site.check_ipv6_renews(checks).await;
     site.check_reserved(checks, "after the failover").await;
     site.check_router_without(checks, killed.to).await;
+    // A failover to a node whose BGP session is still down would rightly be refused.
+    site.check_routing(checks, "after the restart of FRR").await;
 
     let moved = site.fail_over(checks, Fault::Planned).await?;
     site.check_ipv6(checks, "after the failback").await;
