@@ -27,13 +27,15 @@ fn is_volatile(collection: Collection, key: &str) -> bool {
     PERIODIC.contains(&(collection, key)) || (collection == Collection::Config && is_deleted_later)
 }
 
-/// Returns whether this is the audit record that precedes an operation, such as a failover, which may then be refused.
-fn is_announcement(collection: Collection, document: &raft_store::Document) -> bool {
+/// Returns whether this is the audit record of an operation that has not succeeded. An operation outside the Raft log,
+/// such as a failover, is recorded before it begins, and its record stays among the changes if it is refused.
+fn is_attempt(collection: Collection, document: &raft_store::Document) -> bool {
     if !collection.label().starts_with("audit") {
         return false;
     }
     let record: serde_json::Value = serde_json::from_slice(&document.value).unwrap();
-    record["outcome"] == "requested"
+    let outcome = record["outcome"].as_str().unwrap();
+    ["requested", "refused", "failed"].iter().any(|word| outcome.starts_with(word))
 }
 
 /// The replicated state without its volatile parts.
@@ -56,7 +58,7 @@ impl StateSnapshot {
         let documents = stable.flat_map(|collection| {
             let all = state.documents(collection);
             let all = all.filter(move |(key, _)| !is_volatile(collection, key));
-            let all = all.filter(move |(_, document)| !is_announcement(collection, document));
+            let all = all.filter(move |(_, document)| !is_attempt(collection, document));
             all.map(move |(key, document)| ((collection, key.to_owned()), document.clone()))
         });
         Self { sections, documents: documents.collect() }

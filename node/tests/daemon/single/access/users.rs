@@ -5,7 +5,7 @@ use crate::support::snapshot::StateSnapshot;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Returns the number of changes in the audit log, with the requested ones that a [`StateSnapshot`] leaves out.
+/// Returns the number of changes in the audit log, with the attempts that a [`StateSnapshot`] leaves out.
 fn recorded_changes(node: &Node) -> usize {
     node.state().documents(model::Collection::AuditChange).count()
 }
