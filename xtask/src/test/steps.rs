@@ -172,9 +172,9 @@ fn exclusive() -> Vec<Step> {
     use Load::Exclusive;
     const MODEL_LAB: &[Program] = &[Program::Reference, Program::Bngd];
     vec![
-        Exclusive.step("unit", 10, unit::short).runs(&[Program::UnitTests]).reads(EVERYTHING),
+        Exclusive.step("unit", 12, unit::short).runs(&[Program::UnitTests]).reads(EVERYTHING),
         Exclusive.step("unit-long", 5, unit::long).runs(&[Program::UnitTests]).long(),
-        Exclusive.step("package", 3, work::one_server).runs(LAB_AND_CLI).reads(PACKAGING),
+        Exclusive.step("package", 2, work::one_server).runs(LAB_AND_CLI).reads(PACKAGING),
         Exclusive
             .step("package-three-nodes", 3, work::three_nodes)
             .runs(LAB_AND_CLI)
@@ -201,8 +201,8 @@ fn paired() -> Vec<Step> {
     const KERNEL: &[Program] = &[Program::Guests, Program::KernelTests];
     let routed_l2tp = "l2tp --quick --core bgp --takeovers 3";
     let mut steps = vec![
-        Paired.step("hardware", 4, work::hardware).runs(GUESTS).short(),
-        Paired.step("kernel", 3, work::kernel).runs(KERNEL).short(),
+        Paired.step("hardware", 3, work::hardware).runs(GUESTS).short(),
+        Paired.step("kernel", 5, work::kernel).runs(KERNEL).short(),
         Paired.step("powercut", 12, work::powercut).runs(GUESTS).long(),
         Paired.step("package-by-hand", 6, work::by_hand).runs(LAB_AND_CLI).reads(PACKAGING).long(),
         Paired.step("console", 3, work::console).runs(LAB_AND_CLI).short(),
@@ -215,10 +215,10 @@ fn paired() -> Vec<Step> {
         Paired.lab("l2tp-routed", 2, routed_l2tp, check_counts).long(),
         Paired.lab("site", 2, "site --quick", check_counts).short(),
         Paired.lab("site-long", 5, "site", check_counts).long(),
-        Paired.lab("noc", 2, "noc", check_counts),
-        Paired.lab("core", 2, "core", check_counts),
+        Paired.lab("noc", 1, "noc", check_counts),
+        Paired.lab("core", 1, "core", check_counts),
         Paired.lab("companions", 2, "companions", check_counts),
-        Paired.lab("addons", 2, "addons", check_counts),
+        Paired.lab("addons", 1, "addons", check_counts),
         Paired.lab("aaa", 1, "aaa", verdicts::radius),
         Paired.lab("policy", 1, "policy", verdicts::policy),
         Paired.lab("radius", 1, "radius", verdicts::radius),
@@ -241,12 +241,12 @@ fn paired() -> Vec<Step> {
 fn idle() -> Vec<Step> {
     use Load::Idle;
     vec![
-        Idle.step("fuzz", 2, work::fuzz).runs(&[Program::Replay]).short(),
+        Idle.step("fuzz", 1, work::fuzz).runs(&[Program::Replay]).short(),
         Idle.step("fuzz-long", 6, work::long_fuzz).runs(&[Program::Replay]).long(),
         Idle.step("clippy", 1, work::clippy).runs(&[Program::UnitTests]).reads(&["clippy.toml"]),
         Idle.step("doc-tests", 1, work::doc_tests).reads(EVERYTHING),
         Idle.step("alert-rules", 0, work::alert_rules).reads(&["deploy/prometheus/"]),
-        Idle.step("model", 2, work::model).runs(&[Program::Reference]).short(),
+        Idle.step("model", 1, work::model).runs(&[Program::Reference]).short(),
         Idle.step("model-long", 10, work::long_model).runs(&[Program::Reference]).long(),
         Idle.step("model-bugs", 5, work::model_bugs).runs(&[Program::Reference]).long(),
         Idle.step("simulation", 3, work::simulation).runs(&[Program::Sim]),
