@@ -201,7 +201,8 @@ mod tests {
         assert_eq!(selected(true, &["chaos"]).unwrap(), ["chaos-long"]);
         for short in steps::all().iter().filter(|step| step.tier == Tier::Short) {
             let long = selected(true, &[short.name]).unwrap();
-            assert!(long.iter().all(|name| name.starts_with(short.name) && *name != short.name));
+            assert!(!long.contains(&short.name), "{long:?}");
+            assert!(long.iter().any(|name| name.starts_with(short.name)), "{long:?}");
         }
     }
 
