@@ -165,6 +165,8 @@ pub struct ManagedServices {
     all: Vec<ManagedService>,
     frr_socket: Option<PathBuf>,
     routing: watch::Sender<Routing>,
+    /// Makes the task that updates `routing` ask FRR at once.
+    poll_routing: Arc<Notify>,
     ids: watch::Sender<IdsEngine>,
 }
 
@@ -203,13 +205,23 @@ impl ManagedServices {
             context.config.dataplane.as_ref().and_then(|plane| plane.frr_socket.clone());
         let routing = watch::Sender::default();
         let status = routing.clone();
-        context.supervise("routing status", move |context| frr::watch(context, status.clone()));
+        let poll_routing = Arc::new(Notify::new());
+        let poll_now = poll_routing.clone();
+        context.supervise("routing status", move |context| {
+            frr::watch(context, status.clone(), poll_now.clone())
+        });
         let ids = watch::Sender::default();
         let status = ids.clone();
         context.supervise("intrusion alerts", move |context| {
             suricata::follow_events(context, status.clone())
         });
-        Self { all: DAEMONS.into_iter().map(start).collect(), frr_socket, routing, ids }
+        Self {
+            all: DAEMONS.into_iter().map(start).collect(),
+            frr_socket,
+            routing,
+            poll_routing,
+            ids,
+        }
     }
 
     /// Returns the counters of this node's Suricata.
@@ -222,6 +234,21 @@ impl ManagedServices {
     #[must_use]
     pub fn routing(&self) -> Routing {
         self.routing.borrow().clone()
+    }
+
+    /// Asks FRR again if [`Self::routing`] has a neighbour that is down, which may have come up since the last poll.
+    /// This waits as long as FRR is too busy to respond.
+    pub async fn confirm_down_neighbors(&self) {
+        let mut routing = self.routing.subscribe();
+        // The first update may come from a poll that began before this call.
+        for _ in 0..2 {
+            if routing.borrow_and_update().neighbors.iter().all(|neighbor| neighbor.is_up) {
+                return;
+            }
+            self.poll_routing.notify_one();
+            // `self` has a sender, so the channel stays open.
+            let _updated = routing.changed().await;
+        }
     }
 
     fn find(&self, name: &str) -> Option<&ManagedService> {

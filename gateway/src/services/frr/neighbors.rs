@@ -15,7 +15,9 @@ use api::types::routing::{Announcement, Routing, RoutingNeighbor, RoutingProtoco
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::Notify;
 use tracing::{info, warn};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -239,6 +241,7 @@ fn log_changes(old: &Routing, new: &Routing) {
 pub(in crate::services) async fn watch(
     context: NodeContext,
     status: tokio::sync::watch::Sender<Routing>,
+    poll_now: Arc<Notify>,
 ) {
     let mut quiet_until = clock::now();
     while context.store.status().has_changed().is_ok() {
@@ -268,6 +271,10 @@ pub(in crate::services) async fn watch(
                 );
             }
         }
-        clock::until(Some(clock::now() + POLL_INTERVAL)).await;
+        tokio::select! {
+            biased;
+            () = poll_now.notified() => {}
+            () = clock::until(Some(clock::now() + POLL_INTERVAL)) => {}
+        }
     }
 }

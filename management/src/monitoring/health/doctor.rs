@@ -177,8 +177,10 @@ pub(crate) async fn check_here(member: &Member, checks: request::Checks) -> Diag
     // Otherwise the failover that follows would be refused.
     let announced =
         async { lease.wait_for(|lease| checks.is_active || !lease.is_announcing).await.is_ok() };
-    let _ = join(routes::check(context), tokio::time::timeout(PASSIVE_TIMEOUT * 3 / 4, announced))
-        .await;
+    // So would one to a node whose BGP session has only just come up.
+    let settled = join(announced, member.services.confirm_down_neighbors());
+    let _ =
+        join(routes::check(context), tokio::time::timeout(PASSIVE_TIMEOUT * 3 / 4, settled)).await;
     context.health.report("node", node::problems(member));
     context.health.report("l2tp", l2tp::core_problems(context).await);
     let active = ActiveCheck::ALL.into_iter().filter(|_| checks.is_active);
