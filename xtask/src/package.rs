@@ -19,7 +19,7 @@ const DEBIAN_REVISION: u32 = 1;
 /// Flags of `package`.
 #[derive(clap::Args)]
 pub(crate) struct Options {
-    /// Package a release build (the default).
+    /// Package a release build with LTO (the default).
     #[arg(long, conflicts_with = "debug")]
     release: bool,
     /// Package a debug build, to test the packaging.
@@ -38,7 +38,7 @@ pub(crate) struct Options {
 /// # Errors
 /// When installing dependencies, building or packing fails.
 pub(crate) fn run(options: &Options) -> Result<ExitCode> {
-    let profile = if options.debug { Profile::Debug } else { Profile::Release };
+    let profile = if options.debug { Profile::Debug } else { Profile::Dist };
     debian::ensure(&[debian::BUILD, debian::PACKAGE], LogTarget::Stdout)?;
     if !options.no_build {
         programs::build(profile, &[Program::Bngd, Program::Bngctl], LogTarget::Stdout)?;

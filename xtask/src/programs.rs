@@ -14,8 +14,10 @@ use std::path::{Path, PathBuf};
 pub(crate) enum Profile {
     /// For tests and demos.
     Debug,
-    /// For benchmarks and the package.
+    /// For benchmarks.
     Release,
+    /// For the package: a release build with LTO.
+    Dist,
 }
 
 impl Profile {
@@ -29,6 +31,7 @@ impl Profile {
         let name = match self {
             Self::Debug => "debug",
             Self::Release => "release",
+            Self::Dist => "dist",
         };
         Ok(host::target_dir()?.join(name))
     }
@@ -38,6 +41,7 @@ impl Profile {
             Self::Debug => &["--workspace"],
             // The simulation's features must not reach the product.
             Self::Release => &["--release", "-p", "node", "-p", "cli", "-p", "chaos-tests"],
+            Self::Dist => &["--profile", "dist", "-p", "node", "-p", "cli"],
         }
     }
 }
