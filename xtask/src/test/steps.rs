@@ -12,8 +12,10 @@ use serde_json::Value;
 use std::time::Duration;
 
 /// The parts of the kernel tests and of the hardware cases. Each part is a step, so that none takes too long.
-pub(super) const KERNEL_PARTS: [&str; 6] =
-    ["kernel-1", "kernel-2", "kernel-3", "kernel-4", "kernel-5", "kernel-6"];
+pub(super) const KERNEL_PARTS: [&str; 9] = [
+    "kernel-1", "kernel-2", "kernel-3", "kernel-4", "kernel-5", "kernel-6", "kernel-7", "kernel-8",
+    "kernel-9",
+];
 pub(super) const HARDWARE_PARTS: [&str; 5] =
     ["hardware-1", "hardware-2", "hardware-3", "hardware-4", "hardware-5"];
 
