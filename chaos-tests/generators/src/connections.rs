@@ -8,6 +8,7 @@ mod client;
 mod server;
 
 use crate::probe::{Percentiles, Track};
+use crate::wait::{eventually, pause};
 use anyhow::{Result, anyhow, ensure};
 use dataplane::boottime_now;
 use model::Tick;
@@ -188,19 +189,13 @@ impl Connections {
         // Each path has connections of all kinds.
         let paths = (0..count).map(|at| path(at / KINDS.len())).collect();
         this.threads.push(client::start(shared, paths)?);
-        this.wait_for_data(Tick::ZERO, OPEN_WITHIN).await;
-        let silent = this.silent_since(Tick::ZERO);
-        ensure!(silent == 0, "{silent} of {count} connections did not open in {OPEN_WITHIN:?}");
+        let opened = eventually("all connections are open", OPEN_WITHIN, || async {
+            let silent = this.silent_since(Tick::ZERO);
+            ensure!(silent == 0, "{silent} of {count} are not open");
+            Ok(())
+        });
+        opened.await?;
         Ok(this)
-    }
-
-    /// Waits until every connection has carried data after `since`, or `within` has passed.
-    async fn wait_for_data(&self, since: Tick, within: Duration) {
-        let began = boottime_now();
-        let mut polls = tokio::time::interval(POLL);
-        while self.silent_since(since) > 0 && boottime_now().since(began) < within {
-            polls.tick().await;
-        }
     }
 
     fn silent_since(&self, since: Tick) -> usize {
@@ -218,7 +213,9 @@ impl Connections {
         let silence = |at: &usize| self.shared.rows[*at].track.silence(now);
         let silences: Vec<Duration> = (0..self.shared.rows.len()).map(|at| silence(&at)).collect();
         self.shared.wake_idle.send_replace(());
-        self.wait_for_data(now, ALIVE_WITHIN).await;
+        while self.silent_since(now) > 0 && boottime_now().since(now) < ALIVE_WITHIN {
+            pause(POLL).await;
+        }
         let alive: Vec<usize> =
             (0..silences.len()).filter(|at| self.shared.is_alive(*at, now)).collect();
         let mut dead = [silences.len() / KINDS.len(); KINDS.len()];
