@@ -1,49 +1,39 @@
 //! Collects and prints check results.
 
 use crate::lab::cluster::eventually;
-use crate::lab::outcome::{Spoiled, end_check};
+use crate::lab::outcome::{Outcome, end_check};
 use crate::scenario::judge;
 use anyhow::Result;
 use serde_json::{Map, Value, json};
 use std::fmt;
 use std::time::Duration;
 
-/// Result of a check.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Outcome {
-    Ok,
-    Failed,
-    /// It failed during a stall of the host.
-    NotJudged,
-    Skipped,
-}
-
-impl Outcome {
-    fn name(self) -> &'static str {
-        match self {
-            Self::Ok => "ok",
-            Self::Failed => "FAILED",
-            Self::NotJudged => "NOT JUDGED",
-            Self::Skipped => "skipped",
-        }
-    }
-
-    fn is_failure(self) -> bool {
-        matches!(self, Self::Failed | Self::NotJudged)
-    }
-}
-
 struct Row {
     section: &'static str,
     name: String,
-    outcome: Outcome,
+    /// `None` for a check that was skipped.
+    outcome: Option<Outcome>,
     detail: String,
+}
+
+impl Row {
+    fn outcome_name(&self) -> &'static str {
+        match self.outcome {
+            Some(Outcome::Passed) => "ok",
+            Some(Outcome::Failed) => "FAILED",
+            Some(Outcome::NotJudged) => "NOT JUDGED",
+            None => "skipped",
+        }
+    }
+
+    fn is_failure(&self) -> bool {
+        matches!(self.outcome, Some(Outcome::Failed | Outcome::NotJudged))
+    }
 }
 
 impl fmt::Display for Row {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (section, outcome) = (self.section, self.outcome.name());
-        write!(f, "{outcome:<8} {section:<8} {}", self.name)?;
+        write!(f, "{:<8} {:<8} {}", self.outcome_name(), self.section, self.name)?;
         if self.detail.is_empty() { Ok(()) } else { write!(f, ": {}", self.detail) }
     }
 }
@@ -62,13 +52,11 @@ impl Checks {
 
     /// Records a check with its details or its error.
     pub(crate) fn note(&mut self, section: &'static str, name: &str, found: Result<String>) {
-        let (outcome, detail) = match end_check(found) {
-            Ok(detail) => (Outcome::Ok, detail),
-            Err(error) if error.is::<Spoiled>() => (Outcome::NotJudged, format!("{error:#}")),
-            Err(error) => (Outcome::Failed, format!("{error:#}")),
-        };
+        let found = end_check(found);
+        let outcome = Some(Outcome::of(&found));
+        let detail = found.unwrap_or_else(|error| format!("{error:#}"));
         let row = Row { section, name: name.to_owned(), outcome, detail };
-        if outcome.is_failure() {
+        if row.is_failure() {
             eprintln!("{row}");
         } else if !self.quiet {
             println!("{row}");
@@ -80,16 +68,16 @@ impl Checks {
     pub(crate) fn skip(&mut self, section: &'static str, name: &str, why: &str) {
         eprintln!("SKIPPED: {section}: {name}: {why}");
         let (name, detail) = (name.to_owned(), why.to_owned());
-        self.rows.push(Row { section, name, outcome: Outcome::Skipped, detail });
+        self.rows.push(Row { section, name, outcome: None, detail });
     }
 
-    fn count(&self, outcome: Outcome) -> usize {
+    fn count(&self, outcome: Option<Outcome>) -> usize {
         self.rows.iter().filter(|r| r.outcome == outcome).count()
     }
 
     /// Number of checks that failed or were not judged.
     pub(crate) fn failed(&self) -> usize {
-        self.rows.iter().filter(|row| row.outcome.is_failure()).count()
+        self.rows.iter().filter(|row| row.is_failure()).count()
     }
 
     /// Prints the summary.
@@ -126,7 +114,7 @@ impl Checks {
     /// # Errors
     /// Lists the failed checks.
     pub(crate) fn judge(&self) -> Result<()> {
-        let error = |r: &Row| r.outcome.is_failure().then(|| r.detail.clone());
+        let error = |r: &Row| r.is_failure().then(|| r.detail.clone());
         judge(&self.rows.iter().map(|r| (&r.name, error(r))).collect::<Vec<_>>())
     }
 
@@ -136,14 +124,14 @@ impl Checks {
             .rows
             .iter()
             .map(|r| {
-                json!({"section": r.section, "check": r.name, "outcome": r.outcome.name(),
+                json!({"section": r.section, "check": r.name, "outcome": r.outcome_name(),
                        "detail": r.detail})
             })
             .collect();
         json!({
-            "ok": self.count(Outcome::Ok),
+            "ok": self.count(Some(Outcome::Passed)),
             "failed": self.failed(),
-            "skipped": self.count(Outcome::Skipped),
+            "skipped": self.count(None),
             "seconds": took.as_secs(),
             "checks": rows,
         })
@@ -155,9 +143,9 @@ impl fmt::Display for Checks {
         for row in &self.rows {
             writeln!(f, "{row}")?;
         }
-        let ok = self.count(Outcome::Ok);
+        let ok = self.count(Some(Outcome::Passed));
         let failed = self.failed();
-        let skipped = self.count(Outcome::Skipped);
+        let skipped = self.count(None);
         write!(f, "{ok} ok, {failed} failed, {skipped} skipped")
     }
 }
@@ -188,7 +176,7 @@ mod tests {
         checks.rows.push(Row {
             section: "clients",
             name: "dhcpcd".to_owned(),
-            outcome: Outcome::Skipped,
+            outcome: None,
             detail: "not installed".to_owned(),
         });
         assert_eq!(checks.failed(), 1);
