@@ -10,6 +10,7 @@ mod vpn;
 
 use crate::lab::cluster::{PASSWORD, eventually, user_name};
 use crate::lab::machine::{self, Machine};
+use crate::lab::outcome::end_check;
 use crate::lab::subscribers::{Plan, Subscribers, mac_of};
 use crate::scenario::DATA_NODES;
 use anyhow::{Context as _, Result, ensure};
@@ -157,9 +158,13 @@ impl Site {
         Ok(kept.kept)
     }
 
-    /// Reports a step that has passed.
-    fn print(&self, text: &str) {
-        let _passed = crate::lab::outcome::end_check(Ok(()));
+    /// Reports a step that has passed. A stall of the host during that step excuses no later failure.
+    fn passed(&self, text: &str) {
+        let _passed = end_check(Ok(()));
+        self.show(text);
+    }
+
+    fn show(&self, text: &str) {
         if !self.quiet {
             println!("{text}");
         }
@@ -175,7 +180,7 @@ impl Site {
             })
             .await?;
         }
-        self.print("three machines are up");
+        self.passed("three machines are up");
         Ok(())
     }
 
@@ -213,7 +218,7 @@ impl Site {
             machine.run("man", &["-w", "8", "bngd"])?;
             machine.run("man", &["-w", "bngctl-cluster-init"])?;
         }
-        self.print("the package is installed and the daemons are ready");
+        self.passed("the package is installed and the daemons are ready");
         Ok(())
     }
 
@@ -237,7 +242,7 @@ impl Site {
             ctl(machine, &["cluster", "join", &field(&token, "/token")?])?;
         }
         self.wait("all vote, the fence is open and the standby is programmed", |_| true).await?;
-        self.print(
+        self.passed(
             "the cluster is formed: all nodes vote, one is active, the standby is programmed",
         );
         Ok(())
@@ -285,7 +290,7 @@ impl Site {
         }
         self.check_priority()?;
         self.check_tracepoints()?;
-        self.print("the daemons run unprivileged and confined by their unit");
+        self.passed("the daemons run unprivileged and confined by their unit");
         Ok(())
     }
 
@@ -330,7 +335,7 @@ impl Site {
         .await?;
         subscribers.probe(true);
         flowing(subscribers).await?;
-        self.print("a PPPoE and a DHCP subscriber are up, with traffic both ways");
+        self.passed("a PPPoE and a DHCP subscriber are up, with traffic both ways");
         Ok(())
     }
 
@@ -350,7 +355,7 @@ impl Site {
         self.wait("the standby is ready", |_| true).await?;
         ctl(&self.machines[0], &["group", "failover", GROUP, "--to", "bng2", "--wait"])?;
         flowing(subscribers).await?;
-        self.print("planned failover to bng2; traffic continues");
+        self.passed("planned failover to bng2; traffic continues");
         Ok(())
     }
 
@@ -363,7 +368,7 @@ impl Site {
         flowing(subscribers).await?;
         let restarts = victim.property("bngd", "NRestarts")?;
         ensure!(restarts == "1", "bng2 was restarted {restarts} times");
-        self.print("the active node was killed: the standby took over, and systemd restarted the daemon as standby");
+        self.passed("the active node was killed: the standby took over, and systemd restarted the daemon as standby");
         Ok(())
     }
 
@@ -376,7 +381,7 @@ impl Site {
         ensure!(owner.property("bngd", "MainPID")? == before, "the upgrade restarted the daemon");
         ensure!(fs::read(owner.path("etc/tandem/bngd.toml"))? == config, "the file was replaced");
         ensure!(output.contains("then restart it"), "no restart notice: {output}");
-        self.print("an upgrade leaves the running daemon and the configuration alone");
+        self.passed("an upgrade leaves the running daemon and the configuration alone");
         Ok(())
     }
 
@@ -392,7 +397,7 @@ impl Site {
         .await?;
         self.wait("bng2 owns the group and bng1 is a standby again", moved).await?;
         flowing(subscribers).await?;
-        self.print(
+        self.passed(
             "the active node was drained and restarted; traffic continued on the other node",
         );
         Ok(())
@@ -411,7 +416,7 @@ impl Site {
         })
         .await?;
         self.wait("the witness votes again", |_| true).await?;
-        self.print("the watchdog restarted a hung daemon");
+        self.passed("the watchdog restarted a hung daemon");
         Ok(())
     }
 
@@ -427,7 +432,7 @@ impl Site {
         })
         .await?;
         self.wait("the witness votes again", |_| true).await?;
-        self.print("a node with a damaged store rejoined the cluster");
+        self.passed("a node with a damaged store rejoined the cluster");
         Ok(())
     }
 
@@ -439,7 +444,7 @@ impl Site {
         {
             ensure!(!witness.path(gone).exists(), "{gone} is left after a purge");
         }
-        self.print("purging leaves nothing behind");
+        self.passed("purging leaves nothing behind");
         Ok(())
     }
 }

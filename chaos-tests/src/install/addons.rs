@@ -45,7 +45,7 @@ impl Site {
             ("ids.rulesets.own.rules", rules(2)),
         ])?;
         works("502", 2).await?;
-        self.print("Traefik and Suricata run as units, and take changes");
+        self.passed("Traefik and Suricata run as units, and take changes");
         admin.commit(&[("proxy.enabled", json!(false)), ("ids.enabled", json!(false))])
     }
 }

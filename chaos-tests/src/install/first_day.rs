@@ -40,7 +40,7 @@ impl Operator<'_> {
         self.commands += 1;
         let output = shell(&self.site.machines[node], command)?;
         if command != INSTALL {
-            self.site.print(&format!("n{}# {command}\n{output}", node + 1));
+            self.site.show(&format!("n{}# {command}\n{output}", node + 1));
         }
         Ok(output)
     }
@@ -62,7 +62,7 @@ impl Operator<'_> {
             Ok(())
         })
         .await?;
-        self.site.print(&said()?);
+        self.site.show(&said()?);
         Ok(())
     }
 
@@ -74,7 +74,7 @@ impl Operator<'_> {
         self.grow(2, "--role witness", "").await?;
         self.site.wait("the standby is ready", |_| true).await?;
         self.run(0, "bngctl group failover main --to n2 --wait")?;
-        self.site.print(&shell(&self.site.machines[0], "bngctl cluster status")?);
+        self.site.show(&shell(&self.site.machines[0], "bngctl cluster status")?);
         Ok(())
     }
 }
@@ -153,7 +153,7 @@ fn install_former(machine: &Machine, deb: Option<&Path>) -> Result<()> {
 /// Gives a node a further address, and makes that its cluster address.
 fn change_address(site: &Site, node: usize, address: &str) -> Result<()> {
     ip_batch(Some(&node_ns(node)), &format!("addr replace {address}/24 dev mgmt\n"))?;
-    site.print(&shell(&site.machines[node], &format!("bngctl setup --address {address}"))?);
+    site.show(&shell(&site.machines[node], &format!("bngctl setup --address {address}"))?);
     Ok(())
 }
 
@@ -198,7 +198,7 @@ impl Site {
         subscribers.probe(true);
         await_translated(first, &subscribers, OWN).await?;
         ensure!(operator.commands <= 3, "{} commands", operator.commands);
-        self.print(&format!(
+        self.passed(&format!(
             "{} commands gave a PPPoE and a DHCP subscriber Internet",
             operator.commands
         ));
@@ -215,7 +215,7 @@ impl Site {
         let masquerade = r#"bngctl config set firewall.nat.all '{"nat_type": "masquerade"}'; ! bngctl config commit"#;
         ensure!(shell(first, masquerade)?.contains("would take the ports of pool"));
         ctl(first, &["config", "discard"])?;
-        self.print(&shell(first, &setup)?);
+        self.show(&shell(first, &setup)?);
         ensure!(first.property("bngd", "MainPID")? == daemon, "a second run restarted the daemon");
         first.run("systemctl", &["stop", "bngd"])?;
         check_host(first).context("without the daemon")?;
@@ -287,7 +287,7 @@ impl Site {
         ip_batch(Some("tdm-core"), &format!("route add {CORE_VIP}/32 dev core src {TARGET}\n"))?;
         netns::run("ip", &["netns", "exec", "tdm-core", "sh", "-c", &coa])?;
         ensure!(operator.commands <= 10, "{} commands", operator.commands);
-        self.print(&format!(
+        self.passed(&format!(
             "{} commands gave three nodes with RADIUS and IPv6, and a failover",
             operator.commands
         ));

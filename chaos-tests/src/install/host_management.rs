@@ -201,7 +201,7 @@ impl Site {
         let [standby, owner, witness] = &all[..] else { anyhow::bail!("a site is three machines") };
         witness.ssh()?;
         witness.files()?;
-        self.print("sshd, DNS resolvers and serial console match the API settings");
+        self.passed("sshd, DNS resolvers and serial console match the API settings");
         for (admin, which) in [(standby, "probe"), (owner, "probe"), (witness, "both")] {
             admin.machine.run("sh", &["-c", SOURCES, "sh", which])?;
         }
@@ -236,7 +236,7 @@ impl Site {
         ensure!(!together, "both data nodes installed packages at the same time");
         self.wait("both nodes are back in service", |_| true).await?;
         self.make_active("bng2").await?;
-        self.print(
+        self.passed(
             "packages update on request and in the maintenance window; Tandem updates and rolls back only on request",
         );
         owner.request_ok("POST", "updates/reboot", &Value::Null)?;
@@ -262,7 +262,7 @@ impl Site {
         // These containers boot only to basic.target.
         self.machines[1].run("systemctl", &["start", "bngd"])?;
         self.wait("the node is a standby and undrained again", |_| true).await?;
-        self.print(
+        self.passed(
             "the active node was drained and rebooted; no other node could reboot meanwhile",
         );
         Ok(())

@@ -42,7 +42,7 @@ impl Site {
         machine.run("systemctl", &["start", "bngd"])?;
         until("the subagent answers again", TIMEOUT, answers).await?;
         self.wait("the node is back", |_| true).await?;
-        self.print("snmpd runs as a unit, and stops and returns with bngd");
+        self.passed("snmpd runs as a unit, and stops and returns with bngd");
         Ok(())
     }
 
@@ -59,7 +59,7 @@ impl Site {
         }
         ctl(&self.machines[0], &["cluster", "remove", "bng2"])?;
         until("snmpd stops on the removed node", TIMEOUT, || runs(false)).await?;
-        self.print("a data node is removed, and runs no snmpd");
+        self.passed("a data node is removed, and runs no snmpd");
         Ok(())
     }
 
@@ -79,7 +79,7 @@ impl Site {
         })
         .await?;
         admin.commit(&[("flow_export", json!({}))])?;
-        self.print("the confined daemon exports flows");
+        self.passed("the confined daemon exports flows");
         Ok(())
     }
 
@@ -99,7 +99,7 @@ impl Site {
             until("the operator logs in", TIMEOUT, || logs_in().map(drop)).await?;
         }
         admin.commit(&[("operator_login", json!({}))])?;
-        self.print("an operator logs in by RADIUS on every node");
+        self.passed("an operator logs in by RADIUS on every node");
         Ok(())
     }
 }

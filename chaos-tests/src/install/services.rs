@@ -157,7 +157,7 @@ impl Site {
             Ok(())
         })
         .await?;
-        self.print("NTP, DNS over TLS and BGP run as units");
+        self.passed("NTP, DNS over TLS and BGP run as units");
         self.vpn(admin).await?;
         self.addons(admin).await?;
         self.snmp(admin).await?;
@@ -185,7 +185,7 @@ impl Site {
             );
         }
         ensure!((pids(), peers.bgp()?) == before, "a service was interrupted");
-        self.print("reinstalling FRR and Unbound interrupts nothing");
+        self.passed("reinstalling FRR and Unbound interrupts nothing");
         node.serves()
     }
 
@@ -201,7 +201,7 @@ impl Site {
         })
         .await?;
         ensure!(fewest > 0, "the router lost its route");
-        self.print("BGP restarts node after node, and the router keeps its route");
+        self.passed("BGP restarts node after node, and the router keeps its route");
         Ok(())
     }
 
@@ -256,7 +256,7 @@ impl Site {
         flowing(subscribers).await?;
         self.machines[1].run("systemctl", &["kill", "--signal=KILL", "bngd"])?;
         self.wait("the node is back", |_| true).await?;
-        self.print(
+        self.passed(
             "with a routed core, OSPF and BFD run as units, and a newer epoch wins the route",
         );
         Ok(())

@@ -24,9 +24,9 @@ impl Site {
             json!({ "address": VPN_ADDRESS, "ipsec": { "userspace": true } }),
         )])?;
         wireguard(admin).await?;
-        self.print("a WireGuard peer reaches the active node under its unit");
+        self.passed("a WireGuard peer reaches the active node under its unit");
         ipsec(admin, &Topology { nodes: self.machines.len() }).await?;
-        self.print("strongSwan runs as a unit, and its tunnel survives a rekey with PFS");
+        self.passed("strongSwan runs as a unit, and its tunnel survives a rekey with PFS");
         Ok(())
     }
 }
