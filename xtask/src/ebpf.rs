@@ -31,7 +31,8 @@ pub(crate) fn build(
     programs: &[Program],
     log: LogTarget,
 ) -> Result<Option<PathBuf>> {
-    if !needs_only_clang(&changed_inputs(profile, programs)?) {
+    let has_same_settings = programs::has_same_settings(&profile.dir()?);
+    if !has_same_settings || !needs_only_clang(&changed_inputs(profile, programs)?) {
         programs::build(profile, programs, log)?;
         return Ok(None);
     }

@@ -9,6 +9,9 @@ use anyhow::{Context as _, Result};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 
+/// The file, in the directory of a profile, with the compiler settings of the last build.
+const SETTINGS_FILE: &str = "compiler-settings";
+
 /// Cargo build profile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Profile {
@@ -133,10 +136,29 @@ pub(crate) fn build(profile: Profile, programs: &[Program], log: LogTarget) -> R
     cargo.args(["build", "--locked"]).args(profile.cargo_arguments());
     cargo.args(programs.iter().flat_map(|program| program.cargo_arguments()));
     host::check(&mut cargo, log)?;
+    std::fs::write(dir.join(SETTINGS_FILE), settings())?;
     if programs.contains(&Program::KernelTests) {
         link_kernel_tests(&dir)?;
     }
     Ok(dir)
+}
+
+/// Returns the environment variables that change how cargo compiles.
+fn settings() -> String {
+    let mut lines = Vec::new();
+    for (name, value) in std::env::vars_os() {
+        let name = name.to_string_lossy();
+        if name.ends_with("RUSTFLAGS") || name.starts_with("CARGO_PROFILE_") {
+            lines.push(format!("{name}={}\n", value.display()));
+        }
+    }
+    lines.sort();
+    lines.concat()
+}
+
+/// Whether the last build in `dir` had the compiler settings that a new one would have.
+pub(crate) fn has_same_settings(dir: &Path) -> bool {
+    std::fs::read_to_string(dir.join(SETTINGS_FILE)).is_ok_and(|last| last == settings())
 }
 
 /// Gives the kernel tests a fixed path, as cargo does for other programs. Their own file name contains a hash.
