@@ -118,16 +118,33 @@ mod tests {
         git(root, &Vec::from_iter(settings.split(' ').chain(command.split(' ')))).unwrap()
     }
 
-    fn repository() -> tempfile::TempDir {
-        let dir = tempfile::tempdir().unwrap();
-        run(dir.path(), "init");
-        run(dir.path(), "commit --allow-empty -m first");
-        dir
+    /// A temporary repository with one commit. The crate `tempfile` would be compiled again for a macro's tests.
+    struct Repository(PathBuf);
+
+    impl Repository {
+        fn new(test: &str) -> Self {
+            let dir =
+                std::env::temp_dir().join(format!("build-info-{test}-{}", std::process::id()));
+            std::fs::create_dir(&dir).unwrap();
+            run(&dir, "init");
+            run(&dir, "commit --allow-empty -m first");
+            Self(dir)
+        }
+
+        fn path(&self) -> &Path {
+            &self.0
+        }
+    }
+
+    impl Drop for Repository {
+        fn drop(&mut self) {
+            std::fs::remove_dir_all(&self.0).unwrap();
+        }
     }
 
     #[test]
     fn every_change_of_the_commit_changes_a_listed_file() {
-        let dir = repository();
+        let dir = Repository::new("changes");
         let root = dir.path();
         for (preparation, change) in [
             ("status", "commit --allow-empty -m second"),
@@ -147,7 +164,7 @@ mod tests {
 
     #[test]
     fn an_archive_has_only_the_given_commit_even_inside_a_repository() {
-        let dir = repository();
+        let dir = Repository::new("archive");
         let archive = dir.path().join("tandem");
         std::fs::create_dir(&archive).unwrap();
         let commit = |given: &str| Source::find(&archive, Some(given.into())).map(|s| s.commit);
