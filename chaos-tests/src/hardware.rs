@@ -36,6 +36,9 @@ use std::time::Duration;
 const PATIENCE: Duration = Duration::from_secs(600);
 /// Timeout for all kernel tests together.
 const KERNEL_TESTS_WITHIN: Duration = Duration::from_secs(2 * 3600);
+/// Parts of the names of the kernel tests that measure latency and throughput.
+const MEASUREMENTS: [&str; 4] =
+    ["loaded_latency::", "limit_comparison::", "scale::", "::long_run_"];
 /// The compilers of Debian 12 and 13.
 const COMPILERS: [&str; 2] = ["clang-14", "clang-19"];
 
@@ -187,20 +190,40 @@ async fn run_case(
         }
         Test::KernelTests => {
             let tests = args.tests.as_deref().context("--tests is needed")?;
-            let guest = &mut site.guest;
-            guest.reset().await?;
-            let filter = format!("{} {}", cases::KERNEL_TESTS_FILTER, args.test_filter);
-            let script = kernel::command_line(tests, &filter)?;
-            let show_progress = |line: &str| {
-                if line.starts_with("running ") || line.starts_with("test ") {
-                    eprintln!("{line}");
-                }
-            };
-            let (_, output) = guest.run_within(&script, KERNEL_TESTS_WITHIN, show_progress).await?;
-            kernel::note_results(checks, &output);
-            Ok(())
+            run_kernel_tests(site, tests, &args.test_filter, checks).await
         }
     }
+}
+
+/// Runs the data plane's tests whose name contains one of the words of `filter`.
+async fn run_kernel_tests(
+    site: &mut Site,
+    tests: &Path,
+    filter: &str,
+    checks: &mut Checks,
+) -> Result<()> {
+    let mut names = Vec::new();
+    for name in kernel::list(tests, filter)? {
+        if MEASUREMENTS.iter().any(|word| name.contains(word)) {
+            checks.skip("kernel", &name, "emulation distorts what it measures");
+        } else {
+            names.push(name);
+        }
+    }
+    // Without a name, libtest would run every test.
+    if names.is_empty() {
+        return Ok(());
+    }
+    site.guest.reset().await?;
+    let script = kernel::command_line(tests, &format!("--exact {}", names.join(" ")))?;
+    let show_progress = |line: &str| {
+        if line.starts_with("running ") || line.starts_with("test ") {
+            eprintln!("{line}");
+        }
+    };
+    let (_, output) = site.guest.run_within(&script, KERNEL_TESTS_WITHIN, show_progress).await?;
+    kernel::note_results(checks, &output);
+    Ok(())
 }
 
 /// Checks that the verifier accepts every program as each compiler builds it.

@@ -2,10 +2,6 @@
 
 use anyhow::{Result, ensure};
 
-/// Arguments of the kernel tests. These measure latency and throughput, which emulation distorts.
-pub(super) const KERNEL_TESTS_FILTER: &str =
-    "--skip loaded_latency:: --skip limit_comparison:: --skip scale:: --skip ::long_run_";
-
 /// A Debian release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Release {

@@ -9,6 +9,7 @@ use nix::sched::{CpuSet, sched_getcpu, sched_setaffinity};
 use nix::unistd::Pid;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
 /// Timeout for all tests together.
@@ -78,6 +79,17 @@ fn pin_to_current_cpu() -> Result<()> {
     let mut cpus = CpuSet::new();
     cpus.set(sched_getcpu()?)?;
     Ok(sched_setaffinity(Pid::from_raw(0), &cpus)?)
+}
+
+/// Returns the names of the tests that contain one of the words of `filter`, or all names if it is empty.
+pub(crate) fn list(tests: &Path, filter: &str) -> Result<Vec<String>> {
+    let mut command = Command::new(tests);
+    command.args(["--list", "--format", "terse"]).args(filter.split_whitespace());
+    let listed = String::from_utf8(command.output()?.stdout)?;
+    let names = listed.lines().filter_map(|line| line.strip_suffix(": test"));
+    let names: Vec<String> = names.map(str::to_owned).collect();
+    ensure!(!names.is_empty(), "{} has no test that matches {filter:?}", tests.display());
+    Ok(names)
 }
 
 /// Returns the shell command with which a guest runs the test binary.
