@@ -10,30 +10,30 @@ const PACKAGE: &str = "axe-core@4.14.1";
 const FILE: &str = "axe.min.js";
 const PROVIDER: &str = "oidc-provider@8.8.1";
 
-/// Fetches the packages if they are not cached and returns the lab's arguments. If a download fails, the lab skips the
+/// Fetches the packages if they are not cached and returns the lab's flags. If a download fails, the lab skips the
 /// checks that need it.
 ///
 /// # Errors
 /// When `cargo metadata` fails.
-pub(crate) fn arguments(log: LogTarget) -> Result<Vec<String>> {
-    let [axe, provider] = [PACKAGE, PROVIDER]
-        .map(|name| host::target_dir().map(|dir| dir.join("console").join(name)));
-    let (axe, provider, mut arguments) = (axe?, provider?, vec!["console".to_owned()]);
-    let fetched = [
-        ("--axe", axe.join(FILE), if axe.join(FILE).exists() { Ok(()) } else { fetch(&axe) }),
-        (
-            "--oidc-provider",
-            provider.clone(),
-            if provider.join("package-lock.json").exists() { Ok(()) } else { install(&provider) },
-        ),
-    ];
-    for (flag, path, outcome) in fetched {
-        match outcome {
-            Ok(()) => arguments.extend([flag.to_owned(), path.display().to_string()]),
-            Err(error) => log.print(&format!("cannot fetch the package for {flag}: {error:#}")),
-        }
+pub(crate) fn flags(log: LogTarget) -> Result<Vec<String>> {
+    let cache = host::target_dir()?.join("console");
+    let mut flags = Vec::new();
+
+    let axe = cache.join(PACKAGE);
+    let fetched = if axe.join(FILE).exists() { Ok(()) } else { fetch(&axe) };
+    match fetched {
+        Ok(()) => flags.push(format!("--axe={}", axe.join(FILE).display())),
+        Err(error) => log.print(&format!("cannot fetch {PACKAGE}: {error:#}")),
     }
-    Ok(arguments)
+
+    let provider = cache.join(PROVIDER);
+    let is_installed = provider.join("package-lock.json").exists();
+    let installed = if is_installed { Ok(()) } else { install(&provider) };
+    match installed {
+        Ok(()) => flags.push(format!("--oidc-provider={}", provider.display())),
+        Err(error) => log.print(&format!("cannot fetch {PROVIDER}: {error:#}")),
+    }
+    Ok(flags)
 }
 
 /// Installs the OpenID provider with its dependencies in `dir`.

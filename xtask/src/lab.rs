@@ -9,10 +9,16 @@ use serde_json::Value;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, ExitCode};
 
-/// The programs of most labs.
-pub(crate) const LAB: &[Program] = &[Program::Lab, Program::Bngd];
-/// The programs of the labs that also run `bngctl`.
-pub(crate) const LAB_AND_CLI: &[Program] = &[Program::Lab, Program::Bngd, Program::Bngctl];
+/// Returns the programs that the `lab` program needs for these arguments, of which the first is the scenario.
+pub(crate) fn programs_of(arguments: &[&str]) -> &'static [Program] {
+    match arguments {
+        ["clean", ..] => &[Program::Lab],
+        ["access" | "console" | "install" | "upgrade", ..] | ["demo", "--keep", ..] => {
+            &[Program::Lab, Program::Bngd, Program::Bngctl]
+        }
+        _ => &[Program::Lab, Program::Bngd],
+    }
+}
 
 /// Flags of `demo`.
 #[derive(clap::Args)]
@@ -41,17 +47,9 @@ impl Demo {
     /// When not run as root, or when installing packages, building or starting the lab fails.
     pub(crate) fn run(&self) -> Result<ExitCode> {
         require_root()?;
-        let programs = if self.keep { LAB_AND_CLI } else { LAB };
-        let mut command = prepare(programs, &[], Profile::of(self.release), self.json)?;
-        command.arg("demo").args([
-            "--pppoe",
-            &self.pppoe.to_string(),
-            "--dhcp",
-            &self.dhcp.to_string(),
-        ]);
-        if self.keep {
-            command.arg("--keep");
-        }
+        let arguments: &[&str] = if self.keep { &["demo", "--keep"] } else { &["demo"] };
+        let mut command = prepare_lab(arguments, &[], Profile::of(self.release), self.json)?;
+        command.args(["--pppoe", &self.pppoe.to_string(), "--dhcp", &self.dhcp.to_string()]);
         start(command, self.json)
     }
 }
@@ -188,9 +186,7 @@ impl LabTask {
         match self {
             Self::Access { json } => {
                 let packages = [debian::DHCP_CLIENTS, debian::ROUTING, debian::TESTS];
-                let mut command = prepare(LAB_AND_CLI, &packages, Profile::Debug, *json)?;
-                command.arg("access");
-                start(command, *json)
+                scenario(&["access"], &packages, *json)
             }
             Self::Companions { json } => {
                 scenario(&["companions"], &[debian::DHCP_CLIENTS, debian::MANAGED_SERVICES], *json)
@@ -208,8 +204,9 @@ impl LabTask {
                 scenario(&["core"], &[debian::DHCP_CLIENTS, debian::MANAGED_SERVICES], *json)
             }
             Self::Routed { json, routes, release } => {
-                let mut command = prepare(LAB, &[debian::ROUTING], Profile::of(*release), *json)?;
-                command.args(["routed", "--routes", &routes.to_string()]);
+                let arguments = ["routed", "--routes", &routes.to_string()];
+                let command =
+                    prepare_lab(&arguments, &[debian::ROUTING], Profile::of(*release), *json)?;
                 start(command, *json)
             }
             Self::Model { json, from, minutes } => {
@@ -231,22 +228,18 @@ impl LabTask {
             ),
             Self::Radius { json } => scenario(&["radius"], &[debian::RADIUS], *json),
             Self::Storm { json, clients, release } => {
-                let mut command = prepare(LAB, &[], Profile::of(*release), *json)?;
-                command.args(["storm", "--clients", &clients.to_string()]);
+                let arguments = ["storm", "--clients", &clients.to_string()];
+                let command = prepare_lab(&arguments, &[], Profile::of(*release), *json)?;
                 start(command, *json)
             }
             Self::Aaa { json } => scenario(&["aaa", "--long"], &[debian::RADIUS], *json),
             Self::Console { json } => {
                 let packages = [debian::BROWSER, debian::RADIUS];
-                let mut command = prepare(LAB_AND_CLI, &packages, Profile::Debug, *json)?;
-                command.args(console::arguments(LogTarget::for_json(*json))?);
+                let mut command = prepare_lab(&["console"], &packages, Profile::Debug, *json)?;
+                command.args(console::flags(LogTarget::for_json(*json))?);
                 start(command, *json)
             }
-            Self::Clean => {
-                let mut command = prepare(&[Program::Lab], &[], Profile::Debug, false)?;
-                command.arg("clean");
-                start(command, false)
-            }
+            Self::Clean => scenario(&["clean"], &[], false),
         }
     }
 }
@@ -255,16 +248,14 @@ fn l2tp(flags: &[String]) -> Result<ExitCode> {
     let own = ["--json", "--release"];
     let [json, release] = own.map(|name| flags.iter().any(|flag| flag == name));
     let packages = [debian::L2TP, debian::RADIUS, debian::ROUTING];
-    let mut command = prepare(LAB, &packages, Profile::of(release), json)?;
-    command.arg("l2tp").args(flags.iter().filter(|flag| !own.contains(&flag.as_str())));
+    let mut command = prepare_lab(&["l2tp"], &packages, Profile::of(release), json)?;
+    command.args(flags.iter().filter(|flag| !own.contains(&flag.as_str())));
     start(command, json)
 }
 
 /// Builds the lab and runs one scenario. `packages` lists the scenario's additional requirements.
 fn scenario(arguments: &[&str], packages: &[PackageSet], json: bool) -> Result<ExitCode> {
-    let mut command = prepare(LAB, packages, Profile::Debug, json)?;
-    command.args(arguments);
-    start(command, json)
+    start(prepare_lab(arguments, packages, Profile::Debug, json)?, json)
 }
 
 /// Subcommands of `bench`.
@@ -328,9 +319,7 @@ impl Bench {
         let mut command = if matches!(self, Self::Forward { .. }) {
             prepare_forward(json)?
         } else {
-            let mut lab = prepare(LAB, baseline.as_slice(), Profile::Release, json)?;
-            lab.arg(task);
-            lab
+            prepare_lab(&[task], baseline.as_slice(), Profile::Release, json)?
         };
         command.args(flags.iter().filter(|f| *f != "--json"));
         start(command, json)
@@ -377,8 +366,9 @@ impl Chaos {
     /// When not run as root, or when installing packages, building or starting the lab fails.
     pub(crate) fn run(&self) -> Result<ExitCode> {
         require_root()?;
-        let mut command = prepare(LAB, &[debian::CHAOS], Profile::of(self.release), self.json)?;
-        command.args(["chaos", "--minutes", &self.minutes.to_string()]);
+        let arguments = ["chaos", "--minutes", &self.minutes.to_string()];
+        let mut command =
+            prepare_lab(&arguments, &[debian::CHAOS], Profile::of(self.release), self.json)?;
         if let Some(seed) = self.seed {
             command.args(["--seed", &seed.to_string()]);
         }
@@ -398,6 +388,21 @@ pub(crate) fn require_root() -> Result<()> {
         bail!("the lab creates network namespaces and loads BPF programs: run this as root");
     }
     Ok(())
+}
+
+/// Like [`prepare`], for the `lab` program with these arguments.
+///
+/// # Errors
+/// When a package or the build fails.
+pub(crate) fn prepare_lab(
+    arguments: &[&str],
+    packages: &[PackageSet],
+    profile: Profile,
+    json: bool,
+) -> Result<Command> {
+    let mut lab = prepare(programs_of(arguments), packages, profile, json)?;
+    lab.args(arguments);
+    Ok(lab)
 }
 
 /// Installs what every lab needs and `packages`, builds `programs`, and returns the command that starts the first.

@@ -41,8 +41,8 @@ impl Upgrade {
             None => build_release(&self.from, log)?,
         };
         ensure!(old_bin.join("bngd").is_file(), "there is no bngd in {}", old_bin.display());
-        let mut command = lab::prepare(lab::LAB_AND_CLI, &[], Profile::Debug, self.json)?;
-        command.args(["upgrade", "--old-bin"]).arg(old_bin);
+        let mut command = lab::prepare_lab(&["upgrade"], &[], Profile::Debug, self.json)?;
+        command.arg("--old-bin").arg(old_bin);
         lab::start(command, self.json)
     }
 }

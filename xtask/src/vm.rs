@@ -37,7 +37,8 @@ impl Vm {
             return Ok(guests::skip(&reason, self.json));
         }
         let log = LogTarget::for_json(self.json);
-        let mut command = lab::prepare(lab::LAB, &[debian::VM], Profile::Debug, self.json)?;
+        let mut command =
+            lab::prepare(lab::programs_of(&["vm"]), &[debian::VM], Profile::Debug, self.json)?;
         command.args(arguments(&self.release, log)?);
         lab::start(command, self.json)
     }

@@ -5,7 +5,7 @@ use super::site::Site;
 use super::verdicts::{self, check_counts};
 use super::{features, unit, work};
 use crate::guests::GUESTS;
-use crate::lab::{LAB, LAB_AND_CLI};
+use crate::lab;
 use crate::programs::Program;
 use anyhow::Result;
 use serde_json::Value;
@@ -105,6 +105,10 @@ impl Step {
         Self { programs, ..self }
     }
 
+    fn runs_lab(self, scenario: &str) -> Self {
+        self.runs(lab::programs_of(&[scenario]))
+    }
+
     fn reads(self, files: &'static [&'static str]) -> Self {
         Self { files, ..self }
     }
@@ -129,7 +133,8 @@ impl Load {
         arguments: &'static str,
         verdict: Verdict,
     ) -> Step {
-        self.with_work(name, minutes, Work::Lab(arguments, verdict)).runs(LAB)
+        let programs = lab::programs_of(&Vec::from_iter(arguments.split(' ')));
+        self.with_work(name, minutes, Work::Lab(arguments, verdict)).runs(programs)
     }
 
     fn with_work(self, name: &'static str, minutes: u64, work: Work) -> Step {
@@ -160,12 +165,12 @@ fn alone() -> Vec<Step> {
     vec![
         Alone.lab("demo", 1, "demo", verdicts::demo),
         Alone.lab("storm", 1, storm, verdicts::storm),
-        Alone.lab("access", 2, "access", check_counts).runs(LAB_AND_CLI),
+        Alone.lab("access", 2, "access", check_counts),
         Alone.lab("limits", 1, "limits --quick", check_counts).short(),
         Alone.lab("limits-long", 3, "limits", check_counts).long(),
         Alone.lab("chaos", 2, "chaos --minutes 1", verdicts::chaos).short(),
         Alone.lab("chaos-long", 11, "chaos --minutes 10", verdicts::chaos).long(),
-        Alone.step("bench-setup", 1, work::bench_setup).runs(LAB).long(),
+        Alone.step("bench-setup", 1, work::bench_setup).runs_lab("bench-setup").long(),
         Alone.lab("l2tp-long", 10, l2tp, check_counts).long(),
     ]
 }
@@ -176,13 +181,13 @@ fn exclusive() -> Vec<Step> {
     vec![
         Exclusive.step("unit", 12, unit::short).runs(&[Program::UnitTests]).reads(EVERYTHING),
         Exclusive.step("unit-long", 5, unit::long).runs(&[Program::UnitTests]).long(),
-        Exclusive.step("package", 2, work::one_server).runs(LAB_AND_CLI).reads(PACKAGING),
+        Exclusive.step("package", 2, work::one_server).runs_lab("install").reads(PACKAGING),
         Exclusive
             .step("package-three-nodes", 3, work::three_nodes)
-            .runs(LAB_AND_CLI)
+            .runs_lab("install")
             .reads(PACKAGING)
             .long(),
-        Exclusive.step("vm", 3, work::vm).runs(LAB).long(),
+        Exclusive.step("vm", 3, work::vm).runs_lab("vm").long(),
         Exclusive.lab("interrupted", 2, "interrupted", verdicts::interrupted).long(),
         Exclusive.step("model-lab", 6, work::model_lab).runs(MODEL_LAB).long(),
         Exclusive
@@ -191,7 +196,7 @@ fn exclusive() -> Vec<Step> {
             .long(),
         Exclusive
             .step("upgrade", 4, work::upgrade)
-            .runs(LAB_AND_CLI)
+            .runs_lab("upgrade")
             .reads(&["xtask/src/upgrade.rs"])
             .long(),
     ]
@@ -206,9 +211,13 @@ fn paired() -> Vec<Step> {
         Paired.step("hardware", 3, work::hardware).runs(GUESTS).short(),
         Paired.step("kernel", 5, work::kernel).runs(KERNEL).short(),
         Paired.step("powercut", 12, work::powercut).runs(GUESTS).long(),
-        Paired.step("package-by-hand", 6, work::by_hand).runs(LAB_AND_CLI).reads(PACKAGING).long(),
-        Paired.step("console", 3, work::console).runs(LAB_AND_CLI).short(),
-        Paired.step("console-long", 8, work::long_console).runs(LAB_AND_CLI).long(),
+        Paired
+            .step("package-by-hand", 6, work::by_hand)
+            .runs_lab("install")
+            .reads(PACKAGING)
+            .long(),
+        Paired.step("console", 3, work::console).runs_lab("console").short(),
+        Paired.step("console-long", 8, work::long_console).runs_lab("console").long(),
         Paired.lab("billing", 3, "billing", check_counts),
         Paired.lab("routed", 3, "routed --quick", check_counts).short(),
         Paired.lab("routed-bgp", 4, "routed --quick --only bgp", check_counts).long(),

@@ -33,10 +33,6 @@ const KERNEL_TESTS: [&str; 11] = [
     "routed_core::a_standby_relays",
 ];
 
-/// The kernel tests that measure latency and throughput. The hardware lab leaves them out, since emulation distorts them.
-const MEASUREMENTS: [&str; 4] =
-    ["loaded_latency::", "limit_comparison::", "scale::", "::long_run_"];
-
 /// Runs a download or an installation. Steps that run side by side share apt's lock and the caches in `target/vm`.
 fn fetch<T>(work: impl FnOnce(LogTarget) -> Result<T>) -> Result<T> {
     static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
@@ -155,13 +151,15 @@ pub(super) fn simulation_bugs(site: &Site, notes: &mut Notes) -> Result<Done> {
 }
 
 pub(super) fn console(site: &Site, notes: &mut Notes) -> Result<Done> {
-    let mut arguments = console::arguments(LogTarget::Stdout)?;
-    arguments.push("--quick".to_owned());
+    let mut arguments = vec!["console".to_owned(), "--quick".to_owned()];
+    arguments.extend(console::flags(LogTarget::Stdout)?);
     site.lab(&arguments, notes, check_counts)
 }
 
 pub(super) fn long_console(site: &Site, notes: &mut Notes) -> Result<Done> {
-    site.lab(&console::arguments(LogTarget::Stdout)?, notes, check_counts)
+    let mut arguments = vec!["console".to_owned()];
+    arguments.extend(console::flags(LogTarget::Stdout)?);
+    site.lab(&arguments, notes, check_counts)
 }
 
 /// Runs a small login benchmark: perfdhcp and PPPoE clients against the cluster, with Kea as the baseline.
@@ -210,8 +208,7 @@ pub(super) fn kernel_part(part: usize, site: &Site, notes: &mut Notes) -> Result
     let done = in_user_mode_linux(&names.join(" "), site, notes)?;
     let mut skipped = Vec::new();
     for name in &names {
-        let is_measurement = MEASUREMENTS.iter().any(|word| name.contains(word));
-        if !is_measurement && notes.withdraw_skip(&format!("kernel: {name}: ")) {
+        if notes.withdraw_skip(&format!("kernel: {name}: ")) {
             skipped.push(*name);
         }
     }
