@@ -22,7 +22,6 @@ use futures::TryFutureExt as _;
 use futures::future::BoxFuture;
 use gateway::clock;
 use gateway::cluster::disk;
-use gateway::cluster::ownership::HANDOVER;
 use gateway::cluster::raft_membership;
 use gateway::config::{Config, Profile};
 use gateway::member::{
@@ -59,6 +58,8 @@ const RESTART_GRACE: Duration = Duration::from_secs(2);
 const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
 /// Timeout for the vote to move to the other node of a pair, which takes two changes of the voters.
 const VOTE_HANDOVER: Duration = Duration::from_secs(8);
+/// Timeout for a stopping node to close a fence, and again to send its final counters.
+const HANDOVER: Duration = Duration::from_millis(1500);
 /// Timeout for fetching the cluster CA from one member.
 const CA_FETCH_TIMEOUT: Duration = Duration::from_millis(500);
 /// Timeout for the first log entry of a new cluster, and for a join request.

@@ -13,7 +13,9 @@ mod replication;
 use crate::clock;
 use crate::cluster::hold;
 use crate::cluster::voters::VoterWatch;
+use crate::config::Profile;
 use crate::context::NodeContext;
+use crate::member::raft_timing;
 use crate::peer::{self, request};
 use candidates::{
     Owner, Verdicts, collect_verdicts, last_resort, no_candidate, no_successor, pick, refusals,
@@ -40,14 +42,14 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// Minimum time for a new owner to apply its assignment and request a lease, however short leases are.
 const OWNER_GRACE_MIN: Duration = Duration::from_millis(120);
-/// Timeout for committing a new owner.
-const ACQUIRE_TIMEOUT: Duration = Duration::from_millis(500);
+/// The lower bound of [`commit_timeout`], however short the Raft timers are.
+const COMMIT_TIMEOUT_MIN: Duration = Duration::from_millis(500);
+/// Time for the leader to choose the new owner in a planned switchover.
+const CHOICE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum seal attempts per takeover. Each retry goes above the epoch that a voter reported.
 const SEAL_ATTEMPTS_MAX: usize = 3;
 /// A leader makes no decisions unless a quorum confirmed it within this time.
 const QUORUM_FRESH: Duration = Duration::from_secs(1);
-/// Timeout for the leader to complete one planned switchover.
-pub const HANDOVER: Duration = Duration::from_millis(1500);
 
 /// Error of a switchover or takeover.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -100,6 +102,12 @@ fn assignment(
 ) -> Command {
     let place = Command::Place { group, node, epoch, reason };
     if state.level() >= place.level() { place } else { Command::Acquire { group, node, epoch } }
+}
+
+/// Returns the timeout for committing a new owner. It allows for an election, because the leadership often moves during
+/// a switchover, and the command then waits for the new leader.
+fn commit_timeout(profile: Profile) -> Duration {
+    raft_timing(profile).election_max.max(COMMIT_TIMEOUT_MIN)
 }
 
 /// This node's observation of a group's current epoch.
@@ -426,7 +434,8 @@ impl Manager {
 
     async fn commit(&self, command: Command) -> Result<(), SwitchError> {
         let client = raft_store::RequestId::new(rand::random(), 1);
-        let proposed = self.context.store.propose_as(command, client, None, ACQUIRE_TIMEOUT).await;
+        let timeout = commit_timeout(self.context.config.profile);
+        let proposed = self.context.store.propose_as(command, client, None, timeout).await;
         let committed = proposed.map_err(|error| SwitchError::Propose(error.to_string()))?;
         match committed.accepted() {
             Ok(_) => Ok(()),
@@ -469,8 +478,9 @@ impl Manager {
         // A node with a failed store does not know the leader. All other nodes reject the request.
         let state = self.context.store.state();
         let others = state.nodes().filter(|node| node.id != self.context.me);
+        let timeout = self.switchover_timeout();
         let mut responses: FuturesUnordered<_> =
-            others.map(|node| self.context.request(node.id, &request, HANDOVER)).collect();
+            others.map(|node| self.context.request(node.id, &request, timeout)).collect();
         let mut errors = Vec::new();
         while let Some(response) = responses.next().await {
             match response {
@@ -487,9 +497,14 @@ impl Manager {
     ) -> Result<peer::Failover, SwitchError> {
         let leader = self.context.store.status().borrow().leader.ok_or(SwitchError::NoLeader)?;
         self.context
-            .request(leader, request, HANDOVER)
+            .request(leader, request, self.switchover_timeout())
             .await
             .map_err(|error| SwitchError::Forwarded(error.to_string()))
+    }
+
+    /// Returns the timeout for the leader to complete one planned switchover.
+    fn switchover_timeout(&self) -> Duration {
+        CHOICE_TIMEOUT + commit_timeout(self.context.config.profile)
     }
 
     fn moving(&self) -> MutexGuard<'_, BTreeSet<GroupId>> {
@@ -528,4 +543,16 @@ pub async fn statuses(
         status.map(|s| (node, s))
     });
     join_all(requests).await.into_iter().flatten().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_disk_that_counts_as_healthy_is_fast_enough_for_a_switchover() {
+        for profile in [Profile::Fastest, Profile::Fast, Profile::Default, Profile::Wan] {
+            assert!(commit_timeout(profile) >= profile.disk_slow(), "{profile}");
+        }
+    }
 }
