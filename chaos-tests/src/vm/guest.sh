@@ -2,7 +2,7 @@
 # PID 1 of the guest of `cargo xtask vm`: subscribers with Debian's pppd, over the kernel's PPPoE and L2TP.
 #
 # The kernel command line sets PASSWORD, TARGET, TARGET6 and SUBSCRIBERS (user,device,protocol of each subscriber).
-# The device `l2tp` stands for a call through xl2tpd, for which it sets LNS, LAC, ROUTER, LAC_MTU and SECRET.
+# The device `l2tp` stands for a call through xl2tpd, for which it sets LNS, LAC, ROUTER, LAC_MTU and TUNNEL_SECRET.
 # Each output line is prefixed with its source. Any input line disconnects all subscribers.
 export PATH=/usr/sbin:/usr/bin:/sbin:/bin
 /bin/busybox --install -s
@@ -36,7 +36,7 @@ prefix_lines() {
 call_lns() {
     mkdir /run/xl2tpd
     echo "$* logfd 3" >/tmp/options
-    echo "* * $SECRET" >/etc/xl2tpd/l2tp-secrets
+    echo "* * $TUNNEL_SECRET" >/etc/xl2tpd/l2tp-secrets
     cat >/etc/xl2tpd/xl2tpd.conf <<END
 [lac tandem]
 lns = $LNS
