@@ -171,6 +171,7 @@ fn alone() -> Vec<Step> {
         Alone.lab("chaos", 2, "chaos --minutes 1", verdicts::chaos).short(),
         Alone.lab("chaos-long", 11, "chaos --minutes 10", verdicts::chaos).long(),
         Alone.step("bench-setup", 1, work::bench_setup).runs_lab("bench-setup").long(),
+        Alone.step("vm", 4, work::vm).runs_lab("vm").long(),
         Alone.lab("l2tp-long", 10, l2tp, check_counts).long(),
     ]
 }
@@ -187,7 +188,6 @@ fn exclusive() -> Vec<Step> {
             .runs_lab("install")
             .reads(PACKAGING)
             .long(),
-        Exclusive.step("vm", 3, work::vm).runs_lab("vm").long(),
         Exclusive.lab("interrupted", 2, "interrupted", verdicts::interrupted).long(),
         Exclusive.step("model-lab", 6, work::model_lab).runs(MODEL_LAB).long(),
         Exclusive
