@@ -177,6 +177,11 @@ async fn scenario(
         "a standby without the UDP port is not eligible",
         site.occupied_port().await,
     );
+    checks.note(
+        "radius",
+        "a test login that failed earlier does not block a failover",
+        site.failover_after_outage().await,
+    );
     site.take_over(&hosts, checks, result).await?;
     checks.note("traffic", "IPv6 works after the takeovers", site.ipv6().await);
     checks.note(

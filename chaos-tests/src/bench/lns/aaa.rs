@@ -5,7 +5,9 @@ use crate::aaa::server::{SITE, read_records};
 use crate::access::checks::until;
 use crate::lab::cluster::{PASSWORD, user_name};
 use crate::lab::freeradius::{FreeRadius, radclient};
-use crate::lab::topology::{CORE_VIP, mgmt};
+use crate::lab::loss::nft_in;
+use crate::lab::quorum_faults::standby_of;
+use crate::lab::topology::{CORE_VIP, mgmt, node_ns};
 use crate::lab::wholesale::SIMULATED_LAC;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
@@ -53,6 +55,24 @@ impl Site {
             "{accepted} accepted, {unexpected} handled wrongly"
         );
         Ok(format!("{accepted} calls"))
+    }
+
+    /// Fails over to a standby whose last test login failed, as soon as it can reach the server again.
+    pub(super) async fn failover_after_outage(&self) -> Result<String> {
+        let cluster = &self.lab.cluster;
+        let standby = standby_of(cluster.owner().await?);
+        let ns = node_ns(standby.0);
+        let chain = "type filter hook input priority 0; udp sport 1812 drop;";
+        nft_in(&ns, &[&format!("table ip outage {{ chain input {{ {chain} }}; }}")])?;
+        let diagnosis = cluster.client(standby).with_timeout(TIMEOUT).diagnose().await;
+        nft_in(&ns, &["delete table ip outage"])?;
+
+        let problems = diagnosis?.data.problems;
+        let cause = format!("does not answer a test login from {standby}");
+        ensure!(problems.iter().any(|problem| problem.cause.contains(&cause)), "{problems:?}");
+        cluster.planned().await?;
+        self.settled().await?;
+        Ok(String::new())
     }
 
     /// Changes the rate of a subscriber of each LAC, and then disconnects it.

@@ -8,7 +8,7 @@ use api::types::config::{LoginOrder, MailConfig, OperatorLoginConfig, RadiusConf
 use api::types::problem::{CoreRoute, Diagnosis, HealthCheck, Problem, ReturnPath};
 use api::types::radius::RadiusServerStatus;
 use api::types::trace::{RadiusTestOutcome, RadiusTestRequest};
-use futures::future::{join, join_all};
+use futures::future::{join, join_all, join3};
 use gateway::clock;
 use gateway::cluster::ownership;
 use gateway::member::Member;
@@ -22,6 +22,8 @@ use std::time::Duration;
 pub(super) const TIMEOUT: Duration = Duration::from_secs(15);
 /// The same before a failover.
 const PASSIVE_TIMEOUT: Duration = Duration::from_secs(4);
+/// The part of that time in which failed checks are repeated.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time for the routers to follow a failover, before a missing route is reported.
 const CONVERGENCE: Duration = Duration::from_secs(2);
 /// The user whose login tests a RADIUS server. It must not exist there.
@@ -173,14 +175,9 @@ fn is_radius_in_doubt(member: &Member) -> bool {
 /// Handles a [`request::Checks`].
 pub(crate) async fn check_here(member: &Member, checks: request::Checks) -> Diagnosis {
     let (context, mut all) = (&member.context, Diagnosis::default());
-    let mut lease = context.lease.status();
-    // Otherwise the failover that follows would be refused.
-    let announced =
-        async { lease.wait_for(|lease| checks.is_active || !lease.is_announcing).await.is_ok() };
-    // So would one to a node whose BGP session has only just come up.
-    let settled = join(announced, member.services.confirm_down_neighbors());
-    let _ =
-        join(routes::check(context), tokio::time::timeout(PASSIVE_TIMEOUT * 3 / 4, settled)).await;
+    let refreshed = tokio::time::timeout(REFRESH_TIMEOUT, refresh_failed_checks(member, &checks));
+    // After a timeout, the earlier results stand.
+    let _ = join(routes::check(context), refreshed).await;
     context.health.report("node", node::problems(member));
     context.health.report("l2tp", l2tp::core_problems(context).await);
     let active = ActiveCheck::ALL.into_iter().filter(|_| checks.is_active);
@@ -189,6 +186,24 @@ pub(crate) async fn check_here(member: &Member, checks: request::Checks) -> Diag
         all.routes.extend(found.routes);
     }
     Diagnosis { problems: context.problems(), ..all }
+}
+
+/// Brings those results up to date that would get a failover refused, since their cause may have just ended.
+async fn refresh_failed_checks(member: &Member, checks: &request::Checks) {
+    let neighbors = member.services.confirm_down_neighbors();
+    if checks.is_active {
+        // The active checks follow, and no failover does.
+        return neighbors.await;
+    }
+    let mut lease = member.context.lease.status();
+    let announced = async { lease.wait_for(|lease| !lease.is_announcing).await.is_ok() };
+    let radius = async {
+        // The test may have failed while this node's links were down.
+        if member.context.health.has(ActiveCheck::Radius.source()) {
+            ActiveCheck::Radius.run(member, false).await;
+        }
+    };
+    join3(neighbors, announced, radius).await;
 }
 
 /// The result of an active check: a note if it passed, else the problem.
