@@ -4,7 +4,7 @@ use super::writes::Commit;
 use super::{DHCP, LEVEL_0_1_0, PPPOE, Site, TIMEOUT, WITNESS};
 use crate::access::checks::{Checks, until};
 use crate::lab::subscribers::{Addresses, Mark, SubscriberState};
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use dataplane::boottime_now;
 use model::{BanScope, Ipv4Net, Tick};
 use serde_json::json;
@@ -16,6 +16,8 @@ const RETURNING: [usize; 2] = [0, PPPOE];
 const BANNED: usize = 1;
 /// The subscriber that a firewall rule blocks.
 const FILTERED: usize = PPPOE + 1;
+/// The prefix length of the lab's pools.
+const POOL_PREFIX_LEN: u8 = 16;
 /// Time without a probe after which a subscriber counts as blocked.
 const SILENCE: Duration = Duration::from_secs(1);
 
@@ -54,17 +56,29 @@ impl Site {
         let ban = async |c: &api::Client| c.ban(banned, BanScope::All, true).await;
         self.lab.cluster.request_with_retry("the ban is stored", ban).await?;
         self.wait_blocked(BANNED, "a ban").await?;
-        // Both directions, or the upstream probes would pass as replies.
-        let address = self.address(FILTERED)?;
-        let rules = json!({
-            "from": { "action": "block", "src_addr": address },
-            "to": { "action": "block", "dst_addr": address },
-        });
-        match self.writers.commit(WITNESS, "firewall.rules", rules).await? {
-            Commit::Done => self.wait_blocked(FILTERED, "a firewall rule").await?,
-            Commit::Refused(why) => checks.skip("start", "a firewall rule", &why),
+
+        // A rule does not affect open flows, so the subscriber must log in again. It may then get any address of its pool.
+        let pool =
+            Ipv4Net::around(self.address(FILTERED)?, POOL_PREFIX_LEN).context("no network")?;
+        if let Commit::Refused(why) = self.block_new_flows(pool).await? {
+            checks.skip("start", "a firewall rule", &why);
+            return Ok(());
         }
-        Ok(())
+        self.log_in_again(&[FILTERED]).await?;
+        let address = Ipv4Net::host(self.address(FILTERED)?);
+        if let Commit::Refused(why) = self.block_new_flows(address).await? {
+            bail!("the rule for {address} was refused: {why}");
+        }
+        self.wait_blocked(FILTERED, "a firewall rule").await
+    }
+
+    async fn block_new_flows(&self, network: Ipv4Net) -> Result<Commit> {
+        // Both directions, or the upstream probes would pass as replies.
+        let rules = json!({
+            "from": { "action": "block", "src_addr": network.to_string() },
+            "to": { "action": "block", "dst_addr": network.to_string() },
+        });
+        self.writers.commit(WITNESS, "firewall.rules", rules).await
     }
 
     async fn wait_blocked(&mut self, subscriber: usize, by: &'static str) -> Result<()> {
@@ -134,8 +148,14 @@ impl Site {
 
     /// Ends a PPPoE session and a DHCP lease, and checks that both subscribers get new ones.
     pub(super) async fn check_logins(&self) -> Result<String> {
+        self.log_in_again(&RETURNING).await?;
+        self.wait_flowing().await?;
+        Ok("PPPoE and DHCP".to_owned())
+    }
+
+    async fn log_in_again(&self, returning: &[usize]) -> Result<()> {
         let subscribers = &self.lab.subscribers;
-        for i in RETURNING {
+        for &i in returning {
             subscribers.disconnect(i);
             until("the subscriber is offline", TIMEOUT, || {
                 ensure!(self.seen(i).address().is_none(), "{i} has an address");
@@ -143,11 +163,10 @@ impl Site {
             })
             .await?;
         }
-        for i in RETURNING {
+        for &i in returning {
             subscribers.connect(i);
             until("the subscriber is online", TIMEOUT, || self.address(i).map(drop)).await?;
         }
-        self.wait_flowing().await?;
-        Ok("PPPoE and DHCP".to_owned())
+        Ok(())
     }
 }
