@@ -36,15 +36,37 @@ pub struct PowercutArgs {
     /// Seed of a run to replay; every run prints its seed.
     #[arg(long, value_name = "S")]
     pub seed: Option<u64>,
-    /// Test only the three-node cluster.
-    #[arg(long)]
-    pub three: bool,
-    /// Run only the cuts that target storage operations, such as snapshots.
-    #[arg(long)]
-    pub aimed: bool,
+    /// Run only this part.
+    #[arg(long, value_enum, value_name = "PART")]
+    pub only: Option<Part>,
     /// Print only a final line of JSON.
     #[arg(long)]
     pub json: bool,
+}
+
+/// A part of the suite.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum Part {
+    /// Cuts during writes, and disk faults, on one node.
+    Writes,
+    /// Cuts that target storage operations, such as snapshots.
+    Aimed,
+    /// Cuts of a cluster of three nodes.
+    Cluster,
+}
+
+impl PowercutArgs {
+    fn includes(&self, part: Part) -> bool {
+        self.only.is_none_or(|only| only == part)
+    }
+
+    /// Like [`Self::includes`], for slow checks that a short run has only on request.
+    fn includes_slow(&self, part: Part) -> bool {
+        match self.only {
+            Some(only) => only == part,
+            None => self.cuts >= LONG,
+        }
+    }
 }
 
 /// Range of acknowledged writes before a cut.
@@ -107,13 +129,13 @@ async fn suite(
     rng: &mut Pcg64,
     checks: &mut Checks,
 ) -> Result<()> {
-    if !args.three {
+    if args.includes(Part::Writes) || args.includes(Part::Aimed) {
         one_node(topology, dir, args, rng, checks).await?;
-        if args.aimed || args.cuts >= LONG {
-            targeted::carried_over(topology, dir, targeted_cuts(args.cuts), rng, checks).await?;
-        }
     }
-    if args.three || (args.cuts >= LONG && !args.aimed) {
+    if args.includes_slow(Part::Aimed) {
+        targeted::carried_over(topology, dir, targeted_cuts(args.cuts), rng, checks).await?;
+    }
+    if args.includes_slow(Part::Cluster) {
         three_nodes::run(topology, dir, args.cuts.div_ceil(THREE_EVERY), rng, checks).await?;
     }
     Ok(())
@@ -131,7 +153,7 @@ async fn one_node(
     rng: &mut Pcg64,
     checks: &mut Checks,
 ) -> Result<()> {
-    let cuts = if args.aimed { 0 } else { args.cuts };
+    let cuts = if args.includes(Part::Writes) { args.cuts } else { 0 };
     let mut node = Node::make(topology, dir, NodeName(0), NodeRole::Data)?;
     let after = Duration::from_millis(rng.random_range(BOOTSTRAP_CUT_MS));
     let bootstrapped = bootstrap::cut(&mut node, after).await;
@@ -171,8 +193,11 @@ async fn one_node(
         // Stop at the first loss: later results add nothing, and the disk image is worth keeping.
         ensure!(is_back, "stopped at the first loss");
     }
-    if !args.aimed {
+    if args.includes(Part::Writes) {
         disks::run(&mut node, &ledger, checks, cuts >= LONG).await?;
     }
-    targeted::run(&mut node, &ledger, targeted_cuts(args.cuts), rng, checks).await
+    if args.includes(Part::Aimed) {
+        targeted::run(&mut node, &ledger, targeted_cuts(args.cuts), rng, checks).await?;
+    }
+    Ok(())
 }

@@ -22,12 +22,9 @@ pub(crate) struct Powercut {
     /// Replay the timing of an earlier run, using the seed that it printed.
     #[arg(long, value_name = "S")]
     seed: Option<u64>,
-    /// Skip the single-node test and run only the three-node test.
-    #[arg(long)]
-    three: bool,
-    /// Run only the power cuts that target specific phases.
-    #[arg(long)]
-    aimed: bool,
+    /// Run only this part.
+    #[arg(long, value_name = "PART", value_parser = ["writes", "aimed", "cluster"])]
+    only: Option<String>,
     /// Print the result as one line of JSON; other output goes to standard error.
     #[arg(long)]
     json: bool,
@@ -48,8 +45,8 @@ impl Powercut {
         if let Some(seed) = self.seed {
             command.args(["--seed", &seed.to_string()]);
         }
-        for (flag, is_set) in [("--three", self.three), ("--aimed", self.aimed)] {
-            command.args(is_set.then_some(flag));
+        if let Some(part) = &self.only {
+            command.args(["--only", part]);
         }
         lab::start(command, self.json)
     }

@@ -206,11 +206,16 @@ fn exclusive() -> Vec<Step> {
 fn paired() -> Vec<Step> {
     use Load::Paired;
     const KERNEL: &[Program] = &[Program::Guests, Program::KernelTests];
+    let powercut = |name, minutes, function: fn(&Site, &mut Notes) -> Result<Done>| {
+        Paired.step(name, minutes, function).runs(GUESTS).long()
+    };
     let routed_l2tp = "l2tp --quick --core bgp --takeovers 3";
     let mut steps = vec![
         Paired.step("hardware", 3, work::hardware).runs(GUESTS).short(),
         Paired.step("kernel", 5, work::kernel).runs(KERNEL).short(),
-        Paired.step("powercut", 12, work::powercut).runs(GUESTS).long(),
+        powercut("powercut-writes", 17, |site, notes| work::powercut("writes", site, notes)),
+        powercut("powercut-cluster", 9, |site, notes| work::powercut("cluster", site, notes)),
+        powercut("powercut-aimed", 8, |site, notes| work::powercut("aimed", site, notes)),
         Paired
             .step("package-by-hand", 6, work::by_hand)
             .runs_lab("install")

@@ -177,11 +177,12 @@ pub(super) fn vm(site: &Site, notes: &mut Notes) -> Result<Done> {
     site.lab(&fetch(|log| vm::arguments(vm::RELEASE, log))?, notes, check_counts)
 }
 
-pub(super) fn powercut(site: &Site, notes: &mut Notes) -> Result<Done> {
+/// Runs one part of the power cut lab.
+pub(super) fn powercut(part: &str, site: &Site, notes: &mut Notes) -> Result<Done> {
     if let Some(reason) = guests::unsupported_reason() {
         return Ok(Done::Skipped(reason));
     }
-    site.guests(&["powercut", "--cuts", "20"], notes, check_counts)
+    site.guests(&["powercut", "--cuts", "20", "--only", part], notes, check_counts)
 }
 
 pub(super) fn kernel(site: &Site, notes: &mut Notes) -> Result<Done> {
