@@ -378,14 +378,16 @@ fn a_restarted_daemon_finds_all_flows_as_they_were() {
     run_both_paths("restart", Setup::default(), async |lab: &mut Lab| {
         open(lab).await;
         lab.put(subscriber()).await;
-        let outside = public_source(lab, 4000, 1).await;
+        // Not DNS, whose mappings expire before an emulated CPU has loaded the programs again.
+        let ports = (4000, 5060);
+        let outside = public_source_to(lab, ports, 1).await;
         lab.dp.take().unwrap().close().await;
         lab.reopen().await;
         open(lab).await;
         assert!(lab.dp().reconcile(&[subscriber()]).await.unwrap().is_none());
-        lab.core.send(&from_router(&udp((SERVER, 53), outside, 2, 40))).unwrap();
+        lab.core.send(&from_router(&udp((SERVER, ports.1), outside, 2, 40))).unwrap();
         receive(&lab.client, "answer", is_data).await;
-        assert_eq!(public_source(lab, 4000, 3).await, outside);
+        assert_eq!(public_source_to(lab, ports, 3).await, outside);
     });
 }
 
