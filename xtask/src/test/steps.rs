@@ -167,7 +167,7 @@ fn alone() -> Vec<Step> {
         Alone.lab("storm", 1, storm, verdicts::storm),
         Alone.lab("access", 2, "access", check_counts),
         Alone.lab("limits", 1, "limits --quick", check_counts).short(),
-        Alone.lab("limits-long", 3, "limits", check_counts).long(),
+        Alone.lab("limits-long", 1, "limits", check_counts).long(),
         Alone.lab("chaos", 2, "chaos --minutes 1", verdicts::chaos).short(),
         Alone.lab("chaos-long", 11, "chaos --minutes 10", verdicts::chaos).long(),
         Alone.step("bench-setup", 1, work::bench_setup).runs_lab("bench-setup").long(),
@@ -184,11 +184,11 @@ fn exclusive() -> Vec<Step> {
         Exclusive.step("unit-long", 5, unit::long).runs(&[Program::UnitTests]).long(),
         Exclusive.step("package", 2, work::one_server).runs_lab("install").reads(PACKAGING),
         Exclusive
-            .step("package-three-nodes", 3, work::three_nodes)
+            .step("package-three-nodes", 2, work::three_nodes)
             .runs_lab("install")
             .reads(PACKAGING)
             .long(),
-        Exclusive.lab("interrupted", 2, "interrupted", verdicts::interrupted).long(),
+        Exclusive.lab("interrupted", 1, "interrupted", verdicts::interrupted).long(),
         Exclusive.step("model-lab", 6, work::model_lab).runs(MODEL_LAB).long(),
         Exclusive
             .step("former-release", 17, work::former_release)
@@ -217,7 +217,7 @@ fn paired() -> Vec<Step> {
         powercut("powercut-cluster", 9, |site, notes| work::powercut("cluster", site, notes)),
         powercut("powercut-aimed", 8, |site, notes| work::powercut("aimed", site, notes)),
         Paired
-            .step("package-by-hand", 6, work::by_hand)
+            .step("package-by-hand", 7, work::by_hand)
             .runs_lab("install")
             .reads(PACKAGING)
             .long(),
@@ -225,8 +225,8 @@ fn paired() -> Vec<Step> {
         Paired.step("console-long", 8, work::long_console).runs_lab("console").long(),
         Paired.lab("billing", 3, "billing", check_counts),
         Paired.lab("routed", 3, "routed --quick", check_counts).short(),
-        Paired.lab("routed-bgp", 4, "routed --quick --only bgp", check_counts).long(),
-        Paired.lab("routed-ospf", 4, "routed --quick --only ospf", check_counts).long(),
+        Paired.lab("routed-bgp", 2, "routed --quick --only bgp", check_counts).long(),
+        Paired.lab("routed-ospf", 3, "routed --quick --only ospf", check_counts).long(),
         Paired.lab("l2tp", 2, "l2tp --quick --sessions 40 --takeovers 3", check_counts).short(),
         Paired.lab("l2tp-routed", 2, routed_l2tp, check_counts).long(),
         Paired.lab("site", 2, "site --quick", check_counts).short(),
@@ -241,13 +241,13 @@ fn paired() -> Vec<Step> {
     ];
     for (part, name) in HARDWARE_PARTS.into_iter().enumerate() {
         steps.push(
-            Paired.with_work(name, 12, Work::Part(work::hardware_part, part)).runs(GUESTS).long(),
+            Paired.with_work(name, 9, Work::Part(work::hardware_part, part)).runs(GUESTS).long(),
         );
     }
     for (part, name) in KERNEL_PARTS.into_iter().enumerate() {
         const PROGRAMS: &[Program] = &[Program::Guests, Program::KernelTests, Program::Bngd];
         steps.push(
-            Paired.with_work(name, 14, Work::Part(work::kernel_part, part)).runs(PROGRAMS).long(),
+            Paired.with_work(name, 15, Work::Part(work::kernel_part, part)).runs(PROGRAMS).long(),
         );
     }
     steps
@@ -258,12 +258,12 @@ fn idle() -> Vec<Step> {
     use Load::Idle;
     vec![
         Idle.step("fuzz", 1, work::fuzz).runs(&[Program::Replay]).short(),
-        Idle.step("fuzz-long", 6, work::long_fuzz).runs(&[Program::Replay]).long(),
+        Idle.step("fuzz-long", 1, work::long_fuzz).runs(&[Program::Replay]).long(),
         Idle.step("clippy", 1, work::clippy).runs(&[Program::UnitTests]).reads(&["clippy.toml"]),
         Idle.step("doc-tests", 1, work::doc_tests).reads(EVERYTHING),
         Idle.step("alert-rules", 0, work::alert_rules).reads(&["deploy/prometheus/"]),
         Idle.step("model", 1, work::model).runs(&[Program::Reference]).short(),
-        Idle.step("model-long", 10, work::long_model).runs(&[Program::Reference]).long(),
+        Idle.step("model-long", 3, work::long_model).runs(&[Program::Reference]).long(),
         Idle.step("model-bugs", 5, work::model_bugs).runs(&[Program::Reference]).long(),
         Idle.step("simulation", 3, work::simulation).runs(&[Program::Sim]),
         Idle.step("simulation-bugs", 10, work::simulation_bugs).runs(&[Program::Sim]).long(),
