@@ -10,4 +10,5 @@ pub mod raft_membership;
 pub mod slowness;
 pub(crate) mod step_down;
 pub mod time;
+pub mod timers;
 mod voters;

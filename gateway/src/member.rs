@@ -3,30 +3,18 @@
 mod handlers;
 mod pending_hosts;
 
-use crate::clock;
-use crate::cluster::disk;
-use crate::cluster::drain;
-use crate::cluster::hold;
 use crate::cluster::ownership::{self, Manager};
 use crate::cluster::slowness::Slowness;
-use crate::cluster::step_down;
-use crate::cluster::time;
-use crate::config::{Config, DataplaneConfig, Profile, WithoutQuorum};
+use crate::cluster::timers::raft_timing;
+use crate::cluster::{disk, drain, hold, step_down, time};
+use crate::config::{Config, DataplaneConfig, WithoutQuorum};
 use crate::context::NodeContext;
 use crate::eligibility::Eligibility;
-use crate::kernel::carrier;
 use crate::kernel::firewall_log::FirewallLog;
-use crate::kernel::geoip;
-use crate::kernel::intergroup_routes;
-use crate::kernel::links;
 use crate::kernel::nat_sync::{self, NatSync};
 use crate::kernel::programmer::Programmer;
-use crate::kernel::repair;
 use crate::kernel::vrid_conflicts::{self, VridConflicts};
-use crate::kernel::{fenced_queues, nic_monitor};
-use crate::lease;
-use crate::peer;
-use crate::probes;
+use crate::kernel::{carrier, fenced_queues, geoip, intergroup_routes, links, nic_monitor, repair};
 use crate::resync::Resync;
 use crate::routing::interfaces;
 use crate::routing::uplinks::Uplinks;
@@ -39,13 +27,13 @@ use crate::subscribers::limit_loads::LimitLoads;
 use crate::subscribers::line_history::LineHistory;
 use crate::subscribers::pending_hosts::{PendingHosts, sync};
 use crate::subscribers::radius::Radius;
-use crate::supervisor;
 use crate::vpn::wireguard::Tunnels;
+use crate::{clock, lease, peer, probes, supervisor};
 use dataplane::{Dataplane, DataplaneError, Interfaces, Link, PacketSocket};
 use futures::future::BoxFuture;
 use model::{GroupId, NodeId, PortId, Revision, Tick};
 use quorum_lease::Timing;
-use raft_store::{ClusterCa, Identity, RaftTiming, Store, StoreConfig};
+use raft_store::{ClusterCa, Identity, Store, StoreConfig};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -137,22 +125,6 @@ pub struct Member {
     pub uplinks: Uplinks,
     /// Managed services: chrony, Unbound, FRR and strongSwan.
     pub services: ManagedServices,
-}
-
-/// Returns the Raft timers of a profile.
-pub fn raft_timing(profile: Profile) -> RaftTiming {
-    let ms = Duration::from_millis;
-    match profile {
-        Profile::Fastest | Profile::Fast => {
-            RaftTiming { heartbeat: ms(15), election_min: ms(60), election_max: ms(100) }
-        }
-        Profile::Default => {
-            RaftTiming { heartbeat: ms(30), election_min: ms(120), election_max: ms(200) }
-        }
-        Profile::Wan => {
-            RaftTiming { heartbeat: ms(150), election_min: ms(1000), election_max: ms(2000) }
-        }
-    }
 }
 
 /// Opens the store of this node under `identity`.

@@ -10,12 +10,12 @@ mod placement;
 mod preference;
 mod replication;
 
+use super::timers::raft_timing;
 use crate::clock;
 use crate::cluster::hold;
 use crate::cluster::voters::VoterWatch;
 use crate::config::Profile;
 use crate::context::NodeContext;
-use crate::member::raft_timing;
 use crate::peer::{self, request};
 use candidates::{
     Owner, Verdicts, collect_verdicts, last_resort, no_candidate, no_successor, pick, refusals,

@@ -3,9 +3,10 @@
 use super::DaemonError;
 use super::files::file_error;
 use gateway::clock;
+use gateway::cluster::timers::raft_timing;
 use gateway::config::Config;
 use gateway::context::NodeContext;
-use gateway::member::{raft_timing, store_config};
+use gateway::member::store_config;
 use gateway::peer::{PeerRequest as _, request};
 use model::{ClusterId, Node, NodeId, Revision};
 use raft_store::files::{sync_parent, write_private};
