@@ -3,10 +3,12 @@
 use super::writes::Commit;
 use super::{DHCP, LEVEL_0_1_0, PPPOE, Site, TIMEOUT, WITNESS};
 use crate::access::checks::{Checks, until};
+use crate::lab::cluster::DATA_NODES;
 use crate::lab::subscribers::{Addresses, Mark, SubscriberState};
 use anyhow::{Context as _, Result, bail, ensure};
+use api::types::ClusterStatus;
 use dataplane::boottime_now;
-use model::{BanScope, Ipv4Net, Tick};
+use model::{BanScope, Ipv4Net, Revision, Tick};
 use serde_json::json;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::time::Duration;
@@ -64,12 +66,25 @@ impl Site {
             checks.skip("start", "a firewall rule", &why);
             return Ok(());
         }
+        self.wait_programmed().await?;
         self.log_in_again(&[FILTERED]).await?;
         let address = Ipv4Net::host(self.address(FILTERED)?);
         if let Commit::Refused(why) = self.block_new_flows(address).await? {
             bail!("the rule for {address} was refused: {why}");
         }
         self.wait_blocked(FILTERED, "a firewall rule").await
+    }
+
+    /// Waits until the data nodes have the running configuration in their kernels, which a commit does not wait for.
+    async fn wait_programmed(&self) -> Result<()> {
+        let cluster = &self.lab.cluster;
+        let version = Revision(cluster.client(WITNESS).config().await?.data.version);
+        let is_programmed = |status: &ClusterStatus| {
+            let nodes = status.groups.iter().flat_map(|group| &group.nodes);
+            nodes.filter(|node| node.programmed_revision >= Some(version)).count() == DATA_NODES
+        };
+        cluster.wait("the kernels have the rules", TIMEOUT, is_programmed).await?;
+        Ok(())
     }
 
     async fn block_new_flows(&self, network: Ipv4Net) -> Result<Commit> {
