@@ -16,8 +16,8 @@ use std::time::Duration;
 /// A PPPoE and a DHCP subscriber that log in again after each step.
 const RETURNING: [usize; 2] = [0, PPPOE];
 const BANNED: usize = 1;
-/// The subscriber that a firewall rule blocks.
-const FILTERED: usize = PPPOE + 1;
+/// The PPPoE subscriber that a firewall rule blocks.
+const FILTERED: usize = 2;
 /// The prefix length of the lab's pools.
 const POOL_PREFIX_LEN: u8 = 16;
 /// Time without a probe after which a subscriber counts as blocked.
