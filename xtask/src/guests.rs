@@ -25,6 +25,12 @@ pub(crate) struct Powercut {
     /// Run only this part.
     #[arg(long, value_name = "PART", value_parser = ["writes", "aimed", "cluster"])]
     only: Option<String>,
+    /// The same as `--only cluster`.
+    #[arg(long, conflicts_with = "only")]
+    three: bool,
+    /// The same as `--only aimed`.
+    #[arg(long, conflicts_with = "only")]
+    aimed: bool,
     /// Print the result as one line of JSON; other output goes to standard error.
     #[arg(long)]
     json: bool,
@@ -45,7 +51,11 @@ impl Powercut {
         if let Some(seed) = self.seed {
             command.args(["--seed", &seed.to_string()]);
         }
-        if let Some(part) = &self.only {
+        if self.three {
+            command.args(["--only", "cluster"]);
+        } else if self.aimed {
+            command.args(["--only", "aimed"]);
+        } else if let Some(part) = &self.only {
             command.args(["--only", part]);
         }
         lab::start(command, self.json)
