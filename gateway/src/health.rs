@@ -35,6 +35,12 @@ impl Health {
         self.found().by_source.get(source).is_some_and(|problems| !problems.is_empty())
     }
 
+    /// Returns the problems that `source` has reported.
+    #[must_use]
+    pub fn problems_of(&self, source: &str) -> Vec<Problem> {
+        self.found().by_source.get(source).cloned().unwrap_or_default()
+    }
+
     /// Returns this node's problems.
     #[must_use]
     pub fn problems(&self) -> Vec<Problem> {

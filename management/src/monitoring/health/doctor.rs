@@ -100,6 +100,12 @@ impl ActiveCheck {
         }
     }
 
+    /// Returns whether the check's last result would keep a planned failover away from this node.
+    fn refuses_failover(self, member: &Member) -> bool {
+        let problems = member.context.health.problems_of(self.source());
+        problems.iter().any(|problem| FAILOVER_CHECKS.contains(&problem.check))
+    }
+
     /// Runs the check, and reports its problems to the node's health. Returns the rest, which only `doctor` shows.
     async fn run(self, member: &Member, is_doctor: bool) -> Diagnosis {
         let (context, mut found) = (&member.context, Diagnosis::default());
@@ -197,13 +203,10 @@ async fn refresh_failed_checks(member: &Member, checks: &request::Checks) {
     }
     let mut lease = member.context.lease.status();
     let announced = async { lease.wait_for(|lease| !lease.is_announcing).await.is_ok() };
-    let radius = async {
-        // The test may have failed while this node's links were down.
-        if member.context.health.has(ActiveCheck::Radius.source()) {
-            ActiveCheck::Radius.run(member, false).await;
-        }
-    };
-    join3(neighbors, announced, radius).await;
+    // A test may have failed only because this node's links were down.
+    let failed = ActiveCheck::ALL.into_iter().filter(|check| check.refuses_failover(member));
+    let repeated = join_all(failed.map(|check| check.run(member, false)));
+    join3(neighbors, announced, repeated).await;
 }
 
 /// The result of an active check: a note if it passed, else the problem.
