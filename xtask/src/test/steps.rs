@@ -61,6 +61,8 @@ enum Work {
     Function(fn(&Site, &mut Notes) -> Result<Done>),
     /// One of several parts, counted from 0.
     Part(fn(usize, &Site, &mut Notes) -> Result<Done>, usize),
+    /// The part of the power cut lab with this name.
+    Powercut(&'static str),
 }
 
 /// A named part of the test run.
@@ -90,6 +92,7 @@ impl Step {
             }
             Work::Function(function) => function(site, notes),
             Work::Part(function, part) => function(part, site, notes),
+            Work::Powercut(part) => work::powercut(part, site, notes),
         }
     }
 
@@ -206,16 +209,13 @@ fn exclusive() -> Vec<Step> {
 fn paired() -> Vec<Step> {
     use Load::Paired;
     const KERNEL: &[Program] = &[Program::Guests, Program::KernelTests];
-    let powercut = |name, minutes, function: fn(&Site, &mut Notes) -> Result<Done>| {
-        Paired.step(name, minutes, function).runs(GUESTS).long()
-    };
     let routed_l2tp = "l2tp --quick --core bgp --takeovers 3";
     let mut steps = vec![
         Paired.step("hardware", 3, work::hardware).runs(GUESTS).short(),
         Paired.step("kernel", 5, work::kernel).runs(KERNEL).short(),
-        powercut("powercut-writes", 17, |site, notes| work::powercut("writes", site, notes)),
-        powercut("powercut-cluster", 9, |site, notes| work::powercut("cluster", site, notes)),
-        powercut("powercut-aimed", 8, |site, notes| work::powercut("aimed", site, notes)),
+        Paired.with_work("powercut-writes", 17, Work::Powercut("writes")).runs(GUESTS).long(),
+        Paired.with_work("powercut-cluster", 9, Work::Powercut("cluster")).runs(GUESTS).long(),
+        Paired.with_work("powercut-aimed", 8, Work::Powercut("aimed")).runs(GUESTS).long(),
         Paired
             .step("package-by-hand", 7, work::by_hand)
             .runs_lab("install")
