@@ -3,12 +3,13 @@
 use super::writes::Commit;
 use super::{DHCP, LEVEL_0_1_0, PPPOE, Site, TIMEOUT, WITNESS};
 use crate::access::checks::{Checks, until};
-use crate::lab::cluster::DATA_NODES;
+use crate::lab::cluster::{DATA_NODES, eventually};
 use crate::lab::subscribers::{Addresses, Mark, SubscriberState};
 use anyhow::{Context as _, Result, bail, ensure};
-use api::types::ClusterStatus;
+use api::ReadLevel;
+use api::types::{ClusterStatus, SubscriberQuery};
 use dataplane::boottime_now;
-use model::{BanScope, Ipv4Net, Revision, Tick};
+use model::{BanScope, Ipv4Net, Revision, SessionId, Tick};
 use serde_json::json;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::time::Duration;
@@ -16,8 +17,9 @@ use std::time::Duration;
 /// A PPPoE and a DHCP subscriber that log in again after each step.
 const RETURNING: [usize; 2] = [0, PPPOE];
 const BANNED: usize = 1;
-/// The PPPoE subscriber that a firewall rule blocks.
-const FILTERED: usize = 2;
+/// The subscribers that firewall rules block.
+const FILTERED_PPPOE: usize = 2;
+const FILTERED_DHCP: usize = PPPOE + 1;
 /// The prefix length of the lab's pools.
 const POOL_PREFIX_LEN: u8 = 16;
 /// Time without a probe after which a subscriber counts as blocked.
@@ -52,27 +54,52 @@ impl Site {
         (0..PPPOE + DHCP).filter(|i| self.blocked.iter().all(|blocked| blocked.subscriber != *i))
     }
 
-    /// Bans one subscriber and, if the kernel can load firewall rules, blocks another with them.
+    /// Bans one subscriber and, if the kernel can load firewall rules, blocks two others with them.
     pub(super) async fn block_subscribers(&mut self, checks: &mut Checks) -> Result<()> {
         let banned = Ipv4Net::host(self.address(BANNED)?);
         let ban = async |c: &api::Client| c.ban(banned, BanScope::All, true).await;
         self.lab.cluster.request_with_retry("the ban is stored", ban).await?;
         self.wait_blocked(BANNED, "a ban").await?;
 
-        // A rule does not affect open flows, so the subscriber must log in again. It may then get any address of its pool.
-        let pool =
-            Ipv4Net::around(self.address(FILTERED)?, POOL_PREFIX_LEN).context("no network")?;
-        if let Commit::Refused(why) = self.block_new_flows(pool).await? {
+        // A rule does not affect open flows, so both subscribers need a new session. The DHCP subscriber keeps its
+        // address, but the PPPoE subscriber may get any address of its pool.
+        let dhcp = self.address(FILTERED_DHCP)?;
+        let pool = Ipv4Net::around(self.address(FILTERED_PPPOE)?, POOL_PREFIX_LEN);
+        let pool = pool.context("no network")?;
+        if let Commit::Refused(why) = self.block_new_flows(&[pool, Ipv4Net::host(dhcp)]).await? {
             checks.skip("start", "a firewall rule", &why);
             return Ok(());
         }
         self.wait_programmed().await?;
-        self.log_in_again(&[FILTERED]).await?;
-        let address = Ipv4Net::host(self.address(FILTERED)?);
-        if let Commit::Refused(why) = self.block_new_flows(address).await? {
-            bail!("the rule for {address} was refused: {why}");
+        self.log_in_again(&[FILTERED_PPPOE]).await?;
+        // A DHCPRELEASE would not do: the session outlives it for the sake of its DHCPv6 lease.
+        self.replace_session(dhcp).await?;
+
+        let addresses = [self.address(FILTERED_PPPOE)?, dhcp].map(Ipv4Net::host);
+        if let Commit::Refused(why) = self.block_new_flows(&addresses).await? {
+            bail!("the rules for {addresses:?} were refused: {why}");
         }
-        self.wait_blocked(FILTERED, "a firewall rule").await
+        self.wait_blocked(FILTERED_PPPOE, "a firewall rule for PPPoE").await?;
+        self.wait_blocked(FILTERED_DHCP, "a firewall rule for DHCP").await
+    }
+
+    /// Disconnects a DHCP subscriber as an operator would, and waits until its traffic has started a new session.
+    async fn replace_session(&self, address: Ipv4Addr) -> Result<()> {
+        let old = self.session_at(address).await?;
+        self.lab.cluster.request(async |c| c.disconnect(old).await).await?;
+        eventually("the subscriber has a new session", TIMEOUT, || async {
+            ensure!(self.session_at(address).await? != old, "session {old} continues");
+            Ok(())
+        })
+        .await
+    }
+
+    async fn session_at(&self, address: Ipv4Addr) -> Result<SessionId> {
+        let query = SubscriberQuery { ip: Some(address), ..SubscriberQuery::default() };
+        let client = self.lab.cluster.client(WITNESS);
+        let found = client.subscribers(&query, ReadLevel::Linearizable).await?.data.sessions;
+        let session = found.first().with_context(|| format!("{address} has no session"))?;
+        Ok(session.id)
     }
 
     /// Waits until the data nodes have the running configuration in their kernels, which a commit does not wait for.
@@ -87,12 +114,14 @@ impl Site {
         Ok(())
     }
 
-    async fn block_new_flows(&self, network: Ipv4Net) -> Result<Commit> {
-        // Both directions, or the upstream probes would pass as replies.
-        let rules = json!({
-            "from": { "action": "block", "src_addr": network.to_string() },
-            "to": { "action": "block", "dst_addr": network.to_string() },
-        });
+    async fn block_new_flows(&self, networks: &[Ipv4Net]) -> Result<Commit> {
+        let mut rules = json!({});
+        for (i, network) in networks.iter().enumerate() {
+            // Both directions, or the upstream probes would pass as replies.
+            let network = network.to_string();
+            rules[format!("from-{i}")] = json!({ "action": "block", "src_addr": network });
+            rules[format!("to-{i}")] = json!({ "action": "block", "dst_addr": network });
+        }
         self.writers.commit(WITNESS, "firewall.rules", rules).await
     }
 
