@@ -17,6 +17,11 @@ use std::time::Duration;
 
 /// Timeout for all probed sessions to carry traffic again after a fault.
 const RECOVER: Duration = Duration::from_secs(15);
+/// Timeout for a node to become a standby again after a fault.
+const REJOIN: Duration = Duration::from_secs(30);
+/// A restarted node replays each login and compares each session with its kernel. A debug build that shares two cores
+/// with the rest of the lab takes about 3 ms for both.
+const REJOIN_PER_SESSION: Duration = Duration::from_millis(5);
 /// Timeout for probing every session; 20,000 sessions take 5 s.
 const PROBE_ALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Probing time before a fault, so that every session has carried traffic.
@@ -222,7 +227,8 @@ impl Lab {
         let (up, down) = self.subscribers.gaps(&mark_again);
         let healed_at = boottime_now();
         fault.heal(&mut self.cluster, node)?;
-        self.wait_ready(Duration::from_secs(30)).await?;
+        let sessions = u32::try_from(self.subscribers.plan().total())?;
+        self.wait_ready(REJOIN + REJOIN_PER_SESSION * sessions).await?;
         let recovery = boottime_now().since(healed_at);
         self.probe_all().await?;
         let kept = self.subscribers.kept(&mark);
