@@ -153,7 +153,8 @@ async fn one_node(
     rng: &mut Pcg64,
     checks: &mut Checks,
 ) -> Result<()> {
-    let cuts = if args.includes(Part::Writes) { args.cuts } else { 0 };
+    // The aimed cuts need stored objects to lose, so two rounds of writes precede them in any case.
+    let cuts = if args.includes(Part::Writes) { args.cuts } else { 2 };
     let mut node = Node::make(topology, dir, NodeName(0), NodeRole::Data)?;
     let after = Duration::from_millis(rng.random_range(BOOTSTRAP_CUT_MS));
     let bootstrapped = bootstrap::cut(&mut node, after).await;
