@@ -213,9 +213,9 @@ fn paired() -> Vec<Step> {
     let mut steps = vec![
         Paired.step("hardware", 3, work::hardware).runs(GUESTS).short(),
         Paired.step("kernel", 5, work::kernel).runs(KERNEL).short(),
-        Paired.with_work("powercut-writes", 17, Work::Powercut("writes")).runs(GUESTS).long(),
-        Paired.with_work("powercut-cluster", 9, Work::Powercut("cluster")).runs(GUESTS).long(),
-        Paired.with_work("powercut-aimed", 8, Work::Powercut("aimed")).runs(GUESTS).long(),
+        Paired.with_work("powercut-writes", 9, Work::Powercut("writes")).runs(GUESTS).long(),
+        Paired.with_work("powercut-cluster", 3, Work::Powercut("cluster")).runs(GUESTS).long(),
+        Paired.with_work("powercut-aimed", 6, Work::Powercut("aimed")).runs(GUESTS).long(),
         Paired
             .step("package-by-hand", 7, work::by_hand)
             .runs_lab("install")
@@ -247,7 +247,7 @@ fn paired() -> Vec<Step> {
     for (part, name) in KERNEL_PARTS.into_iter().enumerate() {
         const PROGRAMS: &[Program] = &[Program::Guests, Program::KernelTests, Program::Bngd];
         steps.push(
-            Paired.with_work(name, 15, Work::Part(work::kernel_part, part)).runs(PROGRAMS).long(),
+            Paired.with_work(name, 12, Work::Part(work::kernel_part, part)).runs(PROGRAMS).long(),
         );
     }
     steps
