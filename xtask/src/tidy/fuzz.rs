@@ -3,8 +3,8 @@
 use super::Source;
 use crate::workspace::Crate;
 
-const LIBRARY: &str = "fuzz/src/lib.rs";
-const MANIFEST: &str = "fuzz/Cargo.toml";
+const LIBRARY: &str = "chaos-tests/fuzz/src/lib.rs";
+const MANIFEST: &str = "chaos-tests/fuzz/Cargo.toml";
 
 /// Exempt crates: they parse only trusted input.
 const TOOLS: &[&str] = &["chaos-tests", "generators", "xtask", "cli", "fuzz"];
@@ -20,7 +20,7 @@ pub(crate) fn check(files: &[Source], crates: &[Crate]) -> Vec<String> {
         let path = format!("{}::", krate.name.replace('-', "_"));
         let fuzzed = files
             .iter()
-            .filter(|f| f.path.starts_with("fuzz/src/"))
+            .filter(|f| f.path.starts_with("chaos-tests/fuzz/src/"))
             .any(|f| f.text.as_ref().is_some_and(|text| text.contains(&path)));
         if !fuzzed {
             findings.push(format!("{decoder}: {} parses bytes but has no fuzz target", krate.name));
@@ -33,14 +33,14 @@ pub(crate) fn check(files: &[Source], crates: &[Crate]) -> Vec<String> {
         .unwrap_or_default();
     for (number, name) in targets(library) {
         let location = format!("{LIBRARY}:{number}: target {name}");
-        let main = format!("fuzz/fuzz_targets/{name}.rs");
+        let main = format!("chaos-tests/fuzz/fuzz_targets/{name}.rs");
         if !files.iter().any(|f| f.path == main) {
             findings.push(format!("{location} lacks {main}"));
         }
         if !manifest.contains(&format!("name = \"{name}\"")) {
             findings.push(format!("{location} lacks a [[bin]] in {MANIFEST}"));
         }
-        let corpus = format!("fuzz/corpus/{name}/");
+        let corpus = format!("chaos-tests/fuzz/corpus/{name}/");
         if !files.iter().any(|f| f.path.starts_with(&corpus)) {
             findings.push(format!("{location} has no corpus in {corpus}"));
         }
@@ -122,8 +122,8 @@ mod tests {
         let complete = [
             library(),
             source(MANIFEST, "[[bin]]\nname = \"lease\""),
-            source("fuzz/fuzz_targets/lease.rs", ""),
-            source("fuzz/corpus/lease/00", ""),
+            source("chaos-tests/fuzz/fuzz_targets/lease.rs", ""),
+            source("chaos-tests/fuzz/corpus/lease/00", ""),
         ];
         assert_eq!(check(&complete, &[]), Vec::<String>::new());
     }

@@ -1,8 +1,8 @@
 //! Event descriptions and runbook steps, parsed from the embedded `docs/reference/events.md` and
 //! `docs/operate/runbook.md`.
 
-const EVENTS: &str = include_str!("../../../docs/reference/events.md");
-const STEPS: &str = include_str!("../../../docs/operate/runbook.md");
+const EVENTS: &str = include_str!("../../../../docs/reference/events.md");
+const STEPS: &str = include_str!("../../../../docs/operate/runbook.md");
 
 /// An inline Markdown element.
 #[derive(Clone, Debug, PartialEq, Eq)]
