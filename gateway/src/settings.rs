@@ -11,7 +11,7 @@ mod scan;
 pub mod users;
 
 pub(crate) use filtered_routes::FilteredRoutes;
-pub use firewall::{cluster_access, wanted_firewall};
+pub use firewall::{UnreadableFirewall, cluster_access, wanted_firewall};
 pub use limits::limit_tree;
-pub use running::{RUNNING, Running, replaced, running, settings, unreadable, version, watch};
-pub use scan::scan;
+pub use running::{RUNNING, Running, replaced, running, settings, version, watch};
+pub use scan::{ScanFailed, scan};

@@ -1,6 +1,8 @@
-//! Conversion of Raft and host errors to API errors.
+//! Conversion of the errors of the store, the gateway and the host to API errors.
 
 use api::ApiError;
+use gateway::services::Daemon;
+use gateway::subscribers::pending_hosts::AllowError;
 use raft_store::{ProposeError, Refusal};
 
 /// Converts the error of a failed proposal.
@@ -61,4 +63,30 @@ pub fn host_error(error: ApiError) -> ApiError {
 /// Returns an internal error. The cause is logged, not sent to the client.
 pub fn internal(cause: impl std::fmt::Display) -> ApiError {
     ApiError::internal(cause.to_string())
+}
+
+/// Wraps an error in stored configuration as an internal error, since only Tandem writes it.
+pub fn unreadable(cause: impl std::fmt::Display) -> ApiError {
+    ApiError::internal(format!("configuration: {cause}"))
+}
+
+/// Returns the error for a managed service whose package is missing.
+#[must_use]
+pub fn not_installed(daemon: &Daemon) -> ApiError {
+    let program = daemon.program().to_owned();
+    let package = daemon.tool.package.to_owned();
+    ApiError::NotInstalled { program, package }
+}
+
+/// Converts the refusal to allow or block an IPoE address.
+#[must_use]
+pub fn not_allowed(error: AllowError) -> ApiError {
+    match error {
+        AllowError::NoSubscriber(address) => {
+            ApiError::not_found(format!("IPoE subscriber {address}"))
+        }
+        AllowError::Pppoe(_) | AllowError::LeasedToOther(_) | AllowError::NoNetwork(_) => {
+            ApiError::conflict(error.to_string())
+        }
+    }
 }

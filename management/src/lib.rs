@@ -15,6 +15,7 @@ pub mod system;
 
 use crate::system::interfaces::interface_details;
 use addons::{acme, bans, blocklists, ddns, ids};
+use api::ApiError;
 use cluster::{backup, join};
 use config::Amendment;
 use gateway::member::{ManagementHandler, Member};
@@ -29,6 +30,16 @@ use system::machine;
 #[must_use]
 pub fn above() -> ManagementHandler {
     Arc::new(|member, from, request| Box::pin(handle_request(member, from, request)))
+}
+
+/// Runs a scan of the whole state for a request, as [`gateway::settings::scan`] does.
+///
+/// # Errors
+/// `work` panicked.
+pub async fn scan<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, ApiError> {
+    gateway::settings::scan(work).await.map_err(errors::internal)
 }
 
 /// Starts a member's background management tasks.

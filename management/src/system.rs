@@ -6,3 +6,4 @@ pub mod interfaces;
 pub mod machine;
 pub mod phase;
 pub mod process;
+pub mod wall_clock;

@@ -2,7 +2,6 @@
 
 use super::error::{CheckError, ServiceError};
 use super::site::Site;
-use api::ApiError;
 use api::types::Configuration;
 use dataplane::Tool;
 use futures::future::BoxFuture;
@@ -105,13 +104,6 @@ impl Daemon {
     /// Returns the error for a missing package.
     pub(super) fn missing(&self) -> ServiceError {
         ServiceError::NotInstalled { program: self.program(), package: self.tool.package }
-    }
-
-    /// Returns the API error for a missing package.
-    #[must_use]
-    pub fn not_installed(&self) -> ApiError {
-        let (program, package) = (self.program(), self.tool.package);
-        ApiError::NotInstalled { program: program.to_owned(), package: package.to_owned() }
     }
 
     /// Returns the program's version, or an empty string if it is unknown.

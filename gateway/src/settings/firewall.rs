@@ -1,8 +1,8 @@
 //! Derives the firewall rules from the running configuration.
 
 use super::filtered_routes::{FilteredRoutes, without};
-use super::running::{RUNNING, running, unreadable};
-use api::ApiError;
+use super::running::{RUNNING, running};
+use api::types::FieldError;
 use api::types::firewall::FirewallConfig;
 use model::Collection;
 use model::firewall::{ClusterAccess, Firewall, NamedSet};
@@ -13,17 +13,28 @@ use std::collections::BTreeMap;
 /// Always reachable on members, to prevent lockout.
 const SSH_PORT: u16 = 22;
 
+/// The stored firewall rules are not valid for this build, because a newer one has written them.
+#[derive(Debug, thiserror::Error)]
+pub enum UnreadableFirewall {
+    /// They have unknown keys.
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    /// They have unknown values.
+    #[error("the firewall rules are invalid: {0:?}")]
+    Invalid(Vec<FieldError>),
+}
+
 /// Returns the running firewall rules in the data plane's format.
 ///
 /// # Errors
-/// [`ApiError::Internal`] if this build cannot parse all of them. Unknown settings in other sections do not matter.
-pub fn wanted_firewall(state: &State) -> Result<Firewall, ApiError> {
+/// This build cannot parse all of them. Unknown settings in other sections do not matter.
+pub fn wanted_firewall(state: &State) -> Result<Firewall, UnreadableFirewall> {
     let running = running(state);
     let config = match running.unsupported() {
         None => &running.config.firewall,
-        Some(_) => &stored_section(state).map_err(unreadable)?,
+        Some(_) => &stored_section(state)?,
     };
-    let mut firewall = config.plan().map_err(|errors| unreadable(ApiError::Invalid { errors }))?;
+    let mut firewall = config.plan().map_err(UnreadableFirewall::Invalid)?;
     if !firewall.sets.is_empty() {
         add_subscribers(&mut firewall.sets, config, state);
     }

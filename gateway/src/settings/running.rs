@@ -3,7 +3,6 @@
 use super::parsed;
 use crate::context::NodeContext;
 use crate::eligibility::Fault;
-use api::ApiError;
 use api::types::Configuration;
 use model::{Collection, Revision};
 use raft_store::{State, Store};
@@ -57,11 +56,6 @@ pub fn version(state: &State) -> Option<Revision> {
 pub async fn replaced(store: &Store, seen: Option<Revision>) -> Result<(), RecvError> {
     store.applied().wait_for(|_| version(&store.state()) != seen).await?;
     Ok(())
-}
-
-/// Wraps an error in stored configuration as an internal error, since only Tandem writes it.
-pub fn unreadable(cause: impl std::fmt::Display) -> ApiError {
-    ApiError::internal(format!("configuration: {cause}"))
 }
 
 /// Raises or clears the fault of a node that does not understand the whole configuration.

@@ -7,7 +7,7 @@
 mod admit;
 pub mod sync;
 
-pub use admit::allow;
+pub use admit::{AllowError, allow};
 
 use crate::peer::pending_hosts::PendingHost;
 use model::{Attachment, GroupId, Line, Tick, UnixMs};

@@ -2,12 +2,13 @@
 
 use crate::audit::Journal;
 use crate::outbound::{self, HttpError, web_client};
+use crate::scan;
 use api::ApiError;
 use api::types::config::{BlocklistConfig, BlocklistFormat, DnsConfig};
 use gateway::clock;
 use gateway::context::NodeContext;
 use gateway::services::{EXCEPTION, is_used, names_key, names_of};
-use gateway::settings::{document, running, scan};
+use gateway::settings::{document, running};
 use model::Collection;
 use raft_store::{DocKey, DocumentOp, Expect, LEVEL_IPV6_ROUTING, State};
 use serde::{Deserialize, Serialize};

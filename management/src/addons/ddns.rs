@@ -8,11 +8,12 @@ pub mod records;
 pub(crate) mod server;
 pub(crate) mod wire;
 
+use crate::scan;
 use api::types::config::DdnsConfig;
 use futures::FutureExt as _;
 use gateway::clock;
 use gateway::context::NodeContext;
-use gateway::settings::{replaced, running, scan, version};
+use gateway::settings::{replaced, running, version};
 use leases::{Entry, Names};
 use model::Tick;
 use raft_store::Change;

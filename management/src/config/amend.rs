@@ -11,10 +11,10 @@ use super::tree::{self, Tree};
 use super::urls;
 use crate::audit::Actor;
 use crate::auth::caller::{Meta, Reply};
+use crate::errors::unreadable;
 use api::ApiError;
 use api::types::config::{CommitResponse, path};
 use futures::future::BoxFuture;
-use gateway::settings;
 use gateway::settings::RUNNING;
 use imbl::ordmap::DiffItem;
 use model::Collection;
@@ -46,7 +46,7 @@ impl Amendment {
     /// # Errors
     /// [`ApiError::Internal`] if the value cannot be serialized as JSON.
     pub fn put<T: Serialize>(keys: &[&str], value: &T) -> Result<Self, ApiError> {
-        let value = Tree::of(value).map_err(settings::unreadable)?;
+        let value = Tree::of(value).map_err(unreadable)?;
         Ok(Self { value: Some(value), ..Self::remove(keys) })
     }
 

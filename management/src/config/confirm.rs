@@ -9,14 +9,14 @@ use super::stored::{self, CANDIDATE, CONFIRM, Candidate, Confirm, running_tree};
 use super::tree::{self, Tree};
 use crate::audit::{Actor, AuditEvent};
 use crate::cluster::version::Subject;
+use crate::errors::unreadable;
 use api::ApiError;
 use api::types::Configuration;
 use api::types::config::path;
 use api::types::problem::{HealthCheck, Problem};
-use gateway::clock;
 use gateway::context::NodeContext;
-use gateway::settings;
 use gateway::settings::document;
+use gateway::{clock, settings};
 use ipnet::IpNet;
 use model::{Collection, UnixMs};
 use raft_store::{DocKey, DocumentOp, Expect, State};
@@ -68,8 +68,7 @@ pub async fn watch(context: NodeContext) {
 /// # Errors
 /// [`ApiError::Internal`] if this build cannot parse the tree.
 pub(super) fn for_current_members(tree: &Tree, state: &State) -> Result<Tree, ApiError> {
-    let mut config: Configuration =
-        serde_json::from_value(tree.into()).map_err(settings::unreadable)?;
+    let mut config: Configuration = serde_json::from_value(tree.into()).map_err(unreadable)?;
     let is_member = |name: &String| state.nodes().any(|node| node.name == *name);
     for group in config.groups.values_mut() {
         group.preferred.retain(is_member);
@@ -84,7 +83,7 @@ pub(super) fn for_current_members(tree: &Tree, state: &State) -> Result<Tree, Ap
             interface.addresses.retain(is_free);
         }
     }
-    Tree::of(&config).map_err(settings::unreadable)
+    Tree::of(&config).map_err(unreadable)
 }
 
 /// Returns the settings that a pool keeps if sessions or customers prevent its rollback: its CGNAT if that has changed, and

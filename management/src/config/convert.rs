@@ -7,11 +7,11 @@ use super::tree::{self, Tree};
 use super::{permissions, recipients, secrets};
 use crate::audit::Actor;
 use crate::auth::caller::Meta;
+use crate::scan;
 use api::ApiError;
 use api::types::Configuration;
 use api::types::config::EditResponse;
 use api::types::config_file::{Conversion, ConvertQuery, ConvertReport, convert};
-use gateway::settings::scan;
 use serde_json::Value;
 
 impl ConfigStore {

@@ -2,10 +2,10 @@
 
 use super::commit::Compiled;
 use super::store::check_version;
-use super::stored;
-use super::{Amendment, ConfigStore};
+use super::{Amendment, ConfigStore, stored};
 use crate::audit::Actor;
 use crate::auth::caller::Meta;
+use crate::errors::unreadable;
 use api::ApiError;
 use api::types::FieldError;
 use api::types::firewall::{ById, FirewallConfig};
@@ -13,8 +13,7 @@ use futures::future::BoxFuture;
 use gateway::context::NodeContext;
 use gateway::kernel::geoip;
 use gateway::settings;
-use gateway::settings::RUNNING;
-use gateway::settings::cluster_access;
+use gateway::settings::{RUNNING, cluster_access};
 use imbl::ordmap::DiffItem;
 use model::firewall::Firewall;
 use raft_store::State;
@@ -112,9 +111,7 @@ impl ConfigStore {
         };
         let meta = self.edit_firewall(comment, actor, &edit).await?;
         let result = result.into_inner().unwrap_or_else(PoisonError::into_inner);
-        result
-            .map(|value| (value, meta))
-            .ok_or_else(|| settings::unreadable("no change was planned"))
+        result.map(|value| (value, meta)).ok_or_else(|| unreadable("no change was planned"))
     }
 
     /// Non-generic body of [`ConfigStore::change_firewall`], boxed so that it is compiled once.

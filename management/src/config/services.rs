@@ -4,6 +4,7 @@
 use super::commit::{RESPONSE_TIMEOUT, compiled};
 use super::store::ConfigStore;
 use super::stored::{self, running_tree};
+use crate::errors::not_installed;
 use api::ApiError;
 use api::types::service::ServiceInfo;
 use api::types::{Configuration, FieldError};
@@ -87,7 +88,7 @@ pub(super) async fn missing_daemons(
             continue;
         }
         if installed == 0 {
-            return Err(daemon.not_installed());
+            return Err(not_installed(daemon));
         }
         let (program, advice) = (daemon.program(), api::install_advice(daemon.tool.package));
         let nodes = missing_on.join(" and ");

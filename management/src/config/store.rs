@@ -2,27 +2,24 @@
 
 use super::affected::validate;
 use super::commit::dry_run;
-use super::recipients;
 use super::stored::{
     CANDIDATE, CONFIRM, Candidate, Confirm, candidate, load, put, running_tree, unchanged_since,
     version,
 };
 use super::tree::Tree;
 use super::urls::UrlVisibility;
-use super::{archive, permissions, secrets, stored, tree};
+use super::{archive, permissions, recipients, secrets, stored, tree};
 use crate::audit::{Actor, AuditEvent, Journal, Write};
 use crate::auth::caller::Meta;
 use crate::cluster::version::Subject;
-use crate::errors::propose_error;
+use crate::errors::{propose_error, unreadable};
 use api::ApiError;
 use api::types::config::{
     self, CompareResponse, ConfigChange, ConfigView, ConfirmPending, DeleteRequest,
     DiscardResponse, EditResponse, RollbackRequest, SetRequest,
 };
 use gateway::context::NodeContext;
-use gateway::settings::RUNNING;
-use gateway::settings::document;
-use gateway::settings::unreadable;
+use gateway::settings::{RUNNING, document};
 use model::{Collection, Revision};
 use raft_store::{DocKey, Expect, State};
 use serde_json::{Value, json};

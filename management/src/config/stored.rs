@@ -2,9 +2,9 @@
 
 use super::tree::Tree;
 use crate::auth::caller::Meta;
+use crate::errors::unreadable;
 use api::ApiError;
-use gateway::settings::document;
-use gateway::settings::{RUNNING, parsed, running, unreadable};
+use gateway::settings::{RUNNING, document, parsed, running};
 use model::{Collection, Revision};
 use raft_store::{DocKey, Document, DocumentBase, DocumentOp, Expect, LEVEL_PARTS, Part, State};
 use serde::de::DeserializeOwned;

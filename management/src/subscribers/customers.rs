@@ -12,10 +12,11 @@ pub use change::{Change, write_all};
 pub use import::ImportPlan;
 pub(crate) use needle::Needle;
 
+use crate::scan;
 use crate::subscribers::radius;
 use api::ApiError;
 use api::types::local_user::{LocalUser, LocalUserOrder, LocalUserQuery, customer_name, host_mac};
-use gateway::settings::{scan, users};
+use gateway::settings::users;
 use model::{Collection, Session, SessionId, Subscriber};
 use raft_store::State;
 use std::collections::BTreeSet;

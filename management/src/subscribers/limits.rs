@@ -3,6 +3,7 @@
 pub(crate) mod congestion;
 pub(crate) mod survey;
 
+use crate::scan;
 use api::ApiError;
 use api::types::config::{LimitNode, LimitTree};
 use api::types::limits::{
@@ -12,7 +13,7 @@ use congestion::History;
 use futures::future::join_all;
 use gateway::member::Member;
 use gateway::peer::request;
-use gateway::settings::{Running, limit_tree, running, scan};
+use gateway::settings::{Running, limit_tree, running};
 use gateway::subscribers::limit_loads::{FULL_SHARE_PERMILLE, Loads};
 use model::{NodeId, NodeRole, Rate, Session};
 use raft_store::State;

@@ -8,7 +8,6 @@ use api::types::{
 };
 use api::{ApiError, JoinTicket};
 use axum::extract::{DefaultBodyLimit, State};
-use gateway::clock;
 use gateway::cluster::ownership;
 use management::audit::AuditEvent;
 use management::auth::caller::{BootstrapAuth, Caller, Meta};
@@ -17,6 +16,7 @@ use management::cluster::switchover::{STATUS_TIMEOUT, evacuate};
 use management::errors::{host_error, internal};
 use management::monitoring::view;
 use management::service::Api;
+use management::system::wall_clock;
 use model::NodeId;
 use raft_store::Command;
 use serde_json::{Value, json};
@@ -71,7 +71,7 @@ pub async fn init_cluster(
     Body(request): Body<InitRequest>,
 ) -> ApiResult<InitResponse> {
     let plan = request.plan().map_err(|errors| ApiError::Invalid { errors })?;
-    clock::check(&api.process.config.data_dir)?;
+    wall_clock::check(&api.process.config.data_dir)?;
     let created = uninterrupted(async move { api.membership.init(plan).await }).await?;
     Ok(Enveloped(created, Meta::default()))
 }

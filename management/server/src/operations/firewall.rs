@@ -22,6 +22,7 @@ use dataplane::FirewallText;
 use gateway::settings::{cluster_access, settings, wanted_firewall};
 use management::auth::caller::{Caller, Meta, Reply};
 use management::config::meta_of_running;
+use management::errors::unreadable;
 use management::service::Api;
 use std::sync::Arc;
 use utoipa::IntoResponses;
@@ -51,7 +52,8 @@ async fn running(api: &Api, level: ReadLevel) -> Reply<FirewallConfig> {
 async fn rendered(api: &Api, level: ReadLevel) -> Reply<FirewallText> {
     let state = api.read(level).await?;
     let context = &api.member()?.context;
-    let (firewall, cluster) = (wanted_firewall(&state)?, cluster_access(&state));
+    let firewall = wanted_firewall(&state).map_err(unreadable)?;
+    let cluster = cluster_access(&state);
     let now = local_time(&settings(&state).system.timezone, context.store.now());
     let text = match &context.dataplane {
         Some(plane) => plane.firewall_text(&firewall, &cluster, now),

@@ -17,10 +17,12 @@ use axum::extract::State;
 use futures::future::join_all;
 use gateway::peer::request;
 use gateway::services::{IDS, has_managed_services};
-use gateway::settings::{running, scan};
+use gateway::settings::running;
 use management::addons::ids;
 use management::audit::AuditEvent;
 use management::auth::caller::{Caller, Meta};
+use management::errors::not_installed;
+use management::scan;
 use management::service::Api;
 use model::{Collection, NodeRole};
 use serde_json::{Value, json};
@@ -80,7 +82,7 @@ pub async fn reload_ids(
         return Err(ApiError::conflict("ids.enabled is false: there is nothing to reload"));
     }
     if has_managed_services(context) && !IDS.is_installed() {
-        return Err(IDS.not_installed());
+        return Err(not_installed(&IDS));
     }
     let requests = join_all(
         state.nodes().map(|node| context.request(node.id, &request::IdsReload, PEER_PATIENCE)),

@@ -17,7 +17,6 @@ use axum::extract::State;
 use axum::http::{HeaderMap, HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 use futures::{StreamExt as _, TryStreamExt as _};
-use gateway::clock;
 use gateway::cluster::ownership;
 use management::audit::AuditEvent;
 use management::auth::caller::{BootstrapAuth, Caller, LocalAuth, Meta};
@@ -25,6 +24,7 @@ use management::cluster::switchover::{STATUS_TIMEOUT, check_dispensable};
 use management::monitoring::health::doctor;
 use management::service::Api;
 use management::subscribers::assignments::archive;
+use management::system::wall_clock;
 use model::{Node, NodeId, NodeRole, Secret};
 use raft_store::{Command, MemberError, TransferError};
 use serde_json::{Value, json};
@@ -310,7 +310,7 @@ pub async fn restore_cluster(
 ) -> ApiResult<Restored> {
     let key = backup_key(&headers)?;
     let data = body.into_data_stream().map_err(std::io::Error::other).boxed();
-    clock::check(&api.process.config.data_dir)?;
+    wall_clock::check(&api.process.config.data_dir)?;
     let created =
         uninterrupted(async move { api.membership.restore(data, &key, query.force).await }).await?;
     Ok(Enveloped(created, Meta::default()))

@@ -9,10 +9,11 @@ use api::types::history::ArmRequest;
 use api::types::opnsense::{OpnsenseImport, OpnsenseRequest};
 use api::types::{Envelope, ErrorBody};
 use axum::extract::{DefaultBodyLimit, State};
-use gateway::settings::{running, scan};
+use gateway::settings::running;
 use management::audit::Actor;
 use management::auth::caller::Caller;
 use management::config::meta_of_running;
+use management::scan;
 use management::service::Api;
 use std::sync::Arc;
 

@@ -11,10 +11,11 @@ use api::types::{Envelope, ErrorBody, RateChanged, RateRequest};
 use api::{ApiError, ReadLevel};
 use axum::extract::State;
 use dataplane::Counters;
+use gateway::subscribers::pending_hosts;
 use management::audit::{AuditEvent, Write};
 use management::auth::caller::{Caller, IfMatch, Meta};
 use management::cluster::version::Subject;
-use management::errors::{internal, refused};
+use management::errors::{internal, not_allowed, refused};
 use management::service::Api;
 use management::subscribers::policy::{self, check_lease_binding};
 use model::{BanScope, Ipv4Net, Line, MacAddr, Rate, SessionKind};
@@ -217,7 +218,7 @@ pub async fn allow_subscriber(
     let state = api.read(ReadLevel::Linearizable).await?;
     let pending = if allowed { policy::pending_host(member, &state, address).await } else { None };
     let command =
-        gateway::subscribers::pending_hosts::allow(&state, address, allowed, pending.as_ref())?;
+        pending_hosts::allow(&state, address, allowed, pending.as_ref()).map_err(not_allowed)?;
     change_subscriber(&api, address, command, &caller).await
 }
 

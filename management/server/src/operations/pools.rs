@@ -134,7 +134,7 @@ pub async fn list_plans(
 ) -> ApiResult<PlanList> {
     let state = api.read(level).await?;
     let meta = Meta::at(state.applied());
-    Ok(Enveloped(gateway::settings::scan(move || plans(&state)).await?, meta))
+    Ok(Enveloped(management::scan(move || plans(&state)).await?, meta))
 }
 
 fn plans(state: &raft_store::State) -> PlanList {

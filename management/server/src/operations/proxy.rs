@@ -16,6 +16,7 @@ use axum::extract::State;
 use gateway::services::{PROXY, check_proxy, has_managed_services};
 use gateway::settings::running;
 use management::auth::caller::Caller;
+use management::errors::not_installed;
 use management::service::Api;
 use std::sync::Arc;
 
@@ -40,7 +41,7 @@ pub(crate) static KINDS: [Kind; 11] = [
 /// Fails on a data node without Traefik.
 fn require_traefik(api: &Api) -> Result<(), ApiError> {
     let is_missing = has_managed_services(&api.member()?.context) && !PROXY.is_installed();
-    if is_missing { Err(PROXY.not_installed()) } else { Ok(()) }
+    if is_missing { Err(not_installed(&PROXY)) } else { Ok(()) }
 }
 
 /// Show the reverse proxy's state on each data node
@@ -145,7 +146,7 @@ pub async fn proxy_log(
 pub async fn validate_proxy(api: State<Arc<Api>>) -> ApiResult<ServiceList> {
     let settings = running(&*api.read(ReadLevel::Linearizable).await?);
     if !PROXY.is_installed() {
-        return Err(PROXY.not_installed());
+        return Err(not_installed(&PROXY));
     }
     check_proxy(&settings.config.proxy)
         .await

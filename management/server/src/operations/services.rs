@@ -7,8 +7,7 @@ use crate::http::routes::{Routes, routes};
 use crate::operations::config::{WriteErrors, configuration};
 use crate::operations::dhcp::caught_up;
 use api::ApiError;
-use api::types::config::ApplyRequest;
-use api::types::config::SetRequest;
+use api::types::config::{ApplyRequest, SetRequest};
 use api::types::service::{
     NodeServices, ServiceInfo, ServiceList, ServiceLog, ServiceLogQuery, ServiceSwitched,
 };
@@ -22,9 +21,9 @@ use management::audit::AuditEvent;
 use management::auth::caller::{Caller, Meta};
 use management::cluster::switchover::STATUS_TIMEOUT;
 use management::config::{MASK, UrlVisibility};
+use management::errors::not_installed;
 use management::service::Api;
-use model::Secret;
-use model::{Node, NodeRole};
+use model::{Node, NodeRole, Secret};
 use serde::Serialize;
 
 use serde_json::json;
@@ -152,7 +151,7 @@ pub(super) async fn restart(
     }
     journal.end(pending, "done", json!({ "warnings": warnings })).await;
     if missing > 0 && missing == responses.len() {
-        return Err(daemon.not_installed());
+        return Err(not_installed(daemon));
     }
     tokio::spawn(management::cluster::restart::restart_in_turn(api.member()?.clone(), daemon));
     let meta = Meta::at(api.member()?.context.store.state().applied());
@@ -174,7 +173,7 @@ pub(super) async fn log(
     check_limit(query.lines, ServiceLogQuery::LINES_MAX)?;
     let member = api.member()?;
     if has_managed_services(&member.context) && !daemon.is_installed() {
-        return Err(daemon.not_installed());
+        return Err(not_installed(daemon));
     }
     let count = usize::try_from(query.lines.unwrap_or(ServiceLogQuery::LINES_DEFAULT));
     let search = query.search.unwrap_or_default().to_lowercase();

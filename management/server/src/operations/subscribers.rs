@@ -12,12 +12,12 @@ use api::types::{
     SubscriberQuery, SubscriberTotals,
 };
 use axum::extract::State;
-use gateway::settings::scan;
 use gateway::subscribers::forwarding_status::ForwardingStatus;
 use management::audit::{AuditEvent, Write, WriteError};
 use management::auth::caller::{Caller, Meta};
 use management::cluster::version::Subject;
 use management::monitoring::view;
+use management::scan;
 use management::service::Api;
 use model::{DownReason, Rate, Session, SessionId};
 use raft_store::{Command, Refusal};

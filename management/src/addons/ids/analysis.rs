@@ -207,7 +207,7 @@ pub async fn analyze(context: &NodeContext, duration: Duration) -> Result<usize,
     let (start, mut classified) = (clock::now(), 0);
     for round in 0..BATCH_MAX {
         let state = context.store.state();
-        let Some(alert) = gateway::settings::scan(move || next_alert(&state)).await? else { break };
+        let Some(alert) = crate::scan(move || next_alert(&state)).await? else { break };
         let (prompt, asked_at) = (prompt(&alert), clock::now());
         let left = duration.saturating_sub(asked_at.since(start));
         let (response, error) = match complete(provider, &prompt, left).await {

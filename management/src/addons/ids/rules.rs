@@ -1,10 +1,11 @@
 //! Searches the operator's own rules and this node's downloaded ones.
 
 use super::{alerts, paged};
+use crate::scan;
 use api::types::ids::{IdsRule, IdsRuleList, RuleHeader, RuleQuery};
 use gateway::context::NodeContext;
 use gateway::services::rules_file;
-use gateway::settings::{running, scan};
+use gateway::settings::running;
 use raft_store::State;
 use std::io::{BufRead as _, BufReader};
 

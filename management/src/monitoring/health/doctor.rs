@@ -324,7 +324,7 @@ async fn limits(member: &Member) -> Vec<Outcome> {
     if settings.config.limits.is_empty() || !crate::cluster::job::leads(&member.context) {
         return ports.collect();
     }
-    match gateway::settings::scan(move || crate::subscribers::limits::survey::check(&state)).await {
+    match crate::scan(move || crate::subscribers::limits::survey::check(&state)).await {
         Ok((note, problems)) => {
             problems.into_iter().map(Err).chain(ports).chain([Ok(note)]).collect()
         }

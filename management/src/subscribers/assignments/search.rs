@@ -3,13 +3,13 @@
 use super::files::{self, Segment};
 use super::record::{Kind, Line, Record, Resource};
 use super::{nat_rules, parts};
+use crate::scan;
 use api::ApiError;
 use api::types::address::{NatHolder, NatHolders, NatRuleUse};
 use futures::future::join_all;
 use gateway::cluster::time::Offsets;
 use gateway::context::NodeContext;
 use gateway::peer::request::Assignments as Query;
-use gateway::settings::scan;
 use model::{Revision, UnixMs};
 use raft_store::State;
 use std::io;

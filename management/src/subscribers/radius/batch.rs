@@ -9,13 +9,13 @@ use crate::audit::{Actor, AuditEvent, Journal, Write, WriteError};
 use crate::auth::caller::Meta;
 use crate::cluster::version::Subject;
 use crate::errors::propose_error;
+use crate::scan;
 use api::ApiError;
 use api::types::radius::{
     BatchRequest, BatchUsers, NewRadiusUser, RadiusBatch, RadiusRemoved, RadiusUser,
 };
 use api::types::timestamp;
 use gateway::settings::document;
-use gateway::settings::scan;
 use gateway::settings::users::{BatchDoc, UserDoc, find};
 use model::{Collection, Revision, Secret};
 use raft_store::{Command, Committed, DocumentBatch, DocumentOp, Expect, Refusal, State, Store};

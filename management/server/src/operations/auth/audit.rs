@@ -4,10 +4,9 @@ use crate::http::extract::{ApiResult, Enveloped, Read, check_limit};
 use crate::http::routes::{Routes, routes};
 use api::types::{AuditList, AuditQuery, Envelope};
 use axum::extract::State;
-use gateway::settings::scan;
-use management::audit;
 use management::auth::caller::Meta;
 use management::service::Api;
+use management::{audit, scan};
 use std::sync::Arc;
 
 /// List audit records

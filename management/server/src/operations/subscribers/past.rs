@@ -10,10 +10,10 @@ use api::types::past::{
 };
 use api::{ApiError, ReadLevel};
 use axum::extract::State;
-use gateway::settings::scan;
 use gateway::subscribers::line_history::{STEP_S, Step};
 use management::auth::caller::Meta;
 use management::monitoring::view;
+use management::scan;
 use management::service::Api;
 use model::{Attachment, DownReason, Line, SessionId, UnixMs, Vlans};
 use std::cmp::Reverse;
