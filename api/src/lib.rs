@@ -1,6 +1,5 @@
-//! The contract of the HTTP API: types, permissions and a typed client. The `server` crate implements it.
+//! The contract of the HTTP API: its bodies, errors and permissions. The crate `server` implements it, and `client` calls it.
 
-mod client;
 mod error;
 mod permission;
 mod read;
@@ -10,10 +9,6 @@ mod ticket;
 pub mod types;
 pub mod url_mask;
 
-pub use client::{
-    Answer, BackupDownload, Client, ClientConfig, ClientError, EventFollower, ResponseStream,
-    TlsTrust,
-};
 pub use error::{ApiError, install_advice};
 pub use permission::{
     BuiltinRole, Permission, PermissionSet, UnknownPermission, builtin_role, builtin_roles,

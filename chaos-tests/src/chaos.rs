@@ -277,7 +277,8 @@ impl Run {
         let begun = (started + extra, self.stalls.total());
         loop {
             self.check_running()?;
-            let totals = async |c: &api::Client| c.subscriber_totals(ReadLevel::Linearizable).await;
+            let totals =
+                async |c: &client::Client| c.subscriber_totals(ReadLevel::Linearizable).await;
             let Err(error) = self.lab.cluster.request(totals).await else { break };
             self.in_time(begun, error.context("the remaining members have no quorum"))?;
             pause(POLL).await;

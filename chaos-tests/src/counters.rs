@@ -70,7 +70,7 @@ impl Watch {
         }
         let found = Arc::new(Mutex::new(Vec::new()));
         let clients = (0..lab.cluster.nodes()).map(|i| client_of(i, Duration::from_secs(2)));
-        let clients: Vec<api::Client> = clients.collect::<Result<_>>()?;
+        let clients: Vec<client::Client> = clients.collect::<Result<_>>()?;
         let ids = sessions.values().copied().collect();
         let task = tokio::spawn(watch(clients, ids, found.clone()));
         Ok(Self { sessions, found, task })
@@ -163,7 +163,11 @@ impl Watch {
     }
 }
 
-async fn watch(mut clients: Vec<api::Client>, ids: Vec<SessionId>, found: Arc<Mutex<Vec<String>>>) {
+async fn watch(
+    mut clients: Vec<client::Client>,
+    ids: Vec<SessionId>,
+    found: Arc<Mutex<Vec<String>>>,
+) {
     let mut greatest: BTreeMap<SessionId, Reading> = BTreeMap::new();
     loop {
         for (node, client) in clients.iter_mut().enumerate() {

@@ -3,9 +3,9 @@
 use crate::error::CliError;
 use crate::global::Global;
 use crate::output;
-use api::Client;
 use api::url_mask::{mask_url, mask_urls_in};
 use clap::Args;
+use client::Client;
 use serde_json::Value;
 use std::fs::OpenOptions;
 use std::os::unix::fs::OpenOptionsExt;

@@ -10,10 +10,10 @@ use crate::error::CliError;
 use crate::format::{or_dash, time, yes_no};
 use crate::global::Global;
 use crate::{group, output};
-use api::Client;
 use api::model::{NodeId, NodeRole, Secret};
 use api::types::{ClusterStatus, InitRequest, JoinRequest, JoinTokenRequest, Member};
 use clap::{Args, Subcommand};
+use client::Client;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 

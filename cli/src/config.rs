@@ -10,8 +10,8 @@ use api::types::config::{
     self, ApplyRequest, ArchiveList, CommitRequest, CommitResponse, CompareResponse, ConfigChange,
     ConfigView, DeleteRequest, EditResponse, RollbackRequest, SetRequest,
 };
-use api::{Answer, Client};
 use clap::Subcommand;
+use client::{Answer, Client};
 use serde_json::Value;
 use std::path::PathBuf;
 use std::process::Command;

@@ -2,9 +2,9 @@
 
 use crate::error::CliError;
 use crate::output;
-use api::Client;
 use api::types::config::text;
 use api::types::config_file::{ConvertQuery, ConvertReport};
+use client::Client;
 use std::path::PathBuf;
 
 #[derive(clap::Args)]

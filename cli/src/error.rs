@@ -1,7 +1,7 @@
 //! Errors of `bngctl`, with their hints and exit codes.
 
 use crate::output;
-use api::{Client, ClientError};
+use client::{Client, ClientError};
 use std::path::PathBuf;
 use std::time::Duration;
 

@@ -3,8 +3,8 @@
 use crate::error::{self, CliError};
 use crate::profile::Profile;
 use api::model::Secret;
-use api::{Client, ClientConfig, TlsTrust};
 use clap::Args;
+use client::{Client, ClientConfig, TlsTrust};
 use std::path::PathBuf;
 use std::time::Duration;
 

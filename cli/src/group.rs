@@ -6,11 +6,11 @@ use crate::error::CliError;
 use crate::format::{or_dash, time, yes_no};
 use crate::global::Global;
 use crate::output;
-use api::Client;
 use api::model::Fence;
 use api::types::past::{PastQuery, Takeover, TakeoverQuery};
 use api::types::{ExtendHoldRequest, FailoverRequest, FailoverResponse, GroupStatus};
 use clap::Subcommand;
+use client::Client;
 use std::time::Duration;
 
 /// Polling interval while waiting for the new active node.

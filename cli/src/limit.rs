@@ -6,7 +6,6 @@ use crate::error::CliError;
 use crate::format::{amount, bytes, hours, measured_rate, or_dash, rate};
 use crate::global::Global;
 use crate::{config, output};
-use api::Client;
 use api::model::SessionId;
 use api::types::config::path;
 use api::types::limits::{
@@ -14,6 +13,7 @@ use api::types::limits::{
     LimitTraffic,
 };
 use clap::Subcommand;
+use client::Client;
 use serde_json::Value;
 
 /// Number of members in one request.

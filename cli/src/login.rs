@@ -6,8 +6,8 @@ use crate::profile::{Profile, Refresh};
 use crate::{format, output};
 use api::model::Secret;
 use api::types::{LoginRequest, TokenAnswer, TotpLoginRequest};
-use api::{Answer, Client, ClientError, TlsTrust};
 use clap::Args;
+use client::{Answer, Client, ClientError, TlsTrust};
 use std::io::{BufRead, IsTerminal};
 use std::path::PathBuf;
 

@@ -4,12 +4,11 @@ use crate::cluster::{Bootstrap, resolve};
 use crate::error::CliError;
 use crate::global::Global;
 use crate::output;
-use api::Client;
-use api::model::Fence;
-use api::model::Secret;
+use api::model::{Fence, Secret};
 use api::types::interface::InterfaceDetailList;
 use api::types::operations::{DrainRequest, Drained, RejoinRequest};
 use clap::Subcommand;
+use client::Client;
 use std::time::Duration;
 
 /// Polling interval while a node drains.

@@ -4,7 +4,7 @@
 //! untrusted text such as comments and host names.
 
 use crate::error::CliError;
-use api::Answer;
+use client::Answer;
 use comfy_table::{ContentArrangement, presets};
 use std::fmt::Display;
 use std::io::Write;

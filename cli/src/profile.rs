@@ -1,8 +1,8 @@
 //! The stored login: tokens, node URLs and TLS trust settings.
 
 use crate::error::CliError;
-use api::TlsTrust;
 use api::model::Secret;
+use client::TlsTrust;
 use serde_json::{Value, json};
 use std::fs;
 use std::io::Write;

@@ -279,7 +279,7 @@ fn outcome_table(outcomes: &[PostAuthEntry]) -> String {
 
 async fn test(
     json: bool,
-    client: &api::Client,
+    client: &client::Client,
     username: String,
     server: Option<String>,
     is_operator: bool,

@@ -4,11 +4,12 @@ use crate::error::CliError;
 use crate::format::{or_dash, time as at, yes_no};
 use crate::global::Global;
 use crate::output;
+use api::ReadLevel;
 use api::types::dns::{Blocklist, BlocklistOutcome, DnsStats, DnsStatus};
 use api::types::ntp::{TimeSource, TimeStatus};
 use api::types::service::{ServiceList, ServiceLogQuery, ServiceSwitched};
-use api::{Client, ReadLevel};
 use clap::{Args, Subcommand};
+use client::Client;
 
 const TIME: &[&str] = &["time"];
 const DNS: &[&str] = &["dns", "resolver"];

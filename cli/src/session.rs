@@ -8,12 +8,13 @@ use crate::error::CliError;
 use crate::format::{bytes, measured_rate, or_dash, rate, time};
 use crate::global::Global;
 use crate::output;
+use api::ReadLevel;
 use api::model::{MacAddr, SessionId, parse_rate};
 use api::types::{
     RateRequest, SubscriberDetail, SubscriberOrder, SubscriberQuery, SubscriberSummary, TypeFilter,
 };
-use api::{Client, ReadLevel};
 use clap::{Args, Subcommand, ValueEnum};
+use client::Client;
 use past::{DisturbanceArgs, PastArgs};
 use std::cmp::Reverse;
 use std::net::IpAddr;

@@ -9,13 +9,13 @@ use crate::format::{bytes, hours, or_dash, rate, time};
 use crate::global::Global;
 use crate::login::new_password;
 use crate::output;
-use api::Client;
 use api::model::parse_rate;
 use api::types::local_user::{
     LocalUser, LocalUserQuery, LocalUserRequest, RefusedLogin, RefusedQuery, StateChanged,
     UsageDay, UsageQuery, UserState, host_mac,
 };
 use clap::{Args, Subcommand, ValueEnum};
+use client::Client;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;

@@ -5,10 +5,10 @@ use crate::format::{or_dash, time, yes_no};
 use crate::global::Global;
 use crate::login::new_password;
 use crate::output;
-use api::Client;
 use api::model::Secret;
 use api::types::{UserCreate, UserInfo, UserUpdate};
 use clap::Subcommand;
+use client::Client;
 
 #[derive(Subcommand)]
 pub(crate) enum UserCommand {

@@ -216,7 +216,7 @@ impl Bench {
 }
 
 /// Returns a client of the Raft leader or of a follower data node.
-pub(super) async fn client(lab: &Lab, target: Target) -> Result<api::Client> {
+pub(super) async fn client(lab: &Lab, target: Target) -> Result<client::Client> {
     let leader = lab.cluster.leader().await?;
     let node = match target {
         Target::Leader => leader,
@@ -226,7 +226,7 @@ pub(super) async fn client(lab: &Lab, target: Target) -> Result<api::Client> {
 }
 
 /// Fails unless the writer's session has the last acknowledged rate or a later one.
-async fn check_written(client: &api::Client, writer: &Writer) -> Result<()> {
+async fn check_written(client: &client::Client, writer: &Writer) -> Result<()> {
     let id = writer.session();
     let rate = eventually(&format!("session {id} is read"), CREATE_TIMEOUT, || async {
         Ok(client.subscriber(id, ReadLevel::Linearizable).await?.data.rate_down_bps)

@@ -54,7 +54,7 @@ impl Drop for Checker {
 
 async fn watch(
     node: usize,
-    mut client: api::Client,
+    mut client: client::Client,
     starts: Arc<Vec<AtomicUsize>>,
     found: Arc<Mutex<Vec<String>>>,
 ) {
@@ -110,7 +110,7 @@ pub(super) async fn addresses(lab: &Lab, listeners: &Listeners) -> Result<()> {
     let seen = &lab.subscribers.shared().seen;
     let before: Vec<_> = seen.iter().map(SubscriberState::address).collect();
     let query = SubscriberQuery { limit: Some(1000), ..SubscriberQuery::default() };
-    let read = async |c: &api::Client| c.subscribers(&query, ReadLevel::Linearizable).await;
+    let read = async |c: &client::Client| c.subscribers(&query, ReadLevel::Linearizable).await;
     let sessions = lab.cluster.request_with_retry("the session list", read).await?.sessions;
     let mut held = BTreeSet::new();
     for session in &sessions {

@@ -154,7 +154,7 @@ pub(super) fn compare(log: &Sessions, listed: &Sessions) -> Result<()> {
 ///
 /// # Errors
 /// Fails if the response has no revision.
-pub(super) fn position_of<T>(answer: &api::Answer<T>) -> Result<EventId> {
+pub(super) fn position_of<T>(answer: &client::Answer<T>) -> Result<EventId> {
     answer.revision.map(EventId::all_of).context("response has no revision")
 }
 

@@ -83,7 +83,7 @@ impl LeaseExpiry {
                     if there == Some(abandoned.session) {
                         let late = boottime_now().since(abandoned.due);
                         if late > LATE_MAX + abandoned.delay {
-                            let read = async |c: &api::Client| {
+                            let read = async |c: &client::Client| {
                                 c.subscriber(abandoned.session, ReadLevel::Linearizable).await
                             };
                             let session = lab.cluster.request_with_retry("a session", read).await?;
@@ -123,7 +123,7 @@ async fn abandon(
     let session = session_at(lab, address).await?;
     let session =
         session.with_context(|| format!("no session has {address}, which was acknowledged"))?;
-    let read = async |c: &api::Client| c.subscriber(session, ReadLevel::Linearizable).await;
+    let read = async |c: &client::Client| c.subscriber(session, ReadLevel::Linearizable).await;
     let detail = lab.cluster.request_with_retry("a session", read).await?;
     let ends_s = detail.lease_expires_at.context("DHCP session has no lease expiry")?;
     let left =
@@ -139,7 +139,7 @@ async fn abandon(
 
 async fn session_at(lab: &Lab, address: Ipv4Addr) -> Result<Option<SessionId>> {
     let query = SubscriberQuery { ip: Some(address), ..SubscriberQuery::default() };
-    let read = async |c: &api::Client| c.subscribers(&query, ReadLevel::Linearizable).await;
+    let read = async |c: &client::Client| c.subscribers(&query, ReadLevel::Linearizable).await;
     let found = lab.cluster.request_with_retry("the session with an address", read).await?;
     Ok(found.sessions.first().map(|s| s.id))
 }

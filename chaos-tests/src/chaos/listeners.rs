@@ -5,15 +5,16 @@ use super::event_log::{EventLog, Sessions, after, agree, compare, judge, listed,
 use crate::lab::cluster::{ADMIN, client_of, eventually, mgmt_urls};
 use crate::scenario::Lab;
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use api::ReadLevel;
 use api::types::event::{EventId, EventKind, EventQuery, StreamItem, SubscriberEvent};
 use api::types::webhook::{DeadLetterQuery, WebhookRequest};
 use api::types::{LoginRequest, RateRequest, SubscriberQuery};
-use api::{Client, ClientConfig, ReadLevel, TlsTrust};
 use axum::Router;
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::routing::post;
+use client::{Client, ClientConfig, TlsTrust};
 use hmac::{Hmac, Mac as _};
 use model::{Secret, SessionId};
 use sha2::Sha256;

@@ -4,9 +4,10 @@ use super::history::{History, Key, Kind, Op, Size};
 use crate::lab::cluster::{NodeName, eventually, pause, user_name};
 use crate::scenario::Lab;
 use anyhow::{Context as _, Result, ensure};
+use api::ReadLevel;
 use api::types::config::{CommitRequest, ConfigChange, ConfigView, SetRequest};
 use api::types::{AuditQuery, RateRequest, SubscriberQuery};
-use api::{ClientError, ReadLevel};
+use client::ClientError;
 use dataplane::boottime_now;
 use rand::Rng as _;
 use rand::seq::IndexedRandom as _;
@@ -50,7 +51,8 @@ impl Registers {
         for i in 0..REGISTERS {
             let query =
                 SubscriberQuery { username: Some(user_name(i)), ..SubscriberQuery::default() };
-            let read = async |c: &api::Client| c.subscribers(&query, ReadLevel::Linearizable).await;
+            let read =
+                async |c: &client::Client| c.subscribers(&query, ReadLevel::Linearizable).await;
             let found = lab.cluster.request_with_retry("the session of a user", read).await?;
             let session =
                 found.sessions.first().with_context(|| format!("no session of user {i}"))?;
@@ -151,7 +153,7 @@ fn is_never_retried(key: Key, value: u64) -> bool {
 
 /// Writes through the first client. Any error leaves the outcome unknown, since the write may already have been
 /// forwarded.
-async fn set(clients: Vec<api::Client>, key: Key, value: u64, history: Arc<Mutex<History>>) {
+async fn set(clients: Vec<client::Client>, key: Key, value: u64, history: Arc<Mutex<History>>) {
     let invoked = boottime_now();
     let op = Op { kind: Kind::Write, value, invoked, returned: None };
     // Record it before sending: a read may see the value before the response arrives.
@@ -190,7 +192,7 @@ async fn check_exactly_once(lab: &Lab) -> Result<()> {
     }
 }
 
-async fn get(client: api::Client, key: Key, history: Arc<Mutex<History>>) {
+async fn get(client: client::Client, key: Key, history: Arc<Mutex<History>>) {
     let invoked = boottime_now();
     if let Ok(answer) = read(&client, key).await {
         let (value, returned) = (answer.data, Some(boottime_now()));
@@ -199,7 +201,7 @@ async fn get(client: api::Client, key: Key, history: Arc<Mutex<History>>) {
 }
 
 /// Writes `value`; returns whether the response confirms exactly this value.
-async fn write(client: &api::Client, key: Key, value: u64) -> Result<bool, ClientError> {
+async fn write(client: &client::Client, key: Key, value: u64) -> Result<bool, ClientError> {
     match key {
         Key::Rate(session) => {
             let request = RateRequest { rate_down: value, rate_up: value };
@@ -217,7 +219,7 @@ async fn write(client: &api::Client, key: Key, value: u64) -> Result<bool, Clien
     }
 }
 
-async fn read(client: &api::Client, key: Key) -> Result<api::Answer<u64>, ClientError> {
+async fn read(client: &client::Client, key: Key) -> Result<client::Answer<u64>, ClientError> {
     match key {
         Key::Rate(session) => {
             let answer = client.subscriber(session, ReadLevel::Linearizable).await?;

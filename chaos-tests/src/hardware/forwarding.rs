@@ -215,7 +215,7 @@ impl Traffic {
         &mut self,
         name: &'static str,
         fault: impl FnOnce() -> Result<()>,
-        standby: api::Client,
+        standby: client::Client,
         checks: &mut Checks,
     ) -> Result<()> {
         for (flow, direction) in each_way(&self.flows) {
@@ -256,7 +256,7 @@ async fn active(cluster: &Cluster) -> Result<NodeName> {
     eventually("a node is active", PATIENCE, || cluster.owner()).await
 }
 
-async fn check_mode(node: &api::Client, ports: &Ports) -> Result<String> {
+async fn check_mode(node: &client::Client, ports: &Ports) -> Result<String> {
     let list = eventually("the node's ports", PATIENCE, || async {
         Ok(node.interface_details(None).await?)
     });

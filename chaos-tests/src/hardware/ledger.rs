@@ -46,7 +46,7 @@ fn drops_in(metrics: &str) -> Result<BTreeMap<String, u64>> {
 }
 
 impl Reading {
-    async fn take(node: &api::Client, wire: &Wire) -> Result<Self> {
+    async fn take(node: &client::Client, wire: &Wire) -> Result<Self> {
         let mut billed = [[0; 2]; SUBSCRIBERS];
         let listed = node.subscribers(&SubscriberQuery::default(), ReadLevel::Local).await?.data;
         for session in listed.sessions {
@@ -154,7 +154,7 @@ impl fmt::Display for Reading {
 
 /// Divides a node's counters into consecutive periods.
 pub(super) struct Ledger {
-    node: api::Client,
+    node: client::Client,
     last: Reading,
 }
 
@@ -163,7 +163,7 @@ impl Ledger {
     ///
     /// # Errors
     /// Fails if the node does not respond.
-    pub(super) async fn open(node: api::Client, wire: &Wire) -> Result<Self> {
+    pub(super) async fn open(node: client::Client, wire: &Wire) -> Result<Self> {
         let mut ledger = Self { node, last: Reading::default() };
         ledger.last = ledger.read(wire).await?;
         Ok(ledger)
@@ -173,7 +173,7 @@ impl Ledger {
     ///
     /// # Errors
     /// As [`Ledger::close`].
-    pub(super) async fn open_when_idle(node: api::Client, wire: &Wire) -> Result<Self> {
+    pub(super) async fn open_when_idle(node: client::Client, wire: &Wire) -> Result<Self> {
         let mut ledger = Self { node, last: Reading::default() };
         ledger.last = ledger.settle(wire, |_| false).await?;
         Ok(ledger)

@@ -57,7 +57,7 @@ pub(super) async fn check_steering(guest: &mut Guest) -> Result<String> {
 }
 
 /// Checks whether any data packet has passed through the daemon.
-pub(super) async fn check_daemon(node: &api::Client, is_expected: bool) -> Result<String> {
+pub(super) async fn check_daemon(node: &client::Client, is_expected: bool) -> Result<String> {
     let packets = packets_through_daemon(node, super::PATIENCE).await?;
     ensure!((packets > 0) == is_expected, "{packets} packets passed through the daemon");
     Ok(format!("{packets} packets through the daemon"))

@@ -40,11 +40,11 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 ///
 /// # Errors
 /// Fails if TLS cannot be set up.
-pub fn client_of(node: usize, timeout: Duration) -> Result<api::Client> {
-    Ok(api::Client::new(api::ClientConfig {
+pub fn client_of(node: usize, timeout: Duration) -> Result<client::Client> {
+    Ok(client::Client::new(client::ClientConfig {
         urls: vec![format!("https://{}:8443", mgmt(node))],
         token: None,
-        trust: api::TlsTrust::Insecure,
+        trust: client::TlsTrust::Insecure,
         timeout,
     })?)
 }
@@ -140,7 +140,7 @@ pub struct Cluster {
     topology: Topology,
     settings: Settings,
     children: Vec<Option<Child>>,
-    clients: Vec<api::Client>,
+    clients: Vec<client::Client>,
     /// Index of the node that responded last.
     preferred: AtomicUsize,
     /// Number of starts of each daemon.
@@ -184,7 +184,7 @@ impl Cluster {
 
     /// The API of one node, logged in as administrator.
     #[must_use]
-    pub fn client(&self, node: NodeName) -> &api::Client {
+    pub fn client(&self, node: NodeName) -> &client::Client {
         &self.clients[node.0]
     }
 
@@ -195,7 +195,7 @@ impl Cluster {
     /// The error of each node.
     pub async fn request<T>(
         &self,
-        call: impl AsyncFn(&api::Client) -> Result<api::Answer<T>, api::ClientError>,
+        call: impl AsyncFn(&client::Client) -> Result<client::Answer<T>, client::ClientError>,
     ) -> Result<T> {
         let start = self.preferred.load(Ordering::Relaxed);
         let (key, mut errors) = (format!("lab-{:016x}", rand::random::<u64>()), Vec::new());
@@ -219,7 +219,7 @@ impl Cluster {
     pub async fn request_with_retry<T>(
         &self,
         what: &str,
-        call: impl AsyncFn(&api::Client) -> Result<api::Answer<T>, api::ClientError>,
+        call: impl AsyncFn(&client::Client) -> Result<client::Answer<T>, client::ClientError>,
     ) -> Result<T> {
         eventually(what, READ_TIMEOUT, || self.request(&call)).await
     }
@@ -404,7 +404,7 @@ impl Cluster {
         let standby = (0..DATA_NODES).map(NodeName).find(|node| *node != owner);
         let request = FailoverRequest { to: standby.map(|node| node.to_string()), force: false };
         let refusal = OnceLock::new();
-        let call = async |client: &api::Client| {
+        let call = async |client: &client::Client| {
             let answer = client.failover(GROUP, &request).await;
             if let Err(error) = &answer
                 && error.code() == Some("not_eligible")

@@ -138,7 +138,7 @@ impl Node {
     }
 
     /// A client without credentials.
-    pub(super) fn client(&self) -> Result<api::Client> {
+    pub(super) fn client(&self) -> Result<client::Client> {
         cluster::client_of(self.name.0, TIMEOUT)
     }
 
@@ -162,7 +162,7 @@ impl Node {
     }
 
     /// Joins the node to the cluster of `member`.
-    pub(super) async fn join(&self, member: &api::Client) -> Result<()> {
+    pub(super) async fn join(&self, member: &client::Client) -> Result<()> {
         let request = JoinTokenRequest { role: Some(self.role), ..JoinTokenRequest::default() };
         let bootstrap = self.bootstrap().await?;
         eventually(&format!("{} joins", self.name), BACK_WITHIN, || async {
@@ -188,13 +188,13 @@ impl Node {
     ///
     /// # Errors
     /// Fails on timeout; the error includes the end of the node's log.
-    pub(super) async fn log_in(&self) -> Result<api::Client> {
+    pub(super) async fn log_in(&self) -> Result<client::Client> {
         let client = eventually("the administrator can log in", BACK_WITHIN, || self.try_log_in());
         client.await.map_err(|error| self.with_log(&error))
     }
 
     /// Tries to log in once.
-    pub(super) async fn try_log_in(&self) -> Result<api::Client> {
+    pub(super) async fn try_log_in(&self) -> Result<client::Client> {
         let client = self.client()?;
         let login = LoginRequest { username: ADMIN.0.into(), password: Secret::new(ADMIN.1) };
         let token = client.login(&login).await?.data.access_token;

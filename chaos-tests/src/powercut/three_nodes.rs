@@ -131,7 +131,7 @@ fn others(node: usize, nodes: usize) -> Vec<usize> {
 }
 
 /// Returns the index of the leader, as reported through `client`.
-async fn leader(client: &api::Client, nodes: &[Node]) -> Result<usize> {
+async fn leader(client: &client::Client, nodes: &[Node]) -> Result<usize> {
     eventually("there is a leader", BACK_WITHIN, || async {
         let leader = client.cluster().await?.data.leader.context("no leader")?;
         nodes.iter().position(|node| node.name() == leader).context("unknown leader")
@@ -152,7 +152,7 @@ async fn cut_all(nodes: &mut [Node], after_ms: &[u64]) -> Result<()> {
     Ok(())
 }
 
-async fn form(nodes: &[Node]) -> Result<api::Client> {
+async fn form(nodes: &[Node]) -> Result<client::Client> {
     for node in nodes {
         node.wait_for_api().await?;
     }
@@ -166,7 +166,7 @@ async fn form(nodes: &[Node]) -> Result<api::Client> {
 }
 
 /// Waits until all nodes are reachable voters and there is a leader.
-async fn wait_healthy(client: &api::Client, nodes: usize) -> Result<()> {
+async fn wait_healthy(client: &client::Client, nodes: usize) -> Result<()> {
     eventually("the cluster is healthy", BACK_WITHIN, || async {
         let status = client.cluster().await?.data;
         let good = status.nodes.iter().filter(|node| node.voter && node.reachable).count();

@@ -4,10 +4,11 @@ use super::ledger::{Key, Ledger};
 use super::node::BACK_WITHIN;
 use crate::lab::cluster::{PASSWORD, eventually, pause};
 use anyhow::{Context as _, Result};
+use api::ReadLevel;
 use api::types::RateRequest;
 use api::types::config::{CommitRequest, SetRequest};
 use api::types::local_user::{LocalUserQuery, LocalUserRequest};
-use api::{ClientError, ReadLevel};
+use client::ClientError;
 use model::Secret;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -61,7 +62,7 @@ pub(super) struct Writers {
 impl Writers {
     /// Starts writing through one node.
     pub(super) fn start(
-        client: &api::Client,
+        client: &client::Client,
         url: &str,
         ledger: &Arc<Mutex<Ledger>>,
         load: Load,
@@ -98,7 +99,7 @@ pub(super) async fn written(ledger: &Mutex<Ledger>, more: u64) {
 }
 
 /// Configures the API token; call once before the first writers start.
-pub(super) async fn prepare(client: &api::Client) -> Result<()> {
+pub(super) async fn prepare(client: &client::Client) -> Result<()> {
     let set = SetRequest { path: "api.freeradius.token".into(), value: json!(TOKEN) };
     // Retry: a cluster that has just grown may hold an election.
     eventually("the API token is configured", BACK_WITHIN, || async {
@@ -150,7 +151,7 @@ fn is_refusal(error: &anyhow::Error) -> bool {
     status.is_some_and(|status| status.is_client_error())
 }
 
-async fn users(client: api::Client, ledger: Arc<Mutex<Ledger>>) {
+async fn users(client: client::Client, ledger: Arc<Mutex<Ledger>>) {
     loop {
         let number = lock(&ledger).number();
         let name = format!("user{number}@cut");
@@ -164,7 +165,7 @@ async fn users(client: api::Client, ledger: Arc<Mutex<Ledger>>) {
     }
 }
 
-async fn sessions(client: api::Client, address: Ipv4Addr, ledger: Arc<Mutex<Ledger>>) {
+async fn sessions(client: client::Client, address: Ipv4Addr, ledger: Arc<Mutex<Ledger>>) {
     let key = Key::Session(address);
     // Delete any subscriber left from before the cut; it would keep its rate.
     let gone = async {
@@ -200,7 +201,7 @@ async fn sessions(client: api::Client, address: Ipv4Addr, ledger: Arc<Mutex<Ledg
     }
 }
 
-async fn settings(client: api::Client, ledger: Arc<Mutex<Ledger>>, addresses: u16) {
+async fn settings(client: client::Client, ledger: Arc<Mutex<Ledger>>, addresses: u16) {
     let Ok(running) = client.config().await else { return };
     let mut tree = running.data.config;
     loop {
@@ -257,11 +258,11 @@ fn number_in(config: &Value) -> u64 {
 }
 
 /// Reads all objects that the writers use, and starts over if an election interrupts.
-pub(super) async fn read(client: &api::Client) -> Result<BTreeMap<Key, u64>> {
+pub(super) async fn read(client: &client::Client) -> Result<BTreeMap<Key, u64>> {
     eventually("everything is read", BACK_WITHIN, || read_once(client)).await
 }
 
-async fn read_once(client: &api::Client) -> Result<BTreeMap<Key, u64>> {
+async fn read_once(client: &client::Client) -> Result<BTreeMap<Key, u64>> {
     let mut found = BTreeMap::new();
     let mut query = LocalUserQuery { limit: Some(1000), ..LocalUserQuery::default() };
     let mut names = std::collections::BTreeSet::new();

@@ -57,7 +57,7 @@ impl Site {
     /// Bans one subscriber and, if the kernel can load firewall rules, blocks two others with them.
     pub(super) async fn block_subscribers(&mut self, checks: &mut Checks) -> Result<()> {
         let banned = Ipv4Net::host(self.address(BANNED)?);
-        let ban = async |c: &api::Client| c.ban(banned, BanScope::All, true).await;
+        let ban = async |c: &client::Client| c.ban(banned, BanScope::All, true).await;
         self.lab.cluster.request_with_retry("the ban is stored", ban).await?;
         self.wait_blocked(BANNED, "a ban").await?;
 

@@ -7,7 +7,7 @@ use anyhow::{Result, bail, ensure};
 use api::types::LoginRequest;
 use api::types::config::{CommitRequest, SetRequest};
 use api::types::local_user::{LocalUser, LocalUserQuery, LocalUserRequest, UserState};
-use api::{Client, ClientError};
+use client::{Client, ClientError};
 use model::Secret;
 use raft_store::LEVEL_SUPPORTED;
 use serde_json::{Value, json};

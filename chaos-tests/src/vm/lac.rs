@@ -64,7 +64,7 @@ pub(super) async fn has_first_tunnel(cluster: &Cluster, guest: &Guest) -> Result
 }
 
 /// Returns the number of data packets that have passed through a node's daemon.
-pub(crate) async fn packets_through_daemon(node: &api::Client, within: Duration) -> Result<u64> {
+pub(crate) async fn packets_through_daemon(node: &client::Client, within: Duration) -> Result<u64> {
     let metrics =
         eventually("the node's metrics", within, || async { Ok(node.metrics().await?) }).await?;
     let sample = metrics.lines().find(|line| line.contains(THROUGH_DAEMON));

@@ -7,9 +7,9 @@ use crate::group::address;
 use crate::output;
 use crate::setup::prompt::{Prompt, Question};
 use crate::setup::service::NodeFile;
-use api::Client;
 use api::model::{NodeId, NodeRole};
 use api::types::{ClusterStatus, JoinTokenRequest, check_node_name};
+use client::Client;
 use std::time::Duration;
 
 /// Polling interval while a node joins.

@@ -4,9 +4,9 @@ use crate::error::CliError;
 use crate::setup::error::AnswerError;
 use crate::setup::host::Host;
 use crate::{config, output};
-use api::Client;
 use api::types::Configuration;
 use api::types::config::{CommitResponse, RadiusSource, path};
+use client::Client;
 use ipnet::Ipv4Net;
 use serde_json::Value;
 use std::net::Ipv4Addr;
@@ -69,7 +69,7 @@ pub(crate) async fn set(
     client: &Client,
     group: &str,
     text: &str,
-) -> Result<api::Answer<CommitResponse>, CliError> {
+) -> Result<client::Answer<CommitResponse>, CliError> {
     let now = running(client).await?;
     let old = now.groups.get(group).and_then(|group| group.core_address.parse::<Ipv4Net>().ok());
     let old = old.ok_or_else(|| CliError::NotFound(format!("there is no group {group}")))?;

@@ -2,11 +2,11 @@
 
 use crate::error::CliError;
 use crate::{config, output};
-use api::Client;
 use api::model::{MacAddr, fold_name, parse_rate};
 use api::types::config::{
     LimitConfig, NOT_A_NAME, is_plain_name, network, path, rate_text, username_key,
 };
+use client::Client;
 use serde_json::json;
 use std::collections::BTreeSet;
 

@@ -3,9 +3,9 @@
 use crate::error::CliError;
 use crate::format::{bytes, time};
 use crate::output;
-use api::Client;
 use api::types::trace::{CaptureRequest, TraceEvent, TraceRequest};
 use clap::Args;
+use client::Client;
 use std::fs::OpenOptions;
 use std::io::{IsTerminal as _, Write};
 use std::os::unix::fs::OpenOptionsExt as _;

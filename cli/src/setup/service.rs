@@ -5,8 +5,8 @@ use super::prompt::items;
 use super::{POLL, SetupArgs};
 use crate::error::CliError;
 use crate::output;
-use api::Client;
 use api::model::Secret;
+use client::Client;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
@@ -345,7 +345,7 @@ pub(super) async fn start(client: &Client, restarts: bool) -> Result<(), CliErro
     )?;
     // The listener on loopback opens a moment after the service is ready. The next request reports it if not.
     let wait = async {
-        while matches!(client.health().await, Err(api::ClientError::Unreachable { .. })) {
+        while matches!(client.health().await, Err(client::ClientError::Unreachable { .. })) {
             tokio::time::sleep(POLL).await;
         }
     };

@@ -2,10 +2,10 @@
 
 use crate::error::CliError;
 use crate::output;
-use api::Client;
 use api::table::title_key;
 use api::types::import::{FILE_BYTES_MAX, ImportProgress, ImportQuery, ImportReport, Sample};
 use clap::Args;
+use client::Client;
 use indicatif::{ProgressBar, ProgressStyle};
 use std::io::Read;
 use std::path::{Path, PathBuf};

@@ -38,10 +38,10 @@ impl Daemon {
             lease_addr: me.lease_addr,
             api_addr: me.api_addr,
         };
-        let client = api::Client::new(api::ClientConfig {
+        let client = client::Client::new(client::ClientConfig {
             urls: ticket.api_addrs.iter().map(|a| format!("https://{a}")).collect(),
             token: None,
-            trust: api::TlsTrust::Fingerprint { sha256: ticket.ca_fingerprint.clone() },
+            trust: client::TlsTrust::Fingerprint { sha256: ticket.ca_fingerprint.clone() },
             timeout: START_TIMEOUT,
         })
         .map_err(internal)?;
@@ -91,14 +91,14 @@ impl Daemon {
 
 /// Requests admission, retrying if the response is lost. The request is idempotent for the same key.
 async fn request_admission(
-    client: &api::Client,
+    client: &client::Client,
     request: &api::types::AdmitRequest,
-) -> Result<api::types::AdmitResponse, api::ClientError> {
+) -> Result<api::types::AdmitResponse, client::ClientError> {
     let mut tries = 0;
     loop {
         tries += 1;
         match client.admit(request).await {
-            Err(api::ClientError::Timeout { .. } | api::ClientError::Broken { .. })
+            Err(client::ClientError::Timeout { .. } | client::ClientError::Broken { .. })
                 if tries < 3 => {}
             response => return response.map(|response| response.data),
         }

@@ -7,9 +7,8 @@ use api::types::JoinResponse;
 use api::types::operations::{RecoverRequest, Recovering, Restored};
 use api::{ApiError, ByteStream, JoinTicket};
 use gateway::clock;
-use gateway::cluster::digest;
-use gateway::cluster::ownership;
 use gateway::cluster::raft_membership::has_one_voter;
+use gateway::cluster::{digest, ownership};
 use gateway::member::{DataplanePolicy, Member, OpenedDataplane, open_store, store_config};
 use management::audit::{Actor, AuditEvent, Journal};
 use management::cluster::backup;
@@ -99,11 +98,11 @@ impl Daemon {
     async fn running_members(&self, state: &State) -> Vec<String> {
         let others = state.nodes().filter(|node| node.api_addr != self.config.api_addr);
         let probes = others.map(|node| async move {
-            let client = api::Client::new(api::ClientConfig {
+            let client = client::Client::new(client::ClientConfig {
                 urls: vec![format!("https://{}", node.api_addr)],
                 token: None,
                 // This only probes whether a member is running, and sends no secrets.
-                trust: api::TlsTrust::Insecure,
+                trust: client::TlsTrust::Insecure,
                 timeout: HEALTH_TIMEOUT,
             });
             let health = client.ok()?.health().await.ok()?.data;

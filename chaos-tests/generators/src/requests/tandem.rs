@@ -13,7 +13,7 @@ use tokio::time::Instant;
 /// Starts a turn with one reader for each session.
 #[must_use]
 pub fn read(
-    client: &api::Client,
+    client: &client::Client,
     sessions: &[SessionId],
     level: ReadLevel,
     turn: Turn,
@@ -26,7 +26,7 @@ pub fn read(
 /// Starts a turn with one writer for each session.
 #[must_use]
 pub fn write(
-    client: &api::Client,
+    client: &client::Client,
     sessions: &[SessionId],
     turn: Turn,
 ) -> JoinHandle<Result<(Vec<Writer>, Tally)>> {
@@ -37,7 +37,7 @@ pub fn write(
 /// Requests one page of sessions, and measures the time until it is decoded.
 #[must_use]
 pub fn list(
-    client: api::Client,
+    client: client::Client,
     query: SubscriberQuery,
 ) -> JoinHandle<Result<(SubscriberList, Duration)>> {
     tokio::spawn(async move {
@@ -49,7 +49,7 @@ pub fn list(
 
 /// Reads one session.
 struct Reader {
-    client: api::Client,
+    client: client::Client,
     id: SessionId,
     level: ReadLevel,
 }
@@ -63,7 +63,7 @@ impl Caller for Reader {
 
 /// Writes increasing rates to one session.
 pub struct Writer {
-    client: api::Client,
+    client: client::Client,
     id: SessionId,
     sent: u64,
     acked: u64,
@@ -85,7 +85,7 @@ impl Caller for Writer {
 impl Writer {
     /// Returns a writer that has written nothing yet.
     #[must_use]
-    pub fn new(client: api::Client, id: SessionId) -> Self {
+    pub fn new(client: client::Client, id: SessionId) -> Self {
         Self { client, id, sent: 0, acked: 0 }
     }
 

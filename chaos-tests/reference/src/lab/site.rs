@@ -8,15 +8,16 @@ use crate::step::{
     Customer, Event, POOL_RATES, Plan, Rates, SUBSCRIBERS, Service, SomeRates, Step, is_dhcp,
 };
 use anyhow::{Context as _, Result, bail, ensure};
+use api::ReadLevel;
 use api::types::config::{CommitRequest, SetRequest};
 use api::types::local_user::{LocalUser, LocalUserRequest};
 use api::types::{RateRequest, SubscriberDetail, SubscriberQuery};
-use api::{Client, ReadLevel};
 use chaos_tests::lab::cluster::{
     Cluster, DATA_NODES, GROUP, PASSWORD, Settings, eventually, pause,
 };
 use chaos_tests::lab::faults::Fault;
 use chaos_tests::lab::topology::{Topology, mgmt};
+use client::Client;
 use dataplane::boottime_now;
 use model::{GroupService, Secret, Tick};
 use radius::{Answer, PACKET_OCTETS_MAX};

@@ -49,7 +49,7 @@ impl Cluster {
     }
 
     /// Logs in through the first node, and joins the others to it.
-    async fn join_others(&mut self, first: &api::Client) -> Result<()> {
+    async fn join_others(&mut self, first: &client::Client) -> Result<()> {
         self.log_in(first).await?;
         for i in 1..self.nodes() {
             self.join(NodeName(i)).await?;
@@ -60,7 +60,7 @@ impl Cluster {
     }
 
     /// Gives all clients a new token.
-    async fn log_in(&mut self, through: &api::Client) -> Result<()> {
+    async fn log_in(&mut self, through: &client::Client) -> Result<()> {
         let login = LoginRequest { username: ADMIN.0.into(), password: Secret::new(ADMIN.1) };
         let token = through.login(&login).await?.data.access_token;
         self.clients = self.clients.iter().map(|c| c.with_token(token.clone())).collect();
@@ -71,7 +71,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Fails if the login does.
-    pub async fn slow_client(&self) -> Result<api::Client> {
+    pub async fn slow_client(&self) -> Result<client::Client> {
         let login = LoginRequest { username: ADMIN.0.into(), password: Secret::new(ADMIN.1) };
         let client = client_of(0, JOIN_TIMEOUT)?;
         Ok(client.with_token(client.login(&login).await?.data.access_token))

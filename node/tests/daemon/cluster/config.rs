@@ -2,10 +2,11 @@
 
 use crate::support::call::admin_caller;
 use crate::support::trio::{Machine, Trio, config, eventually, init_request};
+use api::ApiError;
 use api::types::config::{CommitRequest, CommitResponse, SetRequest};
 use api::types::history::ArmRequest;
 use api::types::{FieldError, InitRequest};
-use api::{ApiError, Client, ClientError};
+use client::{Client, ClientError};
 use gateway::clock;
 use gateway::member::Member;
 use gateway::peer::request;

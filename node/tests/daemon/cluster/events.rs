@@ -2,11 +2,11 @@
 
 use crate::support::receiver::{Receiver, SECRET};
 use crate::support::trio::{Trio, eventually};
-use api::EventFollower;
 use api::types::config::{CommitRequest, SetRequest};
 use api::types::event::{EventId, EventKind, EventQuery, StreamItem, SubscriberEvent};
 use api::types::webhook::{DeadLetterQuery, WebhookRequest};
 use api::types::{AuditQuery, RateRequest};
+use client::EventFollower;
 use gateway::member::Member;
 use gateway::subscribers::proposer::{OpOutcome, Proposer};
 use model::{Attachment, MacAddr, PortId, Revision, Secret, SessionId, Vlans};

@@ -14,7 +14,7 @@ use gateway::member::Member;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-async fn commit(client: &api::Client, path: &str, value: Value) {
+async fn commit(client: &client::Client, path: &str, value: Value) {
     client.config_set(&SetRequest { path: path.to_owned(), value }).await.unwrap();
     client.config_commit(&CommitRequest::default()).await.unwrap();
 }
@@ -29,7 +29,7 @@ async fn congest(member: &Member, congested_ms: u64, share_permille: u16) {
     plane.simulate_limit_load("site", [up, down]);
 }
 
-async fn site_after(client: &api::Client, congested_s: u64) -> LimitDetail {
+async fn site_after(client: &client::Client, congested_s: u64) -> LimitDetail {
     let deadline = clock::now() + TIMEOUT;
     loop {
         let detail = client.limit("site").await.unwrap().data;
@@ -41,7 +41,7 @@ async fn site_after(client: &api::Client, congested_s: u64) -> LimitDetail {
     }
 }
 
-async fn check_members(client: &api::Client) {
+async fn check_members(client: &client::Client) {
     let list = client.limits().await.unwrap().data;
     let all = list.limits.iter().map(|limit| (&*limit.name, limit.depth, limit.members));
     assert_eq!(Vec::from_iter(all), [("site", 0, 3), ("dsl", 1, 1), ("tower", 1, 1)]);

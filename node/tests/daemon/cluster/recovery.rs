@@ -18,7 +18,7 @@ fn sessions(member: &Member) -> Vec<SessionId> {
     member.context.store.state().sessions().map(|s| s.id).collect()
 }
 
-async fn log_in(daemon: &node::daemon::Daemon) -> api::Client {
+async fn log_in(daemon: &node::daemon::Daemon) -> client::Client {
     let client = client(daemon, None);
     let login = LoginRequest { username: "admin".into(), password: Secret::new("test-password") };
     let token = client.login(&login).await.unwrap().data.access_token;

@@ -1,8 +1,8 @@
 //! Server-sent event streams, read with a plain HTTP client.
 
 use crate::http_access::fixture::{Fixture, refusal};
-use api::ClientError;
 use api::types::event::EventQuery;
+use client::ClientError;
 use futures::future::join_all;
 use model::Secret;
 use reqwest::Response;

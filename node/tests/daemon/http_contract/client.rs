@@ -3,13 +3,14 @@
 use crate::http_contract::trust;
 use crate::support::site::Site;
 use api::types::{Envelope, GroupList, RateRequest, SubscriberQuery};
-use api::{ApiError, Client, ClientConfig, ClientError, ReadLevel, TlsTrust};
+use api::{ApiError, ReadLevel};
 use axum::extract::Request;
 use axum::http::header::LOCATION;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::IntoResponse as _;
 use axum::routing::get;
 use axum::{Json, Router};
+use client::{Client, ClientConfig, ClientError, TlsTrust};
 use model::Secret;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};

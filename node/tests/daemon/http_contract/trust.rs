@@ -1,7 +1,7 @@
 //! Certificate verification in the typed client.
 
 use crate::support::site::Site;
-use api::{Client, ClientConfig, ClientError, TlsTrust};
+use client::{Client, ClientConfig, ClientError, TlsTrust};
 use model::ClusterId;
 use raft_store::{ClusterCa, fingerprint};
 use std::time::Duration;

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 const KEY: &str = "165f9a790787fc38e5cc12c1640db230";
 
 /// Abandons as many logins with the right password as would lock the user out if they failed.
-async fn give_up(client: &api::Client, login: &LoginRequest) {
+async fn give_up(client: &client::Client, login: &LoginRequest) {
     let patience = std::time::Duration::from_secs(2);
     join_all((0..5).map(|_| tokio::time::timeout(patience, client.login(login)))).await;
     client.login(login).await.unwrap();

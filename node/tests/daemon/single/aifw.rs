@@ -2,7 +2,7 @@
 
 use crate::support::site::args;
 use api::types::LoginRequest;
-use api::{Client, ClientConfig, TlsTrust};
+use client::{Client, ClientConfig, TlsTrust};
 use futures::StreamExt as _;
 use model::Secret;
 use node::dev;

@@ -1,13 +1,14 @@
 //! Customer import, suspension, search and usage through the API of a running node.
 
 use crate::support::site::Site;
+use api::ReadLevel;
 use api::types::SubscriberQuery;
 use api::types::import::{ImportQuery, ImportReport};
 use api::types::local_user::{BulkRequest, LocalUserOrder, LocalUserQuery, UsageQuery, UserState};
-use api::{ClientError, ReadLevel};
+use client::ClientError;
 
 async fn import(
-    client: &api::Client,
+    client: &client::Client,
     file: &[u8],
     dry_run: bool,
 ) -> Result<ImportReport, ClientError> {
@@ -18,7 +19,7 @@ async fn import(
 }
 
 /// Imports a file that must be refused, and returns the locations of its errors.
-async fn import_errors(client: &api::Client, file: &[u8]) -> Vec<String> {
+async fn import_errors(client: &client::Client, file: &[u8]) -> Vec<String> {
     let refused = import(client, file, false).await.unwrap_err();
     let ClientError::Api { status: 422, body, .. } = refused else { panic!("{refused:?}") };
     body.errors.into_iter().map(|error| error.path).collect()

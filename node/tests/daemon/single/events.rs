@@ -3,10 +3,11 @@
 use crate::support::accounting::{eventually, eventually_after};
 use crate::support::receiver::{Receiver, SECRET};
 use crate::support::site::Site;
+use api::ReadLevel;
 use api::types::event::{EventId, EventKind, EventQuery, StreamItem};
 use api::types::webhook::{DeadLetterQuery, WebhookRequest};
 use api::types::{RateRequest, SubscriberQuery};
-use api::{Client, ReadLevel};
+use client::Client;
 use futures::future::join_all;
 use model::{Collection, Revision, Secret, SessionId};
 use raft_store::{Command, DocKey, DocumentBatch, DocumentOp, Expect, Store};

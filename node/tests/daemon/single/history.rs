@@ -2,8 +2,8 @@
 
 use crate::support::accounting::{connect_pppoe, eventually};
 use crate::support::site::Site;
-use api::ClientError;
 use api::types::past::{Disturbance, DisturbanceQuery, PastQuery, TakeoverQuery};
+use client::ClientError;
 use model::DownReason;
 use raft_store::Command;
 

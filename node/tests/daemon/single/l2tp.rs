@@ -2,11 +2,12 @@
 
 use crate::support::l2tp::{LAC, LNS, lose_tunnel, open_tunnel};
 use crate::support::site::Site;
+use api::ReadLevel;
 use api::types::event::{EventId, EventQuery, StreamItem};
 use api::types::l2tp::L2tpTunnelState;
 use api::types::past::DisturbanceQuery;
 use api::types::problem::HealthCheck;
-use api::{ClientError, ReadLevel};
+use client::ClientError;
 use serde_json::{Value, json};
 
 /// Starts a node with two LACs, of which one has tunnel 7 with six sessions. Also returns an administrator's token.

@@ -1,8 +1,9 @@
 //! Subscriber policy on a running node, through the PureNAS dialect and `/api/v1/policy`.
 
 use crate::support::site;
+use api::ReadLevel;
 use api::types::{SubscriberQuery, SubscriberSummary};
-use api::{Client, ReadLevel};
+use client::Client;
 use model::{Attachment, BanScope, MacAddr, PortId, Tick, UnixMs, Vlans};
 use serde_json::{Value, json};
 use std::net::Ipv4Addr;

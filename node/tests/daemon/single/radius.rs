@@ -1,7 +1,6 @@
 //! The FreeRADIUS dialect on a running node, and its data in the operator API.
 
 use crate::support::site::Site;
-use api::ClientError;
 use api::types::AuditQuery;
 use api::types::local_user::{BulkRequest, UserState};
 use api::types::radius::{
@@ -9,6 +8,7 @@ use api::types::radius::{
 };
 use axum::body::Body;
 use axum::http::Request;
+use client::ClientError;
 use futures::future::join_all;
 use model::Collection;
 use reqwest::StatusCode;

@@ -3,8 +3,8 @@
 use crate::support::call::admin_caller;
 use crate::support::ports::free;
 use api::types::config::{CommitRequest, SetRequest};
-use api::{Client, ClientConfig, TlsTrust};
 use axum::extract::State;
+use client::{Client, ClientConfig, TlsTrust};
 use management::service::Api;
 use model::{Collection, Revision, Secret};
 use node::daemon::Daemon;

@@ -170,18 +170,18 @@ pub(crate) struct Trio {
 }
 
 /// Returns a client for one node.
-pub(crate) fn client(daemon: &Daemon, token: Option<Secret>) -> api::Client {
-    api::Client::new(api::ClientConfig {
+pub(crate) fn client(daemon: &Daemon, token: Option<Secret>) -> client::Client {
+    client::Client::new(client::ClientConfig {
         urls: vec![format!("https://{}", daemon.config.api_addr)],
         token,
-        trust: api::TlsTrust::Insecure,
+        trust: client::TlsTrust::Insecure,
         timeout: TIMEOUT,
     })
     .unwrap()
 }
 
 /// Joins a new node to the cluster.
-pub(crate) async fn join(client: &api::Client, machine: &Machine) {
+pub(crate) async fn join(client: &client::Client, machine: &Machine) {
     let role = Some(machine.daemon.config.role);
     let request = JoinTokenRequest { role, ..JoinTokenRequest::default() };
     let token = client.join_token(&request).await.unwrap().data.token;
@@ -259,17 +259,17 @@ impl Trio {
     }
 
     /// Returns a client for one node, logged in as administrator.
-    pub(crate) fn client(&self, index: usize) -> api::Client {
+    pub(crate) fn client(&self, index: usize) -> client::Client {
         client(&self.daemons[index], Some(self.token.clone()))
     }
 
     /// Returns a client for all nodes, which tries node `first` first.
-    pub(crate) fn client_of_all(&self, first: usize) -> api::Client {
+    pub(crate) fn client_of_all(&self, first: usize) -> client::Client {
         let mut urls: Vec<_> =
             self.daemons.iter().map(|d| format!("https://{}", d.config.api_addr)).collect();
         urls.rotate_left(first);
-        let (token, trust) = (Some(self.token.clone()), api::TlsTrust::Insecure);
-        api::Client::new(api::ClientConfig { urls, token, trust, timeout: TIMEOUT }).unwrap()
+        let (token, trust) = (Some(self.token.clone()), client::TlsTrust::Insecure);
+        client::Client::new(client::ClientConfig { urls, token, trust, timeout: TIMEOUT }).unwrap()
     }
 
     /// Returns the state argument of one node's API handlers.

@@ -2,7 +2,7 @@
 
 use super::*;
 use api::types::LoginRequest;
-use api::{Client, ClientConfig, ClientError, TlsTrust};
+use client::{Client, ClientConfig, ClientError, TlsTrust};
 use model::Secret;
 use std::path::Path;
 use std::time::Duration;
