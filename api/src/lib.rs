@@ -4,7 +4,7 @@ mod error;
 mod permission;
 mod read;
 pub mod refusal;
-pub mod table;
+pub mod text;
 mod ticket;
 pub mod types;
 pub mod url_mask;
@@ -15,7 +15,7 @@ pub use permission::{
     support_role,
 };
 pub use read::{ByteStream, ReadLevel, file_stream};
-pub use table::safe_cell;
+pub use text::safe_cell;
 pub use ticket::{JoinTicket, TicketError};
 
 /// Domain types used in requests and responses.

@@ -3,7 +3,7 @@
 use crate::error::CliError;
 use crate::output;
 use api::types::config::text;
-use api::types::config_file::{ConvertQuery, ConvertReport};
+use api::types::import::{ConvertQuery, ConvertReport};
 use client::Client;
 use std::path::PathBuf;
 

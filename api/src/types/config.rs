@@ -1,7 +1,7 @@
 //! Cluster-wide configuration: one tree, with a running and a candidate copy.
 
 mod acme;
-pub(super) mod addressing;
+pub mod addressing;
 mod ai;
 mod assignment_log;
 mod bgp;
@@ -24,14 +24,14 @@ mod oauth;
 mod operator_login;
 mod options;
 mod path;
-pub(super) mod plan;
+pub mod plan;
 mod plugins;
 mod policing;
 mod pool;
 mod pppoe;
 mod problems;
 mod proxy;
-pub(super) mod radius;
+pub mod radius;
 mod radius_formats;
 mod relay;
 mod reservation;

@@ -2,7 +2,7 @@
 
 use crate::error::CliError;
 use crate::output;
-use api::table::title_key;
+use api::text::title_key;
 use api::types::import::{FILE_BYTES_MAX, ImportProgress, ImportQuery, ImportReport, Sample};
 use clap::Args;
 use client::Client;

@@ -84,7 +84,7 @@ out  100  masquerade  yes  core  any  any  any  -",
 #[tokio::test(flavor = "multi_thread")]
 async fn a_routeros_export_becomes_the_candidate_and_then_gives_its_customers() {
     let site = Site::start().await;
-    let text = include_str!("../../../api/src/types/config_file/samples/routeros.rsc");
+    let text = include_str!("../../../management/import/src/config_file/samples/routeros.rsc");
     let (code, out, _) = site.run(&["config", "import", &site.file("same.rsc", text), "--dry-run"]);
     assert!(
         code != 0 && out.contains("! pools.res.range: overlaps the range of pool home-pool"),

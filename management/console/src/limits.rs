@@ -203,8 +203,8 @@ async fn list(user: User, Query(params): Query<Params>) -> Result<Response, Requ
     let LimitList { mut limits, count, unknown, unreachable } = list;
     let warnings = limits.iter().filter(|one| !one.warnings.is_empty()).take(WARNINGS_MAX);
     let warnings = warnings.map(|one| (one.name.clone(), one.warnings.join("; "))).collect();
-    let search = api::table::fold_letters(params.search.trim());
-    let has_it = |text: &str| api::table::fold_letters(text).contains(&search);
+    let search = api::text::fold_letters(params.search.trim());
+    let has_it = |text: &str| api::text::fold_letters(text).contains(&search);
     limits.retain(|one| has_it(&one.name) || has_it(&one.description));
     if params.congested {
         limits.retain(|one| is_full(one) || congested_s(one) > 0);

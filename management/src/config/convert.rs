@@ -11,7 +11,8 @@ use crate::scan;
 use api::ApiError;
 use api::types::Configuration;
 use api::types::config::EditResponse;
-use api::types::config_file::{Conversion, ConvertQuery, ConvertReport, convert};
+use api::types::import::{ConvertQuery, ConvertReport};
+use import::config_file::{Conversion, convert};
 use serde_json::Value;
 
 impl ConfigStore {

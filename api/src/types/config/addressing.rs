@@ -12,13 +12,13 @@ use std::net::Ipv4Addr;
 /// Maximum number of groups in a cluster; each needs its own VRID.
 pub(in crate::types) const GROUPS_MAX: usize = 64;
 /// Maximum number of pools.
-pub(in crate::types) const POOLS_MAX: usize = 256;
+pub const POOLS_MAX: usize = 256;
 /// Maximum number of ranges in a pool, besides the first.
-pub(in crate::types) const EXTRA_RANGES_MAX: usize = 16;
+pub const EXTRA_RANGES_MAX: usize = 16;
 /// Maximum length of the AC-Name, in bytes.
 const AC_NAME_BYTES_MAX: usize = 64;
 /// Maximum number of DNS servers per pool, to keep the DHCP option small.
-pub(in crate::types) const DNS_MAX: usize = 4;
+pub const DNS_MAX: usize = 4;
 /// Lease times that are accepted, in seconds.
 const LEASE_S: std::ops::RangeInclusive<u32> = 10..=2_592_000;
 /// Port block sizes that are accepted.

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
 /// Maximum number of plans.
-pub(in crate::types) const PLANS_MAX: usize = 4096;
+pub const PLANS_MAX: usize = 4096;
 
 /// A service plan. A customer, a pool or a RADIUS attribute names it; a change reaches running sessions at once.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

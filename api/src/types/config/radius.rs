@@ -9,7 +9,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use utoipa::ToSchema;
 
 /// Maximum number of authentication servers, of accounting servers and of CoA clients.
-pub(in crate::types) const SERVERS_MAX: usize = 16;
+pub const SERVERS_MAX: usize = 16;
 /// Shorter secrets are accepted with a warning.
 const SECRET_LEN_ADVISED: usize = 8;
 

@@ -4,7 +4,6 @@ use super::PATH;
 use crate::client::{RequestError, User, parse};
 use crate::form::FormData;
 use crate::layout::{Layout, html};
-use api::types::customer_file::Field;
 use api::types::import::{ImportReport, Sample};
 use api::types::{Envelope, FieldError};
 use askama::Template;
@@ -12,6 +11,7 @@ use axum::Json;
 use axum::body::Bytes;
 use axum::extract::RawQuery;
 use axum::response::{IntoResponse as _, Response};
+use import::customer_file::Field;
 
 const UNITS: &[(&str, &str)] =
     &[("", "Not given"), ("bit", "bit/s"), ("k", "kbit/s"), ("M", "Mbit/s"), ("G", "Gbit/s")];

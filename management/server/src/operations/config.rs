@@ -7,8 +7,7 @@ use api::types::config::{
     ApplyRequest, ArchiveList, CommitRequest, CommitResponse, CompareResponse, ConfigView,
     DeleteRequest, DiscardResponse, EditResponse, HistoryQuery, RollbackRequest, SetRequest,
 };
-use api::types::config_file::{ConvertQuery, ConvertReport};
-use api::types::import::FILE_BYTES_MAX;
+use api::types::import::{ConvertQuery, ConvertReport, FILE_BYTES_MAX};
 use api::types::{Configuration, Envelope, ErrorBody};
 use axum::Json;
 use axum::body::Bytes;

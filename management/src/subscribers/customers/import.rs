@@ -3,13 +3,13 @@
 use super::{Change, exists, name_to_store, record};
 use crate::subscribers::limits::survey::Survey;
 use api::types::FieldError;
-use api::types::customer_file::{
-    CustomerFile, CustomerRow, ERRORS_MAX, Field, PresentColumns, line_error,
-};
 use api::types::import::ImportReport;
-use api::types::libreqos::{guarantee_plan, is_guarantee_plan};
 use api::types::local_user::{LocalUser, LocalUserRequest, UserState};
 use gateway::settings::limit_tree;
+use import::customer_file::{
+    CustomerFile, CustomerRow, ERRORS_MAX, Field, PresentColumns, fill_missing, line_error,
+};
+use import::libreqos::{guarantee_plan, is_guarantee_plan};
 use model::{Rate, Subscriber};
 use raft_store::{LEVEL_PLANS, State};
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,7 +48,7 @@ fn restricts(state: &State, plan: &str) -> bool {
 
 /// Returns a plan's name without its case, accents and kind of spaces.
 fn plan_key(name: &str) -> String {
-    Vec::from_iter(api::table::fold_letters(name).split_whitespace()).join(" ")
+    Vec::from_iter(api::text::fold_letters(name).split_whitespace()).join(" ")
 }
 
 /// Returns the configured plans by [`plan_key`]; `None` for a key that several have.
@@ -230,7 +230,7 @@ impl ImportPlan {
         if let Some(guarantee) = guarantee {
             self.choose_guarantee_plan(state, guarantee, &mut request, existing.as_ref());
         }
-        request.fill_missing(columns, existing.as_ref());
+        fill_missing(&mut request, columns, existing.as_ref());
         let new = request.plan(&username, existing.as_ref(), state.pools()).map_err(|mut errors| {
             for error in errors.iter_mut().filter(|e| e.path == "password" && request.password.is_none()) {
                 error.message += ". Name their column with --column TITLE=password; RouterOS needs /export show-sensitive";

@@ -1,6 +1,6 @@
 //! Search for a part of a name, phone number or MAC address.
 
-use api::table::fold_letters;
+use api::text::fold_letters;
 use model::MacAddr;
 
 /// Fewer digits would match most phone numbers and MAC addresses.

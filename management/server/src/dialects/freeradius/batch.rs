@@ -2,8 +2,9 @@
 
 use super::DialectError;
 use super::fields::{Fields, Validator};
-use api::table::{Row, Table, TableError, title_key};
+use api::text::title_key;
 use api::types::radius::{BatchRequest, BatchUsers, NewRadiusUser};
+use import::table::{Row, Table, TableError};
 use model::Secret;
 use utoipa::ToSchema;
 

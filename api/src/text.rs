@@ -1,0 +1,65 @@
+//! Text that people type, search for or open in a spreadsheet.
+
+/// Trims a cell and removes the apostrophe that [`safe_cell`] puts before a formula.
+#[must_use]
+pub fn unescape_cell(cell: &str) -> &str {
+    let cell = cell.trim();
+    let escaped = cell.strip_prefix('\'').filter(|rest| is_formula(rest));
+    escaped.unwrap_or(cell)
+}
+
+fn is_formula(cell: &str) -> bool {
+    cell.starts_with(['=', '+', '-', '@', '\t', '\r'])
+}
+
+/// Escapes a cell so that a spreadsheet does not evaluate it as a formula.
+#[must_use]
+pub fn safe_cell(text: &str) -> String {
+    let is_number = text.parse::<f64>().is_ok();
+    if is_formula(text) && !is_number { format!("'{text}") } else { text.to_owned() }
+}
+
+/// Returns text in lower case and without the accents of Western European languages.
+#[must_use]
+pub fn fold_letters(text: &str) -> String {
+    if text.is_ascii() {
+        return text.to_ascii_lowercase();
+    }
+    let plain = |letter| match letter {
+        'à'..='å' => Some('a'),
+        'ç' => Some('c'),
+        'è'..='ë' => Some('e'),
+        'ì'..='ï' => Some('i'),
+        'ñ' => Some('n'),
+        'ò'..='ö' | 'ø' => Some('o'),
+        'ù'..='ü' => Some('u'),
+        'ý' | 'ÿ' => Some('y'),
+        'ё' => Some('е'),
+        // Combining accents.
+        '\u{300}'..='\u{36f}' => None,
+        other => Some(other),
+    };
+    text.to_lowercase().replace('ß', "ss").chars().filter_map(plain).collect()
+}
+
+/// Normalises a column title so that `Rate down`, `rate_down` and `RATE-DOWN` are equal.
+#[must_use]
+pub fn title_key(title: &str) -> String {
+    let mut key = fold_letters(title);
+    key.retain(char::is_alphanumeric);
+    key
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn formula_escaping_round_trips() {
+        for text in ["=1+1", "+1 555 0100", "-x", "@cmd", "it's", "-5", "'quoted'"] {
+            let safe = safe_cell(text);
+            assert!(!is_formula(&safe) || safe == "-5", "{safe}");
+            assert_eq!(unescape_cell(&safe), text);
+        }
+    }
+}

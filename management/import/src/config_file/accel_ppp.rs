@@ -1,0 +1,462 @@
+//! Reads `accel-ppp.conf`.
+
+use super::daemon::{Coa, Daemon, Server};
+use super::l2tp::{Lns, OLD_ENDPOINT};
+use super::pools::{Prefixes, range};
+use super::radius::{ACCOUNTING_PORT, AUTHENTICATION_PORT, NO_ADDRESS, OLD_ADDRESS, RadiusServer};
+use super::site::{
+    INVALID, OTHER_SUBJECT, Origin, PORT, Reason, SCRIPT, Site, TUNNEL, UNSUPPORTED, keyword, parse,
+};
+use api::ApiError;
+use api::types::config::{AttributeMeaning, L2tpConfig, ServiceName};
+use ipnet::Ipv4Net;
+use model::Rate;
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+const TUNNELS: [&str; 2] = ["pptp", "sstp"];
+/// The sections that have an effect only with a module, and its name.
+const MODULES: [(&str, &str); 10] = [
+    ("l2tp", "l2tp"),
+    ("client-ip-range", "l2tp"),
+    ("pppoe", "pppoe"),
+    ("ipoe", "ipoe"),
+    ("radius", "radius"),
+    ("chap-secrets", "chap-secrets"),
+    ("shaper", "shaper"),
+    ("ip-pool", "ippool"),
+    ("ipv6-pool", "ipv6pool"),
+    ("connlimit", "connlimit"),
+];
+/// The sections that are reported as a whole.
+const OTHER_SECTIONS: [&str; 6] = ["core", "log", "log-pgsql", "cli", "snmp", "metrics"];
+
+/// A line of a section.
+struct Line<'a> {
+    number: u64,
+    section: &'a str,
+    text: &'a str,
+}
+
+fn lines(text: &str) -> impl Iterator<Item = Line<'_>> {
+    let mut section = "";
+    (1..).zip(text.lines().map(str::trim)).filter_map(move |(number, text)| {
+        if let Some(name) = text.strip_prefix('[') {
+            section = name.split(']').next().unwrap_or_default();
+            return None;
+        }
+        let text = if section == "modules" { text.split('#').next()?.trim_end() } else { text };
+        (!text.is_empty() && !text.starts_with('#')).then_some(Line { number, section, text })
+    })
+}
+
+pub(super) fn is_configuration(text: &str) -> bool {
+    text.lines().any(|line| line.trim_start().starts_with("[modules]"))
+}
+
+/// Returns the value of a `key=value` among comma-separated options.
+fn option<'a>(list: &'a str, key: &str) -> Option<&'a str> {
+    list.split(',').find_map(|part| part.trim().strip_prefix(key)?.strip_prefix('='))
+}
+
+fn is_on(value: &str) -> bool {
+    parse::<u32>(value).is_ok_and(|number| number > 0)
+}
+
+struct Reader<'a> {
+    site: &'a mut Site,
+    daemon: Daemon,
+    modules: BTreeSet<&'a str>,
+    origin: Origin,
+}
+
+impl Reader<'_> {
+    fn server(&mut self, service: ServiceName) -> Result<&mut Server, Reason> {
+        self.daemon
+            .servers
+            .get_mut(&service)
+            .ok_or("applies only to PPPoE and L2TP, whose modules are not loaded")
+    }
+
+    fn module(&mut self, name: &str) -> Result<(), Reason> {
+        match name.strip_prefix("auth_") {
+            Some(protocol) => self.daemon.ppp.protocol(&self.origin, protocol),
+            None if TUNNELS.contains(&name) => Err(TUNNEL),
+            None if name.starts_with("ipv6_")
+                || MODULES.iter().any(|(_, module)| *module == name) =>
+            {
+                Ok(())
+            }
+            None => Err(OTHER_SUBJECT),
+        }
+    }
+
+    fn ppp(&mut self, key: &str, value: &str) -> Result<(), Reason> {
+        self.server(ServiceName::Pppoe)?;
+        match key {
+            "mtu" | "mru" | "max-mtu" => {
+                if self.modules.contains("pppoe") {
+                    self.daemon.ppp.mtu(&self.origin, value)?;
+                }
+                // A larger one needs `ppp-max-mtu`, since it does not fit a tunnel on Ethernet.
+                if let Some(lns) = &mut self.daemon.lns
+                    && parse::<u16>(value)? <= L2tpConfig::default().mtu
+                {
+                    lns.mtu(&self.origin, value)?;
+                }
+            }
+            "lcp-echo-interval" => {
+                self.site.set_number(&self.origin, &["pppoe", "lcp_echo_interval"], value)?
+            }
+            "lcp-echo-failure" => {
+                self.site.set_number(&self.origin, &["pppoe", "lcp_echo_failure"], value)?
+            }
+            "lcp-echo-timeout" => {
+                return Err("the timeout is `pppoe.lcp_echo_interval` times `lcp_echo_failure`");
+            }
+            "ipv6" => self.server(ServiceName::Pppoe)?.has_ipv6 = !value.starts_with(['d', '0']),
+            "ipv4" if !value.starts_with("deny") => {}
+            "single-session" => {
+                super::ppp::one_session(self.site, &self.origin, &parse::<String>(value)?)?
+            }
+            "max-sessions" if is_on(value) => {
+                self.site.set_number(&self.origin, &["pppoe", "sessions", "per_group"], value)?
+            }
+            _ => return Err(UNSUPPORTED),
+        }
+        Ok(())
+    }
+
+    /// Reads the options that the sections of both servers have.
+    fn access(&mut self, service: ServiceName, key: &str, value: &str) -> Result<(), Reason> {
+        let server = self.server(service)?;
+        match key {
+            "ip-pool" => server.pool = value.to_owned(),
+            "ipv6-pool" => server.ipv6_pool = value.to_owned(),
+            "ipv6-pool-delegate" => server.delegated_pool = value.to_owned(),
+            "interface" if value.contains('=') => {
+                return Err(
+                    "access ports are set in bngd.toml; for this one's options, see a pool's `vlans`, `first_packet` and `relays`",
+                );
+            }
+            "interface" | "vlan-mon" | "vlan-name" | "vlan-timeout" => return Err(PORT),
+            "called-sid" | "calling-sid" => return Err("use a template in `radius.formats`"),
+            _ => return Err(UNSUPPORTED),
+        }
+        Ok(())
+    }
+
+    fn pppoe(&mut self, key: &str, value: &str) -> Result<(), Reason> {
+        let (origin, ppp) = (&self.origin, &mut self.daemon.ppp);
+        match &*key.to_ascii_lowercase() {
+            "ac-name" => self.site.ac_name = Some((origin.clone(), value.to_owned())),
+            "service-name" => value.split(',').try_for_each(|name| ppp.service(origin, name))?,
+            "accept-any-service" => ppp.accepts_any_service = is_on(value),
+            "accept-blank-service" => {
+                self.site.set(origin, &["pppoe", "refuse_blank_service"], !is_on(value))
+            }
+            "pado-delay" => {
+                for step in value.split(',') {
+                    let (delay, sessions) = step.split_once(':').unwrap_or((step, "0"));
+                    ppp.delay(self.site, origin, delay, sessions)?;
+                }
+            }
+            "mac-filter" => {
+                return Err("is in another file, so nobody is filtered: see `pppoe.hosts`");
+            }
+            _ => self.access(ServiceName::Pppoe, key, value)?,
+        }
+        Ok(())
+    }
+
+    fn l2tp(&mut self, key: &str, value: &str) -> Result<(), Reason> {
+        let (origin, has_pppoe) = (&self.origin, self.modules.contains("pppoe"));
+        let lns = self.daemon.lns.get_or_insert_default();
+        match key {
+            "bind" => return Err(OLD_ENDPOINT),
+            "port" if parse(value) == Ok(model::l2tp::PORT) => {}
+            "port" => return Err("the port is always 1701"),
+            "secret" => lns.secret = Some((origin.clone(), value.to_owned())),
+            "host-name" => self.site.set(origin, &["l2tp", "host_name"], value),
+            "hello-interval" => self.site.set_number(origin, &["l2tp", "hello_interval"], value)?,
+            "ppp-max-mtu" => lns.mtu(origin, value)?,
+            "dataseq" => return Err("calls that require data sequencing are refused"),
+            "ip-pool" if has_pppoe => lns.own_pool = Some(value.to_owned()),
+            "ipv6-pool" | "ipv6-pool-delegate" if has_pppoe => {
+                return Err("set the `ipv6` of L2TP's pool");
+            }
+            _ => self.access(ServiceName::Pppoe, key, value)?,
+        }
+        Ok(())
+    }
+
+    fn client_ip_range(&mut self, text: &str) -> Result<(), Reason> {
+        let lns = self.daemon.lns.get_or_insert_default();
+        match text {
+            "disable" => lns.allow_all(&self.origin),
+            _ => lns.allow(&self.origin, text)?,
+        }
+        Ok(())
+    }
+
+    fn ipoe(&mut self, key: &str, value: &str) -> Result<(), Reason> {
+        let origin = self.origin.clone();
+        match (key, value) {
+            ("gw-ip-address", _) => self.daemon.networks.push((origin, parse(value)?)),
+            ("netmask", _) => self.daemon.netmask = Some(parse(value)?),
+            ("lease-time", _) => self.daemon.lease_s = Some(parse(value)?),
+            ("noauth", _) => self.daemon.is_open = is_on(value),
+            ("ipv6", _) => self.server(ServiceName::Dhcp)?.has_ipv6 |= is_on(value),
+            ("interface", _) => {
+                self.server(ServiceName::Dhcp)?.has_ipv6 |=
+                    option(value, "ipv6").is_some_and(is_on);
+                let subnet = option(value, "range").map(parse).transpose()?;
+                self.daemon.subnets.extend(subnet.map(|subnet| (origin, subnet)));
+                return Err(PORT);
+            }
+            ("start", "dhcpv4") | ("mode", "L2") | ("password", "username") => {}
+            ("start", _) => return Err("set a DHCP pool's `first_packet` to radius"),
+            ("mode", _) => return Err("subscribers behind routers need a pool with `relays`"),
+            ("username" | "lua-file", _) => {
+                return Err("use the template `radius.formats.dhcp_username`");
+            }
+            ("password", "empty") => return Err(UNSUPPORTED),
+            ("password", _) => {
+                let template = if value == "csid" { "{mac}" } else { value };
+                self.site.set(&origin, &["radius", "formats", "dhcp_password"], template);
+            }
+            _ if key.contains("l4-redirect") => {
+                return Err("nobody is redirected: see `walled_garden` and `radius.on_reject`");
+            }
+            _ if key.starts_with("attr-") => {
+                return Err("map the attribute in `radius.attributes`");
+            }
+            _ => self.access(ServiceName::Dhcp, key, value)?,
+        }
+        Ok(())
+    }
+
+    fn radius_server(&mut self, key: &str, value: &str) -> Result<(), Reason> {
+        let (host, rest) = value.split_once(',').ok_or("has no secret")?;
+        let (secret, options) = rest.split_once(',').unwrap_or((rest, ""));
+        let port = |key, usual| option(options, key).map_or(Ok(usual), parse::<u16>);
+        let (host, ports) = match (key, host.rsplit_once(':')) {
+            ("auth-server", Some((host, port))) => (host, [parse(port)?, 0]),
+            ("auth-server", None) => (host, [AUTHENTICATION_PORT, 0]),
+            ("acct-server", Some((host, port))) => (host, [0, parse(port)?]),
+            ("acct-server", None) => (host, [0, ACCOUNTING_PORT]),
+            _ => (
+                host,
+                [port("auth-port", AUTHENTICATION_PORT)?, port("acct-port", ACCOUNTING_PORT)?],
+            ),
+        };
+        self.daemon.radius_servers.push(RadiusServer {
+            origin: self.origin.clone(),
+            address: parse(host).or(Err(NO_ADDRESS))?,
+            secret: if key == "server" { secret } else { rest }.to_owned(),
+            authentication_port: ports[0],
+            accounting_port: ports[1],
+            is_backup: options.split(',').any(|option| option.trim() == "backup"),
+        });
+        Ok(())
+    }
+
+    fn coa(&mut self) -> &mut Coa {
+        self.daemon.coa.get_or_insert_with(|| Coa { origin: self.origin.clone(), ..Coa::default() })
+    }
+
+    fn radius(&mut self, key: &str, value: &str) -> Result<(), Reason> {
+        match key {
+            "server" | "auth-server" | "acct-server" => self.radius_server(key, value)?,
+            "dae-server" => {
+                let (listen, secret) = value.split_once(',').ok_or("has no secret")?;
+                self.coa().secret =
+                    secret.split(",bind-device=").next().unwrap_or_default().to_owned();
+                if let Some((_, port)) = listen.rsplit_once(':') {
+                    self.site.set_number(&self.origin, &["radius", "coa", "port"], port)?;
+                }
+            }
+            "dm_coa_secret" => self.coa().secret = value.to_owned(),
+            "dae-allowed" => {
+                let host = |text: &str| parse::<IpAddr>(text.trim().trim_end_matches("/32"));
+                let hosts: Result<_, _> = value.split(',').map(host).collect();
+                self.coa().senders = hosts.or(Err(
+                    "CoA clients are single addresses: the RADIUS servers are taken instead",
+                ))?;
+            }
+            "nas-identifier" => self.site.set(&self.origin, &["radius", "nas_identifier"], value),
+            "nas-ip-address" | "bind" => return Err(OLD_ADDRESS),
+            "gw-ip-address" => self.daemon.gateway = self.daemon.gateway.or(Some(parse(value)?)),
+            "acct-interim-interval" => {
+                self.site.set_number(&self.origin, &["radius", "accounting", "interim_s"], value)?
+            }
+            "timeout" => self.site.set_number(
+                &self.origin,
+                &["radius", "authentication", "timeout_s"],
+                value,
+            )?,
+            "max-try" => {
+                self.site.set_number(&self.origin, &["radius", "authentication", "tries"], value)?
+            }
+            "sid-in-auth" => self.site.set(
+                &self.origin,
+                &["radius", "formats", "session_id_in_request"],
+                is_on(value),
+            ),
+            _ => return Err(UNSUPPORTED),
+        }
+        Ok(())
+    }
+
+    fn chap_secrets(&mut self, key: &str, value: &str) -> Result<(), Reason> {
+        match key {
+            "gw-ip-address" => {
+                let network =
+                    parse::<Ipv4Net>(value).ok().filter(|_| self.modules.contains("ipoe"));
+                self.daemon.networks.extend(network.map(|network| (self.origin.clone(), network)));
+                let address = parse(value.split('/').next().unwrap_or_default())?;
+                self.daemon.gateway.get_or_insert(address);
+                Ok(())
+            }
+            "chap-secrets" => Err("import that file with `bngctl subscriber import`"),
+            "encrypted" if is_on(value) => Err("hashed secrets cannot be imported"),
+            _ => Err(UNSUPPORTED),
+        }
+    }
+
+    fn ip_pool(&mut self, key: &str, value: &str) -> Result<(), Reason> {
+        match key {
+            "gw-ip-address" => self.daemon.gateway = Some(parse(value)?),
+            "attr" if ["Framed-Pool", "Cisco-AVPair"].contains(&value) => {}
+            "attr" | "vendor" => return Err("map the attribute to `pool` in `radius.attributes`"),
+            "" | "tunnel" => {
+                let mut parts = value.split(',').map(str::trim);
+                let addresses = range(parts.next().unwrap_or_default())?;
+                let name =
+                    option(value, "name").or(parts.next().filter(|name| !name.contains('=')));
+                let pool = self.daemon.pool(&self.origin, name.unwrap_or_default());
+                pool.ranges.push(addresses);
+                pool.next = option(value, "next").map(str::to_owned).or(pool.next.take());
+            }
+            _ => return Err(UNSUPPORTED),
+        }
+        Ok(())
+    }
+
+    fn ipv6_pool(&mut self, key: &str, value: &str) -> Result<(), Reason> {
+        if !["", "delegate"].contains(&key) {
+            return Err(UNSUPPORTED);
+        }
+        let mut parts = value.split(',');
+        let (network, len) = parts.next().zip(parts.next()).ok_or(INVALID)?;
+        let (origin, is_delegated) = (self.origin.clone(), key == "delegate");
+        let prefixes =
+            Prefixes { origin, network: parse(network)?, len: parse(len)?, is_delegated };
+        self.daemon.prefixes.push((option(value, "name").unwrap_or_default().to_owned(), prefixes));
+        Ok(())
+    }
+
+    fn shaper(&mut self, key: &str, value: &str) -> Result<(), Reason> {
+        let (origin, shaper) = (self.origin.clone(), &mut self.daemon.shaper);
+        match key {
+            "rate-limit" => {
+                let (down, up) = value.split_once('/').unwrap_or((value, value));
+                let bps = |kbit| parse::<u32>(kbit).map(|kbit| u64::from(kbit) * 1000);
+                self.daemon.rate = Some(Rate { down_bps: bps(down)?, up_bps: bps(up)? });
+            }
+            "attr" | "attr-down" | "attr-up" | "vendor" | "rate-multiplier"
+                if !self.daemon.has_radius =>
+            {
+                return Err("applies only to RADIUS, whose module is not loaded");
+            }
+            "attr" => shaper.attributes.push((origin, AttributeMeaning::RateDownUp, parse(value)?)),
+            "attr-down" => {
+                shaper.attributes.push((origin, AttributeMeaning::RateDown, parse(value)?))
+            }
+            "attr-up" => shaper.attributes.push((origin, AttributeMeaning::RateUp, parse(value)?)),
+            "vendor" => shaper.vendor = parse(value)?,
+            "rate-multiplier" => shaper.multiplier = Some((origin, parse(value)?)),
+            "time-range" => return Err("use a plan's `schedules`"),
+            _ => return Err("the shaper is chosen in bngd.toml, and bursts belong to plans"),
+        }
+        Ok(())
+    }
+
+    fn line(&mut self, &Line { number, section, text }: &Line<'_>) -> Result<(), Reason> {
+        // Ranges and addresses stand alone, and may have options of their own.
+        let pair = text.split_once('=').filter(|(key, _)| !key.contains(','));
+        let (key, value) =
+            pair.map_or(("", text), |(key, value)| (key.trim_end(), value.trim_start()));
+        self.origin = Origin { line: number, setting: format!("[{}]", keyword(section)) };
+        if text.starts_with("$include") {
+            return Err("includes another file: put that file's text in its place");
+        }
+        if TUNNELS.contains(&section) {
+            self.daemon.tunnel_pools.extend((key == "ip-pool").then(|| value.to_owned()));
+            return Err(TUNNEL);
+        }
+        if MODULES.iter().any(|(name, module)| *name == section && !self.modules.contains(module)) {
+            return Err("its module is not loaded");
+        }
+        if OTHER_SECTIONS.contains(&section) || key == "verbose" {
+            return Err(OTHER_SUBJECT);
+        }
+        let name = if section == "modules" { text } else { key };
+        self.origin.setting =
+            format!("[{}] {}", keyword(section), keyword(name)).trim_end().to_owned();
+        match (section, key) {
+            ("modules", _) => self.module(text),
+            ("ppp" | "common", _) => self.ppp(key, value),
+            ("pppoe", _) => self.pppoe(key, value),
+            ("l2tp", _) => self.l2tp(key, value),
+            ("client-ip-range", _) => self.client_ip_range(text),
+            ("ipoe", _) => self.ipoe(key, value),
+            ("radius", _) => self.radius(key, value),
+            ("chap-secrets", _) => self.chap_secrets(key, value),
+            ("ip-pool", _) => self.ip_pool(key, value),
+            ("ipv6-pool", _) => self.ipv6_pool(key, value),
+            ("shaper", _) => self.shaper(key, value),
+            ("dns", "dns1" | "dns2") | ("ipv6-dns", "" | "dns") => self.daemon.add_dns(value),
+            ("auth", "noauth" | "any-login") if is_on(value) => {
+                self.daemon.is_open |= key == "noauth";
+                Err("PPPoE always needs a known user")
+            }
+            ("connlimit", _) => Err("the limits are `pppoe.calls` and `policing`"),
+            ("pppd-compat", _) => Err(SCRIPT),
+            _ => Err(UNSUPPORTED),
+        }
+    }
+}
+
+pub(super) fn read(text: &str, site: &mut Site) -> Result<(), ApiError> {
+    site.count(lines(text).count())?;
+    let modules = lines(text).filter(|line| line.section == "modules").map(|line| line.text);
+    let modules = BTreeSet::from_iter(modules);
+    let mut daemon = Daemon {
+        has_radius: modules.contains("radius"),
+        has_local_users: modules.contains("chap-secrets"),
+        ..Daemon::default()
+    };
+    for (module, service) in
+        [("pppoe", ServiceName::Pppoe), ("l2tp", ServiceName::Pppoe), ("ipoe", ServiceName::Dhcp)]
+    {
+        daemon.servers.extend(modules.contains(module).then(|| (service, Server::default())));
+    }
+    if modules.contains("l2tp") {
+        daemon.lns.insert(Lns::default()).own_pool = modules.contains("pppoe").then(String::new);
+    }
+    if daemon.has_local_users {
+        site.note("The customers are in chap-secrets. After the commit, import that with `bngctl subscriber import`.");
+    }
+    let mut reader = Reader { site, daemon, modules, origin: Origin::default() };
+    for line in lines(text) {
+        let result = reader.line(&line);
+        reader.site.or_skip(&reader.origin, result);
+    }
+    if let Some(mut lns) = reader.daemon.lns.take() {
+        lns.own_pool.take_if(|pool| reader.daemon.uses(ServiceName::Pppoe, pool));
+        reader.daemon.lns = Some(lns);
+    }
+    reader.daemon.finish(reader.site);
+    Ok(())
+}

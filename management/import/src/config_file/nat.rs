@@ -1,0 +1,243 @@
+//! Source NAT: a rule with public addresses becomes the CGNAT of its pools, and a masquerade rule stays one, unless the
+//! group has CGNAT on its core address.
+
+use super::pools::{Pool, merged, private_block, range, whole};
+use super::site::{Origin, Reason, Site, parse};
+use api::types::config::{NatConfig, PoolConfig};
+use ipnet::Ipv4Subnets;
+use model::Ipv4Range;
+use serde_json::json;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The lowest port that CGNAT assigns. A block starts at a multiple of its size.
+const FIRST_PORT: u64 = 1024;
+/// Block sizes for a file that has none, largest first.
+const BLOCK_SIZES: [u16; 4] = [2048, 1024, 512, 256];
+
+pub(super) const CONDITION: Reason = "has a condition other than its source addresses";
+
+/// The effect of a rule on a source address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Translation {
+    To(Ipv4Range),
+    Masquerade,
+    /// The address stays as it is.
+    Exempt,
+}
+
+/// A source NAT rule of the file.
+#[derive(Clone, Debug)]
+pub(super) struct SourceNat {
+    /// Its lines; at least one.
+    pub(super) origins: Vec<Origin>,
+    /// The addresses that it translates. If empty, all private ones.
+    pub(super) sources: Vec<Ipv4Range>,
+    /// The outgoing interface; all if `None`.
+    pub(super) interface: Option<String>,
+    pub(super) translation: Translation,
+    /// The number of ports for one subscriber.
+    pub(super) ports: Option<u16>,
+}
+
+impl SourceNat {
+    fn public(&self) -> Option<Ipv4Range> {
+        match self.translation {
+            Translation::To(range) => Some(range),
+            Translation::Masquerade | Translation::Exempt => None,
+        }
+    }
+
+    /// Orders rules by how likely their interface is the uplink, most likely first.
+    fn rank(&self) -> u8 {
+        match self.translation {
+            Translation::To(range) if private_block(range.first).is_none() => 0,
+            Translation::Masquerade => 1,
+            Translation::To(_) => 2,
+            Translation::Exempt => 3,
+        }
+    }
+
+    fn covers(&self, pool: &Pool) -> bool {
+        let is_covered = |range: &Ipv4Range| {
+            self.sources
+                .iter()
+                .any(|source| source.first <= range.first && range.last <= source.last)
+        };
+        match self.sources.len() {
+            0 => pool.private_block().is_some(),
+            _ => pool.ranges.iter().all(is_covered),
+        }
+    }
+
+    /// Whether it gives port blocks to a part of the pool.
+    fn has_blocks_for(&self, pool: &Pool) -> bool {
+        let touches = |source: &Ipv4Range| pool.ranges.iter().any(|range| range.overlaps(*source));
+        self.ports.is_some() && self.public().is_some() && self.sources.iter().any(touches)
+    }
+}
+
+/// Returns the positions of the rules that translate a pool: those with port blocks, or else one for all of it.
+fn rules_for(site: &mut Site, pool: &Pool, rules: &[SourceNat]) -> Vec<usize> {
+    let (mut first_by_interface, mut blocks) = (BTreeMap::new(), Vec::new());
+    for (at, rule) in rules.iter().enumerate() {
+        if !first_by_interface.contains_key(&rule.interface) && rule.has_blocks_for(pool) {
+            blocks.push(at);
+        } else if rule.covers(pool) {
+            first_by_interface.entry(&rule.interface).or_insert(at);
+            if rule.interface.is_none() {
+                break;
+            }
+        }
+    }
+    if !blocks.is_empty() {
+        return blocks;
+    }
+    let best = first_by_interface.values().copied().min_by_key(|at| (rules[*at].rank(), *at));
+    if let Some(best) = best.filter(|_| first_by_interface.len() > 1) {
+        let line = rules[best].origins[0].line;
+        site.note(format!("NAT differs by outgoing interface. Check that the rule in line {line} is the one for the Internet."));
+    }
+    Vec::from_iter(best)
+}
+
+/// Adds a rule for each network of the file's rule that has a part of the pool. Those must spare the `exempt` addresses.
+fn masquerade(site: &mut Site, pool: &Pool, rule: &SourceNat, exempt: &[Ipv4Range]) {
+    let touches =
+        |addresses: &Ipv4Range| pool.ranges.iter().any(|range| range.overlaps(*addresses));
+    let block = pool.private_block().filter(|_| rule.sources.is_empty()).map(whole);
+    let mut sources = Vec::from_iter(rule.sources.iter().copied().chain(block).filter(touches));
+    if sources.iter().any(|source| exempt.iter().any(|range| range.overlaps(*source))) {
+        sources.clone_from(&pool.ranges);
+    }
+    let networks = sources.iter().flat_map(|source| Ipv4Subnets::new(source.first, source.last, 0));
+    for network in networks.filter(|network| touches(&whole(*network))).map(|net| net.to_string()) {
+        let name = format!("import-{}", network.replace(['.', '/'], "-"));
+        let ours = json!({ "nat_type": "masquerade", "src_addr": network });
+        site.set(&rule.origins[0], &["firewall", "nat", &name], ours);
+    }
+    site.note(
+        "Masqueraded connections cost more CPU, break at a failover and cannot be traced to a subscriber. \
+         With public addresses of its own, a pool's `nat` has none of these limits.",
+    );
+}
+
+/// The CGNAT of one pool.
+struct Cgnat<'a> {
+    pool: &'a Pool,
+    rule: &'a SourceNat,
+    public: Ipv4Range,
+}
+
+/// Adds CGNAT to pools. Those that share a public range need one block size.
+fn add_cgnat(site: &mut Site, all: &[Cgnat<'_>]) {
+    for Cgnat { pool, rule, public } in all {
+        let sharing = || all.iter().filter(|other| other.public == *public);
+        let addresses: u64 = sharing().map(|other| other.pool.size()).sum();
+        let blocks = |size: u16| {
+            let size = u64::from(size.max(1));
+            public.count() * (65_536 / size).saturating_sub(FIRST_PORT.div_ceil(size))
+        };
+        let fitting = BLOCK_SIZES.into_iter().find(|size| blocks(*size) >= addresses);
+        let given = sharing().find_map(|other| other.rule.ports);
+        let smallest = BLOCK_SIZES[BLOCK_SIZES.len() - 1];
+        let wanted = given.or(fitting).unwrap_or(smallest);
+        // The old gateway's blocks need not start at a multiple of their size, and subscribers may have shared one.
+        let smaller = (smallest..wanted).step_by(16).rev();
+        let mut sizes = std::iter::once(wanted).chain(smaller);
+        let ports_per_block = sizes.find(|size| blocks(*size) >= addresses).unwrap_or(wanted);
+        if ports_per_block != wanted {
+            site.note(format!(
+                "The blocks on {public} have {ports_per_block} ports instead of {wanted}, so that each subscriber gets one."
+            ));
+        }
+        let ours = NatConfig::new(public.to_string(), ports_per_block);
+        site.set(&rule.origins[0], &["pools", &pool.name, "nat"], ours);
+        let blocks = blocks(ports_per_block);
+        let shortage = match blocks < addresses {
+            true => format!(" They have port blocks for only {blocks} of {addresses} subscribers."),
+            false => String::new(),
+        };
+        site.note(format!(
+            "Route the CGNAT addresses {public} to the group's core address. No host may keep one.{shortage}"
+        ));
+    }
+}
+
+/// Adds the file's source NAT for these pools. Returns the names of those that are masqueraded.
+///
+/// `shared` is the group's CGNAT on its core address. Masquerading would take its ports, so such pools get it too. The
+/// `existing` pools that the file does not replace stay untranslated.
+pub(super) fn add<'a>(
+    site: &mut Site,
+    pools: &'a [Pool],
+    shared: Option<&NatConfig>,
+    existing: &BTreeMap<String, PoolConfig>,
+) -> Vec<&'a str> {
+    let mut rules = std::mem::take(&mut site.nat);
+    for rule in &mut rules {
+        rule.sources = merged(std::mem::take(&mut rule.sources));
+    }
+    let (mut used, mut cgnat) = (BTreeSet::<usize>::new(), Vec::new());
+    let kept = existing.iter().filter(|(name, _)| !site.has(&["pools", name]));
+    let ranges = kept.flat_map(|(_, pool)| pool.extra_ranges.iter().chain([&pool.range]));
+    let mut exempt = Vec::from_iter(ranges.filter_map(|text| range(text).ok()));
+    let mut masqueraded = Vec::new();
+    for pool in pools {
+        let mut own = rules_for(site, pool, &rules);
+        let Some(rule) = own.first().map(|first| &rules[*first]) else { continue };
+        match rule.translation {
+            Translation::Exempt => exempt.extend(&pool.ranges),
+            Translation::Masquerade => match shared {
+                Some(nat) => {
+                    site.set(&rule.origins[0], &["pools", &pool.name, "nat"], nat);
+                    site.note(capacity_note(nat));
+                }
+                None => masqueraded.push((pool, rule)),
+            },
+            Translation::To(first) => {
+                let ranges = merged(own.iter().filter_map(|at| rules[*at].public()).collect());
+                let public = ranges.into_iter().max_by_key(|range| range.count()).unwrap_or(first);
+                own.retain(|at| rules[*at].public().is_some_and(|range| range.overlaps(public)));
+                cgnat.push(Cgnat { pool, rule, public });
+            }
+        }
+        used.extend(own);
+    }
+    masqueraded.iter().for_each(|(pool, rule)| masquerade(site, pool, rule, &exempt));
+    add_cgnat(site, &cgnat);
+    let unused = rules.iter().enumerate().filter(|(at, _)| !used.contains(at));
+    for origin in unused.flat_map(|(_, rule)| &rule.origins) {
+        site.skip(
+            origin,
+            "covers no whole pool that is taken, or another rule is taken for that pool",
+        );
+    }
+    masqueraded.into_iter().map(|(pool, _)| &*pool.name).collect()
+}
+
+/// Returns the number of ports in a range such as `2000-3999`, if that is one subscriber's block.
+pub(super) fn block_size(ports: &str) -> Option<u16> {
+    let (first, last) = ports.split_once('-')?;
+    let count = last.parse::<u16>().ok()?.checked_sub(first.parse().ok()?)?;
+    (count < 32_768).then(|| count + 1)
+}
+
+/// Parses an address, a range or a whole network.
+pub(super) fn addresses(text: &str) -> Result<Ipv4Range, Reason> {
+    parse(text).map(whole).or_else(|_| range(text))
+}
+
+/// Says how many sessions CGNAT on one address can serve.
+fn capacity_note(nat: &NatConfig) -> String {
+    let NatConfig { public, ports_per_block, extra_blocks, last_port } = nat.clone();
+    let blocks = model::NatPool {
+        public: std::net::Ipv4Addr::UNSPECIFIED.into(),
+        ports_per_block,
+        extra_blocks,
+        last_port,
+    };
+    format!(
+        "Masquerading becomes CGNAT on {public}, which has room for only {} sessions. For more, give `nat.public` of all its pools a larger range.",
+        blocks.blocks_per_address()
+    )
+}

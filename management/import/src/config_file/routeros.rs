@@ -1,0 +1,383 @@
+//! Reads a RouterOS export.
+
+mod dhcp;
+mod firewall;
+mod nat;
+mod pppoe;
+mod radius;
+
+use super::pools::{POOLS_MAX, Pool, Prefixes, range};
+use super::site::{
+    DISABLED, FIREWALL, INVALID, OTHER_SUBJECT, Origin, PORT, ROUTING, Reason, Site, TUNNEL,
+    UNSUPPORTED, keyword, parse,
+};
+use crate::syntax::routeros::{
+    FILTER, Item, LEASES, LISTS, PPPOE_SERVERS, PROFILES, Properties, RAW, SECRETS, commands,
+};
+use api::ApiError;
+use api::types::config::ServiceName;
+use encoding_rs::Encoding;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+const POOLS: &str = "ip pool";
+const IPV6_POOLS: &str = "ipv6 pool";
+const VLANS: &str = "interface vlan";
+const ADDRESSES: &str = "ip address";
+const DNS: &str = "ip dns";
+const AAA: &str = "ppp aaa";
+const DHCP_SERVERS: &str = "ip dhcp-server";
+const DHCP_NETWORKS: &str = "ip dhcp-server network";
+const DHCPV6_SERVERS: &str = "ipv6 dhcp-server";
+const RADIUS: &str = "radius";
+const INCOMING: &str = "radius incoming";
+const NAT: &str = "ip firewall nat";
+const HOTSPOTS: &str = "ip hotspot";
+const TUNNELS: [&str; 4] = [
+    "interface l2tp-server server",
+    "interface pptp-server server",
+    "interface sstp-server server",
+    "interface ovpn-server server",
+];
+const MENUS: [&str; 18] = [
+    LISTS,
+    HOTSPOTS,
+    RAW,
+    POOLS,
+    IPV6_POOLS,
+    VLANS,
+    ADDRESSES,
+    DNS,
+    AAA,
+    DHCP_SERVERS,
+    DHCP_NETWORKS,
+    DHCPV6_SERVERS,
+    RADIUS,
+    INCOMING,
+    NAT,
+    FILTER,
+    PROFILES,
+    PPPOE_SERVERS,
+];
+const NO_HOTSPOT: Reason = "there is no hotspot login";
+/// Values that ask for nothing. A verbose export has many.
+const NEUTRAL: [&str; 6] = ["no", "none", "default", "auto", "0", "0s"];
+
+pub(super) fn is_export(text: &str) -> bool {
+    let has_heading =
+        text.lines().take(20).any(|line| line.starts_with('#') && line.contains("by RouterOS"));
+    has_heading || commands(text).any(|command| MENUS.contains(&&*command.menu))
+}
+
+/// An enabled item. Its properties are removed as they are converted.
+#[derive(Clone, Default)]
+struct Entry {
+    origin: Origin,
+    values: Properties,
+    /// Whether it has `disabled=no`.
+    says_enabled: bool,
+}
+
+impl Entry {
+    fn get(&self, property: &str) -> Option<&str> {
+        self.values.get(property).map(String::as_str)
+    }
+
+    /// Removes a property, and returns it with its origin.
+    fn take(&mut self, property: &str) -> Option<(Origin, String)> {
+        let value = self.values.remove(property)?;
+        Some((self.origin_of(property), value))
+    }
+
+    fn text(&mut self, property: &str) -> Option<String> {
+        self.values.remove(property)
+    }
+
+    fn origin_of(&self, property: &str) -> Origin {
+        self.origin.below(property)
+    }
+
+    /// Removes and converts a property. If that fails, it is listed.
+    fn convert<T>(
+        &mut self,
+        site: &mut Site,
+        property: &str,
+        convert: impl FnOnce(&str) -> Result<T, Reason>,
+    ) -> Option<T> {
+        let (origin, value) = self.take(property)?;
+        site.or_skip(&origin, convert(&value))
+    }
+
+    /// Lists the properties that are left.
+    fn skip_rest(&self, site: &mut Site) {
+        for (property, _) in self.values.iter().filter(|(_, value)| !NEUTRAL.contains(&&***value)) {
+            let reason = if property.ends_with("script") || property.starts_with("on-") {
+                super::site::SCRIPT
+            } else if property.ends_with("-filter") {
+                FIREWALL
+            } else {
+                UNSUPPORTED
+            };
+            site.skip(&self.origin_of(property), reason);
+        }
+    }
+}
+
+/// Parses a time such as `1d2h`, `10m`, `3d00:10:00` or `600`.
+fn seconds(text: &str) -> Result<u32, Reason> {
+    let (mut total, mut rest) = (0_u32, text);
+    let units =
+        [('w', 604_800), ('d', 86_400), ('h', 3600), ('m', 60), (':', 3600), (':', 60), ('s', 1)];
+    for (unit, factor) in units {
+        if let Some((number, tail)) = rest.split_once(unit) {
+            (total, rest) =
+                (total.saturating_add(parse::<u32>(number)?.saturating_mul(factor)), tail);
+        }
+    }
+    match (rest, text.ends_with("ms")) {
+        (_, true) => Err(INVALID),
+        ("", _) => Ok(total),
+        _ => Ok(total.saturating_add(parse(rest)?)),
+    }
+}
+
+fn servers(text: &str) -> Result<Vec<IpAddr>, Reason> {
+    text.split(',').take(8).map(super::pools::dns_server).collect()
+}
+
+/// The items of an export that the conversion needs.
+#[derive(Default)]
+struct Router {
+    menus: BTreeMap<&'static str, Vec<Entry>>,
+    /// By name. A pool is removed when a server or profile uses it.
+    pools: BTreeMap<String, Entry>,
+    ipv6_pools: BTreeMap<String, Entry>,
+    /// The parent and ID of each VLAN interface.
+    vlans: BTreeMap<String, (String, u16)>,
+    /// The router's own DNS servers, which subscribers get by default.
+    dns: Vec<IpAddr>,
+    /// The name of each built-in profile that has been renamed.
+    renamed: BTreeMap<String, String>,
+    /// The default profiles of the other PPP servers.
+    tunnel_profiles: BTreeSet<String>,
+    /// The address lists whose members the firewall may block, each with whether it does so outright.
+    blocked_lists: BTreeMap<String, bool>,
+    blocks: firewall::Blocks,
+}
+
+impl Router {
+    fn take(&mut self, menu: &str) -> Vec<Entry> {
+        self.menus.remove(menu).unwrap_or_default()
+    }
+
+    /// Removes the servers of a menu, and returns the enabled ones. Where an export names those, the others are disabled.
+    fn take_servers(&mut self, site: &mut Site, menu: &str) -> Vec<Entry> {
+        let mut servers = self.take(menu);
+        if servers.iter().any(|server| server.says_enabled) {
+            let disabled = servers.extract_if(.., |server| !server.says_enabled);
+            disabled.for_each(|server| site.skip(&server.origin, DISABLED));
+        }
+        servers
+    }
+
+    /// Removes the items of a menu that has settings instead of a list.
+    fn take_settings(&mut self, menu: &str) -> Entry {
+        let merge = |mut all: Entry, entry: Entry| {
+            all.values.extend(entry.values);
+            all
+        };
+        self.take(menu).into_iter().reduce(merge).unwrap_or_default()
+    }
+
+    fn add(&mut self, site: &mut Site, origin: Origin, item: Item) -> Result<(), ApiError> {
+        let built_in = item.built_in_profile().filter(|_| item.menu == PROFILES).map(str::to_owned);
+        let says_enabled = item.values.get("disabled").is_some_and(|disabled| disabled == "no");
+        let mut entry = Entry { origin, values: item.values, says_enabled };
+        entry.values.retain(|property, value| {
+            !value.is_empty() && property != "comment" && property != "default"
+        });
+        if entry.text("disabled").is_some_and(|disabled| disabled == "yes") {
+            site.skip(&entry.origin, DISABLED);
+            return Ok(());
+        }
+        match item.menu {
+            LISTS => {
+                firewall::read_member(self, &entry);
+                site.skip(&entry.origin, FIREWALL);
+            }
+            FILTER | RAW => {
+                let is_kept = firewall::read(self, &entry).is_some();
+                site.count(usize::from(is_kept))?;
+                site.skip(&entry.origin, FIREWALL);
+            }
+            menu if TUNNELS.contains(&menu) => {
+                site.count(1)?;
+                self.tunnel_profiles.extend(entry.text("default-profile"));
+                site.skip(&entry.origin, TUNNEL);
+            }
+            menu if item.target.is_some() && ![PROFILES, DNS, AAA, INCOMING].contains(&menu) => {
+                site.skip(&entry.origin, "changes an earlier item: import the router's own export");
+            }
+            menu => {
+                if let Some(built_in) = built_in {
+                    let name =
+                        entry.values.entry("name".to_owned()).or_insert_with(|| built_in.clone());
+                    self.renamed.insert(built_in, name.clone());
+                }
+                site.count(entry.values.len() + 1)?;
+                self.menus.entry(menu).or_default().push(entry);
+            }
+        }
+        Ok(())
+    }
+
+    /// Moves the items that others refer to by name into their maps.
+    fn index(&mut self, site: &mut Site) {
+        let by_name = |mut entry: Entry| Some((entry.text("name")?, entry));
+        self.pools = self.take(POOLS).into_iter().filter_map(by_name).collect();
+        self.ipv6_pools = self.take(IPV6_POOLS).into_iter().filter_map(by_name).collect();
+        for (name, mut vlan) in self.take(VLANS).into_iter().filter_map(by_name) {
+            let id = vlan.get("vlan-id").and_then(|id| id.parse().ok());
+            self.vlans.extend(vlan.text("interface").zip(id).map(|parent| (name, parent)));
+            site.skip(&vlan.origin, PORT);
+        }
+        let mut dns = self.take_settings(DNS);
+        self.dns = dns.convert(site, "servers", servers).unwrap_or_default();
+        dns.skip_rest(site);
+    }
+
+    /// Returns the outer VLAN of an interface.
+    fn outer_vlan(&self, interface: &str) -> Option<u16> {
+        let chain =
+            std::iter::successors(self.vlans.get(interface), |(parent, _)| self.vlans.get(parent));
+        chain.take(2).last().map(|(_, id)| *id)
+    }
+
+    /// Removes a pool and those that continue it, and returns them for a service.
+    fn take_pools(&mut self, site: &mut Site, name: &str, service: ServiceName) -> Vec<Pool> {
+        let (mut pools, mut next) = (Vec::new(), Some(name.to_owned()));
+        while let Some((name, mut entry)) =
+            next.take().and_then(|name| self.pools.remove_entry(&name))
+        {
+            let ranges = entry.convert(site, "ranges", |text| text.split(',').map(range).collect());
+            next = entry.text("next-pool").filter(|name| name != "none");
+            entry.skip_rest(site);
+            let pool = Pool::new(&entry.origin, &name, service);
+            pools.push(Pool { ranges: ranges.unwrap_or_default(), next: next.clone(), ..pool });
+        }
+        pools
+    }
+
+    /// Removes an IPv6 pool, and returns its prefixes.
+    fn take_prefixes(&mut self, name: &str, is_delegated: bool) -> Result<Prefixes, Reason> {
+        let entry = self
+            .ipv6_pools
+            .remove(name)
+            .ok_or("its IPv6 pool is missing, or belongs to another pool")?;
+        let value = |property| entry.get(property).unwrap_or_default();
+        let (network, len) = (parse(value("prefix"))?, parse(value("prefix-length"))?);
+        Ok(Prefixes { origin: entry.origin.clone(), network, len, is_delegated })
+    }
+}
+
+/// Makes the pool of this name the default in a VLAN, or everywhere.
+fn make_default(pools: &mut [Pool], name: &str, vlan: Option<u16>) {
+    let Some(pool) = pools.iter_mut().take(POOLS_MAX).find(|pool| pool.name == name) else {
+        return;
+    };
+    match vlan {
+        Some(_) if pool.is_default && pool.vlans.is_empty() => {}
+        Some(vlan) => pool.vlans.extend([vlan]),
+        None => pool.vlans.clear(),
+    }
+    pool.is_default = true;
+}
+
+/// Returns why the commands of a menu are not taken.
+fn reason(menu: &str) -> Reason {
+    match *Vec::from_iter(menu.split(' ').take(3)) {
+        [_, "firewall", ..] => FIREWALL,
+        ["routing" | "mpls", ..] | [_, "route" | "vrf", ..] => ROUTING,
+        ["interface", ..] => PORT,
+        ["queue", ..] => {
+            "queues are not converted, so they limit nobody: use plans and shared limits"
+        }
+        [_, "hotspot", ..] => NO_HOTSPOT,
+        ["user-manager", ..] | ["tool", "user-manager", ..] => {
+            "keep it as a RADIUS server, or import its users as CSV"
+        }
+        ["ip" | "ipv6", "dhcp-server" | "dhcp-relay" | "nd", ..] | ["ppp", ..] => UNSUPPORTED,
+        _ => OTHER_SUBJECT,
+    }
+}
+
+fn add_customer(site: &mut Site, values: &Properties) {
+    if values.get("service").is_none_or(|service| ["any", "pppoe"].contains(&&**service)) {
+        site.customers += 1;
+        let address = values.get("remote-address").or(values.get("address"));
+        site.fixed.extend(address.and_then(|address| address.parse::<std::net::Ipv4Addr>().ok()));
+    }
+}
+
+pub(super) fn read(
+    text: &str,
+    encoding: Option<&'static Encoding>,
+    site: &mut Site,
+) -> Result<(), ApiError> {
+    let (mut router, menus) = (Router::default(), [&MENUS[..], &TUNNELS].concat());
+    for command in commands(text) {
+        if [SECRETS, LEASES].contains(&&*command.menu) {
+            // The customer import reports what it cannot read.
+            let item =
+                command.item(&[SECRETS, LEASES], encoding.or(Some(encoding_rs::WINDOWS_1252)));
+            item.and_then(Result::ok).iter().for_each(|item| add_customer(site, &item.values));
+            continue;
+        }
+        // After an unknown verb, the path continues with the command's arguments.
+        let names = command.menu.split(' ').take(3).take_while(|word| keyword(word) == *word);
+        let origin =
+            Origin { line: command.line, setting: format!("/{}", Vec::from_iter(names).join(" ")) };
+        // The comments in an address list are not taken, so any code page will do.
+        let guessed = (*command.menu == *LISTS).then_some(encoding_rs::WINDOWS_1252);
+        match command.item(&menus, encoding.or(guessed)) {
+            Some(item) => router.add(site, origin, item?)?,
+            None if menus.contains(&&*command.menu) => site.skip(&origin, "sets nothing"),
+            None => site.skip(&origin, reason(&command.menu)),
+        }
+    }
+    router.index(site);
+    firewall::finish(&mut router, site);
+    pppoe::read(&mut router, site);
+    let dhcp_uses_radius = dhcp::read(&mut router, site);
+    radius::read(&mut router, site, dhcp_uses_radius);
+    nat::read(router.take(NAT), text, encoding, site)?;
+    for pool in router.pools.values().chain(router.ipv6_pools.values()) {
+        site.skip(
+            &pool.origin,
+            "no server or profile that is taken uses it. If RADIUS names it, add it under `pools`",
+        );
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_parse_in_the_notations_of_versions_6_and_7() {
+        let rows = [
+            ("10m", 600),
+            ("1d10m", 87_000),
+            ("3d00:10:05", 259_805),
+            ("1w2h3s", 612_003),
+            ("90", 90),
+        ];
+        for (text, want) in rows {
+            assert_eq!(seconds(text), Ok(want), "{text}");
+        }
+        for text in ["300ms", "soon", "m"] {
+            assert_eq!(seconds(text), Err(INVALID), "{text}");
+        }
+    }
+}

@@ -1,0 +1,72 @@
+//! RouterOS's source NAT.
+
+use super::super::nat::{CONDITION, SourceNat, Translation, addresses, block_size};
+use super::super::site::{Reason, Site};
+use super::{Entry, NEUTRAL};
+use crate::syntax::routeros::{LISTS, items};
+use api::ApiError;
+use encoding_rs::Encoding;
+use model::Ipv4Range;
+use std::collections::BTreeMap;
+
+/// Properties that have no effect on the translation.
+const IGNORED: [&str; 4] = ["chain", "log", "log-prefix", "same-not-by-dst"];
+
+fn rule(entry: &mut Entry, lists: &BTreeMap<String, Vec<Ipv4Range>>) -> Result<SourceNat, Reason> {
+    if entry.get("chain") == Some("dstnat") {
+        return Err("only source NAT is converted: see `firewall.nat`");
+    }
+    let public = entry.text("to-addresses").unwrap_or_default();
+    let translation = match entry.text("action").as_deref() {
+        Some("masquerade") => Translation::Masquerade,
+        Some("src-nat" | "netmap" | "same") => Translation::To(addresses(&public)?),
+        Some("accept") | None => Translation::Exempt,
+        Some(_) => return Err("translates nothing by itself"),
+    };
+    let interface = entry.text("out-interface").or(entry.text("out-interface-list"));
+    let sources = match (entry.text("src-address"), entry.text("src-address-list")) {
+        (Some(text), None) => vec![addresses(&text).or(Err(CONDITION))?],
+        (None, Some(list)) => {
+            let listed = lists.get(&list).filter(|ranges| !ranges.is_empty());
+            listed.cloned().ok_or("its address list has no static entries")?
+        }
+        (None, None) if entry.get("chain") == Some("srcnat") => Vec::new(),
+        _ => return Err(CONDITION),
+    };
+    let ports = entry.text("to-ports").and_then(|ports| block_size(&ports));
+    // A block of ports needs one rule for each protocol.
+    let is_harmless = |key: &str, value: &str| {
+        let is_usual =
+            (key == "protocol" && ports.is_some()) || (key, value) == ("ipsec-policy", "out,none");
+        is_usual || IGNORED.contains(&key) || NEUTRAL.contains(&value)
+    };
+    if !entry.values.iter().all(|(key, value)| is_harmless(key, value)) {
+        return Err(CONDITION);
+    }
+    Ok(SourceNat { origins: vec![entry.origin.clone()], sources, interface, translation, ports })
+}
+
+pub(super) fn read(
+    entries: Vec<Entry>,
+    text: &str,
+    encoding: Option<&'static Encoding>,
+    site: &mut Site,
+) -> Result<(), ApiError> {
+    let names = entries.iter().filter_map(|entry| entry.get("src-address-list"));
+    let mut lists = BTreeMap::from_iter(names.map(|name| (name.to_owned(), Vec::new())));
+    for item in items(if lists.is_empty() { "" } else { text }, &[LISTS], encoding) {
+        let values = item?.values;
+        let value = |property: &str| values.get(property).map_or("", String::as_str);
+        if let Some(list) = lists.get_mut(value("list")).filter(|_| value("disabled") != "yes") {
+            site.count(1)?;
+            list.extend(addresses(value("address")).ok());
+        }
+    }
+    for mut entry in entries {
+        if let Some(nat) = site.or_skip(&entry.origin.clone(), rule(&mut entry, &lists)) {
+            site.count(nat.sources.len())?;
+            site.nat.push(nat);
+        }
+    }
+    Ok(())
+}

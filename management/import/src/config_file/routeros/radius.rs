@@ -1,0 +1,105 @@
+//! RouterOS's RADIUS client and its CoA server.
+
+use super::super::radius::{
+    ACCOUNTING_PORT, AUTHENTICATION_PORT, CoaSender, NO_ADDRESS, OLD_ADDRESS, RadiusServer,
+};
+use super::super::site::{Reason, Site, keyword, parse};
+use super::{AAA, Entry, INCOMING, RADIUS, Router, seconds};
+use api::types::config::{DhcpLogin, LoginOrder, ServiceName};
+
+/// Reads a server, if one of these services uses it.
+fn server(site: &mut Site, entry: &mut Entry, services: &[&str]) -> Result<RadiusServer, Reason> {
+    let own = entry.text("service").unwrap_or_default();
+    if !own.split(',').any(|service| services.contains(&service)) {
+        return Err("neither PPPoE nor DHCP uses it");
+    }
+    if entry.text("protocol").is_some_and(|protocol| protocol != "udp") {
+        return Err("RadSec is not supported");
+    }
+    if ["realm", "domain", "called-id"].iter().any(|property| entry.get(property).is_some()) {
+        return Err("servers cannot be chosen by realm, domain or called ID");
+    }
+    let address = parse(&entry.text("address").unwrap_or_default()).or(Err(NO_ADDRESS))?;
+    let secret = entry.text("secret").ok_or("has no secret: use /export show-sensitive")?;
+    let is_backup = entry.text("accounting-backup").is_some_and(|value| value == "yes");
+    let mut port = |property, usual| entry.text(property).map_or(Ok(usual), |port| parse(&port));
+    let authentication_port = port("authentication-port", AUTHENTICATION_PORT)?;
+    let accounting_port = port("accounting-port", ACCOUNTING_PORT)?;
+    entry.convert(site, "src-address", |_| Err::<(), _>(OLD_ADDRESS));
+    entry.skip_rest(site);
+    Ok(RadiusServer {
+        origin: entry.origin.clone(),
+        address,
+        secret,
+        authentication_port: if is_backup { 0 } else { authentication_port },
+        accounting_port,
+        is_backup,
+    })
+}
+
+/// Accepts CoA from the servers, with their secrets.
+fn read_incoming(site: &mut Site, mut incoming: Entry) {
+    if incoming.text("accept").is_none_or(|accept| accept != "yes") {
+        return;
+    }
+    if site.servers.is_empty() {
+        return site.skip(&incoming.origin, "no RADIUS server is taken");
+    }
+    let sender = |server: &RadiusServer| CoaSender {
+        origin: incoming.origin.clone(),
+        address: server.address,
+        secret: server.secret.clone(),
+    };
+    site.senders = site.servers.iter().map(sender).collect();
+    if let Some(port) = incoming.convert(site, "port", parse::<u16>) {
+        site.set(&incoming.origin, &["radius", "coa", "port"], port);
+    }
+    incoming.skip_rest(site);
+}
+
+pub(super) fn read(router: &mut Router, site: &mut Site, dhcp_uses_radius: bool) {
+    let mut aaa = router.take_settings(AAA);
+    let ppp_uses_radius = aaa.text("use-radius").is_some_and(|value| value == "yes")
+        && site.services.contains(&ServiceName::Pppoe);
+    let has_accounting =
+        aaa.text("accounting").is_none_or(|value| value != "no") || dhcp_uses_radius;
+    if let Some(interval_s) =
+        aaa.convert(site, "interim-update", seconds).filter(|seconds| *seconds > 0)
+    {
+        site.set(
+            &aaa.origin_of("interim-update"),
+            &["radius", "accounting", "interim_s"],
+            interval_s,
+        );
+    }
+    aaa.skip_rest(site);
+    let mut services = Vec::new();
+    if ppp_uses_radius {
+        services.push("ppp");
+        site.require(&["radius", "login"], LoginOrder::LocalThenRadius);
+    }
+    if dhcp_uses_radius {
+        services.push("dhcp");
+        site.require(&["radius", "dhcp"], DhcpLogin::Mac);
+        site.require(&["radius", "formats", "dhcp_username"], "{mac:upper}");
+    }
+    if !services.is_empty() {
+        // Billing systems compare it as text.
+        site.require(&["radius", "formats", "calling_station_id"], "{mac:upper}");
+        let lists = Vec::from_iter(router.blocked_lists.keys().take(32).map(|list| keyword(list)));
+        if !lists.is_empty() {
+            site.note(format!(
+                "If RADIUS blocks customers through one of these address lists, make sure that it is in `walled_garden.filters`: {}.",
+                lists.join(", ")
+            ));
+        }
+    }
+    for mut entry in router.take(RADIUS) {
+        let result = server(site, &mut entry, &services);
+        if let Some(server) = site.or_skip(&entry.origin, result) {
+            let accounting_port = if has_accounting { server.accounting_port } else { 0 };
+            site.servers.push(RadiusServer { accounting_port, ..server });
+        }
+    }
+    read_incoming(site, router.take_settings(INCOMING));
+}

@@ -1,0 +1,275 @@
+//! A file's settings in terms that all formats share, and the lines that are left out.
+
+use super::Conversion;
+use super::l2tp::Lns;
+use super::nat::SourceNat;
+use super::pools::Pool;
+use super::radius::{CoaSender, RadiusServer};
+use crate::syntax::file_error;
+use api::ApiError;
+use api::types::config::{GroupConfig, ServiceName, path};
+use api::types::import::{ConvertReport, SkippedSetting};
+use api::types::{Configuration, FieldError};
+use model::Ipv4Range;
+use serde::Serialize;
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+use std::str::FromStr;
+
+/// Maximum number of settings that a reader keeps. Customers do not count.
+const SETTINGS_MAX: usize = 200_000;
+/// Maximum number of differently named settings in a report, and of the lines of one.
+const SKIPPED_MAX: usize = 1000;
+/// Validation reports errors in stages, and at most 100 at a time.
+const VALIDATIONS_MAX: usize = 16;
+const KEYWORD_BYTES_MAX: usize = 40;
+
+/// Why a setting is not taken.
+pub(super) type Reason = &'static str;
+
+pub(super) const UNSUPPORTED: Reason = "has no equivalent";
+pub(super) const INVALID: Reason = "has a value that is not understood";
+pub(super) const DISABLED: Reason = "is disabled";
+pub(super) const PORT: Reason = "access ports are set in bngd.toml, and serve all their VLANs";
+pub(super) const OTHER_SUBJECT: Reason = "is not a setting of subscriber access";
+pub(super) const ROUTING: Reason = "set up routing again, under `routes`, `bgp` and `ospf`";
+pub(super) const FIREWALL: Reason =
+    "rules are not converted, and may no longer block anybody: see `firewall` and `walled_garden`";
+pub(super) const TUNNEL: Reason = "VPN servers are not converted";
+pub(super) const NOT_OPEN: &str = "A DHCP server without a login of its own, beside a server that checks its clients, would give free access on \
+    all ports. It now admits only known customers. To admit every client, set its pool's `vlans` and remove `on_request`.";
+pub(super) const SCRIPT: Reason = "scripts are not run: use webhooks";
+
+/// The place of a setting in the file.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Origin {
+    pub(super) line: u64,
+    /// Its name, without any value.
+    pub(super) setting: String,
+}
+
+impl Origin {
+    /// Returns the origin of one of the setting's members.
+    pub(super) fn below(&self, key: &str) -> Self {
+        Self { line: self.line, setting: format!("{} {}", self.setting, keyword(key)) }
+    }
+}
+
+/// Returns a word of the file if it has the form of a setting's name, and otherwise a placeholder.
+pub(super) fn keyword(word: &str) -> &str {
+    let is_plain = word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
+    if is_plain && word.len() <= KEYWORD_BYTES_MAX { word } else { "…" }
+}
+
+/// Parses the first word of a value. A comment may follow it.
+pub(super) fn parse<T: FromStr>(text: &str) -> Result<T, Reason> {
+    text.split_whitespace().next().and_then(|word| word.parse().ok()).ok_or(INVALID)
+}
+
+#[derive(Default)]
+pub(super) struct Site {
+    pub(super) services: BTreeSet<ServiceName>,
+    pub(super) ac_name: Option<(Origin, String)>,
+    pub(super) pools: Vec<Pool>,
+    pub(super) lns: Option<Lns>,
+    pub(super) nat: Vec<SourceNat>,
+    pub(super) servers: Vec<RadiusServer>,
+    pub(super) senders: Vec<CoaSender>,
+    /// The addresses whose traffic the firewall drops.
+    pub(super) blocked: Vec<Ipv4Range>,
+    pub(super) customers: usize,
+    /// The customers' fixed addresses.
+    pub(super) fixed: BTreeSet<Ipv4Addr>,
+    /// A value without an origin stays even if it is invalid, and then prevents a commit.
+    values: BTreeMap<Vec<String>, (Option<Origin>, Value)>,
+    skipped: BTreeMap<(String, String), SkippedSetting>,
+    notes: Vec<String>,
+    settings: usize,
+}
+
+impl Site {
+    /// Counts settings that a reader keeps in memory.
+    pub(super) fn count(&mut self, settings: usize) -> Result<(), ApiError> {
+        self.settings += settings;
+        if self.settings > SETTINGS_MAX {
+            let why = format!("has more than {SETTINGS_MAX} settings besides its customers");
+            return Err(file_error(why));
+        }
+        Ok(())
+    }
+
+    pub(super) fn skip(&mut self, origin: &Origin, reason: &str) {
+        let mut key = (origin.setting.clone(), reason.to_owned());
+        if self.skipped.len() >= SKIPPED_MAX && !self.skipped.contains_key(&key) {
+            key = ("further settings".to_owned(), "are too many to name".to_owned());
+        }
+        let entry = self.skipped.entry(key).or_insert_with_key(|(setting, reason)| {
+            let (setting, reason) = (setting.clone(), reason.clone());
+            SkippedSetting { setting, reason, lines: Vec::new(), count: 0 }
+        });
+        if entry.lines.last() != Some(&origin.line) {
+            entry.count += 1;
+            entry.lines.extend(Some(origin.line).filter(|_| entry.count <= SKIPPED_MAX));
+        }
+    }
+
+    /// Returns the value, or lists the setting with the reason why there is none.
+    pub(super) fn or_skip<T>(&mut self, origin: &Origin, result: Result<T, Reason>) -> Option<T> {
+        result.map_err(|reason| self.skip(origin, reason)).ok()
+    }
+
+    pub(super) fn note(&mut self, text: impl Into<String>) {
+        let text = text.into();
+        if self.notes.len() < SKIPPED_MAX && !self.notes.contains(&text) {
+            self.notes.push(text);
+        }
+    }
+
+    /// Sets a value, unless an earlier line has set it or a commit would refuse it.
+    pub(super) fn set(&mut self, origin: &Origin, keys: &[&str], value: impl Serialize) {
+        let (keys, value) = (owned(keys), json!(value));
+        match self.values.get(&keys) {
+            Some((_, earlier)) if *earlier == value => {}
+            Some(_) => self.skip(origin, &format!("an earlier line has set {}", path(&keys))),
+            None => {
+                self.values.insert(keys, (Some(origin.clone()), value));
+            }
+        }
+    }
+
+    /// Like [`Self::set`], for a number in the file's text.
+    pub(super) fn set_number(
+        &mut self,
+        origin: &Origin,
+        keys: &[&str],
+        text: &str,
+    ) -> Result<(), Reason> {
+        parse::<u32>(text).map(|number| self.set(origin, keys, number))
+    }
+
+    /// Sets a value that stays even if it is invalid, such as one without which the wrong subscribers would be admitted.
+    pub(super) fn require(&mut self, keys: &[&str], value: impl Serialize) {
+        self.values.insert(owned(keys), (None, json!(value)));
+    }
+
+    pub(super) fn get(&self, keys: &[&str]) -> Option<&Value> {
+        self.values.get(&owned(keys)).map(|(_, value)| value)
+    }
+
+    pub(super) fn has(&self, keys: &[&str]) -> bool {
+        self.values.contains_key(&owned(keys))
+    }
+
+    /// Returns the group that gets the pools.
+    fn group<'a>(
+        &self,
+        name: Option<&str>,
+        candidate: &'a Configuration,
+    ) -> Result<(&'a String, &'a GroupConfig), ApiError> {
+        let groups = &candidate.groups;
+        let needs_name = groups.len() > 1
+            && (!self.pools.is_empty() || self.ac_name.is_some() || self.lns.is_some());
+        let group = match name.filter(|name| !name.is_empty()) {
+            Some(name) => groups.get_key_value(name),
+            None => groups.first_key_value().filter(|_| !needs_name),
+        };
+        group.ok_or_else(|| {
+            let names = Vec::from_iter(groups.keys().map(String::as_str)).join(", ");
+            let why = match groups.len() {
+                0 => "there is none yet: add one under `groups` first".to_owned(),
+                _ => format!("name the one that gets the pools with --group: {names}"),
+            };
+            ApiError::invalid("group", why)
+        })
+    }
+
+    /// Returns the keys of the value that has an error, if that value may be left out.
+    fn culprit(&self, error: &FieldError) -> Option<Vec<String>> {
+        let place = error.path.replace('"', "");
+        let has_it = |keys: &&Vec<String>| {
+            let rest = keys.iter().try_fold(&*place, |rest, key| {
+                let rest = rest.strip_prefix(&**key)?;
+                rest.strip_prefix(['.', '[']).or(Some(rest).filter(|rest| rest.is_empty()))
+            });
+            rest.is_some()
+        };
+        let keys = self.values.keys().filter(has_it).max_by_key(|keys| keys.join(".").len())?;
+        self.values[keys].0.is_some().then(|| keys.clone())
+    }
+
+    /// Leaves out the values that a commit would refuse. Conflicts with other settings remain for the operator.
+    fn drop_invalid(&mut self, base: &Value) {
+        for _ in 0..VALIDATIONS_MAX {
+            let mut tree = base.clone();
+            for (keys, (_, value)) in &self.values {
+                *keys.iter().fold(&mut tree, |at, key| &mut at[key]) = value.clone();
+            }
+            let errors = Configuration::check(&tree).err().unwrap_or_default();
+            let culprits = errors.iter().filter_map(|error| Some((self.culprit(error)?, error)));
+            let culprits = Vec::from_iter(culprits);
+            if culprits.is_empty() {
+                return;
+            }
+            for (keys, FieldError { path, message }) in culprits {
+                if let Some((Some(origin), _)) = self.values.remove(&keys) {
+                    self.skip(&origin, &format!("{path} {message}"));
+                }
+                self.values.retain(|other, _| !other.starts_with(&keys));
+            }
+        }
+    }
+
+    pub(super) fn finish(
+        mut self,
+        group: Option<&str>,
+        candidate: &Configuration,
+    ) -> Result<Conversion, ApiError> {
+        let (name, group) = self.group(group, candidate)?;
+        let missing = self.services.iter().filter(|service| !group.services.contains(service));
+        let services = Vec::from_iter(group.services.iter().chain(missing).copied());
+        if services != group.services && !self.pools.is_empty() {
+            self.require(&["groups", name, "services"], services);
+        }
+        if let Some((origin, ac_name)) = self.ac_name.take() {
+            self.set(&origin, &["groups", name, "ac_name"], ac_name);
+        }
+        let pools = super::pools::add(&mut self, name);
+        let core = group.core_address.parse::<ipnet::Ipv4Net>().ok().map(|core| core.addr().into());
+        let mut translated = candidate.pools.values().filter_map(|pool| pool.nat.as_ref());
+        let shared = translated.find(|nat| core.is_some() && nat.public_range() == core);
+        let masqueraded = super::nat::add(&mut self, &pools, shared, &candidate.pools);
+        let nas_address = super::radius::add(&mut self, group, candidate);
+        let has_lns = self.lns.is_some();
+        if let Some(lns) = self.lns.take() {
+            lns.finish(&mut self, name, candidate);
+        }
+        self.drop_invalid(
+            &json!({ "groups": { name: group }, "radius": { "nas_address": nas_address } }),
+        );
+        super::radius::remove_earlier(&mut self, candidate);
+        if has_lns {
+            super::l2tp::remove_earlier(&mut self, candidate);
+        }
+        super::notes::add(&mut self, &pools, &masqueraded, name, candidate);
+        Ok(self.into_conversion())
+    }
+
+    /// Returns the values as they are, with the report.
+    pub(super) fn into_conversion(self) -> Conversion {
+        let mut skipped = Vec::from_iter(self.skipped.into_values());
+        for setting in &mut skipped {
+            setting.lines.sort_unstable();
+        }
+        skipped.sort_by_key(|setting| setting.lines.first().copied());
+        let (notes, customers) = (self.notes, self.customers);
+        Conversion {
+            values: self.values.into_iter().map(|(keys, (_, value))| (keys, value)).collect(),
+            report: ConvertReport { skipped, notes, customers, ..ConvertReport::default() },
+        }
+    }
+}
+
+fn owned(keys: &[&str]) -> Vec<String> {
+    keys.iter().map(|key| (*key).to_owned()).collect()
+}
