@@ -22,7 +22,6 @@ pub mod history;
 pub mod ids;
 pub mod import;
 mod init;
-mod instant;
 pub mod interface;
 pub mod l2tp;
 pub mod limits;
@@ -54,10 +53,8 @@ mod system;
 pub mod trace;
 pub mod updates;
 pub mod uplinks;
-mod validator;
 pub mod vpn;
 pub mod webhook;
-pub mod zone;
 
 pub use auth::{
     ApiKeyCreated, ApiKeyInfo, ApiKeyList, ApiKeyRequest, AuditEntry, AuditKind, AuditList,
@@ -71,15 +68,14 @@ pub use cluster::{
     AdmitRequest, AdmitResponse, ClusterStatus, ExtendHoldRequest, FailoverRequest,
     FailoverResponse, GroupHold, GroupList, GroupNodeStatus, GroupStatus, InitResponse,
     JoinRequest, JoinResponse, JoinToken, JoinTokenRequest, Member, MemberList, NodeStatus,
-    RaftState, RemovedMember, SessionCounts, check_node_name,
+    RaftState, RemovedMember, SessionCounts,
 };
-pub use config::Configuration;
 pub use config::addressing::GroupPlan;
-pub use envelope::{ActionAnswer, Envelope, ErrorBody, ErrorStatus, FieldError, OkStatus};
+pub use config::{Configuration, FieldError, check_node_name, parse_timestamp, timestamp, zone};
+pub use envelope::{ActionAnswer, Envelope, ErrorBody, ErrorStatus, OkStatus};
 pub use init::{
     AdminInit, GroupInit, InitPlan, InitRequest, NatInit, PoolInit, RateInit, SubscriberInit,
 };
-pub use instant::{parse_timestamp, timestamp};
 pub use subscriber::{
     AuthorisationInfo, Disconnected, Ipv6Info, NatBlockInfo, RateChanged, RateRequest, SessionType,
     SubscriberDetail, SubscriberList, SubscriberOrder, SubscriberQuery, SubscriberSummary,

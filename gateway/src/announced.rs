@@ -1,7 +1,7 @@
 //! The networks that a node announces for each group, and their metric.
 
 use crate::context::NodeContext;
-use api::types::Configuration;
+use config::Configuration;
 use ipnet::{IpNet, Ipv4Subnets};
 use model::{Group, GroupId, Ipv4Net};
 use raft_store::State;

@@ -322,7 +322,7 @@ impl Config {
             key,
             problem,
         };
-        ::api::types::check_node_name(raw.node.name.get_ref())
+        config::check_node_name(raw.node.name.get_ref())
             .map_err(|p| at(raw.node.name.span().start, "node.name", p))?;
         let (address, additional_addresses) =
             paths::check_addresses(&raw.cluster).map_err(|(offset, key, p)| at(offset, key, p))?;

@@ -34,10 +34,10 @@ pub use traefik::{PROXY, check_proxy};
 pub use unbound::{DNS, Statistics};
 
 use crate::context::NodeContext;
-use api::types::Configuration;
 use api::types::ids::IdsEngine;
 use api::types::routing::Routing;
 use api::types::service::ServiceInfo;
+use config::Configuration;
 use daemon::{Checker, Dirs};
 use dataplane::DataplaneError;
 use futures::future::{join, join_all};

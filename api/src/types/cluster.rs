@@ -6,20 +6,6 @@ use std::fmt;
 use std::net::{Ipv4Addr, SocketAddr};
 use utoipa::ToSchema;
 
-/// Checks the name of a node.
-///
-/// # Errors
-/// The reason why no node can have it.
-pub fn check_node_name(name: &str) -> Result<(), String> {
-    let fits = (1..=32).contains(&name.len())
-        && name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-');
-    if fits {
-        Ok(())
-    } else {
-        Err(format!("{name:?} is not 1 to 32 characters of a-z, 0-9 and '-'"))
-    }
-}
-
 /// The newly bootstrapped cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct InitResponse {

@@ -1,5 +1,6 @@
 //! Response envelopes and the error body.
 
+use super::FieldError;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -46,22 +47,6 @@ pub struct ActionAnswer<T> {
     pub data: T,
     /// Human-readable description of the result.
     pub message: String,
-}
-
-/// A validation error in a request body.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct FieldError {
-    /// Path of the invalid field, such as `pools[0].gateway`.
-    pub path: String,
-    /// Description of the problem.
-    pub message: String,
-}
-
-impl FieldError {
-    /// Creates an error for the field at `path`.
-    pub fn new(path: impl Into<String>, message: impl Into<String>) -> Self {
-        Self { path: path.into(), message: message.into() }
-    }
 }
 
 /// Body of every error response. The text is repeated as `message`, `error` and `detail`, because clients of different

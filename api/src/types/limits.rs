@@ -1,5 +1,6 @@
 //! The state of shared limits: load, congestion and members.
 
+pub use super::config::LimitMatch;
 use model::SessionId;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -119,42 +120,6 @@ pub struct LimitDetail {
     /// Data nodes that did not respond. Their traffic is missing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unreachable: Vec<String>,
-}
-
-/// The attribute that has matched a session to a limit, from the strongest to the weakest.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum LimitMatch {
-    /// An attribute in the Access-Accept or in a CoA-Request.
-    Radius,
-    /// Its username.
-    Username,
-    /// Its MAC address.
-    Mac,
-    /// One of its addresses or networks.
-    Network,
-    /// Its circuit ID.
-    CircuitId,
-    /// Its outer VLAN, with or without its port.
-    Vlan,
-    /// Its access port.
-    Port,
-}
-
-impl LimitMatch {
-    /// Returns the words for it in a table or sentence.
-    #[must_use]
-    pub fn text(self) -> &'static str {
-        match self {
-            Self::Radius => "RADIUS",
-            Self::Username => "username",
-            Self::Mac => "MAC address",
-            Self::Network => "address",
-            Self::CircuitId => "circuit ID",
-            Self::Vlan => "VLAN",
-            Self::Port => "port",
-        }
-    }
 }
 
 /// A session in a shared limit.

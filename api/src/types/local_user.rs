@@ -1,5 +1,6 @@
 //! Local users (customers): accounts, bulk changes, refused logins and daily usage.
 
+pub use super::config::customer_name;
 use super::init::plan_subscriber;
 use super::{FieldError, RateRequest, SubscriberInit};
 use model::{Ipv4Net, Ipv6Net, MacAddr, Pool, Rate, Secret, Subscriber};
@@ -101,15 +102,6 @@ impl FromStr for UserState {
             _ => Err(format!("{text:?} is neither active nor suspended nor restricted")),
         }
     }
-}
-
-/// Returns the canonical name of a customer: MAC addresses are normalised, other names are unchanged.
-#[must_use]
-pub fn customer_name(name: &str) -> String {
-    // Without separators, the name may be a customer number.
-    let has_separators = name.contains([':', '-', '.']);
-    let mac = name.parse::<MacAddr>().ok().filter(|_| has_separators);
-    mac.map_or_else(|| name.to_owned(), |mac| mac.to_string())
 }
 
 /// Parses a name that can only be a MAC address, because it has no password. This also accepts the notations that

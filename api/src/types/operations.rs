@@ -1,5 +1,6 @@
 //! Cluster maintenance: drain, leadership transfer, backup and recovery.
 
+use super::config::BACKUP_KEY_PREFIX;
 use model::{ClusterId, NodeId, Revision, Secret};
 use serde::{Deserialize, Serialize};
 use std::fs::File;
@@ -73,8 +74,6 @@ pub struct BackupRequest {
 }
 
 impl BackupRequest {
-    const KEY_PREFIX: &str = "tandem-backup-key-1:";
-
     /// Generates a random backup key.
     ///
     /// # Errors
@@ -82,14 +81,7 @@ impl BackupRequest {
     pub fn new_key() -> io::Result<Secret> {
         let mut bytes = [0_u8; 32];
         File::open("/dev/urandom")?.read_exact(&mut bytes)?;
-        Ok(Secret::new(format!("{}{}", Self::KEY_PREFIX, hex::encode(bytes))))
-    }
-
-    /// Returns whether this has the form of a backup key.
-    #[must_use]
-    pub fn is_key(key: &Secret) -> bool {
-        let digits = key.expose().trim().strip_prefix(Self::KEY_PREFIX);
-        digits.is_some_and(|digits| hex::decode_to_slice(digits, &mut [0; 32]).is_ok())
+        Ok(Secret::new(format!("{BACKUP_KEY_PREFIX}{}", hex::encode(bytes))))
     }
 }
 

@@ -8,7 +8,7 @@ pub use manage::{
     RadiusUserInfo, RadiusUserList, RadiusUserQuery, RadiusUserUpdate,
 };
 
-use super::instant::timestamp;
+use config::timestamp;
 use model::{Secret, UnixMs};
 use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;

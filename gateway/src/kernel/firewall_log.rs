@@ -2,7 +2,8 @@
 
 use crate::context::NodeContext;
 use crate::settings::running;
-use api::types::firewall::{LoggedPacket, LoggedQuery, RuleAction};
+use api::types::firewall::{LoggedPacket, LoggedQuery};
+use config::firewall::RuleAction;
 use dataplane::PacketLog;
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -13,8 +13,7 @@ use crate::settings::{RUNNING, cluster_access, running, wanted_firewall};
 use crate::subscribers::counters::last::LastCounts;
 use crate::vpn::wireguard;
 use alias_members::AliasMembers;
-use api::types::config::SnmpConfig;
-use api::types::zone;
+use config::{SnmpConfig, zone};
 use dataplane::{
     Dataplane, DataplaneError, Drift, GroupConfig, Ipv6Route, NasAddress, PoolRoute,
     RemoteSubscribers, Services, SessionChange, SessionEntry, WalledGarden,

@@ -6,7 +6,6 @@ use super::counters::{Ack, Echo, Frame, Record};
 use super::mappings::MappingBatch;
 use super::pending_hosts::{PendingHost, PendingHostsReport};
 use super::{PeerRequest, Request, UplinkQuery};
-use api::types::FieldError;
 use api::types::firewall::LoggedPacket;
 use api::types::ids::{IdsEngine, IdsRuleList, RuleQuery};
 use api::types::interface::InterfaceDetailList;
@@ -16,6 +15,7 @@ use api::types::uplinks::{
     GatewayHealth, GatewayHistory, NodeUplinks, PreviewRequest, SlaWindow, UplinkFlowList,
 };
 use api::types::vpn::{IpsecState, TunnelStatus};
+use config::FieldError;
 use model::{GroupId, MoveReason, NodeId, Revision, SessionId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

@@ -6,9 +6,9 @@
 use crate::announced::{Announced, AnnouncedGroup};
 use crate::context::NodeContext;
 use crate::settings::running;
-use api::types::Configuration;
-use api::types::firewall::{NatRuleConfig, NatType, RuleProtocol};
 use api::types::problem::{CoreRoute, ReturnPath};
+use config::Configuration;
+use config::firewall::{NatRuleConfig, NatType, RuleProtocol};
 use dataplane::{PacketSocket, RETURN_PROBE_MAGIC, RETURN_PROBE_PROTOCOL, host};
 use ether::{Frame, Ipv4, Ipv6, ethertype};
 use futures::future::{join_all, select_all};

@@ -9,7 +9,7 @@ pub use other_members::{OtherMember, diverts, others_with_routes, remove_diverti
 use crate::clock;
 use crate::config::Config;
 use crate::settings::{replaced, settings, version};
-use api::types::Configuration;
+use config::Configuration;
 use dataplane::{DataplaneError, Drift, Interfaces, LinkEvents, Monitor, StaticRoutes, host};
 use model::{NodeRole, StaticRoute};
 use raft_store::{State, Store};

@@ -1,8 +1,6 @@
 //! DNS blocklists: parses the common list formats and generates Unbound's local zones.
 
-use api::types::config::{
-    BlockAction, BlocklistConfig, BlocklistFormat, DnsConfig, DnsHostConfig, is_domain,
-};
+use config::{BlockAction, BlocklistConfig, BlocklistFormat, DnsConfig, DnsHostConfig, is_domain};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -134,7 +132,7 @@ pub fn is_used(dns: &DnsConfig, list: &BlocklistConfig) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use api::types::Configuration;
+    use config::Configuration;
     use serde_json::json;
 
     #[test]

@@ -2,8 +2,7 @@
 
 use super::daemon::{Checker, ConfigSource, Daemon, Dirs, Plan};
 use super::site::Site;
-use api::types::Configuration;
-use api::types::config::{TimeConfig, TimeSourceConfig, network};
+use config::{Configuration, TimeConfig, TimeSourceConfig, network};
 use dataplane::Tool;
 use std::collections::{BTreeMap, BTreeSet};
 

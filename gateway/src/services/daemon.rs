@@ -2,7 +2,7 @@
 
 use super::error::{CheckError, ServiceError};
 use super::site::Site;
-use api::types::Configuration;
+use config::Configuration;
 use dataplane::Tool;
 use futures::future::BoxFuture;
 use std::collections::BTreeMap;

@@ -6,7 +6,7 @@ use crate::config::{AdditionalAddressConfig, Config};
 use crate::context::NodeContext;
 use crate::settings::certificate::Issued;
 use crate::settings::cluster_access;
-use api::types::Configuration;
+use config::Configuration;
 use ipnet::IpNet;
 use model::Collection;
 use raft_store::State;

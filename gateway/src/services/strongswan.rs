@@ -3,7 +3,7 @@
 
 use super::daemon::{ConfigSource, Daemon, Dirs, Plan};
 use super::site::Site;
-use api::types::Configuration;
+use config::Configuration;
 use dataplane::Tool;
 use dataplane::wireguard::MARK;
 use std::collections::BTreeMap;

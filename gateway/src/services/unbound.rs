@@ -3,9 +3,8 @@
 use super::blocklist;
 use super::daemon::{Checker, ConfigSource, Daemon, Dirs, Plan};
 use super::site::Site;
-use api::types::Configuration;
-use api::types::config::{
-    DnsAclAction, DnsConfig, DnsHostConfig, DnsRecordType, Upstream, network,
+use config::{
+    Configuration, DnsAclAction, DnsConfig, DnsHostConfig, DnsRecordType, Upstream, network,
 };
 use dataplane::Tool;
 use ipnet::IpNet;

@@ -2,8 +2,8 @@
 
 use super::filtered_routes::{FilteredRoutes, without};
 use super::running::{RUNNING, running};
-use api::types::FieldError;
-use api::types::firewall::FirewallConfig;
+use config::FieldError;
+use config::firewall::FirewallConfig;
 use model::Collection;
 use model::firewall::{ClusterAccess, Firewall, NamedSet};
 use raft_store::State;

@@ -1,7 +1,7 @@
 //! The shared limits of the running configuration.
 
 use super::{RUNNING, parsed, running};
-use api::types::config::LimitTree;
+use config::LimitTree;
 use model::Collection;
 use raft_store::State;
 use std::convert::Infallible;

@@ -3,7 +3,7 @@
 use super::parsed;
 use crate::context::NodeContext;
 use crate::eligibility::Fault;
-use api::types::Configuration;
+use config::Configuration;
 use model::{Collection, Revision};
 use raft_store::{State, Store};
 use serde::Deserialize;

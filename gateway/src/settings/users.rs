@@ -1,8 +1,8 @@
 //! Local authentication database: PPP subscribers and batch-created users.
 
 use super::document;
-use api::types::parse_timestamp;
 use api::types::radius::AccessAccept;
+use config::parse_timestamp;
 use model::{Collection, MacAddr, Revision, Secret, UnixMs};
 use raft_store::{Document, State};
 use serde::{Deserialize, Serialize};

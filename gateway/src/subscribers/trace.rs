@@ -286,8 +286,7 @@ impl Tracer {
 
 fn describe_start(session: &Session) -> String {
     let Session { id, username, address, pool, rate, .. } = session;
-    let limit =
-        |bps| if bps == 0 { "unlimited".to_owned() } else { api::types::config::rate_text(bps) };
+    let limit = |bps| if bps == 0 { "unlimited".to_owned() } else { config::rate_text(bps) };
     let (down, up) = (limit(rate.down_bps), limit(rate.up_bps));
     format!(
         "session {id} of {username:?} started: address {address}, pool {pool}, {down} down, {up} up"

@@ -4,8 +4,8 @@
 //! §2.4).
 
 use crate::services::charon_socket;
-use api::types::config::IpsecTunnelConfig;
 use api::types::vpn::IpsecState;
+use config::IpsecTunnelConfig;
 use futures::TryStreamExt as _;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;

@@ -1,20 +1,16 @@
 //! GeoIP rules: ordinary filter rules whose source is a country.
 
-use super::resource::created_at;
+use super::resource::{add_item, change_item, created_at};
 use super::{FirewallConfig, RuleAction, RuleConfig, RuleDirection, RuleRequest, RuleStatus};
 use crate::error::ApiError;
+use ::config::firewall::{COUNTRY_PREFIX, INVALID_COUNTRY, PRIORITY_DEFAULT};
 use model::firewall::Country;
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use utoipa::ToSchema;
 
-/// Prefix that marks an address field as a country code.
-pub(super) const PREFIX: &str = "country:";
-/// Default path of the GeoIP database, as installed by Debian's `geoipupdate`.
-const DEFAULT_GEOIP_FILE: &str = "/var/lib/GeoIP/GeoLite2-Country.mmdb";
 /// Maximum priority value of a rule.
 const PRIORITY_MAX: u32 = 1_000_000;
-pub(super) const INVALID_COUNTRY: &str = "is not a two-letter ISO 3166 country code such as NZ";
 
 /// Action for connections that originate in a country.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -85,7 +81,7 @@ impl CountryRule {
         let is_passed = rule.action == RuleAction::Pass;
         Some(Self {
             id: id.to_owned(),
-            country: Country::read(rule.src_addr.strip_prefix(PREFIX)?)?.to_string(),
+            country: Country::read(rule.src_addr.strip_prefix(COUNTRY_PREFIX)?)?.to_string(),
             action: if is_passed { CountryAction::Allow } else { CountryAction::Block },
             label: rule.label.clone(),
             status: if rule.enabled { RuleStatus::Active } else { RuleStatus::Disabled },
@@ -94,84 +90,75 @@ impl CountryRule {
     }
 }
 
-impl FirewallConfig {
-    /// Returns the path of the GeoIP database.
-    #[must_use]
-    pub fn countries_file(&self) -> &str {
-        self.countries_file.as_deref().unwrap_or(DEFAULT_GEOIP_FILE)
-    }
+/// Returns the filter rules whose source is a country.
+#[must_use]
+pub fn country_rules(firewall: &FirewallConfig) -> Vec<CountryRule> {
+    firewall.rules.iter().filter_map(|(id, rule)| CountryRule::from_rule(id, rule)).collect()
+}
 
-    /// Returns the filter rules whose source is a country.
-    #[must_use]
-    pub fn country_rules(&self) -> Vec<CountryRule> {
-        self.rules.iter().filter_map(|(id, rule)| CountryRule::from_rule(id, rule)).collect()
-    }
+/// Returns one GeoIP rule.
+///
+/// # Errors
+/// [`ApiError::NotFound`] if there is no such rule or it is not a GeoIP rule.
+pub fn country_rule(firewall: &FirewallConfig, id: &str) -> Result<CountryRule, ApiError> {
+    let rule = firewall.rules.get(id).and_then(|rule| CountryRule::from_rule(id, rule));
+    rule.ok_or_else(|| ApiError::not_found(format!("GeoIP rule {id}")))
+}
 
-    /// Returns one GeoIP rule.
-    ///
-    /// # Errors
-    /// [`ApiError::NotFound`] if there is no such rule or it is not a GeoIP rule.
-    pub fn country_rule(&self, id: &str) -> Result<CountryRule, ApiError> {
-        let rule = self.rules.get(id).and_then(|rule| CountryRule::from_rule(id, rule));
-        rule.ok_or_else(|| ApiError::not_found(format!("GeoIP rule {id}")))
-    }
+/// Converts a GeoIP request to a filter rule request; `before` is the rule's previous action. A rule that becomes
+/// `block` moves before all others, and one that becomes `allow` moves after them.
+fn rule_request(
+    firewall: &FirewallConfig,
+    request: &CountryRuleRequest,
+    before: Option<CountryAction>,
+) -> Result<RuleRequest, ApiError> {
+    let country = Country::read(&request.country_code);
+    let country = country.ok_or_else(|| ApiError::invalid("country_code", INVALID_COUNTRY))?;
+    let last = firewall.rules.values().map(|rule| rule.priority).max().unwrap_or(0);
+    let (action, priority) = match request.action {
+        CountryAction::Allow => {
+            (RuleAction::Pass, (last + 1).clamp(PRIORITY_DEFAULT, PRIORITY_MAX))
+        }
+        CountryAction::Block => (RuleAction::Block, 0),
+    };
+    let is_new = before != Some(request.action);
+    Ok(RuleRequest {
+        action: is_new.then_some(action),
+        priority: is_new.then_some(priority),
+        src_addr: Some(format!("{COUNTRY_PREFIX}{country}")),
+        status: request.status,
+        ..RuleRequest::default()
+    })
+}
 
-    /// Converts a GeoIP request to a filter rule request; `before` is the rule's previous action. A rule that becomes
-    /// `block` moves before all others, and one that becomes `allow` moves after them.
-    fn rule_request(
-        &self,
-        request: &CountryRuleRequest,
-        before: Option<CountryAction>,
-    ) -> Result<RuleRequest, ApiError> {
-        let country = Country::read(&request.country_code);
-        let country = country.ok_or_else(|| ApiError::invalid("country_code", INVALID_COUNTRY))?;
-        let last = self.rules.values().map(|rule| rule.priority).max().unwrap_or(0);
-        let (action, priority) = match request.action {
-            CountryAction::Allow => {
-                (RuleAction::Pass, (last + 1).clamp(super::PRIORITY_DEFAULT, PRIORITY_MAX))
-            }
-            CountryAction::Block => (RuleAction::Block, 0),
-        };
-        let is_new = before != Some(request.action);
-        Ok(RuleRequest {
-            action: is_new.then_some(action),
-            priority: is_new.then_some(priority),
-            src_addr: Some(format!("{PREFIX}{country}")),
-            status: request.status,
-            ..RuleRequest::default()
-        })
-    }
+/// Adds a GeoIP rule under a new ID.
+///
+/// # Errors
+/// As [`add_item`].
+pub fn add_country_rule(
+    firewall: &mut FirewallConfig,
+    id: &str,
+    request: &CountryRuleRequest,
+) -> Result<CountryRule, ApiError> {
+    let (interface, direction) = (Some("core".to_owned()), Some(RuleDirection::In));
+    let request = RuleRequest { interface, direction, ..rule_request(firewall, request, None)? };
+    // Leave the priority of an allow rule to `add_item`: it puts the rule last, and a retried request stays
+    // identical.
+    let request = RuleRequest { priority: request.priority.filter(|first| *first == 0), ..request };
+    let created = add_item::<RuleConfig>(firewall, id, request)?;
+    country_rule(firewall, &created.id)
+}
 
-    /// Adds a GeoIP rule under a new ID.
-    ///
-    /// # Errors
-    /// As [`FirewallConfig::add_item`].
-    pub fn add_country_rule(
-        &mut self,
-        id: &str,
-        request: &CountryRuleRequest,
-    ) -> Result<CountryRule, ApiError> {
-        let (interface, direction) = (Some("core".to_owned()), Some(RuleDirection::In));
-        let request = RuleRequest { interface, direction, ..self.rule_request(request, None)? };
-        // Leave the priority of an allow rule to `add_item`: it puts the rule last, and a retried request stays
-        // identical.
-        let request =
-            RuleRequest { priority: request.priority.filter(|first| *first == 0), ..request };
-        let created = self.add_item::<RuleConfig>(id, request)?;
-        self.country_rule(&created.id)
-    }
-
-    /// Updates a GeoIP rule.
-    ///
-    /// # Errors
-    /// [`ApiError::NotFound`] and [`ApiError::Invalid`].
-    pub fn change_country_rule(
-        &mut self,
-        id: &str,
-        request: &CountryRuleRequest,
-    ) -> Result<CountryRule, ApiError> {
-        let request = self.rule_request(request, Some(self.country_rule(id)?.action))?;
-        self.change_item::<RuleConfig>(id, request)?;
-        self.country_rule(id)
-    }
+/// Updates a GeoIP rule.
+///
+/// # Errors
+/// [`ApiError::NotFound`] and [`ApiError::Invalid`].
+pub fn change_country_rule(
+    firewall: &mut FirewallConfig,
+    id: &str,
+    request: &CountryRuleRequest,
+) -> Result<CountryRule, ApiError> {
+    let request = rule_request(firewall, request, Some(country_rule(firewall, id)?.action))?;
+    change_item::<RuleConfig>(firewall, id, request)?;
+    country_rule(firewall, id)
 }

@@ -1,6 +1,6 @@
 //! Firewall aliases and schedules, which rules refer to by name or ID.
 
-use super::resource::{Item, created_at, replace};
+use super::resource::{Item, change_all, created_at, replace};
 use super::{AliasConfig, AliasType, ById, FirewallConfig, ScheduleConfig};
 use crate::error::ApiError;
 use serde::{Deserialize, Serialize};
@@ -85,36 +85,28 @@ impl Item for AliasConfig {
     }
 }
 
-impl FirewallConfig {
-    /// Renames an alias and updates the rules that use it.
-    ///
-    /// # Errors
-    /// [`ApiError::NotFound`], or [`ApiError::Conflict`] if the new name is taken.
-    pub fn rename_alias(&mut self, old: &str, new: &str) -> Result<(), ApiError> {
-        if self.aliases.contains_key(new) {
-            return Err(ApiError::conflict(format!("alias {new} already exists")));
-        }
-        let alias = self.aliases.remove(old);
-        let alias = alias.ok_or_else(|| ApiError::not_found(format!("alias {old}")))?;
-        self.aliases.insert(new.to_owned(), alias);
-        let rename = |addresses: [&mut String; 2], ports: [&mut Option<String>; 2]| {
-            let fields = addresses.into_iter().chain(ports.into_iter().flatten());
-            fields.filter(|field| *field == old).for_each(|field| new.clone_into(field));
-        };
-        self.change_all(|rule: &mut super::RuleConfig| {
-            rename(
-                [&mut rule.src_addr, &mut rule.dst_addr],
-                [&mut rule.src_port, &mut rule.dst_port],
-            );
-        });
-        self.change_all(|rule: &mut super::NatRuleConfig| {
-            rename(
-                [&mut rule.src_addr, &mut rule.dst_addr],
-                [&mut rule.src_port, &mut rule.dst_port],
-            );
-        });
-        Ok(())
+/// Renames an alias and updates the rules that use it.
+///
+/// # Errors
+/// [`ApiError::NotFound`], or [`ApiError::Conflict`] if the new name is taken.
+pub fn rename_alias(firewall: &mut FirewallConfig, old: &str, new: &str) -> Result<(), ApiError> {
+    if firewall.aliases.contains_key(new) {
+        return Err(ApiError::conflict(format!("alias {new} already exists")));
     }
+    let alias = firewall.aliases.remove(old);
+    let alias = alias.ok_or_else(|| ApiError::not_found(format!("alias {old}")))?;
+    firewall.aliases.insert(new.to_owned(), alias);
+    let rename = |addresses: [&mut String; 2], ports: [&mut Option<String>; 2]| {
+        let fields = addresses.into_iter().chain(ports.into_iter().flatten());
+        fields.filter(|field| *field == old).for_each(|field| new.clone_into(field));
+    };
+    change_all(firewall, |rule: &mut super::RuleConfig| {
+        rename([&mut rule.src_addr, &mut rule.dst_addr], [&mut rule.src_port, &mut rule.dst_port]);
+    });
+    change_all(firewall, |rule: &mut super::NatRuleConfig| {
+        rename([&mut rule.src_addr, &mut rule.dst_addr], [&mut rule.src_port, &mut rule.dst_port]);
+    });
+    Ok(())
 }
 
 /// A weekly schedule, in `system.timezone`.

@@ -1,8 +1,8 @@
 //! Firewall rules, aliases and schedules as individual resources in the AiFw dialect.
 
-use super::plan::ordered;
-use super::{ById, FirewallConfig, PRIORITY_DEFAULT};
+use super::{ById, FirewallConfig};
 use crate::error::ApiError;
+use ::config::firewall::{PRIORITY_DEFAULT, ordered};
 use model::UnixMs;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -46,116 +46,111 @@ pub trait Item: Clone + PartialEq + Sized + Send + Sync + 'static {
     }
 }
 
-impl FirewallConfig {
-    /// Returns all items of a type in evaluation order.
-    #[must_use]
-    pub fn items<I: Item>(&self) -> Vec<I::View> {
-        ordered(I::all(self), I::priority).into_iter().map(|(id, item)| item.view(id)).collect()
-    }
+/// Returns all items of a type in evaluation order.
+#[must_use]
+pub fn items<I: Item>(firewall: &FirewallConfig) -> Vec<I::View> {
+    ordered(I::all(firewall), I::priority).into_iter().map(|(id, item)| item.view(id)).collect()
+}
 
-    /// Returns one item.
-    ///
-    /// # Errors
-    /// [`ApiError::NotFound`].
-    pub fn item<I: Item>(&self, id: &str) -> Result<I::View, ApiError> {
-        I::all(self).get(id).map(|item| item.view(id)).ok_or_else(|| unknown::<I>(id))
-    }
+/// Returns one item.
+///
+/// # Errors
+/// [`ApiError::NotFound`].
+pub fn item<I: Item>(firewall: &FirewallConfig, id: &str) -> Result<I::View, ApiError> {
+    I::all(firewall).get(id).map(|item| item.view(id)).ok_or_else(|| unknown::<I>(id))
+}
 
-    /// Adds an item under `id` (from [`item_id`]), or under the ID that the request specifies. If an identical item
-    /// already exists, the request is a retry and that item is returned.
-    ///
-    /// # Errors
-    /// [`ApiError::Invalid`], or [`ApiError::Conflict`] if a different item has the ID.
-    pub fn add_item<I: Item>(
-        &mut self,
-        id: &str,
-        request: I::Request,
-    ) -> Result<I::View, ApiError> {
-        let id = I::requested_id(&request).unwrap_or(id).to_owned();
-        let mut item = I::create(&request)?;
-        let all = I::all_mut(self);
-        if let Some(priority) = item.priority_mut() {
-            // Last, unless the request sets a priority.
-            *priority = all.values().map(I::priority).max().unwrap_or(0).max(PRIORITY_DEFAULT);
-        }
-        item.apply(request)?;
-        let existing = all.iter().find(|(existing, _)| **existing == id || is_retry(existing, &id));
-        match existing {
-            None => {
-                let view = item.view(&id);
-                all.insert(id, item);
-                Ok(view)
-            }
-            Some((existing, stored)) if *stored == item => Ok(stored.view(existing)),
-            Some(_) => Err(ApiError::conflict(format!("{} {id} already exists", I::WHAT))),
-        }
+/// Adds an item under `id` (from [`item_id`]), or under the ID that the request specifies. If an identical item
+/// already exists, the request is a retry and that item is returned.
+///
+/// # Errors
+/// [`ApiError::Invalid`], or [`ApiError::Conflict`] if a different item has the ID.
+pub fn add_item<I: Item>(
+    firewall: &mut FirewallConfig,
+    id: &str,
+    request: I::Request,
+) -> Result<I::View, ApiError> {
+    let id = I::requested_id(&request).unwrap_or(id).to_owned();
+    let mut item = I::create(&request)?;
+    let all = I::all_mut(firewall);
+    if let Some(priority) = item.priority_mut() {
+        // Last, unless the request sets a priority.
+        *priority = all.values().map(I::priority).max().unwrap_or(0).max(PRIORITY_DEFAULT);
     }
-
-    /// Updates the fields present in the request and keeps the rest.
-    ///
-    /// # Errors
-    /// [`ApiError::NotFound`] and [`ApiError::Invalid`].
-    pub fn change_item<I: Item>(
-        &mut self,
-        id: &str,
-        request: I::Request,
-    ) -> Result<I::View, ApiError> {
-        if I::requested_id(&request).is_some_and(|wanted| wanted != id) {
-            let why = "is the ID and cannot change; create a new item and remove this one";
-            return Err(ApiError::invalid("name", why));
-        }
-        let item = I::all_mut(self).get_mut(id).ok_or_else(|| unknown::<I>(id))?;
-        item.apply(request)?;
-        Ok(item.view(id))
-    }
-
-    /// Applies `change` to every item of a type.
-    pub fn change_all<I: Item>(&mut self, mut change: impl FnMut(&mut I)) {
-        let all = I::all_mut(self);
-        for (id, mut item) in all.clone() {
-            change(&mut item);
+    item.apply(request)?;
+    let existing = all.iter().find(|(existing, _)| **existing == id || is_retry(existing, &id));
+    match existing {
+        None => {
+            let view = item.view(&id);
             all.insert(id, item);
+            Ok(view)
         }
+        Some((existing, stored)) if *stored == item => Ok(stored.view(existing)),
+        Some(_) => Err(ApiError::conflict(format!("{} {id} already exists", I::WHAT))),
     }
+}
 
-    /// Removes an item.
-    ///
-    /// # Errors
-    /// [`ApiError::NotFound`].
-    pub fn remove_item<I: Item>(&mut self, id: &str) -> Result<(), ApiError> {
-        I::all_mut(self).remove(id).map(drop).ok_or_else(|| unknown::<I>(id))
+/// Updates the fields present in the request and keeps the rest.
+///
+/// # Errors
+/// [`ApiError::NotFound`] and [`ApiError::Invalid`].
+pub fn change_item<I: Item>(
+    firewall: &mut FirewallConfig,
+    id: &str,
+    request: I::Request,
+) -> Result<I::View, ApiError> {
+    if I::requested_id(&request).is_some_and(|wanted| wanted != id) {
+        let why = "is the ID and cannot change; create a new item and remove this one";
+        return Err(ApiError::invalid("name", why));
     }
+    let item = I::all_mut(firewall).get_mut(id).ok_or_else(|| unknown::<I>(id))?;
+    item.apply(request)?;
+    Ok(item.view(id))
+}
 
-    /// Reorders filter or NAT rules to match a list of IDs.
-    ///
-    /// # Errors
-    /// [`ApiError::Invalid`] unless the list contains each rule exactly once.
-    pub fn reorder<I: Item>(&mut self, order: &RuleOrder) -> Result<(), ApiError> {
-        let (field, ids) = match (&order.rule_ids, &order.order) {
-            (Some(ids), None) => ("rule_ids", ids),
-            (None, Some(ids)) => ("order", ids),
-            (Some(_), Some(_)) | (None, None) => {
-                return Err(ApiError::invalid(
-                    "rule_ids",
-                    "give exactly one of rule_ids and order",
-                ));
-            }
-        };
-        let all = I::all_mut(self);
-        let mut given: Vec<&String> = ids.iter().collect();
-        given.sort();
-        if !given.into_iter().eq(all.keys()) {
-            let why = format!("must name each {} exactly once; there are {}", I::WHAT, all.len());
-            return Err(ApiError::invalid(field, why));
-        }
-        // Steps of 10 leave room to insert rules.
-        for (priority, id) in (1..).map(|n: u32| n * 10).zip(ids) {
-            if let Some(target) = all.get_mut(id).and_then(I::priority_mut) {
-                *target = priority;
-            }
-        }
-        Ok(())
+/// Applies `change` to every item of a type.
+pub fn change_all<I: Item>(firewall: &mut FirewallConfig, mut change: impl FnMut(&mut I)) {
+    let all = I::all_mut(firewall);
+    for (id, mut item) in all.clone() {
+        change(&mut item);
+        all.insert(id, item);
     }
+}
+
+/// Removes an item.
+///
+/// # Errors
+/// [`ApiError::NotFound`].
+pub fn remove_item<I: Item>(firewall: &mut FirewallConfig, id: &str) -> Result<(), ApiError> {
+    I::all_mut(firewall).remove(id).map(drop).ok_or_else(|| unknown::<I>(id))
+}
+
+/// Reorders filter or NAT rules to match a list of IDs.
+///
+/// # Errors
+/// [`ApiError::Invalid`] unless the list contains each rule exactly once.
+pub fn reorder<I: Item>(firewall: &mut FirewallConfig, order: &RuleOrder) -> Result<(), ApiError> {
+    let (field, ids) = match (&order.rule_ids, &order.order) {
+        (Some(ids), None) => ("rule_ids", ids),
+        (None, Some(ids)) => ("order", ids),
+        (Some(_), Some(_)) | (None, None) => {
+            return Err(ApiError::invalid("rule_ids", "give exactly one of rule_ids and order"));
+        }
+    };
+    let all = I::all_mut(firewall);
+    let mut given: Vec<&String> = ids.iter().collect();
+    given.sort();
+    if !given.into_iter().eq(all.keys()) {
+        let why = format!("must name each {} exactly once; there are {}", I::WHAT, all.len());
+        return Err(ApiError::invalid(field, why));
+    }
+    // Steps of 10 leave room to insert rules.
+    for (priority, id) in (1..).map(|n: u32| n * 10).zip(ids) {
+        if let Some(target) = all.get_mut(id).and_then(I::priority_mut) {
+            *target = priority;
+        }
+    }
+    Ok(())
 }
 
 /// A new rule order. The list has two names because AiFw's documentation and its clients differ.
@@ -282,7 +277,7 @@ pub(super) fn created_at(id: &str) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::firewall::{AliasConfig, RuleConfig, RuleRequest};
+    use crate::types::firewall::{AliasConfig, RuleConfig, RuleRequest, rename_alias};
     use serde_json::json;
 
     fn request(value: serde_json::Value) -> RuleRequest {
@@ -309,25 +304,26 @@ mod tests {
         let mut config = FirewallConfig::default();
         for (byte, priority) in [(9, Some(300)), (8, None), (1, None)] {
             let rule = RuleRequest { priority, ..request(json!({ "action": "pass" })) };
-            config.add_item::<RuleConfig>(&id(u64::from(10 - byte) << 20, byte), rule).unwrap();
+            add_item::<RuleConfig>(&mut config, &id(u64::from(10 - byte) << 20, byte), rule)
+                .unwrap();
         }
         let ids = |config: &FirewallConfig| -> Vec<String> {
-            config.items::<RuleConfig>().into_iter().map(|rule| rule.id).collect()
+            items::<RuleConfig>(config).into_iter().map(|rule| rule.id).collect()
         };
         let before = ids(&config);
         assert_eq!(before, [id(1 << 20, 9), id(2 << 20, 8), id(9 << 20, 1)]);
         let again = request(json!({ "action": "pass" }));
-        let existing = config.add_item::<RuleConfig>(&id(99 << 20, 1), again).unwrap();
+        let existing = add_item::<RuleConfig>(&mut config, &id(99 << 20, 1), again).unwrap();
         assert_eq!((existing.id, ids(&config)), (before[2].clone(), before.clone()));
 
         let mut order = before.clone();
         order.reverse();
         let wanted = RuleOrder { order: Some(order.clone()), rule_ids: None };
-        config.reorder::<RuleConfig>(&wanted).unwrap();
+        reorder::<RuleConfig>(&mut config, &wanted).unwrap();
         assert_eq!(ids(&config), order);
         for bad in [&order[1..], &[order.clone(), order.clone()].concat()] {
             let wanted = RuleOrder { rule_ids: Some(bad.to_vec()), order: None };
-            assert!(config.reorder::<RuleConfig>(&wanted).is_err(), "{bad:?}");
+            assert!(reorder::<RuleConfig>(&mut config, &wanted).is_err(), "{bad:?}");
         }
     }
 
@@ -341,15 +337,15 @@ mod tests {
             "dst_port_start": 8000, "dst_port_end": 8100
         });
         let mut config = FirewallConfig::default();
-        let one = config.add_item::<RuleConfig>("a", request(nested)).unwrap();
-        let other = config.add_item::<RuleConfig>("b", request(flat)).unwrap();
+        let one = add_item::<RuleConfig>(&mut config, "a", request(nested)).unwrap();
+        let other = add_item::<RuleConfig>(&mut config, "b", request(flat)).unwrap();
         assert_eq!(one.rule_match, other.rule_match);
         let change = json!({ "dst_port": "", "status": "disabled" });
-        let now = config.change_item::<RuleConfig>("a", request(change)).unwrap();
+        let now = change_item::<RuleConfig>(&mut config, "a", request(change)).unwrap();
         assert_eq!((now.rule_match.dst_port, now.status), (None, RuleStatus::Disabled));
         assert_eq!(now.rule_match.src_addr, "192.0.2.0/24");
         let both = json!({ "src_addr": "any", "rule_match": { "dst_port": "1" } });
-        assert!(config.change_item::<RuleConfig>("a", request(both)).is_err());
+        assert!(change_item::<RuleConfig>(&mut config, "a", request(both)).is_err());
     }
 
     #[test]
@@ -357,20 +353,22 @@ mod tests {
         let request = |value| serde_json::from_value(value).expect("valid request");
         let mut config = FirewallConfig::default();
         let office = json!({ "name": "office", "alias_type": "host", "entries": ["192.0.2.1"] });
-        let created = config.add_item::<AliasConfig>("unused", request(office.clone())).unwrap();
+        let created =
+            add_item::<AliasConfig>(&mut config, "unused", request(office.clone())).unwrap();
         assert_eq!(created.id, "office");
-        assert_eq!(config.add_item::<AliasConfig>("unused", request(office)), Ok(created));
+        assert_eq!(add_item::<AliasConfig>(&mut config, "unused", request(office)), Ok(created));
         let other = json!({ "name": "office", "alias_type": "port" });
-        let refused = config.add_item::<AliasConfig>("unused", request(other));
+        let refused = add_item::<AliasConfig>(&mut config, "unused", request(other));
         assert!(matches!(refused, Err(ApiError::Conflict { .. })), "{refused:?}");
-        let renamed = config.change_item::<AliasConfig>("office", request(json!({ "name": "x" })));
+        let renamed =
+            change_item::<AliasConfig>(&mut config, "office", request(json!({ "name": "x" })));
         assert!(matches!(renamed, Err(ApiError::Invalid { .. })), "{renamed:?}");
 
         let rule = json!({ "action": "pass", "src_addr": "office", "dst_addr": "offices" });
         let rule: RuleRequest = serde_json::from_value(rule).expect("valid request");
-        config.add_item::<RuleConfig>("a", rule).unwrap();
-        assert!(config.rename_alias("office", "office").is_err());
-        config.rename_alias("office", "home").unwrap();
+        add_item::<RuleConfig>(&mut config, "a", rule).unwrap();
+        assert!(rename_alias(&mut config, "office", "office").is_err());
+        rename_alias(&mut config, "office", "home").unwrap();
         let rule = &config.rules["a"];
         assert_eq!((rule.src_addr.as_str(), rule.dst_addr.as_str()), ("home", "offices"));
         assert!(config.aliases.keys().eq(["home"]));

@@ -1,10 +1,11 @@
 //! Validation of the bootstrap request and of customers, and their conversion to domain types.
 
+use super::lists::{checked_rate, lists};
 use super::{InitRequest, SubscriberInit};
 use crate::types::config::addressing::{GROUPS_MAX, GroupPlan};
 use crate::types::config::typed;
-use crate::types::validator::{NAME_BYTES_MAX, Validator};
 use crate::types::{AdminInit, Configuration, FieldError};
+use config::validator::{NAME_BYTES_MAX, Validator};
 use model::{Pool, Subscriber};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -43,11 +44,11 @@ impl InitRequest {
     pub fn plan(&self) -> Result<InitPlan, Vec<FieldError>> {
         let mut check = Validator::default();
         check.name("cluster_name", &self.cluster_name);
-        check.admin(&self.admin);
+        admin(&mut check, &self.admin);
         let config = self.config.clone().map(|tree| typed(&[], tree));
         let (groups, pools) = match &config {
-            Some(tree) => check.configuration(self, tree),
-            None => check.lists(&self.groups, &self.pools),
+            Some(tree) => configuration(&mut check, self, tree),
+            None => lists(&mut check, &self.groups, &self.pools),
         };
         check.count("subscribers", self.subscribers.len(), 0..=SUBSCRIBERS_MAX);
         // If two pools share a name, use the first: the second is reported as the duplicate.
@@ -56,7 +57,7 @@ impl InitRequest {
         let names: BTreeSet<_> = names.chain(pools.iter().map(|p| p.name.as_str())).collect();
         let subscribers = (self.subscribers.iter().take(SUBSCRIBERS_MAX).enumerate())
             .filter_map(|(i, s)| {
-                check.subscriber(&format!("subscribers[{i}]."), s, &names, &by_name)
+                subscriber(&mut check, &format!("subscribers[{i}]."), s, &names, &by_name)
             })
             .collect();
         let users = self.subscribers.iter().map(|s| Some(s.username.as_str()));
@@ -86,94 +87,92 @@ pub(in crate::types) fn plan_subscriber<'a>(
     let pools: BTreeMap<_, _> = pools.map(|pool| (pool.name.as_str(), pool)).collect();
     let names = pools.keys().copied().collect();
     let mut check = Validator::default();
-    let planned = check.subscriber("", user, &names, &pools);
+    let planned = subscriber(&mut check, "", user, &names, &pools);
     check.finish()?;
     // `None` always comes with an error, which `finish` has already returned.
     planned.ok_or_else(Vec::new)
 }
 
-impl Validator {
-    fn admin(&mut self, admin: &AdminInit) {
-        self.text("admin.username", &admin.username, NAME_BYTES_MAX);
-        let chars = admin.password.expose().chars().count();
-        if !ADMIN_PASSWORD_CHARS.contains(&chars) {
-            let (low, high) = ADMIN_PASSWORD_CHARS.into_inner();
-            self.reject("admin.password", format!("must have {low} to {high} characters"));
+fn admin(check: &mut Validator, admin: &AdminInit) {
+    check.text("admin.username", &admin.username, NAME_BYTES_MAX);
+    let chars = admin.password.expose().chars().count();
+    if !ADMIN_PASSWORD_CHARS.contains(&chars) {
+        let (low, high) = ADMIN_PASSWORD_CHARS.into_inner();
+        check.reject("admin.password", format!("must have {low} to {high} characters"));
+    }
+}
+
+/// Validates a full configuration and returns its groups and pools.
+fn configuration(
+    check: &mut Validator,
+    request: &InitRequest,
+    tree: &Value,
+) -> (Vec<GroupPlan>, Vec<Pool>) {
+    for (list, is_empty) in
+        [("groups", request.groups.is_empty()), ("pools", request.pools.is_empty())]
+    {
+        if !is_empty {
+            check.reject(list, format!("must be under `config.{list}` when `config` is given"));
         }
     }
-
-    /// Validates a full configuration and returns its groups and pools.
-    fn configuration(
-        &mut self,
-        request: &InitRequest,
-        tree: &Value,
-    ) -> (Vec<GroupPlan>, Vec<Pool>) {
-        for (list, is_empty) in
-            [("groups", request.groups.is_empty()), ("pools", request.pools.is_empty())]
-        {
-            if !is_empty {
-                self.reject(list, format!("must be under `config.{list}` when `config` is given"));
-            }
+    let planned = Configuration::check(tree).and_then(|config| config.plan());
+    match planned {
+        Ok((groups, pools)) => {
+            check.count("config.groups", groups.len(), 1..=GROUPS_MAX);
+            (groups, pools)
         }
-        let planned = Configuration::check(tree).and_then(|config| config.plan());
-        match planned {
-            Ok((groups, pools)) => {
-                self.count("config.groups", groups.len(), 1..=GROUPS_MAX);
-                (groups, pools)
+        Err(errors) => {
+            for error in errors {
+                check.reject(format!("config.{}", error.path), error.message);
             }
-            Err(errors) => {
-                for error in errors {
-                    self.reject(format!("config.{}", error.path), error.message);
-                }
-                Default::default()
-            }
+            Default::default()
         }
     }
+}
 
-    fn subscriber(
-        &mut self,
-        prefix: &str,
-        s: &SubscriberInit,
-        names: &BTreeSet<&str>,
-        pools: &BTreeMap<&str, &Pool>,
-    ) -> Option<Subscriber> {
-        let at = |field: &str| format!("{prefix}{field}");
-        self.text(&at("username"), &s.username, USERNAME_BYTES_MAX);
-        let bytes = s.password.expose().len();
-        if bytes == 0 || bytes > SECRET_BYTES_MAX {
-            self.reject(at("password"), format!("must be 1 to {SECRET_BYTES_MAX} bytes long"));
-        }
-        let rate = s.rate.map(|rate| self.rate(&at("rate"), rate));
-        let unknown = s.pool.as_deref().filter(|name| !names.contains(name));
-        if let Some(name) = unknown {
-            self.reject(at("pool"), format!("there is no pool {name:?}"));
-        }
-        let address = match &s.address {
-            None => None,
-            Some(text) => Some(self.host(&at("address"), text)?),
+fn subscriber(
+    check: &mut Validator,
+    prefix: &str,
+    s: &SubscriberInit,
+    names: &BTreeSet<&str>,
+    pools: &BTreeMap<&str, &Pool>,
+) -> Option<Subscriber> {
+    let at = |field: &str| format!("{prefix}{field}");
+    check.text(&at("username"), &s.username, USERNAME_BYTES_MAX);
+    let bytes = s.password.expose().len();
+    if bytes == 0 || bytes > SECRET_BYTES_MAX {
+        check.reject(at("password"), format!("must be 1 to {SECRET_BYTES_MAX} bytes long"));
+    }
+    let rate = s.rate.map(|rate| checked_rate(check, &at("rate"), rate));
+    let unknown = s.pool.as_deref().filter(|name| !names.contains(name));
+    if let Some(name) = unknown {
+        check.reject(at("pool"), format!("there is no pool {name:?}"));
+    }
+    let address = match &s.address {
+        None => None,
+        Some(text) => Some(check.host(&at("address"), text)?),
+    };
+    if let (Some(address), None) = (address, unknown) {
+        let inside = match &s.pool {
+            // An invalid pool has already been reported; do not report its users too.
+            Some(name) => pools.get(name.as_str()).is_none_or(|p| p.contains(address)),
+            None => pools.values().any(|p| p.contains(address)),
         };
-        if let (Some(address), None) = (address, unknown) {
-            let inside = match &s.pool {
-                // An invalid pool has already been reported; do not report its users too.
-                Some(name) => pools.get(name.as_str()).is_none_or(|p| p.contains(address)),
-                None => pools.values().any(|p| p.contains(address)),
-            };
-            if !inside {
-                self.reject(
-                    at("address"),
-                    format!("{address} is not in any pool available to this user: add it to one, or leave the address out"),
-                );
-            }
+        if !inside {
+            check.reject(
+                at("address"),
+                format!("{address} is not in any pool available to this user: add it to one, or leave the address out"),
+            );
         }
-        Some(Subscriber {
-            username: s.username.clone(),
-            password: s.password.clone(),
-            rate,
-            address,
-            pool: s.pool.clone(),
-            ..Subscriber::default()
-        })
     }
+    Some(Subscriber {
+        username: s.username.clone(),
+        password: s.password.clone(),
+        rate,
+        address,
+        pool: s.pool.clone(),
+        ..Subscriber::default()
+    })
 }
 
 #[cfg(test)]

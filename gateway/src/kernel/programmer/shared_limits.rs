@@ -2,7 +2,7 @@
 
 use super::Plane;
 use crate::settings::{limit_tree, running};
-use api::types::config::{LimitNode, LimitTree};
+use config::{LimitNode, LimitTree};
 use dataplane::{DataplaneError, LimitId, SessionChange, SessionEntry, SharedLimit};
 use model::{Revision, Session};
 use raft_store::State;

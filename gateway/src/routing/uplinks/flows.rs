@@ -4,9 +4,9 @@ use super::rules::{PolicyRule, RuleTarget, compile};
 use super::{Uplinks, access, exempt_networks};
 use crate::context::NodeContext;
 use crate::settings::running;
-use api::types::config::DEFAULT_INSTANCE;
 use api::types::status::protocol_name;
 use api::types::uplinks::{FlowWay, PreviewRequest, UplinkFlow, UplinkFlowList};
+use config::DEFAULT_INSTANCE;
 use dataplane::{DataplaneError, Flow};
 use model::StaticRoute;
 use raft_store::State;
@@ -140,11 +140,7 @@ fn describer<'a>(
     let (access, exempt) = (access(context), exempt_networks(config, state));
     let current_rules = compile(&config.uplinks, &access, &exempt);
     let preview_rules = preview.map(|PreviewRequest { policies }| {
-        compile(
-            &api::types::config::UplinksConfig { policies, ..config.uplinks.clone() },
-            &access,
-            &exempt,
-        )
+        compile(&config::UplinksConfig { policies, ..config.uplinks.clone() }, &access, &exempt)
     });
     let instances = config.uplinks.instances.iter();
     let instances = instances.map(|(id, instance)| (id.clone(), instance.fib_number)).collect();

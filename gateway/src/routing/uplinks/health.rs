@@ -1,7 +1,7 @@
 //! Health state of one gateway, derived from probe results. No I/O and no clock.
 
-use api::types::config::UplinkGatewayConfig;
 use api::types::uplinks::{GatewayEvent, GatewayHealth, GatewaySample, GatewayState, SlaWindow};
+use config::UplinkGatewayConfig;
 use model::{Tick, UnixMs};
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -3,7 +3,7 @@
 
 use super::health::Outcome;
 use crate::clock;
-use api::types::config::{ProbeKind, UplinkGatewayConfig};
+use config::{ProbeKind, UplinkGatewayConfig};
 use socket2::{Domain, Protocol, Socket, Type};
 use std::io;
 use std::net::{IpAddr, SocketAddr};

@@ -1,10 +1,8 @@
 //! Compiles policies, instances and route leaks into ordered policy routing rules, used by both the kernel and the
 //! preview.
 
-use api::types::config::{
-    DEFAULT_INSTANCE, LeakDirection, PacketMatch, UplinkProtocol, UplinksConfig,
-};
-use api::types::firewall::IpVersion;
+use config::firewall::IpVersion;
+use config::{DEFAULT_INSTANCE, LeakDirection, PacketMatch, UplinkProtocol, UplinksConfig};
 use dataplane::uplinks::{HAIRPIN_TABLE, Rule, SUBSCRIBER_TABLE};
 use ipnet::IpNet;
 use model::firewall::PortRange;

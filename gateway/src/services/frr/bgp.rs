@@ -6,8 +6,7 @@
 use super::policy::{self, Ipv6Match, OWN_TAG, announce, entry, words};
 use super::{BFD_PROFILE, router_id};
 use crate::services::site::Site;
-use api::types::Configuration;
-use api::types::config::{BgpNeighborConfig, IpFamily};
+use config::{BgpNeighborConfig, Configuration, IpFamily};
 
 const HOLD_S: u16 = 30;
 const MAX_PREFIXES: u32 = 2_000_000;

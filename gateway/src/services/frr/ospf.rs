@@ -4,8 +4,7 @@ use super::policy::{self, Ipv6Match, announce, words};
 use super::{BFD_PROFILE, router_id};
 use crate::services::daemon::{Dirs, Plan};
 use crate::services::site::Site;
-use api::types::Configuration;
-use api::types::config::IpFamily;
+use config::{Configuration, IpFamily};
 
 /// How long ospfd waits before it announces a new metric. After the loss of a link, the router at its other end must
 /// have calculated its shortest paths by then.

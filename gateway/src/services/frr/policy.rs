@@ -2,8 +2,7 @@
 
 use crate::announced::AnnouncedGroup;
 use crate::services::site::Site;
-use api::types::Configuration;
-use api::types::config::IpFamily;
+use config::{Configuration, IpFamily};
 use ipnet::IpNet;
 use std::collections::BTreeSet;
 

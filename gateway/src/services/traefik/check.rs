@@ -3,7 +3,7 @@
 use super::{DYNAMIC, MAIN, Site, dynamic_settings, static_settings, without_templates};
 use crate::clock;
 use crate::services::CheckError;
-use api::types::config::ProxyConfig;
+use config::ProxyConfig;
 use serde_json::{Value, json};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};

@@ -1,7 +1,7 @@
 //! Decides when a change of the configuration needs a new engine.
 
 use crate::settings::{RUNNING, settings};
-use api::types::config::{Configuration, DhcpConfig, L2tpConfig, PppoeConfig, RadiusConfig};
+use config::{Configuration, DhcpConfig, L2tpConfig, PppoeConfig, RadiusConfig};
 use model::{Collection, GroupId, Pool};
 use raft_store::{Change, ChangeBatch, State};
 

@@ -12,7 +12,7 @@ use super::login::{
     unauthenticated,
 };
 use crate::subscribers::proposer::OpOutcome;
-use api::types::config::TemplateValues;
+use config::TemplateValues;
 use ether::{Arp, ArpOperation, ethertype};
 use model::{
     AgentIds, Attachment, Authorisation, DownReason, GroupId, GroupService, Line, MacAddr, Pool,

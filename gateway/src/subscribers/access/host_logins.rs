@@ -7,7 +7,7 @@ use super::login::{
     refusal,
 };
 use api::refusal::UNKNOWN_USER;
-use api::types::config::{DhcpLogin, TemplateValues};
+use config::{DhcpLogin, TemplateValues};
 use dhcp::wire::{Message, MessageType, code};
 use ether::Udp4;
 use model::{

@@ -4,9 +4,8 @@
 use super::carrier::{Carrier, LinkId};
 use super::events::EventCounters;
 use super::refused::Refused;
-use crate::settings::users::is_suspended;
-use crate::settings::users::{account, is_known};
-use api::types::config::{LoginOrder, OnReject, RadiusConfig, RadiusFormats, TemplateValues};
+use crate::settings::users::{account, is_known, is_suspended};
+use config::{LoginOrder, OnReject, RadiusConfig, RadiusFormats, TemplateValues};
 use model::{
     AgentIds, Attachment, Authorisation, DownReason, EarlyId, GroupId, GroupService, Ipv6Request,
     Ipv6Use, LoginResult, Pool, Rate, Session, StationIds, Terms,

@@ -5,7 +5,7 @@ use super::refused::Refused;
 use crate::clock;
 use crate::context::NodeContext;
 use crate::settings::running;
-use api::types::Configuration;
+use config::Configuration;
 use dataplane::{ControlKind, ControlLimits, PolicedLine};
 use model::{AgentIds, Attachment, GroupId, Line, MacAddr, Tick, UnixMs};
 use std::collections::BTreeMap;

@@ -7,7 +7,7 @@ use ::radius::{
     Accept, AttributeId, BadValue, FramedIp, Limits, Meaning, Names, Problem, RateLimit, Request,
     attr,
 };
-use api::types::config::{OnUnusable, PlanConfig, ServiceParameter};
+use config::{OnUnusable, PlanConfig, ServiceParameter};
 use model::{
     Authorisation, DhcpSettings, GroupService, Ipv4Net, Ipv6Net, Ipv6Request, LoginResult, Pool,
     Rechallenge, Service, Terms,

@@ -2,7 +2,7 @@
 
 use super::{Radius, attributes};
 use crate::settings::settings;
-use api::types::zone::local_day;
+use config::zone::local_day;
 use model::{Epoch, GroupId, Session, SessionId, Usage};
 use raft_store::{AccountingUpdate, Command, DayNote, LEVEL_CUSTOMERS, State};
 use std::collections::BTreeMap;

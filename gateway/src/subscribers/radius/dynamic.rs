@@ -3,7 +3,7 @@
 use super::{accept, attributes};
 use ::radius::coa::{Config, ErrorCause, Selector, Sender};
 use ::radius::{BadValue, Limits, Nas, Problem, RateLimit, attr};
-use api::types::config::{CoaSenderConfig, RadiusConfig};
+use config::{CoaSenderConfig, RadiusConfig};
 use model::{
     Authorisation, DhcpSettings, DownReason, Rate, Session, SessionKind, Terms, UnixMs, Usage,
 };

@@ -6,7 +6,7 @@
 use super::Radius;
 use crate::peer::request::ForgetReply;
 use crate::subscribers::access::{Grant, LoginRequest};
-use api::types::config::OnTimeout;
+use config::OnTimeout;
 use futures::future::join_all;
 use model::{
     Attachment, Authorisation, DownReason, GroupService, Ipv6Request, LoginResult, Node, NodeRole,

@@ -6,7 +6,7 @@
 use super::Radius;
 use crate::context::NodeContext;
 use crate::peer::request;
-use api::types::config::{RadiusConfig, RadiusSource};
+use config::{RadiusConfig, RadiusSource};
 use dataplane::NasAddress;
 use model::{Group, Ipv4Net, NodeId};
 use raft_store::State;

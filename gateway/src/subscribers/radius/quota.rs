@@ -4,8 +4,7 @@
 //! customer's booked daily usage in the period, plus what its running sessions have used since they were last booked.
 
 use super::Radius;
-use api::types::Configuration;
-use api::types::config::OnQuota;
+use config::{Configuration, OnQuota};
 use model::{DownReason, GroupId, Quota, Session, SessionId, UnixMs, Usage};
 use raft_store::{Change, SessionBatch, SessionOp, State};
 use std::borrow::Cow;

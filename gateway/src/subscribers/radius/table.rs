@@ -1,8 +1,7 @@
 //! Converts `radius.attributes` to rows of the attribute table.
 
 use ::radius::{AttributeId, Mapping, Meaning};
-use api::types::FieldError;
-use api::types::config::{AttributeConfig, AttributeMeaning as M, RadiusConfig, path};
+use config::{AttributeConfig, AttributeMeaning as M, FieldError, RadiusConfig, path};
 
 /// Returns the configured rows.
 pub(super) fn mappings(config: &RadiusConfig) -> Vec<Mapping> {

@@ -11,7 +11,7 @@ use crate::http::routes::{Routes, routes};
 use crate::operations::config::configuration;
 use api::types::firewall::{
     BlockLogging, FirewallConfig, Item, RenderedRules, Rule, RuleConfig, RuleList, RuleOrder,
-    RuleRequest, item_id,
+    RuleRequest, add_item, change_item, item, item_id, items, remove_item,
 };
 use api::types::zone::local as local_time;
 use api::types::{Envelope, ErrorBody, MessageAnswer};
@@ -71,7 +71,7 @@ fn new_id(api: &Api, caller: &Caller) -> Result<String, ApiError> {
 async fn create<I: Item>(api: &Api, caller: &Caller, request: I::Request) -> ApiResult<I::View> {
     let id = new_id(api, caller)?;
     let what = format!("{} created", I::WHAT);
-    let edit = |firewall: &mut FirewallConfig| firewall.add_item::<I>(&id, request.clone());
+    let edit = |firewall: &mut FirewallConfig| add_item::<I>(firewall, &id, request.clone());
     let (created, meta) = configuration(api)?.change_firewall(&what, &caller.into(), edit).await?;
     Ok(Enveloped(created, meta))
 }
@@ -84,7 +84,7 @@ async fn update<I: Item>(
     request: I::Request,
 ) -> ApiResult<I::View> {
     let what = format!("{} {id} changed", I::WHAT);
-    let edit = |firewall: &mut FirewallConfig| firewall.change_item::<I>(id, request.clone());
+    let edit = |firewall: &mut FirewallConfig| change_item::<I>(firewall, id, request.clone());
     let (now, meta) = configuration(api)?.change_firewall(&what, &caller.into(), edit).await?;
     Ok(Enveloped(now, meta))
 }
@@ -92,14 +92,14 @@ async fn update<I: Item>(
 /// Deletes an item.
 async fn remove<I: Item>(api: &Api, caller: &Caller, id: &str) -> Result<Meta, ApiError> {
     let what = format!("{} {id} removed", I::WHAT);
-    let edit = |firewall: &mut FirewallConfig| firewall.remove_item::<I>(id);
+    let edit = |firewall: &mut FirewallConfig| remove_item::<I>(firewall, id);
     Ok(configuration(api)?.change_firewall(&what, &caller.into(), edit).await?.1)
 }
 
 /// Reorders the items of one kind.
 async fn reorder<I: Item>(api: &Api, caller: &Caller, order: &RuleOrder) -> Result<Meta, ApiError> {
     let what = format!("{} order changed", I::WHAT);
-    let edit = |firewall: &mut FirewallConfig| firewall.reorder::<I>(order);
+    let edit = |firewall: &mut FirewallConfig| api::types::firewall::reorder::<I>(firewall, order);
     Ok(configuration(api)?.change_firewall(&what, &caller.into(), edit).await?.1)
 }
 
@@ -116,7 +116,7 @@ pub async fn list_rules(
     Read { level, .. }: Read<NoQuery>,
 ) -> ApiResult<RuleList> {
     let (firewall, meta) = running(&api, level).await?;
-    let rules = firewall.items::<RuleConfig>();
+    let rules = items::<RuleConfig>(&firewall);
     Ok(Enveloped(RuleList { count: rules.len(), rules }, meta))
 }
 
@@ -154,7 +154,7 @@ pub async fn show_rule(
     Read { level, .. }: Read<NoQuery>,
 ) -> ApiResult<Rule> {
     let (firewall, meta) = running(&api, level).await?;
-    Ok(Enveloped(firewall.item::<RuleConfig>(&id)?, meta))
+    Ok(Enveloped(item::<RuleConfig>(&firewall, &id)?, meta))
 }
 
 /// Update a firewall rule

@@ -1,6 +1,6 @@
 use super::*;
 use crate::types::config::Ipv6Config;
-use crate::types::validator::ERRORS_MAX;
+use config::validator::ERRORS_MAX;
 use model::{GroupId, GroupService, Rate, Secret};
 use std::net::Ipv4Addr;
 

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::settings::document;
-use api::types::Configuration;
+use config::Configuration;
 use model::{Attachment, Epoch, Group, MacAddr, Placement, Rate, Vlans};
 use raft_store::{DocumentBatch, PppoeUp, SessionBatch, SessionOp};
 use serde_json::{Value, json};

@@ -8,7 +8,7 @@
 use super::LeaseView;
 use crate::subscribers::access::events::EventCounters;
 use crate::subscribers::access::policing::Limit;
-use api::types::config::LeaseLimits;
+use config::LeaseLimits;
 use dhcp::wire::{Message, MessageType, code};
 use dhcp::{Action, COMMIT_WAIT_MAX, Commit, Leases as _};
 use model::{

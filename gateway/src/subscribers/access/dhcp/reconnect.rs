@@ -10,7 +10,7 @@ use crate::settings::running;
 use crate::settings::users::is_suspended;
 use crate::subscribers::access::engine::{Pending, Wire};
 use crate::subscribers::access::host_logins::{PendingLogin, Trigger, is_known};
-use api::types::config::DhcpLogin;
+use config::DhcpLogin;
 use dhcp::wire::{Message, MessageType};
 use model::{
     Attachment, DhcpClient, DownReason, GroupId, Ipv6Request, Ipv6Use, Pool, Session, SessionId,

@@ -1,7 +1,7 @@
 //! The parameters of the L2TP network server, from the configuration.
 
 use crate::settings::running;
-use api::types::config::L2tpConfig;
+use config::L2tpConfig;
 use dataplane::LnsEndpoint;
 use model::l2tp::OVERHEAD_BYTES;
 use model::{Group, GroupId};

@@ -1,7 +1,7 @@
 //! The parameters of PPP links, from the configuration and from their sessions.
 
 use crate::subscribers::access::ipv6;
-use api::types::config::{Beyond, PppAuth, PppoeConfig};
+use config::{Beyond, PppAuth, PppoeConfig};
 use model::{Group, Session};
 use ppp::{Addresses, AuthProtocol};
 use raft_store::{SessionLimits, State};

@@ -1,7 +1,7 @@
 //! PPPoE discovery (RFC 2516 §5): host filters, rate limits and delayed PADOs.
 
 use crate::subscribers::access::engine::{Timestamps, Wire};
-use api::types::config::{PadoDelay, PppoeConfig, mac_prefix};
+use config::{PadoDelay, PppoeConfig, mac_prefix};
 use ether::{Frame, ethertype};
 use model::{AgentIds, Attachment, Group, Tick};
 use pppoe::{Action, HostFilter, Packet, Padr, ServerConfig};

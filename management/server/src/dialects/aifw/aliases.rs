@@ -8,7 +8,9 @@ use crate::http::router::App;
 use crate::http::routes::{delete, get, post, put};
 use crate::operations::config::configuration;
 use crate::operations::firewall::named;
-use api::types::firewall::{Alias, AliasConfig, AliasRequest, AliasType, FirewallConfig};
+use api::types::firewall::{
+    Alias, AliasConfig, AliasRequest, AliasType, FirewallConfig, change_item, rename_alias,
+};
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, State};
 use management::auth::caller::Caller;
@@ -107,9 +109,9 @@ async fn change(
     let request = form.request()?;
     let edit = |firewall: &mut FirewallConfig| {
         if name != id {
-            firewall.rename_alias(&id, &name)?;
+            rename_alias(firewall, &id, &name)?;
         }
-        firewall.change_item::<AliasConfig>(&name, request.clone())
+        change_item::<AliasConfig>(firewall, &name, request.clone())
     };
     let what = format!("alias {id} changed");
     let (alias, _) = configuration(&api)?.change_firewall(&what, &(&caller).into(), edit).await?;

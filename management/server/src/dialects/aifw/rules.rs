@@ -15,7 +15,7 @@ use crate::operations::firewall;
 use api::ApiError;
 use api::types::firewall::{
     FirewallConfig, IpVersion, Item, Rule, RuleAction, RuleConfig, RuleDirection, RuleOrder,
-    RuleProtocol, RuleRequest, RuleStatus,
+    RuleProtocol, RuleRequest, RuleStatus, change_all, item,
 };
 use axum::Router;
 use axum::extract::State;
@@ -45,11 +45,11 @@ pub(super) async fn change_item<I: Item>(
 ) -> Result<I::View, ApiError> {
     let edit = |firewall: &mut FirewallConfig| {
         let before = I::all(firewall).get(id).cloned();
-        firewall.change_item::<I>(id, request.clone())?;
+        api::types::firewall::change_item::<I>(firewall, id, request.clone())?;
         if let Some((before, item)) = before.zip(I::all_mut(firewall).get_mut(id)) {
             keep(before, item);
         }
-        firewall.item::<I>(id)
+        item::<I>(firewall, id)
     };
     let what = format!("{} {id} changed", I::WHAT);
     Ok(configuration(api)?.change_firewall(&what, &caller.into(), edit).await?.0)
@@ -76,7 +76,10 @@ pub(super) async fn reorder<I: Item>(
         let mut all: Vec<_> = all.map(|(id, item)| (item.priority(), id.clone())).collect();
         all.sort();
         let order = full_order(all.into_iter().map(|(_, id)| id), rule_ids);
-        firewall.reorder::<I>(&RuleOrder { rule_ids: Some(order), order: None })
+        api::types::firewall::reorder::<I>(
+            firewall,
+            &RuleOrder { rule_ids: Some(order), order: None },
+        )
     };
     let what = format!("{} order changed", I::WHAT);
     configuration(api)?.change_firewall(&what, &caller.into(), edit).await?;
@@ -319,7 +322,7 @@ async fn log_blocked(
 ) -> AifwResult<Done> {
     let edit = |firewall: &mut FirewallConfig| {
         firewall.block_logging &= enabled;
-        firewall.change_all(|rule: &mut RuleConfig| {
+        change_all(firewall, |rule: &mut RuleConfig| {
             if rule.action != RuleAction::Pass {
                 rule.log = enabled;
             }

@@ -7,6 +7,7 @@ use crate::operations::config::configuration;
 use api::ApiError;
 use api::types::firewall::{
     CountryLookup, CountryRule, CountryRuleList, CountryRuleRequest, FirewallConfig, RuleConfig,
+    add_country_rule, change_country_rule, country_rule, country_rules, remove_item,
 };
 use api::types::{Envelope, ErrorBody, MessageAnswer};
 use axum::extract::State;
@@ -30,7 +31,7 @@ pub async fn list_country_rules(
     Read { level, .. }: Read<NoQuery>,
 ) -> ApiResult<CountryRuleList> {
     let (firewall, meta) = running(&api, level).await?;
-    let rules = firewall.country_rules();
+    let rules = country_rules(&firewall);
     Ok(Enveloped(CountryRuleList { count: rules.len(), rules }, meta))
 }
 
@@ -49,7 +50,7 @@ pub async fn create_country_rule(
     Body(request): Body<CountryRuleRequest>,
 ) -> Result<(StatusCode, Enveloped<CountryRule>), ApiError> {
     let id = new_id(&api, &caller)?;
-    let edit = |firewall: &mut FirewallConfig| firewall.add_country_rule(&id, &request);
+    let edit = |firewall: &mut FirewallConfig| add_country_rule(firewall, &id, &request);
     let what = "GeoIP rule created";
     let (created, meta) =
         configuration(&api)?.change_firewall(what, &(&caller).into(), edit).await?;
@@ -74,7 +75,7 @@ pub async fn update_country_rule(
     PathArg(id): PathArg<String>,
     Body(request): Body<CountryRuleRequest>,
 ) -> ApiResult<CountryRule> {
-    let edit = |firewall: &mut FirewallConfig| firewall.change_country_rule(&id, &request);
+    let edit = |firewall: &mut FirewallConfig| change_country_rule(firewall, &id, &request);
     let what = format!("rule {id} changed");
     let (now, meta) = configuration(&api)?.change_firewall(&what, &(&caller).into(), edit).await?;
     Ok(Enveloped(now, meta))
@@ -97,8 +98,8 @@ pub async fn delete_country_rule(
     PathArg(id): PathArg<String>,
 ) -> Result<Message, ApiError> {
     let edit = |firewall: &mut FirewallConfig| {
-        firewall.country_rule(&id)?;
-        firewall.remove_item::<RuleConfig>(&id)
+        country_rule(firewall, &id)?;
+        remove_item::<RuleConfig>(firewall, &id)
     };
     let what = format!("rule {id} removed");
     let (_, meta) = configuration(&api)?.change_firewall(&what, &(&caller).into(), edit).await?;

@@ -6,7 +6,7 @@ use crate::http::routes::{Routes, routes};
 use api::ApiError;
 use api::types::firewall::{
     Alias, AliasConfig, AliasList, AliasRequest, Schedule, ScheduleConfig, ScheduleList,
-    ScheduleRequest,
+    ScheduleRequest, item, items,
 };
 use api::types::{Envelope, ErrorBody, MessageAnswer};
 use axum::extract::{DefaultBodyLimit, State};
@@ -31,7 +31,7 @@ pub async fn list_aliases(
     Read { level, .. }: Read<NoQuery>,
 ) -> ApiResult<AliasList> {
     let (firewall, meta) = running(&api, level).await?;
-    let aliases = firewall.items::<AliasConfig>();
+    let aliases = items::<AliasConfig>(&firewall);
     Ok(Enveloped(AliasList { count: aliases.len(), aliases }, meta))
 }
 
@@ -66,7 +66,7 @@ pub async fn show_alias(
     Read { level, .. }: Read<NoQuery>,
 ) -> ApiResult<Alias> {
     let (firewall, meta) = running(&api, level).await?;
-    Ok(Enveloped(firewall.item::<AliasConfig>(&id)?, meta))
+    Ok(Enveloped(item::<AliasConfig>(&firewall, &id)?, meta))
 }
 
 /// Update an alias
@@ -125,7 +125,7 @@ pub async fn list_schedules(
     Read { level, .. }: Read<NoQuery>,
 ) -> ApiResult<ScheduleList> {
     let (firewall, meta) = running(&api, level).await?;
-    let schedules = firewall.items::<ScheduleConfig>();
+    let schedules = items::<ScheduleConfig>(&firewall);
     Ok(Enveloped(ScheduleList { count: schedules.len(), schedules }, meta))
 }
 

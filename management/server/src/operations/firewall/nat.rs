@@ -4,7 +4,9 @@ use super::{WriteErrors, create, remove, rendered, reorder, running, update};
 use crate::http::extract::{ApiResult, Body, Enveloped, Message, NoQuery, PathArg, Read};
 use crate::http::routes::{Routes, routes};
 use api::ApiError;
-use api::types::firewall::{NatItem, NatList, NatRequest, NatRuleConfig, RenderedRules, RuleOrder};
+use api::types::firewall::{
+    NatItem, NatList, NatRequest, NatRuleConfig, RenderedRules, RuleOrder, item, items,
+};
 use api::types::{Envelope, ErrorBody, MessageAnswer};
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -25,7 +27,7 @@ pub async fn list_nat(
     Read { level, .. }: Read<NoQuery>,
 ) -> ApiResult<NatList> {
     let (firewall, meta) = running(&api, level).await?;
-    let nat = firewall.items::<NatRuleConfig>();
+    let nat = items::<NatRuleConfig>(&firewall);
     Ok(Enveloped(NatList { count: nat.len(), nat }, meta))
 }
 
@@ -60,7 +62,7 @@ pub async fn show_nat_rule(
     Read { level, .. }: Read<NoQuery>,
 ) -> ApiResult<NatItem> {
     let (firewall, meta) = running(&api, level).await?;
-    Ok(Enveloped(firewall.item::<NatRuleConfig>(&id)?, meta))
+    Ok(Enveloped(item::<NatRuleConfig>(&firewall, &id)?, meta))
 }
 
 /// Update a NAT rule

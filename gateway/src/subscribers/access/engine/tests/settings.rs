@@ -1,7 +1,7 @@
 //! Tests PPPoE and DHCP settings: session limits, PADO delay, line IDs, PPP-Max-Payload and DHCP options.
 
 use super::*;
-use api::types::Configuration;
+use config::Configuration;
 use model::{AgentIds, Collection};
 use raft_store::{DocKey, DocumentOp, Expect};
 use serde_json::{Value, json};

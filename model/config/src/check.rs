@@ -1,0 +1,552 @@
+//! Configuration validation: JSON Schema first, then semantic checks across values.
+
+use super::addressing::GroupPlan;
+use super::reservation::address;
+use super::{Configuration, PoolConfig, ServiceName, schema_error};
+use crate::FieldError;
+use crate::validator::{self, ERRORS_MAX};
+use crate::zone::is_zone;
+use jsonschema::Validator;
+use model::{GroupService, Pool, PoolOptions, VlanSet, parse_rate};
+use serde_json::{Value, json};
+use std::sync::LazyLock;
+use utoipa::openapi::{RefOr, Schema};
+use utoipa::{PartialSchema, ToSchema as _};
+
+static SCHEMA: LazyLock<Value> = LazyLock::new(|| {
+    let mut schemas =
+        vec![("Configuration".to_owned(), <Configuration as PartialSchema>::schema())];
+    Configuration::schemas(&mut schemas);
+    let mut schemas: serde_json::Map<_, _> = schemas
+        .into_iter()
+        .filter_map(|(name, schema)| Some((name, with_order(&schema)?)))
+        .collect();
+    schemas.values_mut().for_each(inline_single_one_of);
+    json!({
+        "$schema": "https://json-schema.org/draft/2020-12/schema",
+        "$ref": "#/components/schemas/Configuration",
+        "components": { "schemas": schemas },
+    })
+});
+
+static VALIDATOR: LazyLock<Validator> =
+    LazyLock::new(|| jsonschema::draft202012::new(&SCHEMA).expect("the generated schema is valid"));
+
+/// Converts a schema to JSON, whose keys are sorted. `x-order` keeps the declared order of the properties, for forms.
+fn with_order(schema: &RefOr<Schema>) -> Option<Value> {
+    let mut value = serde_json::to_value(schema).ok()?;
+    if let RefOr::T(Schema::Object(object)) = schema
+        && !object.properties.is_empty()
+    {
+        value["x-order"] = object.properties.keys().map(String::as_str).collect();
+    }
+    Some(value)
+}
+
+/// Inlines every `oneOf` that has a single alternative. Otherwise the validator reports errors inside it only as "no
+/// alternative matches".
+fn inline_single_one_of(schema: &mut Value) {
+    match schema {
+        Value::Object(object) => {
+            object.values_mut().for_each(inline_single_one_of);
+            if object.get("oneOf").and_then(Value::as_array).is_some_and(|all| all.len() == 1)
+                && let Some(Value::Array(mut all)) = object.remove("oneOf")
+                && let Some(Value::Object(only)) = all.pop()
+            {
+                object.extend(only);
+            }
+        }
+        Value::Array(items) => items.iter_mut().for_each(inline_single_one_of),
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
+    }
+}
+
+pub(super) fn schema() -> &'static Value {
+    &SCHEMA
+}
+
+pub(super) fn check(tree: &Value) -> Result<Configuration, Vec<FieldError>> {
+    let errors: Vec<_> = VALIDATOR
+        .iter_errors(tree)
+        .take(ERRORS_MAX)
+        .map(|error| schema_error::field_error(&error))
+        .collect();
+    if !errors.is_empty() {
+        return Err(errors);
+    }
+    // The schema matches the types, except for what it cannot express (rates, addresses).
+    let config: Configuration = serde_path_to_error::deserialize(tree).map_err(|error| {
+        let message = error.inner().to_string();
+        let kind = message.strip_prefix("invalid ").and_then(|rest| rest.strip_suffix(" syntax"));
+        let plain = kind.map(|kind| format!("is not a valid {kind}"));
+        vec![FieldError::new(error.path().to_string(), plain.unwrap_or(message))]
+    })?;
+    let mut errors = config.value_errors();
+    let pools = match config.plan() {
+        Ok((_, pools)) => pools,
+        Err(more) => {
+            errors.extend(more);
+            Vec::new()
+        }
+    };
+    errors.extend(config.firewall.check(&pools));
+    errors.extend(config.dhcp.errors(&pools));
+    errors.extend(config.route_pool_conflicts(&pools));
+    errors.extend(config.node_errors(&pools));
+    errors.extend(config.radius.errors());
+    errors.extend(config.plan_errors());
+    errors.extend(config.limit_errors());
+    errors.extend(config.walled_garden.errors());
+    errors.extend(config.assignment_log.errors());
+    errors.extend(config.time.errors());
+    errors.extend(config.dns.errors());
+    errors.extend(config.l2tp_errors(&pools));
+    errors.extend(config.vpn_errors(&pools));
+    errors.extend(config.ddns.errors(&config.acme));
+    errors.extend(config.acme.errors());
+    errors.extend(config.flow_export.errors());
+    errors.extend(config.oauth.errors());
+    errors.extend(config.operator_login.errors());
+    errors.extend(config.proxy_errors(&pools));
+    errors.extend(config.ids.errors());
+    errors.extend(config.ai.errors());
+    errors.extend(config.snmp.errors());
+    errors.extend(config.plugins.errors());
+    errors.extend(config.mail.errors(config.mail.enabled));
+    errors.extend(config.s3_backup.errors(config.s3_backup.enabled));
+    errors.extend(size_errors(&config));
+    errors.extend(config.bgp_errors());
+    errors.extend(config.ospf_errors());
+    errors.extend(config.uplinks.errors());
+    if !is_zone(&config.system.timezone) {
+        let message = "is not a time zone such as Europe/Berlin";
+        errors.push(FieldError::new("system.timezone", message));
+    }
+    errors.truncate(ERRORS_MAX);
+    if errors.is_empty() { Ok(config) } else { Err(errors) }
+}
+
+/// Reports maps with more entries than their kernel tables and rules can hold.
+fn size_errors(Configuration { bgp, ospf, uplinks, vpn, .. }: &Configuration) -> Vec<FieldError> {
+    let maps = [
+        ("bgp.neighbors", bgp.neighbors.len(), 32),
+        ("bgp.networks", bgp.networks.len(), 256),
+        ("ospf.networks", ospf.networks.len(), 256),
+        ("uplinks.gateways", uplinks.gateways.len(), 32),
+        ("uplinks.groups", uplinks.groups.len(), 32),
+        ("uplinks.instances", uplinks.instances.len(), 32),
+        ("uplinks.leaks", uplinks.leaks.len(), 32),
+        ("uplinks.policies", uplinks.policies.len(), 100),
+        ("vpn.ipsec.tunnels", vpn.ipsec.tunnels.len(), 64),
+    ];
+    let full = maps.into_iter().filter(|(_, count, max)| count > max);
+    full.map(|(path, _, max)| FieldError::new(path, format!("must have at most {max} entries")))
+        .collect()
+}
+
+/// Formats a rate as an operator would write it, such as `100mbit`.
+#[must_use]
+pub fn rate_text(bps: u64) -> String {
+    for (factor, unit) in [(1_000_000_000, "gbit"), (1_000_000, "mbit"), (1_000, "kbit")] {
+        if bps >= factor && bps.is_multiple_of(factor) {
+            return format!("{}{unit}", bps / factor);
+        }
+    }
+    // A small number without a unit would be parsed as megabits.
+    if (1..1_000).contains(&bps) { format!("{bps}bit") } else { bps.to_string() }
+}
+
+impl Configuration {
+    /// Converts groups and pools to domain types, sorted by name. Groups are numbered in that order; the caller maps
+    /// them to their permanent IDs.
+    ///
+    /// # Errors
+    /// All validation errors, each with its path.
+    pub fn plan(&self) -> Result<(Vec<GroupPlan>, Vec<Pool>), Vec<FieldError>> {
+        if self.groups.is_empty() && self.pools.is_empty() {
+            return Ok((Vec::new(), Vec::new()));
+        }
+        let groups = Vec::from_iter(self.groups.iter().map(|(name, group)| (&**name, group)));
+        let pools = Vec::from_iter(self.pools.iter().map(|(name, pool)| (&**name, pool)));
+        let mut check = validator::Validator::default();
+        let (groups, mut pools) = check.network_plan(&groups, &pools);
+        check.finish().map_err(|errors| {
+            let named = |e: FieldError| FieldError::new(self.path_by_name(&e.path), e.message);
+            errors.into_iter().map(named).collect::<Vec<_>>()
+        })?;
+        self.add_reservations_and_relays(&mut pools)?;
+        Ok((groups, pools))
+    }
+
+    /// Returns a pool's options without its ranges, or an invalid key and its problem.
+    fn pool_options(
+        &self,
+        name: &str,
+        pool: &PoolConfig,
+    ) -> Result<PoolOptions, (&'static str, String)> {
+        let next_of = |pool: &PoolConfig| self.pools.get_key_value(pool.next.as_ref()?);
+        if pool.next.is_some()
+            && next_of(pool).is_none_or(|(_, next)| {
+                next.group != pool.group || (next.service != pool.service && !next.pppoe)
+            })
+        {
+            return Err(("next", "must be a pool of the same group and service".to_owned()));
+        }
+        let chain = std::iter::successors(next_of(pool), |(_, pool)| next_of(pool));
+        if chain.take(self.pools.len()).any(|(next, _)| next == name) {
+            return Err(("next", "leads back to this pool".to_owned()));
+        }
+        if !pool.service_names.is_empty() && pool.service != ServiceName::Pppoe {
+            return Err(("service_names", "applies only to a PPPoE pool".to_owned()));
+        }
+        let has_service = self
+            .groups
+            .get(&pool.group)
+            .is_some_and(|group| group.services.contains(&ServiceName::Pppoe));
+        if pool.pppoe
+            && (pool.service != ServiceName::Dhcp || !pool.relays.is_empty() || !has_service)
+        {
+            return Err((
+                "pppoe",
+                "applies only to a DHCP pool without relays, in a group that serves PPPoE"
+                    .to_owned(),
+            ));
+        }
+        let has_first_packet_login = pool.first_packet == super::FirstPacket::Radius;
+        if has_first_packet_login && pool.service != ServiceName::Dhcp {
+            return Err(("first_packet", "applies only to a DHCP pool".to_owned()));
+        }
+        if has_first_packet_login && self.radius.authentication.servers.is_empty() {
+            return Err((
+                "first_packet",
+                "needs a server in radius.authentication.servers".to_owned(),
+            ));
+        }
+        let vlans =
+            Some(&pool.vlans).filter(|text| !text.is_empty()).map(|text| text.parse::<VlanSet>());
+        Ok(PoolOptions {
+            extra_ranges: Vec::new(),
+            plan: pool.plan.clone(),
+            is_on_request: pool.on_request,
+            is_restricted: pool.restricted,
+            next: pool.next.clone(),
+            vlans: vlans
+                .transpose()
+                .map_err(|error| ("vlans", error.to_string()))?
+                .unwrap_or_default(),
+            service_names: pool.service_names.clone(),
+            realms: pool.realms.clone(),
+            has_first_packet_login,
+            line_share: pool.line_rate.map(Into::into),
+            order: 0,
+            has_pppoe: pool.pppoe,
+        })
+    }
+
+    /// Adds options, reservations and relay agents to their pools.
+    fn add_reservations_and_relays(&self, pools: &mut [Pool]) -> Result<(), Vec<FieldError>> {
+        let mut errors = Vec::new();
+        for pool in &mut *pools {
+            let Some(config) = self.pools.get(&pool.name) else { continue };
+            match self.pool_options(&pool.name, config) {
+                Ok(options) => {
+                    let extra_ranges = std::mem::take(&mut pool.options.extra_ranges);
+                    pool.options = PoolOptions { extra_ranges, ..options };
+                }
+                Err((key, why)) => {
+                    errors.push(FieldError::new(super::path(&["pools", &pool.name, key]), why))
+                }
+            }
+            for (key, config) in &config.reservations {
+                match address(key).and_then(|address| Ok((address, config.plan()?))) {
+                    Ok((address, planned)) => {
+                        pool.reservations.insert(address, planned);
+                    }
+                    Err(error) => {
+                        errors.push(pool_entry_error(&pool.name, "reservations", key, error))
+                    }
+                }
+            }
+            for (key, config) in &config.relays {
+                match address(key).and_then(|address| Ok((address, config.plan()?))) {
+                    Ok((address, planned)) => {
+                        pool.relays.insert(address, planned);
+                    }
+                    Err(error) => errors.push(pool_entry_error(&pool.name, "relays", key, error)),
+                }
+            }
+        }
+        errors.extend(relay_errors(pools));
+        if errors.is_empty() { Ok(()) } else { Err(errors) }
+    }
+
+    /// Replaces an index in a path by the name: `pools[0].range` becomes `pools.home.range`.
+    fn path_by_name(&self, path: &str) -> String {
+        let by_name = |list: &str, names: Vec<&String>| {
+            let rest = path.strip_prefix(list)?.strip_prefix('[')?;
+            let (index, rest) = rest.split_once(']')?;
+            let name = names.get(index.parse::<usize>().ok()?)?;
+            Some(format!("{list}.{name}{rest}"))
+        };
+        by_name("groups", self.groups.keys().collect())
+            .or_else(|| by_name("pools", self.pools.keys().collect()))
+            .unwrap_or_else(|| path.to_owned())
+    }
+
+    fn value_errors(&self) -> Vec<FieldError> {
+        let mut errors = self.route_errors();
+        errors.extend(self.pppoe.errors());
+        for (name, pool) in &self.pools {
+            for (field, rate) in [("rate_down", &pool.rate_down), ("rate_up", &pool.rate_up)] {
+                if let Some(Err(error)) = rate.as_deref().map(parse_rate) {
+                    let path = format!("pools.{name}.{field}");
+                    errors.push(FieldError::new(path, error.to_string()));
+                }
+            }
+        }
+        for (i, network) in self.api.purenas.allowed.iter().enumerate() {
+            if network.parse::<ipnet::IpNet>().is_err()
+                && network.parse::<std::net::IpAddr>().is_err()
+            {
+                let path = format!("api.purenas.allowed[{i}]");
+                errors.push(FieldError::new(path, "is not an address or network"));
+            }
+        }
+        if self.api.aifw.address.is_some() && self.api.aifw.listen().is_none() {
+            let why = "is not an address with a port, such as 0.0.0.0:8080";
+            errors.push(FieldError::new("api.aifw.address", why));
+        }
+        errors
+    }
+}
+
+/// Prefixes an error with the path of a pool's reservation or relay agent.
+fn pool_entry_error(
+    pool: &str,
+    list: &str,
+    key: &str,
+    FieldError { path, message }: FieldError,
+) -> FieldError {
+    let mut keys = ["pools", pool, list, key].to_vec();
+    keys.extend(Some(path.as_str()).filter(|field| !field.is_empty()));
+    FieldError::new(super::path(&keys), message)
+}
+
+/// Validates the pools that are behind relay agents.
+fn relay_errors(pools: &[Pool]) -> impl Iterator<Item = FieldError> + '_ {
+    pools.iter().filter(|pool| pool.is_routed()).filter_map(|pool| {
+        let is_transit = |other: &Pool| {
+            (other.group, other.service) == (pool.group, pool.service) && !other.is_routed()
+        };
+        let problem = if pool.service != GroupService::Dhcp {
+            "only a DHCP pool can have relay agents"
+        } else if pool.ipv6.as_ref().is_some_and(|ipv6| ipv6.links.is_some()) {
+            "the routers advertise the link's prefix themselves: remove ipv6.links, and use ipv6.addresses or ipv6.delegated"
+        } else if pool.relays.keys().any(|address| pool.contains(*address)) {
+            "a relay agent's address is inside the range and could be leased to a client"
+        } else if !pools.iter().any(is_transit) {
+            "the group needs a directly connected DHCP pool through which the relay agents reach its gateway"
+        } else {
+            return None;
+        };
+        Some(FieldError::new(format!("pools.{}.relays", pool.name), problem))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::RelayConfig;
+    use super::*;
+
+    fn good() -> Value {
+        json!({
+            "groups": {"south": {
+                "vrid": 51, "core_address": "10.0.0.1/24", "ac_name": "ac",
+                "services": ["pppoe"], "preferred": ["bng1"]
+            }},
+            "pools": {"home": {
+                "group": "south", "service": "pppoe", "range": "100.64.0.2-100.64.0.250",
+                "prefix_len": 24, "gateway": "100.64.0.1", "rate_down": "100mbit"
+            }},
+        })
+    }
+
+    fn paths(tree: &Value) -> Vec<String> {
+        Configuration::check(tree)
+            .expect_err("must be refused")
+            .into_iter()
+            .map(|e| e.path)
+            .collect()
+    }
+
+    #[test]
+    fn full_and_empty_configurations_are_valid() {
+        let config = Configuration::check(&good()).expect("valid");
+        let (groups, pools) = config.plan().expect("valid");
+        assert_eq!((groups[0].vrid, pools[0].rate.down_bps), (51, 100_000_000));
+        assert_eq!(Configuration::check(&json!({})), Ok(Configuration::default()));
+    }
+
+    #[test]
+    fn all_schema_errors_are_reported_with_their_paths() {
+        let mut tree = good();
+        tree["pppoe"] = json!({"lcp_echo_interval": "often", "lcp_echo_failure": 0});
+        tree["groups"]["south"]["vrid"] = json!(256);
+        tree["pools"]["home"]["prefix_len"] = json!(33);
+        tree["poools"] = json!({});
+        let mut paths = paths(&tree);
+        paths.sort();
+        assert_eq!(
+            paths,
+            [
+                "",
+                "groups.south.vrid",
+                "pools.home.prefix_len",
+                "pppoe.lcp_echo_failure",
+                "pppoe.lcp_echo_interval"
+            ]
+        );
+    }
+
+    #[test]
+    fn further_ranges_are_checked_like_the_first() {
+        let with = |service: &str, range: &str| {
+            let mut tree = good();
+            tree["groups"]["south"]["services"] = json!([service]);
+            tree["pools"]["home"]["service"] = json!(service);
+            tree["pools"]["home"]["extra_ranges"] = json!(["100.64.0.252-253", range]);
+            tree
+        };
+        let config = Configuration::check(&with("pppoe", "192.0.2.8 - 192.0.2.19")).expect("valid");
+        let networks: Vec<_> =
+            config.plan().unwrap().1[0].networks().map(|net| net.to_string()).collect();
+        assert_eq!(networks, ["100.64.0.0/24", "192.0.2.8/29", "192.0.2.16/30"]);
+        let rows = [
+            ("dhcp", "192.0.2.8-19"),
+            ("dhcp", "100.64.0.254-255"),
+            ("pppoe", "100.64.0.250-251"),
+            ("pppoe", "100.64.0.253-254"),
+            ("pppoe", "10.0.0.1-9"),
+            ("pppoe", "many"),
+        ];
+        for (service, range) in rows {
+            assert_eq!(paths(&with(service, range)), ["pools.home.extra_ranges[1]"], "{range}");
+        }
+        assert_eq!(paths(&with("pppoe", "100.64.0.0-1")), ["pools.home.gateway"]);
+    }
+
+    #[test]
+    fn a_pppoe_range_is_routed_beyond_the_network_of_its_pool() {
+        let mut tree = good();
+        tree["groups"]["south"]["services"] = json!(["pppoe"]);
+        tree["pools"]["home"]["service"] = json!("pppoe");
+        tree["pools"]["home"]["range"] = json!("100.64.0.2-100.64.2.3");
+        let pool = Configuration::check(&tree).expect("valid").plan().unwrap().1.remove(0);
+        let networks: Vec<_> = pool.networks().map(|net| net.to_string()).collect();
+        assert_eq!(networks, ["100.64.0.0/24", "100.64.1.0/24", "100.64.2.0/30"]);
+        assert!(pool.leads_to([100, 64, 2, 3].into()) && !pool.leads_to([100, 64, 2, 4].into()));
+    }
+
+    #[test]
+    fn semantic_errors_name_their_object() {
+        let mut tree = good();
+        tree["pools"]["home"]["group"] = json!("north");
+        tree["pools"]["home"]["rate_up"] = json!("fast");
+        tree["groups"]["south"]["core_address"] = json!("10.0.0.300/24");
+        tree["api"] = json!({
+            "purenas": {"allowed": ["10.0.0.0/8", "here"]},
+            "aifw": {"address": "0.0.0.0"},
+        });
+        let mut paths = paths(&tree);
+        paths.sort();
+        assert_eq!(
+            paths,
+            [
+                "api.aifw.address",
+                "api.purenas.allowed[1]",
+                "groups.south.core_address",
+                "pools.home.group",
+                "pools.home.rate_up"
+            ]
+        );
+    }
+
+    #[test]
+    fn reservation_errors_name_the_address() {
+        let mut tree = good();
+        tree["pools"]["home"]["reservations"] = json!({
+            "100.64.0.9": {"mac": "02"}, "100.64.0.8": {"mac": "02:00:00:00:00:01"}, "here": {},
+        });
+        let want = ["pools.home.reservations.\"100.64.0.9\".mac", "pools.home.reservations.here"];
+        assert_eq!(paths(&tree), want);
+    }
+
+    #[test]
+    fn a_relayed_pool_needs_valid_relays_and_a_transit_pool() {
+        let mut tree = good();
+        tree["groups"]["south"]["services"] = json!(["pppoe", "dhcp"]);
+        let pool = |net: &str, relays: Value| {
+            json!({
+                "group": "south", "service": "dhcp", "range": format!("{net}.10-{net}.250"),
+                "prefix_len": 24, "gateway": format!("{net}.1"), "relays": relays,
+            })
+        };
+        let router = json!({"interface": "port1.200", "mac": "02:00:00:00:00:01"});
+        tree["pools"]["village"] = pool("100.65.8", json!({"100.65.8.1": router}));
+        assert_eq!(paths(&tree), ["pools.village.relays"]);
+        tree["pools"]["links"] = pool("100.65.0", json!({}));
+        let (_, pools) = Configuration::check(&tree).expect("valid").plan().expect("valid");
+        let village = pools.iter().find(|pool| pool.is_routed()).expect("one pool is relayed");
+        let written = village.relays.values().map(RelayConfig::from).collect::<Vec<_>>();
+        assert_eq!(json!(written), json!([router]));
+
+        let mut wrong = tree.clone();
+        wrong["pools"]["village"]["relays"] = json!({
+            "here": router, "100.65.8.2": {"interface": "eth0"},
+            "100.65.8.3": {"interface": "port1", "mac": "02"},
+        });
+        let at = |rest: &str| format!("pools.village.relays.{rest}");
+        let want = [at("\"100.65.8.2\".interface"), at("\"100.65.8.3\".mac"), at("here")].to_vec();
+        assert_eq!(paths(&wrong), want);
+        tree["pools"]["village"]["ipv6"] = json!({"links": "2001:db8:100::/40"});
+        assert_eq!(paths(&tree), ["pools.village.relays"]);
+        tree["pools"]["village"]["ipv6"] = json!({"delegated": "2001:db8:100::/40"});
+        tree["pools"]["home"]["relays"] = json!({"100.64.0.1": router});
+        assert_eq!(paths(&tree), ["pools.home.relays"], "PPPoE cannot be relayed");
+    }
+
+    #[test]
+    fn ipv6_errors_name_the_pool_and_key() {
+        let mut tree = good();
+        tree["pools"]["home"]["ipv6"] = json!({"links": "2001:db8::/40"});
+        let config = Configuration::check(&tree).expect("valid");
+        let (_, pools) = config.plan().expect("valid");
+        assert!(pools[0].ipv6.as_ref().is_some_and(|ipv6| ipv6.links.is_some()));
+        tree["pools"]["home"]["ipv6"] = json!({"links": "2001:db8::/64"});
+        assert_eq!(paths(&tree), ["pools.home.ipv6.links"]);
+        tree["pools"]["home"]["ipv6"] = json!({"links": "2001:db8::/40", "delegated_len": 65});
+        assert_eq!(paths(&tree), ["pools.home.ipv6.delegated_len"]);
+    }
+
+    #[test]
+    fn errors_do_not_echo_secrets() {
+        let tree = json!({"api": {"freeradius": {"token": "hunter2"}}});
+        let errors = Configuration::check(&tree).expect_err("too short");
+        assert!(!format!("{errors:?}").contains("hunter2"), "{errors:?}");
+    }
+
+    #[test]
+    fn rates_round_trip() {
+        for (text, bps) in [
+            ("0", 0),
+            ("1bit", 1),
+            ("100mbit", 100_000_000),
+            ("512kbit", 512_000),
+            ("1500kbit", 1_500_000),
+            ("1500001", 1_500_001),
+            ("1gbit", 1_000_000_000),
+        ] {
+            assert_eq!((rate_text(bps).as_str(), parse_rate(text)), (text, Ok(bps)));
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! Export of sampled flows.
+
+use super::problems::Problems;
+use super::{CollectorConfig, is_default};
+use crate::FieldError;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use utoipa::ToSchema;
+
+/// Export of the subscribers' sampled flows by IPFIX or NetFlow v9. Each data node sends from its own address.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct FlowExportConfig {
+    /// Collectors by name; at most 4. Each gets all flows. Without any, nothing is sampled.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub collectors: BTreeMap<String, FlowCollectorConfig>,
+    /// One in this many packets is sampled.
+    #[schema(minimum = 1, maximum = 65_535)]
+    pub sampling: u16,
+    /// Seconds after which the flows and the templates are sent.
+    #[schema(minimum = 1, maximum = 60)]
+    pub interval_s: u8,
+}
+
+impl Default for FlowExportConfig {
+    fn default() -> Self {
+        Self { collectors: BTreeMap::new(), sampling: 1000, interval_s: 10 }
+    }
+}
+
+/// A server that receives flow records by UDP.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct FlowCollectorConfig {
+    /// IP address.
+    #[schema(example = "192.0.2.20")]
+    pub address: String,
+    /// UDP port; default 4739 for IPFIX and 2055 for NetFlow.
+    #[serde(default, skip_serializing_if = "is_default")]
+    #[schema(minimum = 1, maximum = 65_535)]
+    pub port: Option<u16>,
+    /// The protocol.
+    #[serde(default)]
+    pub protocol: FlowProtocol,
+    /// Add the subscriber's username to each record. IPFIX only.
+    #[serde(default)]
+    pub usernames: bool,
+    /// Source addresses, one for each data node, such as their loopback addresses. A node sends from the first that it
+    /// has. Default: the address of the outgoing interface.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(value_type = Vec<String>, max_items = 16)]
+    pub source_addresses: Vec<IpAddr>,
+}
+
+/// The protocol of a flow collector.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum FlowProtocol {
+    /// IPFIX, RFC 7011.
+    #[default]
+    Ipfix,
+    /// NetFlow version 9, RFC 3954.
+    NetflowV9,
+}
+
+impl FlowCollectorConfig {
+    /// Returns its socket address. `None` only in an unvalidated configuration.
+    #[must_use]
+    pub fn socket(&self) -> Option<SocketAddr> {
+        CollectorConfig { address: self.address.clone(), port: self.port, transport: None }.socket(
+            match self.protocol {
+                FlowProtocol::Ipfix => 4739,
+                FlowProtocol::NetflowV9 => 2055,
+            },
+        )
+    }
+}
+
+impl FlowExportConfig {
+    pub(super) fn errors(&self) -> Vec<FieldError> {
+        let (mut problems, mut names) = (Problems::new("flow_export"), BTreeMap::new());
+        problems.names("collectors", &self.collectors, 4);
+        for (name, collector) in &self.collectors {
+            let mut require = |is_valid, key, why: &str| {
+                problems.require(is_valid, &["collectors", name, key], why)
+            };
+            require(collector.socket().is_some(), "address", "is not a unicast IP address");
+            require(
+                !collector.address.parse().is_ok_and(|to: Ipv6Addr| to.is_unicast_link_local()),
+                "address",
+                "is link-local: use another address of the collector",
+            );
+            require(
+                !collector.usernames || collector.protocol == FlowProtocol::Ipfix,
+                "usernames",
+                "needs the protocol ipfix",
+            );
+            let fits = |source: &IpAddr| {
+                !(source.is_unspecified() || source.is_multicast())
+                    && collector.socket().is_none_or(|to| to.is_ipv4() == source.is_ipv4())
+            };
+            require(
+                collector.source_addresses.iter().all(fits),
+                "source_addresses",
+                "must be unicast addresses of the collector's IP version",
+            );
+            if let Some(other) = collector.socket().and_then(|socket| names.insert(socket, name)) {
+                require(
+                    false,
+                    "address",
+                    &format!("and port are also those of {other}, which would get each flow twice"),
+                );
+            }
+        }
+        problems.into_errors()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::problems::error_paths;
+    use serde_json::json;
+
+    #[test]
+    fn a_source_address_must_suit_its_collector() {
+        for (source, is_valid) in
+            [("192.0.2.1", true), ("2001:db8::1", false), ("0.0.0.0", false), ("bng1", false)]
+        {
+            let collector = json!({ "address": "192.0.2.20", "source_addresses": [source] });
+            let paths =
+                error_paths(&json!({ "flow_export": { "collectors": { "a": collector } } }));
+            let is_named = paths.iter().any(|path| path.contains("collectors.a.source_addresses"));
+            assert_eq!((paths.is_empty(), is_named), (is_valid, !is_valid), "{source}: {paths:?}");
+        }
+    }
+}

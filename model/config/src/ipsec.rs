@@ -1,0 +1,122 @@
+//! Site-to-site IPsec configuration: IKEv2 with a pre-shared key, ESP in tunnel mode.
+
+use super::network;
+use crate::FieldError;
+use ipnet::{IpNet, Ipv4Net};
+use model::Secret;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+use utoipa::ToSchema;
+
+/// Minimum length of a pre-shared key: a captured handshake allows offline guessing.
+const KEY_CHARS_MIN: usize = 16;
+
+/// Site-to-site IPsec, implemented by strongSwan.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct IpsecConfig {
+    /// `false` disables all IPsec tunnels.
+    pub enabled: bool,
+    /// Use strongSwan's user-space ESP, for a kernel without ESP support.
+    #[serde(skip_serializing_if = "super::is_default")]
+    pub userspace: bool,
+    /// Tunnels, by an ID made of letters, digits, `-` and `_`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub tunnels: BTreeMap<String, IpsecTunnelConfig>,
+}
+
+impl Default for IpsecConfig {
+    fn default() -> Self {
+        Self { enabled: true, userspace: false, tunnels: BTreeMap::new() }
+    }
+}
+
+/// A tunnel between `vpn.address` and the gateway of another site.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct IpsecTunnelConfig {
+    /// Free-text description.
+    #[schema(max_length = 255)]
+    pub name: String,
+    /// Address of the remote gateway; also its IKE identity.
+    #[schema(value_type = String, format = Ipv4, example = "198.51.100.7")]
+    pub remote_addr: Ipv4Addr,
+    /// Pre-shared key of at least 16 characters. The API generates one for a tunnel created without it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>, format = Password, max_length = 255)]
+    pub preshared_key: Option<Secret>,
+    /// Local IPv4 networks; only `vpn.address` if empty.
+    #[schema(max_items = 16, example = json!(["100.64.0.0/16"]))]
+    pub local_networks: Vec<String>,
+    /// Remote IPv4 networks; only `remote_addr` if empty.
+    #[schema(max_items = 16, example = json!(["192.168.7.0/24"]))]
+    pub remote_networks: Vec<String>,
+    /// Whether the tunnel is enabled.
+    pub enabled: bool,
+}
+
+impl Default for IpsecTunnelConfig {
+    fn default() -> Self {
+        let (name, preshared_key, local_networks, remote_networks) = Default::default();
+        let remote_addr = Ipv4Addr::UNSPECIFIED;
+        Self { name, remote_addr, preshared_key, local_networks, remote_networks, enabled: true }
+    }
+}
+
+fn ipv4_network(text: &str) -> Option<Ipv4Net> {
+    if let IpNet::V4(net) = network(text.trim())? { Some(net.trunc()) } else { None }
+}
+
+impl IpsecTunnelConfig {
+    /// Returns the local and remote traffic selectors, given the local endpoint address.
+    #[must_use]
+    pub fn networks(&self, local: Ipv4Addr) -> [Vec<Ipv4Net>; 2] {
+        [(&self.local_networks, local), (&self.remote_networks, self.remote_addr)].map(
+            |(all, end)| {
+                let end = all.is_empty().then(|| Ipv4Net::from(end));
+                all.iter().filter_map(|text| ipv4_network(text)).chain(end).collect()
+            },
+        )
+    }
+
+    fn error(&self, id: &str) -> Option<(&'static str, &'static str)> {
+        const INVALID_NETWORKS: &str = "must contain only IPv4 addresses and networks";
+        let are_networks = |all: &[String]| all.iter().all(|text| ipv4_network(text).is_some());
+        let is_id = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'_');
+        let address = self.remote_addr;
+        if id.is_empty() || id.len() > 63 || !id.bytes().all(is_id) {
+            Some(("name", "the tunnel ID must be 1 to 63 letters, digits, '-' or '_'"))
+        } else if address.is_unspecified() || address.is_multicast() || address.is_loopback() {
+            Some(("remote_addr", "is not a valid gateway address"))
+        } else if self.preshared_key.as_ref().is_none_or(|key| key.expose().len() < KEY_CHARS_MIN) {
+            Some(("preshared_key", "is missing, or has fewer than 16 characters"))
+        } else if !are_networks(&self.local_networks) {
+            Some(("local_networks", INVALID_NETWORKS))
+        } else if !are_networks(&self.remote_networks) {
+            Some(("remote_networks", INVALID_NETWORKS))
+        } else {
+            None
+        }
+    }
+}
+
+impl IpsecConfig {
+    /// Returns the enabled tunnels.
+    pub fn enabled_tunnels(&self) -> impl Iterator<Item = (&String, &IpsecTunnelConfig)> {
+        self.tunnels.iter().filter(|(_, tunnel)| self.enabled && tunnel.enabled)
+    }
+
+    /// Returns all validation errors, each with its path.
+    pub(super) fn errors(&self) -> Vec<FieldError> {
+        let mut gateways = BTreeSet::new();
+        let validate = |(id, tunnel): (&String, &IpsecTunnelConfig)| {
+            let duplicate = !gateways.insert(tunnel.remote_addr);
+            let duplicate =
+                duplicate.then_some(("remote_addr", "is already used by another tunnel"));
+            let (key, why) = tunnel.error(id).or(duplicate)?;
+            Some(FieldError::new(super::path(&["vpn", "ipsec", "tunnels", id, key]), why))
+        };
+        self.tunnels.iter().filter_map(validate).collect()
+    }
+}

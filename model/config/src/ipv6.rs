@@ -1,0 +1,112 @@
+//! IPv6 configuration of a pool: SLAAC, DHCPv6 addresses and prefix delegation.
+
+use crate::FieldError;
+use model::{Ipv6Net, PoolIpv6};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// IPv6 for a pool's subscribers, in addition to IPv4 (dual stack). At least one of `links`, `addresses` and
+/// `delegated` is required. The first prefix of each is reserved for the routers.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Ipv6Config {
+    /// Network from which each subscriber link gets a /64 for SLAAC.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(example = "2001:db8:100::/40")]
+    pub links: Option<String>,
+    /// Network for DHCPv6 addresses (`IA_NA`).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(example = "2001:db8:0:70::/64")]
+    pub addresses: Option<String>,
+    /// Network for DHCPv6 prefix delegation (`IA_PD`).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(example = "2001:db8:7000::/40")]
+    pub delegated: Option<String>,
+    /// Length of a delegated prefix, 32 to 64.
+    #[serde(default = "delegated_len_default")]
+    pub delegated_len: u8,
+    /// DNS servers, announced in router advertisements and by DHCPv6; at most three.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub dns: Vec<String>,
+}
+
+fn delegated_len_default() -> u8 {
+    56
+}
+
+impl Ipv6Config {
+    /// Converts the settings to the domain type.
+    ///
+    /// # Errors
+    /// The first invalid field.
+    pub(crate) fn plan(&self) -> Result<PoolIpv6, FieldError> {
+        let net = |field: &str, text: &Option<String>| -> Result<Option<Ipv6Net>, FieldError> {
+            let parse = |text: &String| text.parse::<Ipv6Net>();
+            let invalid = |_| {
+                let message = "is not an IPv6 network such as 2001:db8::/32 with zero host bits";
+                FieldError::new(field, message)
+            };
+            text.as_ref().map(parse).transpose().map_err(invalid)
+        };
+        let server = |text: &String| {
+            text.parse()
+                .map_err(|_| FieldError::new("dns", format!("{text:?} is not an IPv6 address")))
+        };
+        let plan = PoolIpv6 {
+            links: net("links", &self.links)?,
+            addresses: net("addresses", &self.addresses)?,
+            delegated: net("delegated", &self.delegated)?,
+            delegated_len: self.delegated_len,
+            dns: self.dns.iter().map(server).collect::<Result<_, _>>()?,
+        };
+        plan.check().map_err(|invalid| FieldError::new(invalid.field, invalid.problem))?;
+        Ok(plan)
+    }
+}
+
+impl From<&PoolIpv6> for Ipv6Config {
+    fn from(pool: &PoolIpv6) -> Self {
+        let text = |net: Option<Ipv6Net>| net.map(|net| net.to_string());
+        Self {
+            links: text(pool.links),
+            addresses: text(pool.addresses),
+            delegated: text(pool.delegated),
+            delegated_len: pool.delegated_len,
+            dns: pool.dns.iter().map(ToString::to_string).collect(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn settings_round_trip() {
+        let tree = json!({
+            "links": "2001:db8:100::/40", "delegated": "2001:db8:7000::/40", "delegated_len": 60,
+            "dns": ["2001:db8::53"],
+        });
+        let config: Ipv6Config = serde_json::from_value(tree.clone()).unwrap();
+        let plan = config.plan().unwrap();
+        assert_eq!(serde_json::to_value(Ipv6Config::from(&plan)).unwrap(), tree);
+        let short: Ipv6Config = serde_json::from_value(json!({"links": "2001:db8::/40"})).unwrap();
+        assert_eq!(short.plan().unwrap().delegated_len, 56);
+    }
+
+    #[test]
+    fn an_error_names_its_field() {
+        let rows = [
+            (json!({}), "links"),
+            (json!({"links": "2001:db8::1/40"}), "links"),
+            (json!({"delegated": "10.0.0.0/8"}), "delegated"),
+            (json!({"addresses": "2001:db8::/60"}), "addresses"),
+            (json!({"links": "2001:db8::/40", "dns": ["1.1.1.1"]}), "dns"),
+        ];
+        for (tree, field) in rows {
+            let config: Ipv6Config = serde_json::from_value(tree.clone()).unwrap();
+            assert_eq!(config.plan().expect_err("wrong").path, field, "{tree}");
+        }
+    }
+}

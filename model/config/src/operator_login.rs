@@ -1,0 +1,84 @@
+//! Operators' login by RADIUS.
+
+use super::RadiusServerConfig;
+use super::problems::Problems;
+use crate::FieldError;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use utoipa::ToSchema;
+
+/// A login must end within the timeout of its HTTP request.
+const TOTAL_TIMEOUT_S: usize = 20;
+
+/// Operators' login by RADIUS, for the web console, the API and `bngctl`. Every member is a client of the servers.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct OperatorLoginConfig {
+    /// Servers by name; at most 4. They are tried in name order until one responds. Without any, this login is disabled.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub servers: BTreeMap<String, RadiusServerConfig>,
+    /// Seconds to wait for each server; at most 20 for all together.
+    #[schema(minimum = 2, maximum = 20)]
+    pub timeout_s: u8,
+    /// The first match gives the user's role. Without a match the login is refused.
+    #[schema(max_items = 64)]
+    pub roles: Vec<OperatorRoleConfig>,
+    /// Refuse an Access-Accept without a Service-Type. Disable this only if no subscriber can have a value of `roles`.
+    pub require_service_type: bool,
+}
+
+impl Default for OperatorLoginConfig {
+    fn default() -> Self {
+        Self {
+            servers: BTreeMap::new(),
+            timeout_s: 4,
+            roles: Vec::new(),
+            require_service_type: true,
+        }
+    }
+}
+
+/// Gives a role to the operators whose Access-Accept has a value.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct OperatorRoleConfig {
+    /// The attribute's name, its number, or `26.VENDOR.NUMBER`.
+    #[schema(min_length = 1, max_length = 64, example = "Mikrotik-Group")]
+    pub attribute: String,
+    /// Its whole text, or its number.
+    #[schema(min_length = 1, max_length = 253, example = "full")]
+    pub value: String,
+    /// The role.
+    #[schema(min_length = 1, max_length = 64, example = "engineer")]
+    pub role: String,
+}
+
+impl OperatorLoginConfig {
+    /// The default port of a server.
+    pub const PORT: u16 = 1812;
+
+    /// Whether operators can log in by RADIUS.
+    #[must_use]
+    pub fn is_enabled(&self) -> bool {
+        !self.servers.is_empty()
+    }
+
+    pub(super) fn errors(&self) -> Vec<FieldError> {
+        let mut problems = Problems::new("operator_login");
+        problems.names("servers", &self.servers, 4);
+        for (name, server) in &self.servers {
+            problems.require(
+                server.socket(Self::PORT).is_some(),
+                &["servers", name, "address"],
+                "is not a unicast IP address",
+            );
+        }
+        let fits = self.servers.len() * usize::from(self.timeout_s) <= TOTAL_TIMEOUT_S;
+        problems.require(
+            fits,
+            &["timeout_s"],
+            &format!("must be at most {TOTAL_TIMEOUT_S} s for all servers together"),
+        );
+        problems.into_errors()
+    }
+}

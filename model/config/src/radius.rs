@@ -1,0 +1,515 @@
+//! RADIUS configuration: authentication, accounting and CoA.
+
+use super::{AttributeConfig, RadiusFormats};
+use crate::FieldError;
+use model::{ClusterId, Secret};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use utoipa::ToSchema;
+
+/// Maximum number of authentication servers, of accounting servers and of CoA clients.
+pub const SERVERS_MAX: usize = 16;
+/// Shorter secrets are accepted with a warning.
+const SECRET_LEN_ADVISED: usize = 8;
+
+/// RADIUS for subscribers. Without servers, only local users can log in and no accounting is sent.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct RadiusConfig {
+    /// Authentication order. `local-then-radius` uses RADIUS for unknown usernames; `radius-then-local` falls back to
+    /// local users if no server responds.
+    #[serde(skip_serializing_if = "super::is_default")]
+    pub login: LoginOrder,
+    /// RADIUS authentication of DHCP clients. `open` accepts every client; `mac` and `circuit-id` send the MAC address
+    /// or the circuit ID of option 82 as username and password.
+    #[serde(skip_serializing_if = "super::is_default")]
+    pub dhcp: DhcpLogin,
+    /// NAS-Identifier, the same on all nodes; the cluster ID if empty.
+    #[schema(max_length = 253)]
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub nas_identifier: String,
+    /// NAS-IP-Address, normally a group's core address. It accepts CoA and answers pings on that group's active node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(example = "192.0.2.1")]
+    pub nas_address: Option<String>,
+    /// Source address of requests: each `node`'s own, or the `nas-address`, for which servers need only one client entry.
+    #[serde(skip_serializing_if = "super::is_default")]
+    pub source: RadiusSource,
+    /// Meanings of reply attributes, by a name of your choice.
+    #[serde(skip_serializing_if = "super::is_default")]
+    pub attributes: BTreeMap<String, AttributeConfig>,
+    /// Templates for request attributes.
+    #[serde(skip_serializing_if = "super::is_default")]
+    pub formats: RadiusFormats,
+    /// After an Access-Reject: `refuse` the subscriber, or `restrict` it to the walled garden.
+    #[serde(skip_serializing_if = "super::is_default")]
+    pub on_reject: OnReject,
+    /// The plan of subscribers who are restricted after an Access-Reject.
+    #[serde(skip_serializing_if = "super::is_default")]
+    pub reject_plan: Option<String>,
+    /// If no server responds for a new DHCP client: `refuse` it, admit it with its `last-reply` or else with
+    /// `timeout_plan` if that is set, or admit it with that `plan`.
+    #[serde(skip_serializing_if = "super::is_default")]
+    pub on_timeout: OnTimeout,
+    /// The plan of DHCP clients that are admitted while no server responds.
+    #[serde(skip_serializing_if = "super::is_default")]
+    pub timeout_plan: Option<String>,
+    /// Seconds after which a subscriber admitted by `on_reject` or `on_timeout` is authenticated again; default 300.
+    #[serde(skip_serializing_if = "super::is_default")]
+    #[schema(minimum = 60, maximum = 86_400)]
+    pub retry_s: Option<u32>,
+    /// When a session has used up a volume that RADIUS set: `disconnect` it, or `restrict` it.
+    #[serde(skip_serializing_if = "super::is_default")]
+    pub on_quota: OnQuota,
+    /// When an Access-Accept has a rate, plan or pool that cannot be honoured: treat it as a `reject`, `restrict` the session,
+    /// or `ignore` the attribute. If absent, it is ignored, except that a PPPoE subscriber without its pool is refused.
+    #[serde(skip_serializing_if = "super::is_default")]
+    pub on_unusable: Option<OnUnusable>,
+    /// Authentication servers.
+    #[serde(skip_serializing_if = "super::is_default")]
+    pub authentication: AuthenticationConfig,
+    /// Accounting servers.
+    #[serde(skip_serializing_if = "super::is_default")]
+    pub accounting: AccountingConfig,
+    /// CoA and Disconnect-Request (RFC 5176).
+    #[serde(skip_serializing_if = "super::is_default")]
+    pub coa: CoaConfig,
+}
+
+/// The source address of RADIUS requests.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum RadiusSource {
+    /// The sending node's own address.
+    #[default]
+    Node,
+    /// `radius.nas_address`.
+    NasAddress,
+}
+
+/// The effect of an Access-Reject.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum OnReject {
+    /// The subscriber gets no session.
+    #[default]
+    Refuse,
+    /// The subscriber gets a session in the walled garden.
+    Restrict,
+}
+
+/// The treatment of a new DHCP client while no RADIUS server responds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum OnTimeout {
+    /// No address.
+    #[default]
+    Refuse,
+    /// The attributes of its last session.
+    LastReply,
+    /// `radius.timeout_plan`.
+    Plan,
+}
+
+/// The treatment of a session that has used up a volume that RADIUS set.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum OnQuota {
+    /// It ends.
+    #[default]
+    Disconnect,
+    /// It is put in the walled garden.
+    Restrict,
+}
+
+/// The treatment of an Access-Accept with a rate, plan or pool that cannot be honoured.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum OnUnusable {
+    /// `radius.on_reject` applies.
+    Reject,
+    /// The subscriber gets a session in the walled garden.
+    Restrict,
+    /// The subscriber gets what it would without the attribute.
+    Ignore,
+}
+
+/// Authentication order for subscribers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum LoginOrder {
+    /// Local users only.
+    #[default]
+    Local,
+    /// RADIUS only.
+    Radius,
+    /// Local users first; RADIUS for unknown usernames.
+    LocalThenRadius,
+    /// RADIUS first; local users if no server responds.
+    RadiusThenLocal,
+}
+
+/// Identity sent in User-Name and User-Password for DHCP clients.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum DhcpLogin {
+    /// No authentication: every client gets an address.
+    #[default]
+    Open,
+    /// The MAC address, such as `02:00:00:00:00:01`.
+    Mac,
+    /// The Agent Circuit ID of option 82. Clients without one get no address.
+    CircuitId,
+}
+
+/// RADIUS authentication settings.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct AuthenticationConfig {
+    /// Servers by name. They are tried in name order until one responds.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub servers: BTreeMap<String, RadiusServerConfig>,
+    /// Initial retransmission timeout in seconds; it doubles with each retransmission.
+    #[schema(minimum = 1, maximum = 10)]
+    pub timeout_s: u32,
+    /// Number of attempts per server before failing over to the next.
+    #[schema(minimum = 1, maximum = 10)]
+    pub tries: u8,
+    /// Probe dead servers with Status-Server (RFC 5997) instead of real logins. All servers must support it.
+    #[serde(skip_serializing_if = "super::is_default")]
+    pub status_server: bool,
+    /// Accept responses without Message-Authenticator, for servers that cannot send it. An on-path attacker can then
+    /// forge an Access-Accept (CVE-2024-3596).
+    #[serde(skip_serializing_if = "super::is_default")]
+    pub unsigned_answers: bool,
+}
+
+impl Default for AuthenticationConfig {
+    fn default() -> Self {
+        let (servers, status_server, unsigned_answers) = (BTreeMap::new(), false, false);
+        Self { servers, timeout_s: 2, tries: 2, status_server, unsigned_answers }
+    }
+}
+
+/// RADIUS accounting settings.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct AccountingConfig {
+    /// Servers by name. They are tried in name order until one responds.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub servers: BTreeMap<String, RadiusServerConfig>,
+    /// Initial retransmission timeout in seconds; it doubles with each retransmission.
+    #[schema(minimum = 1, maximum = 60)]
+    pub timeout_s: u32,
+    /// Number of attempts per server before failing over to the next.
+    #[schema(minimum = 1, maximum = 10)]
+    pub tries: u8,
+    /// Probe dead servers with Status-Server (RFC 5997). All servers must support it.
+    #[serde(skip_serializing_if = "super::is_default")]
+    pub status_server: bool,
+    /// Seconds between interim updates, unless the Access-Accept sets an interval; 0 disables them.
+    #[schema(maximum = 86_400)]
+    pub interim_s: u32,
+    /// Also send records for each Juniper or Cisco service.
+    #[serde(skip_serializing_if = "super::is_default")]
+    pub services: bool,
+}
+
+impl Default for AccountingConfig {
+    fn default() -> Self {
+        Self {
+            servers: BTreeMap::new(),
+            timeout_s: 2,
+            tries: 3,
+            status_server: false,
+            interim_s: 600,
+            services: false,
+        }
+    }
+}
+
+/// A RADIUS server.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RadiusServerConfig {
+    /// IP address.
+    #[schema(example = "192.0.2.10")]
+    pub address: String,
+    /// UDP port; default 1812, or 1813 for an accounting server.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(minimum = 1, maximum = 65_535)]
+    pub port: Option<u16>,
+    /// Shared secret.
+    #[schema(value_type = String, format = Password, min_length = 1, max_length = 128)]
+    pub secret: Secret,
+}
+
+/// CoA and Disconnect-Request (RFC 5176). Every data node listens once a sender is configured.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct CoaConfig {
+    /// UDP port.
+    #[schema(minimum = 1, maximum = 65_535)]
+    pub port: u16,
+    /// Reject requests without Event-Timestamp, which could otherwise be replayed after five minutes.
+    pub require_timestamp: bool,
+    /// Clients allowed to send requests, by name.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub senders: BTreeMap<String, CoaSenderConfig>,
+}
+
+impl Default for CoaConfig {
+    fn default() -> Self {
+        Self { port: 3799, require_timestamp: false, senders: BTreeMap::new() }
+    }
+}
+
+/// A client that may send CoA and Disconnect requests.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct CoaSenderConfig {
+    /// IP address.
+    #[schema(example = "192.0.2.10")]
+    pub address: String,
+    /// Shared secret.
+    #[schema(value_type = String, format = Password, min_length = 1, max_length = 128)]
+    pub secret: Secret,
+}
+
+impl RadiusServerConfig {
+    /// Returns the server's socket address, with `port` as the default. `None` only in an unvalidated configuration.
+    #[must_use]
+    pub fn socket(&self, port: u16) -> Option<SocketAddr> {
+        Some(SocketAddr::new(host(&self.address)?, self.port.unwrap_or(port)))
+    }
+}
+
+impl CoaSenderConfig {
+    /// Returns the client's source address. `None` only in an unvalidated configuration.
+    #[must_use]
+    pub fn host(&self) -> Option<IpAddr> {
+        host(&self.address)
+    }
+}
+
+/// Parses a unicast IP address.
+fn host(text: &str) -> Option<IpAddr> {
+    let address: IpAddr = text.parse().ok()?;
+    (!address.is_unspecified() && !address.is_multicast()).then_some(address)
+}
+
+impl RadiusConfig {
+    /// Returns the NAS-IP-Address.
+    #[must_use]
+    pub fn nas_address(&self) -> Option<Ipv4Addr> {
+        match host(self.nas_address.as_deref()?)? {
+            IpAddr::V4(address) => Some(address),
+            IpAddr::V6(_) => None,
+        }
+    }
+
+    /// Returns the addresses of all servers and CoA clients.
+    pub fn hosts(&self) -> impl Iterator<Item = IpAddr> + '_ {
+        let servers = self.authentication.servers.values().chain(self.accounting.servers.values());
+        servers
+            .filter_map(|server| host(&server.address))
+            .chain(self.coa.senders.values().filter_map(CoaSenderConfig::host))
+    }
+
+    /// Returns the seconds after which a provisionally admitted subscriber is authenticated again.
+    #[must_use]
+    pub fn retry_s(&self) -> u32 {
+        self.retry_s.unwrap_or(300)
+    }
+
+    /// Returns a warning for each secret that is easy to guess.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<FieldError> {
+        let servers = [
+            ("authentication", &self.authentication.servers),
+            ("accounting", &self.accounting.servers),
+        ];
+        let servers = servers.into_iter().flat_map(|(section, all)| {
+            all.iter().map(move |(name, one)| ([section, "servers", name], &one.secret))
+        });
+        let senders =
+            self.coa.senders.iter().map(|(name, one)| (["coa", "senders", &**name], &one.secret));
+        let short =
+            servers.chain(senders).filter(|(_, secret)| secret.expose().len() < SECRET_LEN_ADVISED);
+        let why = format!(
+            "has fewer than {SECRET_LEN_ADVISED} characters, and can be guessed from one captured packet"
+        );
+        short
+            .map(|([section, list, name], _)| {
+                FieldError::new(
+                    super::path(&["radius", section, list, name, "secret"]),
+                    why.clone(),
+                )
+            })
+            .collect()
+    }
+
+    /// Returns the problems of the settings for billing systems, each with its keys below `radius`.
+    fn billing_problems(&self) -> Vec<(Vec<&str>, String)> {
+        let mut problems: Vec<_> = self
+            .formats
+            .problems()
+            .into_iter()
+            .map(|(key, why)| (vec!["formats", key], why))
+            .collect();
+        let needs = [
+            (
+                "source",
+                self.source == RadiusSource::NasAddress && self.nas_address.is_none(),
+                "radius.nas_address",
+            ),
+            (
+                "on_timeout",
+                self.on_timeout == OnTimeout::Plan && self.timeout_plan.is_none(),
+                "radius.timeout_plan",
+            ),
+            (
+                "formats",
+                !self.formats.dhcp_username.is_empty() && self.dhcp == DhcpLogin::Open,
+                "radius.dhcp to be mac or circuit-id",
+            ),
+        ];
+        problems.extend(
+            needs
+                .into_iter()
+                .filter(|(_, lacks, _)| *lacks)
+                .map(|(key, _, what)| (vec![key], format!("needs {what}"))),
+        );
+        for (name, _) in self.attributes.iter().filter(|(_, row)| row.factor().is_none()) {
+            let why =
+                "must be a unit such as kbit for a rate or MiB for a quota, and empty otherwise";
+            problems.push((vec!["attributes", name, "unit"], why.to_owned()));
+        }
+        problems
+    }
+
+    /// Returns the NAS-Identifier, which defaults to the cluster ID.
+    #[must_use]
+    pub fn nas_identifier(&self, cluster: Option<&ClusterId>) -> String {
+        if self.nas_identifier.is_empty() {
+            cluster.map(|id| id.0.clone()).unwrap_or_default()
+        } else {
+            self.nas_identifier.clone()
+        }
+    }
+
+    /// Returns all validation errors, each with its path.
+    pub(super) fn errors(&self) -> Vec<FieldError> {
+        let mut errors = Vec::new();
+        let mut report = |keys: &[&str], message: &str| {
+            let keys: Vec<String> =
+                ["radius"].iter().chain(keys).map(|key| (*key).to_owned()).collect();
+            errors.push(FieldError::new(super::path(&keys), message));
+        };
+        self.billing_problems().iter().for_each(|(keys, why)| report(keys, why));
+        let uses_radius = self.login != LoginOrder::Local;
+        for (key, uses_radius) in [("login", uses_radius), ("dhcp", self.dhcp != DhcpLogin::Open)] {
+            if uses_radius && self.authentication.servers.is_empty() {
+                report(&[key], "needs a server in radius.authentication.servers");
+            }
+        }
+        if self.nas_address.is_some() && self.nas_address().is_none() {
+            report(&["nas_address"], "is not a unicast IPv4 address");
+        }
+        if self.nas_address.is_none() && !self.accounting.servers.is_empty() {
+            let why = "is required with accounting servers: otherwise they see each node as a separate NAS";
+            report(&["nas_address"], why);
+        }
+        let authentication = self.authentication.servers.iter();
+        let authentication = authentication.map(|(name, s)| ("authentication", name, &s.address));
+        let accounting = self.accounting.servers.iter();
+        let accounting = accounting.map(|(name, s)| ("accounting", name, &s.address));
+        for (section, name, address) in authentication.chain(accounting) {
+            if host(address).is_none() {
+                let keys = [section, "servers", name, "address"];
+                report(&keys, "is not a unicast IP address");
+            }
+        }
+        for (name, server) in &self.accounting.servers {
+            if host(&server.address).is_some_and(|address| address.is_ipv6()) {
+                let keys = ["accounting", "servers", name, "address"];
+                report(&keys, "must be an IPv4 address, like radius.nas_address");
+            }
+        }
+        for (name, sender) in &self.coa.senders {
+            if sender.host().is_none() {
+                report(&["coa", "senders", name, "address"], "is not a unicast IP address");
+            }
+        }
+        if (1..60).contains(&self.accounting.interim_s) {
+            report(&["accounting", "interim_s"], "must be 0 or at least 60");
+        }
+        for (keys, count) in [
+            (["authentication", "servers"], self.authentication.servers.len()),
+            (["accounting", "servers"], self.accounting.servers.len()),
+            (["coa", "senders"], self.coa.senders.len()),
+        ] {
+            if count > SERVERS_MAX {
+                report(&keys, "must have at most 16 entries");
+            }
+        }
+        errors
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::Configuration;
+    use serde_json::{Value, json};
+
+    fn paths(radius: &Value) -> Vec<String> {
+        let errors = Configuration::check(&json!({ "radius": radius })).expect_err("is wrong");
+        errors.into_iter().map(|error| error.path).collect()
+    }
+
+    #[test]
+    fn servers_get_the_default_ports() {
+        let server = json!({"address": "192.0.2.10", "secret": "shared with it"});
+        let radius = json!({
+            "login": "radius-then-local",
+            "nas_address": "192.0.2.1",
+            "authentication": {"servers": {"a": {"address": "2001:db8::1", "port": 7, "secret": "shared with it"}}},
+            "accounting": {"servers": {"a": server}},
+        });
+        let config = Configuration::check(&json!({ "radius": radius })).expect("valid").radius;
+        let sockets = [
+            config.authentication.servers["a"].socket(1812),
+            config.accounting.servers["a"].socket(1813),
+        ];
+        let want = ["[2001:db8::1]:7", "192.0.2.10:1813"].map(|text| text.parse().ok());
+        assert_eq!(sockets, want);
+        assert_eq!((config.accounting.interim_s, config.coa.port), (600, 3799));
+    }
+
+    #[test]
+    fn invalid_settings_are_reported_with_their_paths() {
+        let server = |address: &str| json!({"address": address, "secret": "shared with it"});
+        assert_eq!(paths(&json!({"login": "radius"})), ["radius.login"]);
+        let semantic = json!({
+            "nas_address": "2001:db8::1",
+            "authentication": {"servers": {"a": server("aaa.example.net")}},
+            "accounting": {"servers": {"b.c": server("0.0.0.0")}, "interim_s": 30},
+            "coa": {"senders": {"d": server("224.0.0.1")}},
+        });
+        let want = [
+            "radius.nas_address",
+            "radius.authentication.servers.a.address",
+            "radius.accounting.servers.\"b.c\".address",
+            "radius.coa.senders.d.address",
+            "radius.accounting.interim_s",
+        ];
+        assert_eq!(paths(&semantic), want);
+        let mut shape = paths(&json!({
+            "login": "maybe",
+            "authentication": {"servers": {"a": {"address": "192.0.2.1", "secret": ""}}},
+        }));
+        shape.sort();
+        assert_eq!(shape, ["radius.authentication.servers.a.secret", "radius.login"]);
+    }
+}

@@ -1,0 +1,207 @@
+//! Static routes.
+
+use super::Configuration;
+use super::node::{INVALID_LINK_NAME, is_link_name};
+use crate::FieldError;
+use ipnet::IpNet;
+use model::{Pool, StaticRoute};
+use serde::{Deserialize, Serialize};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use utoipa::ToSchema;
+
+/// Maximum number of static routes; use a routing protocol for more.
+const ROUTES_MAX: usize = 1024;
+/// Error message for an invalid route key.
+const INVALID_DESTINATION: &str = "is not a network such as 192.0.2.0/24 with zero host bits, or 192.0.2.0/24@100 for another routing table";
+/// The kernel's `local` routing table.
+const LOCAL: u32 = 255;
+/// Error message for an address that [`router`] rejects.
+pub(super) const INVALID_NEXT_HOP: &str = "is not a valid IPv4 next hop";
+
+/// A static route, installed on every data node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RouteConfig {
+    /// Next hop, on a network directly connected to the data nodes. A link-local one needs `interface`.
+    #[schema(example = "10.254.0.254")]
+    pub gateway: String,
+    /// Linux interface name, the same on every data node. Default: the interface that reaches the next hop.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(example = "eth2")]
+    pub interface: Option<String>,
+    /// Route metric; the lowest wins among routes to the same destination.
+    #[serde(default, skip_serializing_if = "super::is_default")]
+    pub metric: u32,
+    /// Whether the route is installed; default true.
+    #[serde(default = "yes", skip_serializing_if = "Clone::clone")]
+    pub enabled: bool,
+    /// Free-text description.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[schema(max_length = 255)]
+    pub description: String,
+}
+
+fn yes() -> bool {
+    true
+}
+
+/// Returns a route's key in the configuration.
+#[must_use]
+pub fn route_key(destination: IpNet, table: u32) -> String {
+    match table {
+        StaticRoute::MAIN => destination.to_string(),
+        table => format!("{destination}@{table}"),
+    }
+}
+
+impl Configuration {
+    /// Returns the enabled static routes, sorted by key.
+    #[must_use]
+    pub fn static_routes(&self) -> Vec<StaticRoute> {
+        let enabled = self.routes.iter().filter(|(_, route)| route.enabled);
+        // The running configuration has been validated.
+        enabled.filter_map(|(key, route)| route_of(key, route).ok()).collect()
+    }
+
+    /// Reports routes that would divert traffic from a pool's network.
+    pub(super) fn route_pool_conflicts(&self, pools: &[Pool]) -> Vec<FieldError> {
+        let diverts = |key: &String| {
+            let destination: IpNet = key.parse().ok()?;
+            let within = |pool: &&Pool| pool.ip_networks().any(|net| net.contains(&destination));
+            let pool = pools.iter().find(within)?;
+            let message = format!("is inside the network of pool {:?}", pool.name);
+            Some(FieldError::new(super::path(&["routes", key]), message))
+        };
+        self.routes.keys().filter_map(diverts).collect()
+    }
+
+    /// Validates the routes.
+    pub(super) fn route_errors(&self) -> Vec<FieldError> {
+        let mut errors = Vec::new();
+        if self.routes.len() > ROUTES_MAX {
+            errors
+                .push(FieldError::new("routes", format!("must have at most {ROUTES_MAX} entries")));
+        }
+        for (key, route) in &self.routes {
+            if let Err((field, message)) = route_of(key, route) {
+                let mut keys = vec!["routes".to_owned(), key.clone()];
+                keys.extend(field.map(str::to_owned));
+                errors.push(FieldError::new(super::path(&keys), message));
+            }
+        }
+        errors
+    }
+}
+
+fn route_of(
+    key: &str,
+    route: &RouteConfig,
+) -> Result<StaticRoute, (Option<&'static str>, &'static str)> {
+    let (destination, table) = match key.split_once('@') {
+        Some((destination, table)) => (destination, table.parse().ok()),
+        None => (key, Some(StaticRoute::MAIN)),
+    };
+    let parsed = destination.parse::<IpNet>().ok().map(|net| net.trunc()).zip(table);
+    // Require the canonical form, so that a network has only one key.
+    let parsed = parsed.filter(|(net, table)| route_key(*net, *table) == key);
+    let (destination, table) = parsed.ok_or((None, INVALID_DESTINATION))?;
+    if [0, LOCAL].contains(&table) {
+        return Err((None, "uses a routing table that the kernel reserves"));
+    }
+    if route.interface.as_ref().is_some_and(|name| !is_link_name(name)) {
+        return Err((Some("interface"), INVALID_LINK_NAME));
+    }
+    let (gateway, metric): (IpAddr, _) = match destination {
+        IpNet::V4(_) => (
+            router(&route.gateway).ok_or((Some("gateway"), INVALID_NEXT_HOP))?.into(),
+            route.metric,
+        ),
+        IpNet::V6(_) => {
+            let is_usable =
+                |a: &Ipv6Addr| !(a.is_unspecified() || a.is_loopback() || a.is_multicast());
+            let gateway = route.gateway.parse().ok().filter(is_usable);
+            let gateway = gateway.ok_or((Some("gateway"), "is not a valid IPv6 next hop"))?;
+            if gateway.is_unicast_link_local() && route.interface.is_none() {
+                return Err((Some("interface"), "is required for a link-local next hop"));
+            }
+            (
+                gateway.into(),
+                if route.metric == 0 { StaticRoute::DEFAULT_METRIC6 } else { route.metric },
+            )
+        }
+    };
+    Ok(StaticRoute { destination, gateway, metric, interface: route.interface.clone(), table })
+}
+
+/// Parses the IPv4 address of a next hop.
+pub(super) fn router(text: &str) -> Option<Ipv4Addr> {
+    let usable = |a: &Ipv4Addr| !(a.is_unspecified() || a.is_loopback() || a.octets()[0] >= 224);
+    text.parse().ok().filter(usable)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn only_enabled_routes_are_installed() {
+        let tree = json!({"routes": {
+            "0.0.0.0/0": {"gateway": "10.0.0.1", "metric": 50},
+            "0.0.0.0/0@100": {"gateway": "10.0.0.3", "interface": "eth2"},
+            "192.0.2.0/24": {"gateway": "10.0.0.2", "enabled": false},
+        }});
+        let config = Configuration::check(&tree).expect("valid");
+        let routes = config.static_routes();
+        assert_eq!((routes.len(), routes[0].metric, routes[0].table), (2, 50, StaticRoute::MAIN));
+        assert_eq!((routes[1].interface.as_deref(), routes[1].table), (Some("eth2"), 100));
+        assert_eq!(serde_json::to_value(&config).expect("serialisable"), tree);
+    }
+
+    #[test]
+    fn a_route_inside_a_pool_is_rejected() {
+        let tree = json!({
+            "groups": {"south": {
+                "vrid": 51, "core_address": "10.0.0.1/24", "ac_name": "ac", "services": ["dhcp"]
+            }},
+            "pools": {"home": {
+                "group": "south", "service": "dhcp", "range": "100.64.0.2-100.64.0.250",
+                "prefix_len": 24, "gateway": "100.64.0.1"
+            }},
+            "routes": {
+                "100.64.0.128/25": {"gateway": "10.0.0.9"}, "100.64.0.0/10": {"gateway": "10.0.0.9"}
+            },
+        });
+        let errors = Configuration::check(&tree).expect_err("must be refused");
+        let paths: Vec<_> = errors.iter().map(|e| e.path.as_str()).collect();
+        assert_eq!(paths, ["routes.\"100.64.0.128/25\""]);
+    }
+
+    #[test]
+    fn route_errors_name_the_destination() {
+        let tree = json!({"routes": {
+            "192.0.2.1/24": {"gateway": "10.0.0.1"},
+            "192.0.2.7": {"gateway": "10.0.0.1"},
+            "2001:db8:1::/48": {"gateway": "10.0.0.1"},
+            "2001:db8:2::/48": {"gateway": "fe80::1"},
+            "2001:db8:3::/48": {"gateway": "fe80::1", "interface": "eth2"},
+            "198.51.100.0/24": {"gateway": "127.0.0.1"},
+            "198.51.100.0/24@254": {"gateway": "10.0.0.1"},
+            "198.51.100.0/24@255": {"gateway": "10.0.0.1"},
+            "198.51.100.0/24@7": {"gateway": "10.0.0.1", "interface": "eth 2"},
+        }});
+        let errors = Configuration::check(&tree).expect_err("must be refused");
+        let paths: Vec<_> = errors.iter().map(|e| e.path.as_str()).collect();
+        let want = [
+            "routes.\"192.0.2.1/24\"",
+            "routes.\"192.0.2.7\"",
+            "routes.\"198.51.100.0/24\".gateway",
+            "routes.\"198.51.100.0/24@254\"",
+            "routes.\"198.51.100.0/24@255\"",
+            "routes.\"198.51.100.0/24@7\".interface",
+            "routes.\"2001:db8:1::/48\".gateway",
+            "routes.\"2001:db8:2::/48\".interface",
+        ];
+        assert_eq!(paths, want);
+    }
+}

@@ -1,0 +1,84 @@
+//! The walled garden.
+
+use super::is_default;
+use crate::FieldError;
+use ipnet::IpNet;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use utoipa::ToSchema;
+
+/// The destinations that restricted subscribers can reach. Everything else is rejected.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct WalledGardenConfig {
+    /// The page to which HTTP requests are redirected. Put its server in `allowed`.
+    #[serde(skip_serializing_if = "is_default")]
+    #[schema(example = "https://pay.example.net/", max_length = 255)]
+    pub url: String,
+    /// The captive portal API (RFC 8908) that DHCP and router advertisements announce; none if empty.
+    #[serde(skip_serializing_if = "is_default")]
+    #[schema(max_length = 255)]
+    pub api_url: String,
+    /// Addresses and networks that stay reachable.
+    #[serde(skip_serializing_if = "is_default")]
+    #[schema(max_items = 4096)]
+    pub allowed: Vec<String>,
+    /// The DNS servers that stay reachable, and answer the queries for all others. If empty, port 53 of every host is reachable.
+    #[serde(skip_serializing_if = "is_default")]
+    #[schema(max_items = 64)]
+    pub dns_servers: Vec<String>,
+    /// Filter names, as in Filter-Id or Mikrotik-Address-List, that restrict a session.
+    #[serde(skip_serializing_if = "is_default")]
+    #[schema(max_items = 64)]
+    pub filters: Vec<String>,
+}
+
+fn network(text: &str) -> Option<IpNet> {
+    let text = text.trim();
+    text.parse::<IpAddr>()
+        .map(IpNet::from)
+        .or_else(|_| text.parse())
+        .ok()
+        .filter(|net| net.trunc() == *net)
+}
+
+impl WalledGardenConfig {
+    /// Returns `allowed` and `dns_servers` as networks.
+    #[must_use]
+    pub fn networks(&self) -> [BTreeSet<IpNet>; 2] {
+        [&self.allowed, &self.dns_servers]
+            .map(|list| list.iter().filter_map(|text| network(text)).collect())
+    }
+
+    pub(super) fn errors(&self) -> Vec<FieldError> {
+        let mut errors = Vec::new();
+        let mut report = |key: String, why: &str| {
+            errors.push(FieldError::new(format!("walled_garden.{key}"), why))
+        };
+        for (key, url) in [("url", &self.url), ("api_url", &self.api_url)] {
+            let rest = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://"));
+            // The URL goes into an HTTP header as it is.
+            let is_url = rest
+                .is_some_and(|rest| !rest.is_empty() && rest.bytes().all(|c| c.is_ascii_graphic()));
+            if !url.is_empty() && !is_url {
+                report(key.to_owned(), "is not an http:// or https:// URL in ASCII without spaces");
+            }
+        }
+        for (key, list) in [("allowed", &self.allowed), ("dns_servers", &self.dns_servers)] {
+            for (i, _) in list.iter().enumerate().filter(|(_, text)| network(text).is_none()) {
+                report(
+                    format!("{key}[{i}]"),
+                    "is not an address or a network with zero host bits; host names are not resolved",
+                );
+            }
+        }
+        if !self.url.is_empty() && self.allowed.is_empty() {
+            report(
+                "allowed".to_owned(),
+                "must list the server of walled_garden.url, or the redirect would loop",
+            );
+        }
+        errors
+    }
+}
