@@ -4,19 +4,10 @@ use crate::types::{ErrorBody, ErrorStatus, FieldError};
 use axum_core::response::{IntoResponse, Response};
 use http::{HeaderValue, StatusCode, header};
 use serde::{Deserialize, Serialize};
+use status::service::install_advice;
 
 /// `Retry-After` for a node that is starting or stopping, in seconds.
 const RETRY_SOON_S: u64 = 1;
-
-/// Returns how to install a program that is in this Debian package, or in none.
-#[must_use]
-pub fn install_advice(package: &str) -> String {
-    if package.is_empty() {
-        "put its makers' build in /usr/local/bin".to_owned()
-    } else {
-        format!("install the Debian package {package}")
-    }
-}
 
 /// Error of an API operation.
 ///

@@ -3,18 +3,18 @@
 mod error;
 mod permission;
 mod read;
-pub mod refusal;
 pub mod text;
 mod ticket;
 pub mod types;
 pub mod url_mask;
 
-pub use error::{ApiError, install_advice};
+pub use error::ApiError;
 pub use permission::{
     BuiltinRole, Permission, PermissionSet, UnknownPermission, builtin_role, builtin_roles,
     support_role,
 };
-pub use read::{ByteStream, ReadLevel, file_stream};
+pub use read::{ByteStream, file_stream};
+pub use status::{ReadLevel, refusal, service::install_advice};
 pub use text::safe_cell;
 pub use ticket::{JoinTicket, TicketError};
 

@@ -1,22 +1,9 @@
-//! Read consistency levels and file streaming.
+//! Sends a file as a stream.
 
 use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
-use serde::{Deserialize, Serialize};
 use std::io::Read as _;
-use utoipa::ToSchema;
-
-/// Consistency level of a read.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "lowercase")]
-pub enum ReadLevel {
-    /// Reads the state that this node has applied; may be stale.
-    Local,
-    /// Includes everything committed before the request.
-    #[default]
-    Linearizable,
-}
 
 /// The contents of a file as a stream of chunks.
 pub type ByteStream = BoxStream<'static, Result<Bytes, std::io::Error>>;

@@ -7,9 +7,7 @@ pub mod acme;
 pub mod address;
 mod auth;
 pub mod ca;
-pub mod clock;
 mod cluster;
-pub mod cluster_path;
 pub mod config;
 pub mod ddns;
 pub mod dhcp;
@@ -17,7 +15,6 @@ pub mod dns;
 mod envelope;
 pub mod event;
 pub mod firewall;
-pub mod flow_export;
 pub mod history;
 pub mod ids;
 pub mod import;
@@ -38,24 +35,22 @@ pub mod past;
 pub mod plan;
 pub mod plugin;
 pub mod policy;
-pub mod problem;
 pub mod purenas;
 pub mod radius;
 mod rate;
 pub mod route;
-pub mod routing;
 pub mod s3_backup;
 pub mod service;
 pub mod snmp;
 pub mod status;
 mod subscriber;
 mod system;
-pub mod trace;
 pub mod updates;
 pub mod uplinks;
 pub mod vpn;
 pub mod webhook;
 
+pub use ::status::{clock, cluster_path, flow_export, problem, routing, trace};
 pub use auth::{
     ApiKeyCreated, ApiKeyInfo, ApiKeyList, ApiKeyRequest, AuditEntry, AuditKind, AuditList,
     AuditQuery, AuthSettings, AuthSettingsUpdate, ChallengeAnswer, CodeRequest, CredentialKind,

@@ -1,18 +1,17 @@
 //! The node context: the handles that all tasks of a member share, and requests to its peers.
 
-use crate::clock;
 use crate::config::{AccessConfig, Config};
 use crate::eligibility::{Eligibility, Fault};
 use crate::health::Health;
-use crate::lease;
 use crate::peer::{Candidate, PeerRequest, RequestError, Status, request};
 use crate::reach::Reach;
 use crate::supervisor::Tasks;
-use api::types::problem::Problem;
+use crate::{clock, lease};
 use dataplane::Dataplane;
 use model::{Group, GroupId, Node, NodeId, Revision, UnixMs};
 use platform::Bug;
 use raft_store::{LEVEL_PORT_RANKING, State, Store};
+use status::problem::Problem;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;

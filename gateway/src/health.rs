@@ -1,6 +1,6 @@
 //! The problems that this node's tasks have found. They are part of its status, so every member can report them.
 
-use api::types::problem::Problem;
+use status::problem::Problem;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 

@@ -118,7 +118,7 @@ pub struct Member {
     /// Packets logged by firewall rules.
     pub firewall_log: FirewallLog,
     /// The counters of flow export, which the management plane writes.
-    pub flow_export: watch::Sender<api::types::flow_export::FlowExporter>,
+    pub flow_export: watch::Sender<status::flow_export::FlowExporter>,
     /// VPN tunnels that terminate on this node.
     pub tunnels: Tunnels,
     /// Multi-WAN uplinks and their health.

@@ -9,11 +9,11 @@ pub mod pending_hosts;
 pub mod request;
 
 use crate::reach::Reach;
-use api::types::uplinks::{PreviewRequest, SlaWindow};
 use model::{Epoch, GroupId, NodeId, Revision, UnixMs};
 use raft_store::CallError;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use status::uplinks::{PreviewRequest, SlaWindow};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -145,7 +145,7 @@ pub enum Request {
     /// See [`request::RadiusRelay`].
     RadiusRelay(request::RadiusRelay),
     /// Makes a test login at a RADIUS server.
-    RadiusTest(api::types::trace::RadiusTestRequest),
+    RadiusTest(status::trace::RadiusTestRequest),
     /// See [`request::Trace`].
     Trace(request::Trace),
     /// See [`request::Capture`].
@@ -177,7 +177,7 @@ pub enum Request {
     /// See [`request::IdsStatus`].
     IdsStatus,
     /// Searches the rules of a node's intrusion detection.
-    IdsRules(api::types::ids::RuleQuery),
+    IdsRules(status::ids::RuleQuery),
     /// See [`request::IdsReload`].
     IdsReload,
     /// See [`request::AcmeChallenges`].
@@ -288,7 +288,7 @@ pub struct Status {
     pub additional_addresses: Vec<std::net::IpAddr>,
     /// Its paths to the other members. Older builds omit this.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub paths: Vec<api::types::cluster_path::PathStatus>,
+    pub paths: Vec<status::cluster_path::PathStatus>,
     /// A data node's access ports for each group. Older builds omit this.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub reach: BTreeMap<GroupId, Reach>,
@@ -297,7 +297,7 @@ pub struct Status {
     pub profile: Option<String>,
     /// The results of its own health checks. Older builds omit this.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub problems: Vec<api::types::problem::Problem>,
+    pub problems: Vec<status::problem::Problem>,
 }
 
 #[cfg(test)]

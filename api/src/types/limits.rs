@@ -3,6 +3,7 @@
 pub use super::config::LimitMatch;
 use model::SessionId;
 use serde::{Deserialize, Serialize};
+pub use status::limits::LimitedBy;
 use utoipa::{IntoParams, ToSchema};
 
 /// Number of local days, including today, for which congestion is kept.
@@ -163,15 +164,6 @@ pub struct LimitMemberList {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<u64>)]
     pub next: Option<SessionId>,
-}
-
-/// A full limit that holds a session below its own rate.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct LimitedBy {
-    /// The limit: the session's own, or one above it.
-    pub limit: String,
-    /// The rate that the session can get now, in bits per second.
-    pub rate_bps: u64,
 }
 
 /// The shared limit of a session.

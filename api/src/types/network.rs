@@ -3,52 +3,9 @@
 use super::SessionType;
 use model::SessionId;
 use serde::{Deserialize, Serialize};
+pub use status::interface::Interface;
 use std::net::Ipv4Addr;
 use utoipa::{IntoParams, ToSchema};
-
-/// An interface of the responding node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Interface {
-    /// Linux interface name.
-    pub name: String,
-    /// Kernel interface index.
-    pub index: u32,
-    /// `access` or `core` as set in the node's `bngd.toml`; otherwise `management`, `cluster`, `upstream` or `other`.
-    #[schema(example = "access")]
-    pub role: String,
-    /// Port number of an access interface, the same on every node. If groups share the interface, the first of its port
-    /// numbers.
-    #[serde(skip_serializing_if = "Option::is_none", default)]
-    pub port: Option<u16>,
-    /// Redundancy group of an access interface; comma-separated if several share it by VLAN.
-    #[serde(skip_serializing_if = "Option::is_none", default)]
-    pub group: Option<String>,
-    /// `up` with carrier, `down` without, `disabled` if administratively down.
-    #[schema(example = "up")]
-    pub status: String,
-    /// MAC address.
-    pub mac: Option<String>,
-    /// MTU in bytes.
-    pub mtu: u32,
-    /// First IPv4 address with prefix length.
-    pub ipv4: Option<String>,
-    /// First IPv6 address with prefix length.
-    pub ipv6: Option<String>,
-    /// All addresses with prefix length.
-    pub addresses: Vec<String>,
-    /// Bytes received since the interface was created.
-    pub bytes_in: u64,
-    /// Bytes sent.
-    pub bytes_out: u64,
-    /// Packets received.
-    pub packets_in: u64,
-    /// Packets sent.
-    pub packets_out: u64,
-    /// Receive errors.
-    pub errors_in: u64,
-    /// Transmit errors.
-    pub errors_out: u64,
-}
 
 /// All interfaces of the responding node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

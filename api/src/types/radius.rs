@@ -7,11 +7,11 @@ pub use manage::{
     RadiusRemoved, RadiusServerStatus, RadiusSessionList, RadiusSessionQuery, RadiusStatus,
     RadiusUserInfo, RadiusUserList, RadiusUserQuery, RadiusUserUpdate,
 };
+pub use status::radius::AccessAccept;
 
 use config::timestamp;
 use model::{Secret, UnixMs};
 use serde::{Deserialize, Serialize};
-use std::net::Ipv4Addr;
 use utoipa::ToSchema;
 
 /// An authorisation request from a RADIUS server.
@@ -48,18 +48,6 @@ pub enum Verdict {
     Refuse,
     /// The user is explicitly rejected; see `api.freeradius.authorize_reject`.
     Reject,
-}
-
-/// Attributes that the RADIUS server should add to its Access-Accept.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct AccessAccept {
-    /// The user's fixed address.
-    #[serde(rename = "reply:Framed-IP-Address", skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<String>)]
-    pub address: Option<Ipv4Addr>,
-    /// Seconds until the user expires.
-    #[serde(rename = "reply:Session-Timeout", skip_serializing_if = "Option::is_none")]
-    pub session_timeout_s: Option<u32>,
 }
 
 /// Response to an authorisation request.

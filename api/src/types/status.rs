@@ -3,6 +3,7 @@
 use super::network::{Interface, SystemHealth};
 use super::system::Version;
 use serde::{Deserialize, Serialize};
+pub use status::firewall::protocol_name;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use utoipa::{IntoParams, ToSchema};
@@ -163,22 +164,6 @@ impl ConnectionQuery {
     pub fn limit(&self) -> u32 {
         self.limit.unwrap_or(100)
     }
-}
-
-/// Returns the common name of an IP protocol, or its number as text.
-#[must_use]
-pub fn protocol_name(number: u8) -> String {
-    let name = match number {
-        1 => "icmp",
-        6 => "tcp",
-        17 => "udp",
-        47 => "gre",
-        50 => "esp",
-        58 => "icmp6",
-        132 => "sctp",
-        other => return other.to_string(),
-    };
-    name.to_owned()
 }
 
 /// A conntrack entry.

@@ -6,9 +6,9 @@
 use crate::clock;
 use crate::context::NodeContext;
 use crate::peer::{self, RequestError, request};
-use api::types::problem::HealthCheck;
 use model::{NodeId, Revision};
 use raft_store::{AccountingUpdate, Command, Remedy, State};
+use status::problem::HealthCheck;
 use std::sync::Arc;
 use std::time::Duration;
 use tracing::{error, info};

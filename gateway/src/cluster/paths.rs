@@ -5,18 +5,17 @@
 //! cluster level. Each keeps them in a file, for a restart while the management network is down.
 
 use super::ownership::statuses;
-use crate::clock;
 use crate::config::paths::{ADDITIONAL_ADDRESSES_MAX, is_routable};
 use crate::config::{AdditionalAddressConfig, Config};
 use crate::context::NodeContext;
-use crate::supervisor;
-use api::types::cluster_path::PathStatus;
+use crate::{clock, supervisor};
 use dataplane::{
     ClusterAddressKind, ClusterEndpoint, ClusterEndpoints, ClusterPorts, Core, Interfaces,
 };
 use model::{NodeId, Tick};
 use raft_store::files::write_private;
 use raft_store::{AdditionalAddresses, NetworkPath, State};
+use status::cluster_path::PathStatus;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;

@@ -15,11 +15,11 @@ pub use offsets::Offsets;
 use crate::clock;
 use crate::context::NodeContext;
 use crate::settings::document;
-use api::types::clock::ClockInfo;
 use model::{Collection, DownReason, NodeId, Revision, Session, SessionId, SessionKind, UnixMs};
 use pause::ExpiryPause;
 use raft_store::{Command, DocumentBatch, Expect, LEVEL_SOURCES, ProposeError, State};
 use serde::{Deserialize, Serialize};
+use status::clock::ClockInfo;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -161,7 +161,7 @@ pub async fn status(context: &NodeContext) -> ClockInfo {
         synchronised: is_synchronised(),
         nodes: state
             .nodes()
-            .map(|node| api::types::clock::NodeClock {
+            .map(|node| status::clock::NodeClock {
                 name: node.name.clone(),
                 offset_s: clocks.get(&node.id).copied().map(seconds),
             })

@@ -2,9 +2,9 @@
 
 use crate::context::NodeContext;
 use crate::settings::running;
-use api::types::firewall::{LoggedPacket, LoggedQuery};
 use config::firewall::RuleAction;
 use dataplane::PacketLog;
+use status::firewall::{LoggedPacket, LoggedQuery};
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tracing::warn;
@@ -25,7 +25,7 @@ fn to_logged_packet(logged: dataplane::LoggedPacket, context: &NodeContext) -> L
         rule: logged.rule,
         action: if has_passed { "pass" } else { "block" }.to_owned(),
         interface: logged.interface,
-        protocol: api::types::status::protocol_name(logged.protocol),
+        protocol: status::firewall::protocol_name(logged.protocol),
         src_addr: logged.source.ip(),
         src_port: logged.source.port(),
         dst_addr: logged.destination.ip(),

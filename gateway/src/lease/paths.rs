@@ -3,9 +3,9 @@
 //! Lease datagrams go over all paths. The Raft transport needs a single one, and takes the first that replies to the
 //! probes of the lease transport.
 
-use api::types::cluster_path::{PathKind, PathStatus};
 use model::{NodeId, Tick};
 use raft_store::{AdditionalAddresses, NetworkPath, State};
+use status::cluster_path::{PathKind, PathStatus};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;

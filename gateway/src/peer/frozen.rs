@@ -5,7 +5,6 @@ use super::counters::{Echo, Frame, Record};
 use super::mappings::MappingBatch;
 use super::pending_hosts::{PendingHost, PendingHostsReport};
 use super::{Candidate, PeerRequest, Request, RequestError, Status, request};
-use api::types::uplinks::{PreviewRequest, SlaWindow};
 use dataplane::Counters;
 use model::{
     Attachment, Epoch, GroupId, MacAddr, MoveReason, NodeId, PortId, Revision, SessionId, UnixMs,
@@ -13,6 +12,7 @@ use model::{
 };
 use raft_store::CallError;
 use serde_json::json;
+use status::uplinks::{PreviewRequest, SlaWindow};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -406,7 +406,7 @@ fn ids_acme_and_migration_requests_are_frozen() {
             r#"{"running":true,"uptime_s":1,"loaded_rules":2,"failed_rules":3,"packets":4,"flows":5,"reassembly_bytes":6,"alerts_skipped":7}"#,
         ],
     );
-    let query = api::types::ids::RuleQuery { sid: Some(7), ..Default::default() };
+    let query = status::ids::RuleQuery { sid: Some(7), ..Default::default() };
     check(&query, r#"{"kind":"ids_rules","sid":7}"#, &[r#"{"total":0,"rules":[]}"#]);
     check(&request::IdsReload, r#"{"kind":"ids_reload"}"#, &["null"]);
     check(
@@ -432,7 +432,7 @@ fn troubleshooting_requests_are_frozen() {
     );
     let (username, password) = ("ann".into(), model::Secret::new("x"));
     check(
-        &api::types::trace::RadiusTestRequest { server: Some("a".into()), username, password },
+        &status::trace::RadiusTestRequest { server: Some("a".into()), username, password },
         r#"{"kind":"radius_test","server":"a","username":"ann","password":"x"}"#,
         &[r#"{"outcome":"no_response","remarks":["r"],"exchange":[]}"#],
     );

@@ -6,18 +6,18 @@ use super::counters::{Ack, Echo, Frame, Record};
 use super::mappings::MappingBatch;
 use super::pending_hosts::{PendingHost, PendingHostsReport};
 use super::{PeerRequest, Request, UplinkQuery};
-use api::types::firewall::LoggedPacket;
-use api::types::ids::{IdsEngine, IdsRuleList, RuleQuery};
-use api::types::interface::InterfaceDetailList;
-use api::types::radius::RadiusServerStatus;
-use api::types::service::ServiceInfo;
-use api::types::uplinks::{
-    GatewayHealth, GatewayHistory, NodeUplinks, PreviewRequest, SlaWindow, UplinkFlowList,
-};
-use api::types::vpn::{IpsecState, TunnelStatus};
 use config::FieldError;
 use model::{GroupId, MoveReason, NodeId, Revision, SessionId};
 use serde::{Deserialize, Serialize};
+use status::firewall::LoggedPacket;
+use status::ids::{IdsEngine, IdsRuleList, RuleQuery};
+use status::interface::InterfaceDetailList;
+use status::radius::RadiusServerStatus;
+use status::service::ServiceInfo;
+use status::uplinks::{
+    GatewayHealth, GatewayHistory, NodeUplinks, PreviewRequest, SlaWindow, UplinkFlowList,
+};
+use status::vpn::{IpsecState, TunnelStatus};
 use std::collections::BTreeMap;
 
 /// Queries a node's eligibility to take over a group.
@@ -397,7 +397,7 @@ macro_rules! responses {
 
 responses! {
     RadiusRelay => Option<Vec<u8>>,
-    Assignments => api::types::address::NatHolders,
+    Assignments => status::assignments::NatHolders,
     AssignmentFiles => Vec<AssignmentFile>,
     AssignmentBytes => String,
     Candidate => super::Candidate,
@@ -405,7 +405,7 @@ responses! {
     ReleaseHold => Revision,
     ExtendHold => (),
     Hears => bool,
-    Checks => api::types::problem::Diagnosis,
+    Checks => status::problem::Diagnosis,
     Digest => Option<super::Digest>,
     Status => super::Status,
     Resync => (),
@@ -420,14 +420,14 @@ responses! {
     ForgetReply => (),
     Echoes => (),
     RadiusServers => Vec<RadiusServerStatus>,
-    FlowExport => api::types::flow_export::FlowExporter,
+    FlowExport => status::flow_export::FlowExporter,
     PendingHosts => Vec<PendingHost>,
     RuleHits => dataplane::RuleHits,
     LoggedPackets => Vec<LoggedPacket>,
     Tunnel => Option<TunnelStatus>,
     Ipsec => BTreeMap<String, IpsecState>,
     Services => Vec<ServiceInfo>,
-    Routing => api::types::routing::Routing,
+    Routing => status::routing::Routing,
     RestartService => Option<bool>,
     Frame => Ack,
     PendingHostsReport => (),
@@ -457,7 +457,7 @@ macro_rules! wire_forms {
 wire_forms! {
     Trace => |request| Request::Trace(request),
     Capture => |request| Request::Capture(request),
-    api::types::trace::RadiusTestRequest => |request| Request::RadiusTest(request),
+    status::trace::RadiusTestRequest => |request| Request::RadiusTest(request),
     RadiusRelay => |request| Request::RadiusRelay(request),
     Assignments => |request| Request::Assignments(request),
     AssignmentFiles => |_| Request::AssignmentFiles,

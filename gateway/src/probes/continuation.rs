@@ -4,12 +4,12 @@ use super::{POLL_INTERVAL, peers};
 use crate::clock;
 use crate::context::NodeContext;
 use crate::eligibility::Fault;
-use api::types::problem::{HealthCheck, Problem};
 use model::{NodeId, Tick};
 use platform::Bug;
 use port_probe::Standing;
 use quorum_lease::{Others, ProbeRound, Timing};
 use raft_store::State;
+use status::problem::{HealthCheck, Problem};
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -4,9 +4,9 @@ use super::port::Port;
 use super::running_peers;
 use crate::clock;
 use crate::context::NodeContext;
-use api::types::problem::{HealthCheck, Problem};
 use port_probe::Evidence;
 use raft_store::State;
+use status::problem::{HealthCheck, Problem};
 use std::time::Duration;
 
 /// Missing replies are reported after this long, which covers a restart of the other daemon.

@@ -6,7 +6,6 @@
 use crate::announced::{Announced, AnnouncedGroup};
 use crate::context::NodeContext;
 use crate::settings::running;
-use api::types::problem::{CoreRoute, ReturnPath};
 use config::Configuration;
 use config::firewall::{NatRuleConfig, NatType, RuleProtocol};
 use dataplane::{PacketSocket, RETURN_PROBE_MAGIC, RETURN_PROBE_PROTOCOL, host};
@@ -15,6 +14,7 @@ use futures::future::{join_all, select_all};
 use ipnet::IpNet;
 use model::{MacAddr, Vlans};
 use raft_store::State;
+use status::problem::{CoreRoute, ReturnPath};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;

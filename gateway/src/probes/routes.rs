@@ -4,8 +4,8 @@ use crate::clock;
 use crate::context::NodeContext;
 use crate::findings::{NextHop, Routes};
 use crate::settings::running;
-use api::types::problem::{HealthCheck, Problem};
 use dataplane::host::{self, HostRoute};
+use status::problem::{HealthCheck, Problem};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 

@@ -28,7 +28,7 @@ pub enum ServiceError {
     #[error(transparent)]
     Kill(io::Error),
     /// The daemon is not installed.
-    #[error("{program} is not installed: {}", api::install_advice(package))]
+    #[error("{program} is not installed: {}", status::service::install_advice(package))]
     NotInstalled {
         /// The daemon's program.
         program: &'static str,

@@ -1,12 +1,12 @@
 //! Local authentication database: PPP subscribers and batch-created users.
 
 use super::document;
-use api::types::radius::AccessAccept;
 use config::parse_timestamp;
 use model::{Collection, MacAddr, Revision, Secret, UnixMs};
 use raft_store::{Document, State};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use status::radius::AccessAccept;
 
 /// Seconds per day.
 const DAY_S: u64 = 86_400;

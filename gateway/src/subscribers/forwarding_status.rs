@@ -2,11 +2,11 @@
 
 use crate::context::NodeContext;
 use crate::peer::{PeerRequest, request};
-use api::ReadLevel;
-use api::types::limits::LimitedBy;
 use dataplane::Overhead;
 use model::{Session, SessionId};
 use serde::{Deserialize, Serialize};
+use status::ReadLevel;
+use status::limits::LimitedBy;
 use std::time::Duration;
 
 /// Timeout for the owner's response.

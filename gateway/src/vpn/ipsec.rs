@@ -4,12 +4,12 @@
 //! §2.4).
 
 use crate::services::charon_socket;
-use api::types::vpn::IpsecState;
 use config::IpsecTunnelConfig;
 use futures::TryStreamExt as _;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use status::vpn::IpsecState;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::time::Duration;

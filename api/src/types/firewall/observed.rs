@@ -1,9 +1,9 @@
 //! Firewall statistics: rule hit counters, logged packets and conntrack table usage.
 
 use serde::{Deserialize, Serialize};
+pub use status::firewall::{LoggedPacket, LoggedQuery};
 use std::collections::BTreeMap;
-use std::net::IpAddr;
-use utoipa::{IntoParams, ToSchema};
+use utoipa::ToSchema;
 
 /// Hit counters of a rule, summed over all data nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -22,52 +22,6 @@ pub struct RuleHitList {
     pub hits: BTreeMap<String, RuleHit>,
     /// Data nodes that did not respond; their counts are missing.
     pub silent: Vec<String>,
-}
-
-/// Firewall log query.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
-#[serde(deny_unknown_fields)]
-pub struct LoggedQuery {
-    /// Maximum number of entries, 1 to 1000; default 100.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[param(minimum = 1, maximum = 1000)]
-    pub limit: Option<u32>,
-}
-
-impl LoggedQuery {
-    /// Default page size.
-    pub const LIMIT_DEFAULT: u32 = 100;
-    /// Maximum limit: the number of packets that a node retains.
-    pub const LIMIT_MAX: u32 = 1000;
-}
-
-/// A packet logged by a firewall rule.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct LoggedPacket {
-    /// Time of the match (Unix milliseconds).
-    pub at_ms: u64,
-    /// Node that logged the packet.
-    pub node: String,
-    /// Rule ID.
-    pub rule: String,
-    /// `block` or `pass`.
-    #[schema(example = "block")]
-    pub action: String,
-    /// Ingress interface.
-    pub interface: String,
-    /// `tcp`, `udp`, `icmp`, `icmp6`, or a number.
-    pub protocol: String,
-    /// Source address; for CGNAT subscribers, the private one.
-    #[schema(value_type = String)]
-    pub src_addr: IpAddr,
-    /// Source port; 0 if the protocol has no ports.
-    pub src_port: u16,
-    /// Destination address.
-    #[schema(value_type = String)]
-    pub dst_addr: IpAddr,
-    /// Destination port; 0 if the protocol has no ports.
-    pub dst_port: u16,
 }
 
 /// Logged packets of all data nodes, the newest first.

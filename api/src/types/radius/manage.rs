@@ -4,6 +4,7 @@ use super::{AccountingRecord, PostAuth, RadiusUser};
 use crate::types::config::LoginOrder;
 use model::Revision;
 use serde::{Deserialize, Serialize};
+pub use status::radius::RadiusServerStatus;
 use utoipa::{IntoParams, ToSchema};
 
 /// RADIUS user list query.
@@ -209,20 +210,4 @@ pub struct RadiusNodeStatus {
     /// Servers in the order in which they are tried; absent if the node does not respond.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub servers: Option<Vec<RadiusServerStatus>>,
-}
-
-/// A RADIUS server as one node sees it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct RadiusServerStatus {
-    /// `authentication` or `accounting`.
-    #[schema(example = "authentication")]
-    pub purpose: String,
-    /// Server address and port.
-    #[schema(example = "192.0.2.10:1812")]
-    pub address: String,
-    /// False after several unanswered requests, until the server responds again.
-    pub up: bool,
-    /// It is not down, but has sent this node no valid response yet.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub untested: bool,
 }

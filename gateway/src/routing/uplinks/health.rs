@@ -1,8 +1,8 @@
 //! Health state of one gateway, derived from probe results. No I/O and no clock.
 
-use api::types::uplinks::{GatewayEvent, GatewayHealth, GatewaySample, GatewayState, SlaWindow};
 use config::UplinkGatewayConfig;
 use model::{Tick, UnixMs};
+use status::uplinks::{GatewayEvent, GatewayHealth, GatewaySample, GatewayState, SlaWindow};
 use std::collections::VecDeque;
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Gateway selection within an uplink group. No I/O and no clock.
 
-use api::types::uplinks::GatewayState;
 use config::{Sharing, UplinkGroupConfig};
+use status::uplinks::GatewayState;
 use std::time::Duration;
 
 /// A group member that is not down.

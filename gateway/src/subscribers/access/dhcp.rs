@@ -303,7 +303,7 @@ impl DhcpAccess {
                         // A RADIUS outage must not end an authorised lease.
                         self.serve(wire, Ingress { from, s_tag }, &udp, None, state, now);
                     } else if label == "radius_silent" {
-                        self.list_refusal(None, &host, api::refusal::RADIUS_TIMEOUT, state);
+                        self.list_refusal(None, &host, status::refusal::RADIUS_TIMEOUT, state);
                     }
                 }
                 Trigger::Ipv6(address) if self.host_logins.grant(&from).is_some() => {

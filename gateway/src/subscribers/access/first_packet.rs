@@ -237,7 +237,7 @@ impl FirstPacketAccess {
                 ("radius_rejected", REFUSED_DELAY, grant.filter(|_| is_static && holder.is_none()))
             }
             LoginOutcome::Timeout => {
-                refuse(api::refusal::RADIUS_TIMEOUT);
+                refuse(status::refusal::RADIUS_TIMEOUT);
                 ("radius_silent", RETRY_DELAY, None)
             }
         };

@@ -6,7 +6,6 @@ use super::login::{
     Grant, HostLine, LoginChecker, LoginId, LoginOutcome, LoginRequest, Requester, SUSPENDED,
     refusal,
 };
-use api::refusal::UNKNOWN_USER;
 use config::{DhcpLogin, TemplateValues};
 use dhcp::wire::{Message, MessageType, code};
 use ether::Udp4;
@@ -16,6 +15,7 @@ use model::{
 };
 use ppp::Credentials;
 use raft_store::{LEVEL_SOURCES, SessionOp, State};
+use status::refusal::UNKNOWN_USER;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;

@@ -25,13 +25,13 @@ const UNAUTHENTICATED: &str = "unauthenticated:";
 const USERNAME_BYTES_MAX: usize = 253;
 
 /// Refusal reason for a suspended customer.
-pub(super) const SUSPENDED: &str = api::refusal::SUSPENDED;
+pub(super) const SUSPENDED: &str = status::refusal::SUSPENDED;
 
 /// Returns the refusal reason for an Access-Reject with this Reply-Message.
 pub(super) fn refusal(message: &str) -> String {
     match message {
-        "" => api::refusal::RADIUS_REJECT.to_owned(),
-        message => format!("{}: {message}", api::refusal::RADIUS_REJECT),
+        "" => status::refusal::RADIUS_REJECT.to_owned(),
+        message => format!("{}: {message}", status::refusal::RADIUS_REJECT),
     }
 }
 
@@ -484,7 +484,7 @@ impl LoginChecker {
                 self.counters.add("auth", "radius_silent");
                 if self.cfg.login != LoginOrder::RadiusThenLocal {
                     let username = pending.credentials.username();
-                    self.refuse(username, from, api::refusal::RADIUS_TIMEOUT, state);
+                    self.refuse(username, from, status::refusal::RADIUS_TIMEOUT, state);
                     // Close without an authentication failure, which makes some routers stop retrying. RFC 1994 §4.2.
                     return Some(Event::Close(DownReason::NegotiationFailed));
                 }
@@ -508,9 +508,9 @@ impl LoginChecker {
         let outcome = credentials.check(account.as_ref().map(|a| a.password.expose()));
         if matches!(outcome, AuthOutcome::Rejected { .. }) {
             let why = match account {
-                Some(_) => api::refusal::WRONG_PASSWORD,
-                None if is_known(state, username) => api::refusal::INACTIVE_OR_EXPIRED,
-                None => api::refusal::UNKNOWN_USER,
+                Some(_) => status::refusal::WRONG_PASSWORD,
+                None if is_known(state, username) => status::refusal::INACTIVE_OR_EXPIRED,
+                None => status::refusal::UNKNOWN_USER,
             };
             self.refuse(username, from, why, state);
             self.counters.add("auth", "rejected");

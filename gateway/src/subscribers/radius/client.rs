@@ -7,8 +7,8 @@ use ::radius::{
     Action, Answer, Client as Engine, Config, DropReason, Event, GiveUp, PACKET_OCTETS_MAX,
     Request, Token,
 };
-use api::types::trace::Direction;
 use futures::future::BoxFuture;
+use status::trace::Direction;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::atomic::{AtomicU64, Ordering};

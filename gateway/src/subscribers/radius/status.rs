@@ -2,7 +2,7 @@
 
 use super::Radius;
 use super::client::{Client, Purpose};
-use api::types::radius::RadiusServerStatus;
+use status::radius::RadiusServerStatus;
 
 impl Radius {
     /// Returns the configured servers in failover order, with their reachability from this node.

@@ -7,9 +7,9 @@ use crate::peer::{PeerRequest, request};
 use crate::settings::settings;
 use crate::subscribers::access::EventCounters;
 use ::radius::{Answer, Credentials, Request};
-use api::types::trace::{RadiusTest, RadiusTestOutcome, RadiusTestRequest};
 use config::{LoginOrder, RadiusConfig};
 use model::{AgentIds, Attachment, Authorisation, GroupService};
+use status::trace::{RadiusTest, RadiusTestOutcome, RadiusTestRequest};
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -1,11 +1,11 @@
 //! Describes subscribers' control frames for a trace. Passwords and challenge responses are never shown.
 
-use api::types::trace::Direction;
 use dhcp::wire::{Message, code as option};
 use ether::{Arp, ArpOperation, Frame, Ipv6, Udp4, Udp6, ethertype};
 use model::{Attachment, PortId};
 use ppp::wire::{ConfigOption, ConfigOptions, Packet, code, protocol};
 use pppoe::tag;
+use status::trace::Direction;
 use std::net::Ipv4Addr;
 
 const ICMPV6: u8 = 58;

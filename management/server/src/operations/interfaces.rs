@@ -58,7 +58,11 @@ async fn find(
     read: Read<NodeQuery>,
 ) -> Result<(InterfaceDetail, String, Meta), ApiError> {
     let Enveloped(list, meta) = list_interface_details(State(api.clone()), read).await?;
-    let (detail, node) = list.find(name)?;
+    let node = list.node;
+    let found = list.interfaces.into_iter().find(|detail| detail.interface.name == name);
+    let Some(detail) = found else {
+        return Err(ApiError::not_found(format!("interface {name} of node {node}")));
+    };
     Ok((detail, node, meta))
 }
 

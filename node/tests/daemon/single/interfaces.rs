@@ -88,7 +88,7 @@ async fn an_interface_is_changed_and_its_settings_round_trip() {
             .map(|set| set.1)
     };
     let details = list_interface_details(site.api(), here()).await.unwrap().0;
-    let (found, _) = details.find("lo").unwrap();
+    let found = details.interfaces.iter().find(|detail| detail.interface.name == "lo").unwrap();
     assert_eq!((found.netmask.as_deref(), found.is_vlan), (Some("255.0.0.0"), false));
 
     let request = InterfaceRequest {
@@ -140,7 +140,8 @@ async fn roles_can_be_set_except_those_that_bngd_toml_defines() {
     };
     assert_eq!(role(here(), "management").await.unwrap(), "management");
     let roles = list_interface_details(site.api(), at("dev")).await.unwrap().0;
-    assert_eq!(roles.find("lo").unwrap().0.interface.role, "management");
+    let found = roles.interfaces.iter().find(|detail| detail.interface.name == "lo").unwrap();
+    assert_eq!(found.interface.role, "management");
     match role(here(), "core").await {
         Err(ApiError::Conflict { message }) => assert!(message.contains("bngd.toml"), "{message}"),
         other => panic!("{other:?}"),

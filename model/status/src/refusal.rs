@@ -1,9 +1,7 @@
-//! Reasons for a refused login, as returned in [`RefusedLogin::reason`].
+//! Reasons for a refused login, as the API returns them.
 //!
 //! Clients match on these strings and nodes of different versions exchange them, so the text must not change. Other
 //! reasons, such as an exhausted pool, are free text.
-//!
-//! [`RefusedLogin::reason`]: crate::types::local_user::RefusedLogin::reason
 
 /// The user exists, but the password does not match.
 pub const WRONG_PASSWORD: &str = "wrong password";

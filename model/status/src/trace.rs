@@ -1,6 +1,6 @@
 //! Troubleshooting of one subscriber: login traces, packet captures and RADIUS test logins.
 
-use super::FieldError;
+use config::FieldError;
 use model::Secret;
 use serde::{Deserialize, Serialize};
 use std::fmt;

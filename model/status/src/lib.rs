@@ -1,0 +1,24 @@
+//! What a node reports about itself: its problems, neighbours, tunnels, services and traces.
+//!
+//! The gateway produces these types, nodes send them to each other, and the API returns them. Their JSON is therefore
+//! part of both the peer protocol and the API. Start at [`problem`], which all health checks use.
+
+pub mod assignments;
+pub mod clock;
+pub mod cluster_path;
+pub mod firewall;
+pub mod flow_export;
+pub mod ids;
+pub mod interface;
+pub mod limits;
+pub mod problem;
+pub mod radius;
+mod read_level;
+pub mod refusal;
+pub mod routing;
+pub mod service;
+pub mod trace;
+pub mod uplinks;
+pub mod vpn;
+
+pub use read_level::ReadLevel;
