@@ -3,42 +3,43 @@
 mod handlers;
 mod pending_hosts;
 
-use crate::cluster::ownership::{self, Manager};
-use crate::cluster::slowness::Slowness;
-use crate::cluster::timers::raft_timing;
-use crate::cluster::{disk, drain, hold, step_down, time};
-use crate::config::{Config, DataplaneConfig, WithoutQuorum};
-use crate::context::NodeContext;
-use crate::eligibility::Eligibility;
 use crate::kernel::firewall_log::FirewallLog;
 use crate::kernel::nat_sync::{self, NatSync};
 use crate::kernel::programmer::Programmer;
 use crate::kernel::vrid_conflicts::{self, VridConflicts};
 use crate::kernel::{carrier, fenced_queues, geoip, intergroup_routes, links, nic_monitor, repair};
-use crate::resync::Resync;
-use crate::routing::interfaces;
-use crate::routing::uplinks::Uplinks;
-use crate::services::ManagedServices;
-use crate::subscribers::access::{Access, EventCounters, Ports, follow_tags};
-use crate::subscribers::capture::Captures;
-use crate::subscribers::counters::Traffic;
-use crate::subscribers::counters::last::LastCounts;
-use crate::subscribers::limit_loads::LimitLoads;
-use crate::subscribers::line_history::LineHistory;
-use crate::subscribers::pending_hosts::{PendingHosts, sync};
-use crate::subscribers::radius::Radius;
-use crate::vpn::wireguard::Tunnels;
-use crate::{clock, lease, peer, probes, supervisor};
+use crate::probes;
+use context::eligibility::Eligibility;
+use context::node_config::{Config, DataplaneConfig, WithoutQuorum};
+use context::resync::Resync;
+use context::{NodeContext, clock, lease, peer, supervisor};
 use dataplane::{Dataplane, DataplaneError, Interfaces, Link, PacketSocket};
+use failover::lease::duration_file;
+use failover::ownership::{self, Manager};
+use failover::slowness::Slowness;
+use failover::timers::raft_timing;
+use failover::{disk, drain, hold, step_down, time};
 use futures::future::BoxFuture;
 use model::{GroupId, NodeId, PortId, Revision, Tick};
 use quorum_lease::Timing;
 use raft_store::{ClusterCa, Identity, Store, StoreConfig};
+use services::ManagedServices;
+use services::routing::interfaces;
+use services::routing::uplinks::Uplinks;
+use services::vpn::wireguard::Tunnels;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use subscribers::access::{Access, EventCounters, Ports, follow_tags};
+use subscribers::capture::Captures;
+use subscribers::counters::Traffic;
+use subscribers::counters::last::LastCounts;
+use subscribers::limit_loads::LimitLoads;
+use subscribers::line_history::LineHistory;
+use subscribers::pending_hosts::{PendingHosts, sync};
+use subscribers::radius::Radius;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tracing::error;
@@ -363,7 +364,7 @@ fn spawn_auxiliary(member: &Member) {
 /// Starts the tasks common to data nodes and witnesses.
 fn spawn_common(context: &NodeContext, manager: Manager) {
     let store = &context.store;
-    crate::cluster::paths::start(context);
+    failover::paths::start(context);
     supervisor::spawn_vital(ownership::feed_lease(context.clone()));
     supervisor::spawn_vital(manager.run());
     supervisor::spawn_vital(hold::run(context.clone()));
@@ -374,7 +375,7 @@ fn spawn_common(context: &NodeContext, manager: Manager) {
     ));
     supervisor::spawn_vital(disk::watch_store(store.clone(), context.eligibility.clone()));
     supervisor::spawn_vital(time::run(context.clone()));
-    context.supervise("state comparison", crate::cluster::digest::run);
+    context.supervise("state comparison", failover::digest::run);
     if context.has_kernel() {
         context.supervise("interfaces", |context| interfaces::run(context.store, context.config));
     }
@@ -399,10 +400,10 @@ async fn start_lease(
             Some(Ok(())) | None => {}
         }
     });
-    let settings = lease::Settings {
+    let settings = failover::lease::Settings {
         me: identity.node,
         timing,
-        previous_lease: lease::duration_file::replace(&config.data_dir, timing.lease).await,
+        previous_lease: duration_file::replace(&config.data_dir, timing.lease).await,
         reports_terms: lease::reports_terms(&store.state()),
         continues: config.hold.without_quorum == WithoutQuorum::Continue,
         listen: config.lease_addr,
@@ -411,7 +412,8 @@ async fn start_lease(
         logged_membership: store.logged_membership(),
         logged_holds: store.logged_holds(),
     };
-    lease::spawn(settings).map_err(|source| MemberError::Lease { addr: config.lease_addr, source })
+    failover::lease::spawn(settings)
+        .map_err(|source| MemberError::Lease { addr: config.lease_addr, source })
 }
 
 /// Returns the local access ports by group name.

@@ -10,11 +10,9 @@ mod questions;
 pub mod return_path;
 pub mod routes;
 
-use crate::clock;
-use crate::config::WithoutQuorum;
-use crate::context::NodeContext;
-use crate::eligibility::Fault;
-use crate::subscribers::access::{EventCounters, Ports};
+use context::eligibility::Fault;
+use context::node_config::WithoutQuorum;
+use context::{NodeContext, clock};
 use continuation::Continuation;
 use dataplane::PacketSocket;
 use model::{NodeId, NodeRole, PortId, Tick};
@@ -24,6 +22,7 @@ use raft_store::{LEVEL_PORT_RANKING, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use subscribers::access::{EventCounters, Ports};
 use tracing::warn;
 
 /// How often the sockets are read, unless continuation needs more.

@@ -10,8 +10,8 @@ use crate::cluster::version::Subject;
 use crate::errors::{propose_error, refused};
 use api::types::CredentialKind;
 use api::{ApiError, PermissionSet};
-use gateway::context::NodeContext;
-use gateway::settings::document;
+use context::NodeContext;
+use context::settings::document;
 use model::{Collection, NodeId, Revision};
 use raft_store::{
     Command, Committed, DocKey, DocumentBatch, DocumentOp, Expect, Refusal, Reply, RequestId,

@@ -1,9 +1,9 @@
 //! Conversion of the errors of the store, the gateway and the host to API errors.
 
 use api::ApiError;
-use gateway::services::Daemon;
-use gateway::subscribers::pending_hosts::AllowError;
 use raft_store::{ProposeError, Refusal};
+use services::Daemon;
+use subscribers::pending_hosts::AllowError;
 
 /// Converts the error of a failed proposal.
 pub fn propose_error(error: &ProposeError) -> ApiError {

@@ -18,8 +18,8 @@ use addons::{acme, bans, blocklists, ddns, ids};
 use api::ApiError;
 use cluster::{backup, join};
 use config::Amendment;
+use context::peer::{PeerRequest as _, Request, request};
 use gateway::member::{ManagementHandler, Member};
-use gateway::peer::{PeerRequest as _, Request, request};
 use model::NodeId;
 use monitoring::{health, mail, snmp};
 use std::sync::Arc;
@@ -32,14 +32,14 @@ pub fn above() -> ManagementHandler {
     Arc::new(|member, from, request| Box::pin(handle_request(member, from, request)))
 }
 
-/// Runs a scan of the whole state for a request, as [`gateway::settings::scan`] does.
+/// Runs a scan of the whole state for a request, as [`context::settings::scan`] does.
 ///
 /// # Errors
 /// `work` panicked.
 pub async fn scan<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, ApiError> {
-    gateway::settings::scan(work).await.map_err(errors::internal)
+    context::settings::scan(work).await.map_err(errors::internal)
 }
 
 /// Starts a member's background management tasks.

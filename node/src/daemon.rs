@@ -15,21 +15,17 @@ use api::types::{InitPlan, InitResponse, JoinResponse};
 use api::{ApiError, ByteStream, JoinTicket};
 use axum::Router;
 use axum::middleware::from_fn_with_state;
+use context::node_config::{Config, Profile};
+use context::{clock, peer, supervisor};
+use failover::{disk, raft_membership};
 use files::{
     api_secret, bootstrap_token, chain_of, file_error, load_ca, load_identity, save_ca, self_signed,
 };
 use futures::TryFutureExt as _;
 use futures::future::BoxFuture;
-use gateway::clock;
-use gateway::cluster::disk;
-use gateway::cluster::raft_membership;
-use gateway::config::{Config, Profile};
 use gateway::member::{
     DataplanePolicy, DataplaneStartup, Member, MemberError, OpenedDataplane, store_config,
 };
-use gateway::peer;
-use gateway::subscribers::pending_hosts::sync;
-use gateway::supervisor;
 use management::auth::connections::{self, Connections};
 use management::monitoring::live::{self, Live};
 use management::monitoring::telemetry;
@@ -46,6 +42,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
+use subscribers::pending_hosts::sync;
 use tokio::sync::{Notify, SetOnce, watch};
 use tracing::{info, warn};
 
@@ -244,7 +241,7 @@ impl Daemon {
         supervisor::ready();
         let alive = self.clone();
         let lease = move || alive.member.get().map(|member| member.context.lease.clone());
-        tokio::spawn(gateway::lease::watchdog(lease));
+        tokio::spawn(failover::lease::watchdog(lease));
         self.clone().resume().await?;
         let ended = tokio::select! {
             ended = &mut server => api_ended(addr, ended),
@@ -282,7 +279,7 @@ impl Daemon {
         if let Some(member) = self.member.get() {
             member.context.store.clone().shutdown().await;
             if is_restart {
-                gateway::services::snmpd::stop_unit(&member.context).await;
+                services::snmpd::stop_unit(&member.context).await;
             }
         }
         self.live.save(&self.config.data_dir);

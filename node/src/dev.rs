@@ -3,9 +3,8 @@
 use crate::daemon::{Daemon, DaemonError};
 use anyhow::{Context as _, Result, bail};
 use api::types::{AdminInit, GroupInit, InitRequest, PoolInit};
-use gateway::clock;
-use gateway::config::{Config, DataplaneConfig, Profile};
-use gateway::subscribers::proposer::{OpOutcome, Proposer};
+use context::clock;
+use context::node_config::{Config, DataplaneConfig, Profile};
 use management::system::process::Membership as _;
 use model::{Attachment, MacAddr, NodeRole, PortId, Secret, Vlans};
 use raft_store::{LeaseGrant, OpReply, PppoeUp, SessionOp};
@@ -13,6 +12,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
+use subscribers::proposer::{OpOutcome, Proposer};
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 
@@ -113,18 +113,18 @@ pub fn config(args: &DevArgs, data_dir: PathBuf) -> Config {
         raft_addr: SocketAddr::new(context, port.wrapping_add(1)),
         lease_addr: SocketAddr::new(context, port.wrapping_add(2)),
         profile: Profile::Default,
-        hold: gateway::config::HoldConfig::default(),
+        hold: context::node_config::HoldConfig::default(),
         disk_slow: Profile::Default.disk_slow(),
         api_listen: args.listen,
         api_addr: args.listen,
         api_tls: None,
         auto_rejoin: false,
-        additional_addresses: gateway::config::AdditionalAddressConfig::Core,
+        additional_addresses: context::node_config::AdditionalAddressConfig::Core,
         dataplane: Some(DataplaneConfig {
             simulated: true,
             test_routes: false,
             isolate_management: false,
-            access: vec![gateway::config::AccessConfig {
+            access: vec![context::node_config::AccessConfig {
                 interface: "sim0".into(),
                 group: GROUP.into(),
                 port: 1,

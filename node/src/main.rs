@@ -2,8 +2,8 @@
 
 use clap::builder::FalseyValueParser;
 use clap::{CommandFactory as _, Parser, Subcommand};
+use context::node_config::{Config, ConfigError};
 use dataplane::DataplaneError;
-use gateway::config::{Config, ConfigError};
 use gateway::member::MemberError;
 use management::monitoring::telemetry::{self, TelemetryError};
 use management::system::build_info::BuildInfo;

@@ -5,7 +5,7 @@
 
 pub mod interfaces;
 
-use gateway::config::Config;
+use context::node_config::Config;
 use std::net::{IpAddr, UdpSocket};
 
 /// Returns the warnings, each with its key and a suggested fix.

@@ -6,8 +6,8 @@ mod measure;
 mod nics;
 
 use capacity::{Assumptions, Capacity};
+use context::node_config::Config;
 use dataplane::DataplaneError;
-use gateway::config::Config;
 use host::Host;
 use measure::Forwarding;
 use nics::NicReport;

@@ -4,7 +4,7 @@ mod certificates;
 
 use axum_server::tls_rustls::RustlsConfig;
 use certificates::{Certificates, ClusterTls, certified};
-use gateway::clock;
+use context::clock;
 use raft_store::Store;
 use sha2::{Digest as _, Sha256};
 use std::io;

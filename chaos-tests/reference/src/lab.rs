@@ -57,7 +57,7 @@ async fn probe(site: &Site, manual: &Manual) -> Result<Vec<Fact>> {
             sent.push((i, payload, is_own && service.restricted_by.is_none()));
         }
     }
-    let second = gateway::clock::wall().as_secs();
+    let second = context::clock::wall().as_secs();
     pause(ROUND_TRIP).await;
     let (world, mut facts) = (site.network.world(), Vec::new());
     for (i, payload, should_pass) in sent {

@@ -12,13 +12,10 @@ use anyhow::{Context as _, Result, bail, ensure};
 use billing::Billing;
 use chaos_tests::lab::cluster::user_name;
 use chaos_tests::lab::subscribers::{Host, Relay, index_of};
+use context::peer::request::Assignments;
+use context::settings::{limit_tree, running};
 use dataplane::UnknownSource;
 use ether::Frame;
-use gateway::peer::request::Assignments;
-use gateway::settings::{limit_tree, running};
-use gateway::subscribers::access::{Engine, Output, Shared, TunnelOutput};
-use gateway::subscribers::proposer::OpOutcome;
-use gateway::subscribers::radius::{accounting_record, dynamic, quota};
 use management::subscribers::assignments::{Writer, search_alone};
 use model::{
     Attachment, DownReason, Epoch, PortId, Revision, Session, SessionId, Tick, UnixMs, Usage, Vlans,
@@ -32,6 +29,9 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
+use subscribers::access::{Engine, Output, Shared, TunnelOutput};
+use subscribers::proposer::OpOutcome;
+use subscribers::radius::{accounting_record, dynamic, quota};
 use tempfile::TempDir;
 
 /// 2027-01-02, 00:00 UTC.

@@ -4,11 +4,11 @@ use crate::cluster::Cluster;
 use crate::subscribers::Subscribers;
 use anyhow::{Result, ensure};
 use dataplane::Counters;
-use gateway::subscribers::counters::INTERVAL as REPORT_INTERVAL;
 use model::{Epoch, GroupId, SessionId};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
+use subscribers::counters::INTERVAL as REPORT_INTERVAL;
 
 pub(crate) const INTERVAL_MS: u128 = 100;
 /// Bytes that each subscriber sends in an interval.

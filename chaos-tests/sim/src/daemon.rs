@@ -4,16 +4,15 @@ use crate::lock;
 use crate::machine::Machine;
 use crate::network::Inbox;
 use crate::site::{LAC, Site, Switch};
+use context::node_config::Config;
+use context::probe_socket::ProbeSocket;
 use dataplane::Received;
+use failover::raft_membership;
 use futures::future::BoxFuture;
-use gateway::cluster::raft_membership;
-use gateway::config::Config;
 use gateway::member::{
     DataplanePolicy, DataplaneStartup, ManagementHandler, Member, MemberError, OpenedDataplane,
     open_store,
 };
-use gateway::probe_socket::ProbeSocket;
-use gateway::subscribers::access::{FrameSocket, Ports, TunnelSocket};
 use model::{GroupId, MacAddr};
 use raft_store::{OpenError, Remedy};
 use std::collections::{BTreeMap, VecDeque};
@@ -21,6 +20,7 @@ use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, OnceLock};
+use subscribers::access::{FrameSocket, Ports, TunnelSocket};
 use tokio::runtime::Handle;
 
 /// Why a daemon exited.

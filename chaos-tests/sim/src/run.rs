@@ -1,17 +1,16 @@
 //! One run: the cluster forms, suffers the faults of a plan, and must then recover.
 
-use crate::accounting;
 use crate::availability::{self, Reference};
 use crate::billing::{self, Billing};
 use crate::checks::Checks;
 use crate::cluster::Cluster;
-use crate::lac;
 use crate::scenario::Plan;
 use crate::site::{Node, Site};
 use crate::subscribers::Subscribers;
 use crate::writes::{self, Writes};
+use crate::{accounting, lac};
 use anyhow::{Context as _, Result, ensure};
-use gateway::settings::RUNNING;
+use context::settings::RUNNING;
 use model::{Collection, Revision, UnixMs};
 use platform::Bug;
 use raft_store::{Command, DocKey, DocumentOp, Expect, LEVEL_CUSTOMERS, State};

@@ -4,7 +4,7 @@ use crate::disk::Health;
 use crate::fault::{Action, Target};
 use crate::network::Segment;
 use crate::site::{Link, Node, Site, Switch};
-use gateway::config::Profile;
+use context::node_config::Profile;
 use model::GroupId;
 use rand::Rng as _;
 use rand::seq::IndexedRandom as _;

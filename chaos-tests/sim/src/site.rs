@@ -3,7 +3,7 @@
 use crate::network::Segment;
 use anyhow::Result;
 use chaos_tests::lab::cluster::{PASSWORD, user_name};
-use gateway::config::{Config, Profile};
+use context::node_config::{Config, Profile};
 use model::{
     ApiRole, ApiUser, ClusterId, Epoch, Group, GroupId, GroupService, NatPool, NodeId, NodeRole,
     Placement, Pool, PoolIpv6, PortId, Rate, Revision, Secret, Subscriber,

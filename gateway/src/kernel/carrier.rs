@@ -1,9 +1,8 @@
 //! Carrier monitor: records the access interfaces that have no link. The node is ineligible while that is all of them, or
 //! while no core interface has one.
 
-use crate::clock;
-use crate::context::NodeContext;
-use crate::eligibility::Fault;
+use context::eligibility::Fault;
+use context::{NodeContext, clock};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tracing::{info, warn};

@@ -1,6 +1,6 @@
 //! Empties the session queues of a group as soon as this node stops forwarding for it.
 
-use crate::lease::LeaseStatus;
+use context::lease::LeaseStatus;
 use dataplane::Dataplane;
 use std::sync::Arc;
 use tokio::sync::watch;

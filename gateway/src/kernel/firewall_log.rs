@@ -1,8 +1,8 @@
 //! Ring buffer of the packets that firewall rules logged on this node.
 
-use crate::context::NodeContext;
-use crate::settings::running;
 use config::firewall::RuleAction;
+use context::NodeContext;
+use context::settings::running;
 use dataplane::PacketLog;
 use status::firewall::{LoggedPacket, LoggedQuery};
 use std::collections::VecDeque;

@@ -1,8 +1,8 @@
 //! GeoIP lookup for firewall rules. Each node reads its own MaxMind database file, which an external program updates.
 
-use crate::clock;
-use crate::resync::{RESYNC_TIMEOUT, Resync};
-use crate::settings::running;
+use context::clock;
+use context::resync::{RESYNC_TIMEOUT, Resync};
+use context::settings::running;
 use maxminddb::{LookupResult, Reader, WithinOptions, path};
 use model::firewall::{Country, Firewall, IpNet, NamedSet};
 use raft_store::Store;

@@ -4,15 +4,14 @@
 //! standby. Packets from access ports therefore first consult a table that routes through the core: to the other group's
 //! virtual address on a shared segment, and to a router on a routed core.
 
-use crate::announced::Announced;
-use crate::clock;
-use crate::context::NodeContext;
-use crate::routing::interfaces::{link_changed, next_deletion};
-use crate::settings::{RUNNING, settings};
+use context::announced::Announced;
+use context::settings::{RUNNING, settings};
+use context::{NodeContext, clock};
 use dataplane::{DataplaneError, INTERGROUP_TABLE, LinkEvents, Monitor, StaticRoutes, host};
 use ipnet::IpNet;
 use model::{Collection, GroupId, NodeId, Pool, StaticRoute};
 use raft_store::{Change, ChangeBatch, State};
+use services::routing::interfaces::{link_changed, next_deletion};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
@@ -180,7 +179,7 @@ async fn on_routed_core(state: &State, context: &NodeContext) -> NextHops {
     let mut networks: Vec<_> = networks.chain(behind_subscribers(state)).collect();
     if state.groups().any(|group| is_remote(state, context.me, group.id)) {
         let state = state.clone();
-        match crate::settings::scan(move || outside_pools(&state)).await {
+        match context::settings::scan(move || outside_pools(&state)).await {
             Ok(outside) => networks.extend(outside),
             Err(error) => warn!(%error, "cannot list the sessions' networks outside the pools"),
         }
@@ -231,7 +230,7 @@ fn infrastructure_networks(state: &State) -> impl Iterator<Item = IpNet> + '_ {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fixtures::{group, node};
+    use context::fixtures::{group, node};
     use model::{ClusterId, Epoch, GroupId, GroupService, NatPool, Rate, Revision, Secret, UnixMs};
     use raft_store::{Bootstrap, Command, DocKey, DocumentOp, Entry, Expect, Reply};
     use std::net::Ipv4Addr;

@@ -1,15 +1,14 @@
 //! Link monitor: follows netlink events and reattaches the data plane when interfaces are recreated.
 
-use crate::clock;
-use crate::config::{Config, ConfigError};
-use crate::context::NodeContext;
-use crate::eligibility::Fault;
-use crate::resync::{RESYNC_TIMEOUT, Resync};
-use crate::subscribers::access::Ports;
+use context::eligibility::Fault;
+use context::node_config::{Config, ConfigError};
+use context::resync::{RESYNC_TIMEOUT, Resync};
+use context::{NodeContext, clock};
 use dataplane::{Dataplane, DataplaneError, LinkChange, LinkEvents, check_interfaces};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
+use subscribers::access::Ports;
 use tracing::{error, info, warn};
 
 /// Retry delay after a failure, unless a link event arrives first.

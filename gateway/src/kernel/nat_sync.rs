@@ -9,10 +9,9 @@ pub mod exhaustion;
 pub mod flow_limit;
 pub mod queue;
 
-use crate::clock;
-use crate::context::NodeContext;
-use crate::peer::RequestError;
-use crate::peer::mappings::MappingBatch;
+use context::peer::RequestError;
+use context::peer::mappings::MappingBatch;
+use context::{NodeContext, clock};
 use dataplane::{Dataplane, SyncCursor, SyncEntry};
 use model::{GroupId, NodeId, NodeRole};
 use queue::{Pending, Queue};

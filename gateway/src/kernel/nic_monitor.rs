@@ -1,6 +1,6 @@
 //! NIC monitor: audits the NICs and the operator's routing rules, and reports frames that are lost inside the node.
 
-use crate::clock;
+use context::clock;
 use dataplane::{Dataplane, LOSS_REASONS};
 use model::Tick;
 use std::collections::BTreeMap;

@@ -4,16 +4,14 @@ mod alias_members;
 mod plane;
 mod shared_limits;
 
-use crate::clock;
-use crate::eligibility::{Eligibility, Fault};
 use crate::kernel::geoip;
 use crate::kernel::redirect::RedirectServer;
-use crate::resync::Resync;
-use crate::settings::{RUNNING, cluster_access, running, wanted_firewall};
-use crate::subscribers::counters::last::LastCounts;
-use crate::vpn::wireguard;
 use alias_members::AliasMembers;
 use config::{SnmpConfig, zone};
+use context::clock;
+use context::eligibility::{Eligibility, Fault};
+use context::resync::Resync;
+use context::settings::{RUNNING, cluster_access, running, wanted_firewall};
 use dataplane::{
     Dataplane, DataplaneError, Drift, GroupConfig, Ipv6Route, NasAddress, PoolRoute,
     RemoteSubscribers, Services, SessionChange, SessionEntry, WalledGarden,
@@ -22,10 +20,12 @@ use futures::FutureExt as _;
 use model::{Ban, Collection, GroupId, GroupService, Pool, PortId, Revision, Tick};
 pub use plane::Plane;
 use raft_store::{Change, ChangeBatch, State, Store, span_under};
+use services::vpn::wireguard;
 use shared_limits::InstalledLimits;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use subscribers::counters::last::LastCounts;
 use tokio::sync::watch;
 use tracing::{Span, error, info, warn};
 
@@ -289,7 +289,7 @@ impl<P: Plane> Programmer<P> {
                 tcp_ports: config.proxy.ports(false),
                 udp_ports: config.proxy.ports(true),
             }),
-            lns: crate::subscribers::access::lns_endpoint(state),
+            lns: subscribers::access::lns_endpoint(state),
             inspected: config.ids.inspected(),
             snmp: snmp_access(&config.snmp, state),
         };

@@ -1,7 +1,7 @@
 //! The walled garden's HTTP server. The kernel sends it restricted subscribers' connections to port 80, and it answers
 //! every request with a redirect to `walled_garden.url`.
 
-use crate::settings::running;
+use context::settings::running;
 use raft_store::Store;
 use std::collections::BTreeMap;
 use std::io;
@@ -46,7 +46,7 @@ impl RedirectServer {
                 )
                 .ok()?;
             self.port.set(listener.local_addr().ok()?.port()).ok()?;
-            crate::supervisor::spawn_vital(serve(listener, store.clone()));
+            context::supervisor::spawn_vital(serve(listener, store.clone()));
         }
         self.port.get().copied()
     }

@@ -1,7 +1,7 @@
 //! Drift repair: restores routes, nftables rules and qdiscs that another program deleted, for example with `nft flush
 //! ruleset`.
 
-use crate::clock;
+use context::clock;
 use dataplane::{Dataplane, ExternalChanges};
 use model::Tick;
 use std::sync::Arc;

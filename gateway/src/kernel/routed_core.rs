@@ -1,10 +1,9 @@
 //! Keeps the data plane's view of a routed core current: which networks belong to which group, and where to relay
 //! their packets while this node is not active.
 
-use crate::announced::Announced;
-use crate::clock;
-use crate::context::NodeContext;
-use crate::settings::{replaced, running, version};
+use context::announced::Announced;
+use context::settings::{replaced, running, version};
+use context::{NodeContext, clock};
 use dataplane::{Core, LinkEvents, Relay, RoutedGroups};
 use model::{Group, NodeId, NodeRole};
 use raft_store::{AdditionalAddresses, State};
@@ -118,7 +117,7 @@ pub(crate) async fn run(context: NodeContext) {
             committed = replaced(&context.store, seen) => if committed.is_err() { return },
             changed = lease.changed() => if changed.is_err() { return },
             // The kernel deletes the routes of an interface that goes down.
-            () = crate::routing::interfaces::link_changed(&mut links) => installed = None,
+            () = services::routing::interfaces::link_changed(&mut links) => installed = None,
             () = clock::until(Some(clock::now() + CHECK_INTERVAL)) => {}
         }
     }

@@ -1,11 +1,10 @@
 //! The addresses that a group or CGNAT shares with the host, as on a single server with one public address.
 
-use crate::clock;
-use crate::config::Config;
-use crate::context::NodeContext;
-use crate::settings::running;
 use config::firewall::NatType;
 use config::{Configuration, FieldError, RadiusConfig, RadiusSource, path};
+use context::node_config::Config;
+use context::settings::running;
+use context::{NodeContext, clock};
 use dataplane::host::{self, sockets::EphemeralPorts};
 use ipnet::IpNet;
 use model::{Group, Ipv6Net, NatPool, NodeRole, Pool};

@@ -1,8 +1,7 @@
 //! VRID conflict detection: finds other VRRP routers on the core network that use a group's VRID and so attract part of
 //! its traffic.
 
-use crate::clock;
-use crate::context::NodeContext;
+use context::{NodeContext, clock};
 use dataplane::VrrpListener;
 use model::{Group, Tick};
 use std::net::Ipv4Addr;

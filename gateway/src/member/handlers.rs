@@ -3,18 +3,18 @@
 mod error;
 
 use super::{ManagementHandler, Member};
-use crate::cluster::ownership::SwitchError;
-use crate::cluster::{digest, hold};
-use crate::peer::counters::Record;
-use crate::peer::{self, PeerRequest, Request, UplinkQuery, request};
-use crate::resync::RESYNC_TIMEOUT;
-use crate::subscribers::forwarding_status::ForwardingStatus;
-use crate::subscribers::pending_hosts::sync;
+use context::peer::counters::Record;
+use context::peer::{self, PeerRequest, Request, UplinkQuery, request};
+use context::resync::RESYNC_TIMEOUT;
 use error::HandlerError::{self, Diagnostic, Management};
+use failover::ownership::SwitchError;
+use failover::{digest, hold};
 use futures::TryFutureExt as _;
 use model::{MoveReason, NodeId, Revision};
 use raft_store::{FROM_LOST_MEMBER, State};
 use std::sync::Arc;
+use subscribers::forwarding_status;
+use subscribers::pending_hosts::sync;
 use tracing::debug;
 
 /// Encodes a response. The request is passed so that the compiler checks the response type.
@@ -94,7 +94,7 @@ impl Member {
             }
             Request::Line(r) => respond(&r, &history.local_day(&r.name)),
             Request::Lines(r) => respond(&r, &history.days_after(&r.after)),
-            Request::Forwarding(r) => respond(&r, &ForwardingStatus::local(context, r.session)),
+            Request::Forwarding(r) => respond(&r, &forwarding_status::local(context, r.session)),
             Request::LimitLoads => respond(&request::LimitLoads, &self.limit_loads.latest()),
             Request::Refusals => respond(&request::Refusals, &self.counters.refused.list()),
             Request::RadiusServers => respond(&request::RadiusServers, &self.radius.status()),

@@ -1,9 +1,9 @@
 //! Lists the hosts awaiting admission, querying the group's active node if needed.
 
 use super::Member;
-use crate::clock;
-use crate::peer::pending_hosts::PendingHost;
-use crate::peer::{RequestError, request};
+use context::clock;
+use context::peer::pending_hosts::PendingHost;
+use context::peer::{RequestError, request};
 use model::GroupId;
 use std::time::Duration;
 

@@ -1,9 +1,8 @@
 //! Tells the lease thread whether the other data nodes are silent, for `cluster.without_quorum = "continue"`.
 
 use super::{POLL_INTERVAL, peers};
-use crate::clock;
-use crate::context::NodeContext;
-use crate::eligibility::Fault;
+use context::eligibility::Fault;
+use context::{NodeContext, clock};
 use model::{NodeId, Tick};
 use platform::Bug;
 use port_probe::Standing;

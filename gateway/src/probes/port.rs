@@ -3,12 +3,10 @@
 use super::doubts::Doubts;
 use super::questions::{self, Rotation};
 use super::{running_peers, sought};
-use crate::clock;
-use crate::config::AccessConfig;
-use crate::context::NodeContext;
-use crate::eligibility::Fault;
-use crate::probe_socket::ProbeSocket;
-use crate::subscribers::access::{EventCounters, Ports};
+use context::eligibility::Fault;
+use context::node_config::AccessConfig;
+use context::probe_socket::ProbeSocket;
+use context::{NodeContext, clock};
 use ether::{Arp, Frame, ethertype};
 use model::{Group, MacAddr, NodeId, PortId, Tick, Vlans};
 use port_probe::{Config, Endpoint, Evidence, Prober, Received, Round, Standing};
@@ -17,6 +15,7 @@ use std::io::ErrorKind;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
+use subscribers::access::{EventCounters, Ports};
 use tracing::{info, warn};
 
 /// Frames read from a socket at a time, so that a flood does not hold up the lease thread.

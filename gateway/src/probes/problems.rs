@@ -2,8 +2,7 @@
 
 use super::port::Port;
 use super::running_peers;
-use crate::clock;
-use crate::context::NodeContext;
+use context::{NodeContext, clock};
 use port_probe::Evidence;
 use raft_store::State;
 use status::problem::{HealthCheck, Problem};

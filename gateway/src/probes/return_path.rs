@@ -3,11 +3,11 @@
 //! The node hands the router packets between the network's first and last address, which must come back. Nothing leaves the site unless the
 //! route is missing.
 
-use crate::announced::{Announced, AnnouncedGroup};
-use crate::context::NodeContext;
-use crate::settings::running;
 use config::Configuration;
 use config::firewall::{NatRuleConfig, NatType, RuleProtocol};
+use context::NodeContext;
+use context::announced::{Announced, AnnouncedGroup};
+use context::settings::running;
 use dataplane::{PacketSocket, RETURN_PROBE_MAGIC, RETURN_PROBE_PROTOCOL, host};
 use ether::{Frame, Ipv4, Ipv6, ethertype};
 use futures::future::{join_all, select_all};

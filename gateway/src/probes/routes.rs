@@ -1,9 +1,8 @@
 //! Checks that a data node has a route to the Internet for each IP version that the pools use, and may forward there.
 
-use crate::clock;
-use crate::context::NodeContext;
-use crate::findings::{NextHop, Routes};
-use crate::settings::running;
+use context::findings::{NextHop, Routes};
+use context::settings::running;
+use context::{NodeContext, clock};
 use dataplane::host::{self, HostRoute};
 use status::problem::{HealthCheck, Problem};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};

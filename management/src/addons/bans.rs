@@ -8,8 +8,8 @@ use crate::cluster::job::leader_turn;
 use api::types::Configuration;
 use api::types::config::{IdsAction, IdsConfig, network};
 use api::types::ids::IdsAlert;
-use gateway::context::NodeContext;
-use gateway::settings::{document, running};
+use context::NodeContext;
+use context::settings::{document, running};
 use model::{BanScope, Collection, Ipv4Net};
 use raft_store::{Command, Expect, State};
 use serde::{Deserialize, Serialize};
@@ -161,7 +161,7 @@ pub(crate) async fn run(context: NodeContext) {
         }
         if has_failed {
             // Each refusal is audited.
-            gateway::clock::until(Some(gateway::clock::now() + std::time::Duration::from_secs(10)))
+            context::clock::until(Some(context::clock::now() + std::time::Duration::from_secs(10)))
                 .await;
         }
     }

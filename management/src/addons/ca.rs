@@ -13,7 +13,7 @@ use api::types::ca::{
     IssuedCertificate,
 };
 use api::{ApiError, ReadLevel};
-use gateway::settings::document;
+use context::settings::document;
 use model::{Collection, Revision, Secret, UnixMs};
 use raft_store::{DocumentOp, Expect, LEVEL_LOCAL_CA, State, fingerprint};
 use serde::{Deserialize, Serialize};

@@ -10,10 +10,9 @@ pub(crate) mod wire;
 
 use crate::scan;
 use api::types::config::DdnsConfig;
+use context::settings::{replaced, running, version};
+use context::{NodeContext, clock};
 use futures::FutureExt as _;
-use gateway::clock;
-use gateway::context::NodeContext;
-use gateway::settings::{replaced, running, version};
 use leases::{Entry, Names};
 use model::Tick;
 use raft_store::Change;

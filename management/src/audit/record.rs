@@ -3,7 +3,7 @@
 use super::{Actor, AuditEvent};
 use api::types::{AuditEntry, AuditKind};
 use api::url_mask::{mask_url, mask_urls_in};
-use gateway::settings::document;
+use context::settings::document;
 use model::Collection;
 use raft_store::{DocKey, Document, DocumentOp, Expect, LEVEL_AUDIT_KINDS, State};
 use serde::{Deserialize, Serialize};

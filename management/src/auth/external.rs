@@ -1,6 +1,6 @@
 //! Users whose password another system checks. They have a marker in place of a password hash, which no password matches.
 
-use gateway::settings::running;
+use context::settings::running;
 use model::{ApiUser, Collection, Secret};
 use raft_store::State;
 

@@ -15,9 +15,9 @@ use api::types::config::{OauthProviderConfig, OauthProviderType, is_secure_url};
 use api::types::oauth::{AuthorizeAnswer, CallbackQuery};
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
+use context::settings::running;
 use error::ProviderError;
 use futures::future::{BoxFuture, FutureExt as _};
-use gateway::settings::running;
 use oauth2::basic::{
     BasicErrorResponse, BasicRevocationErrorResponse, BasicTokenIntrospectionResponse,
     BasicTokenType,

@@ -5,9 +5,8 @@
 
 use crate::audit::Journal;
 use api::types::Configuration;
-use gateway::clock;
-use gateway::context::NodeContext;
-use gateway::settings::{RUNNING, document, replaced, running, version};
+use context::settings::{RUNNING, document, replaced, running, version};
+use context::{NodeContext, clock};
 use model::Collection;
 use raft_store::{Expect, State};
 use serde::de::DeserializeOwned;

@@ -1,11 +1,11 @@
 //! Restarts a managed service on one data node after the other.
 
 use crate::cluster::switchover;
-use gateway::clock;
+use context::clock;
+use context::peer::request;
 use gateway::member::Member;
-use gateway::peer::request;
-use gateway::services::Daemon;
 use model::{NodeId, NodeRole};
+use services::Daemon;
 use std::sync::Arc;
 use std::time::Duration;
 use tracing::warn;

@@ -2,10 +2,10 @@
 
 use crate::monitoring::health::doctor;
 use api::ApiError;
-use gateway::clock;
-use gateway::cluster::ownership::{self, SwitchError};
+use context::clock;
+use context::peer::{self, request};
+use failover::ownership::{self, SwitchError};
 use gateway::member::Member;
-use gateway::peer::{self, request};
 use model::{Group, GroupId, MoveReason, NodeId};
 use std::time::Duration;
 
@@ -115,7 +115,7 @@ pub async fn check_dispensable(
     alternative: &str,
 ) -> Result<(), ApiError> {
     let context = &member.context;
-    let membership = gateway::lease::membership(&context.store.status().borrow().membership);
+    let membership = context::lease::membership(&context.store.status().borrow().membership);
     let mut down: Vec<NodeId> = membership.nodes().into_iter().filter(|node| *node != id).collect();
     // Retry, since a member that has just started may miss a request.
     let deadline = clock::now() + DOWN_AFTER;

@@ -47,7 +47,7 @@ pub(super) fn new_warnings(state: &State, compiled: &Compiled) -> Vec<FieldError
         ]
         .concat()
     };
-    let running = &gateway::settings::running(state).config;
+    let running = &context::settings::running(state).config;
     let known = all(state, running);
     let new = all(after, config).into_iter().filter(|warning| !known.contains(warning));
     let deletion = deletion_warning(&running.assignment_log, &config.assignment_log, state);

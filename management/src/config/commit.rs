@@ -1,13 +1,10 @@
 //! Commit: validates a tree, dry-runs it on every data node, then writes it in one Raft log entry.
 
-use super::Amendment;
 use super::archive::{self, Archived};
-use super::compile;
 use super::delta::Delta;
 use super::firewall::firewall_errors;
 use super::interfaces::{address_conflicts, address_errors, interface_errors, unknown_nodes};
 use super::levels::{ipv6_errors, level_errors};
-use super::permissions;
 use super::services::{missing_daemons, service_errors};
 use super::simulation::{check_commands, check_member_reachability, simulate};
 use super::store::{self, ConfigStore};
@@ -15,6 +12,7 @@ use super::stored::{self, CANDIDATE, CONFIRM, Confirm, candidate, running_tree, 
 use super::tree::{self, Tree};
 use super::uplinks::uplink_errors;
 use super::vpn::vpn_errors;
+use super::{Amendment, compile, permissions};
 use crate::audit::{Actor, AuditEvent, Write};
 use crate::auth::caller::Meta;
 use crate::cluster::version::Subject;
@@ -22,13 +20,10 @@ use api::ApiError;
 use api::types::config::{CommitRequest, CommitResponse};
 use api::types::firewall::FirewallConfig;
 use api::types::{Configuration, FieldError};
+use context::peer::request;
+use context::settings::{self, RUNNING, Running, document};
+use context::{NodeContext, clock};
 use futures::future::join_all;
-use gateway::clock;
-use gateway::context::NodeContext;
-use gateway::peer::request;
-use gateway::settings::RUNNING;
-use gateway::settings::document;
-use gateway::settings::{self, Running};
 use model::{Collection, Node, NodeId, NodeRole, Revision};
 use raft_store::{Command, DocKey, DocumentBatch, DocumentOp, Expect, LEVEL_PARTS, State};
 use serde_json::{Value, json};
@@ -132,7 +127,7 @@ pub(super) fn compiled(tree: &Tree, state: &State) -> Result<Compiled, Vec<Field
     errors.extend(address_conflicts(&config, state));
     errors.extend(super::l2tp::address_error(&config, state));
     errors.extend(crate::auth::radius::config_errors(&config.operator_login));
-    errors.extend(gateway::subscribers::radius::table_errors(&config.radius));
+    errors.extend(subscribers::radius::table_errors(&config.radius));
     if !errors.is_empty() {
         return Err(errors);
     }

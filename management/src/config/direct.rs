@@ -3,11 +3,10 @@
 use super::affected::validate;
 use super::archive::tree_of;
 use super::commit::{Plan, comment_error, dry_run, empty_response, reject, timeout_error};
-use super::recipients;
 use super::store::{ConfigStore, check_version, hash, masked_changes};
 use super::stored::{self, CANDIDATE, CONFIRM, Confirm, candidate, running_tree, unchanged_since};
 use super::tree::Tree;
-use super::{Amendment, Planner, permissions, secrets, tree};
+use super::{Amendment, Planner, permissions, recipients, secrets, tree};
 use crate::audit::{Actor, AuditEvent, Write};
 use crate::auth::caller::Meta;
 use api::ApiError;
@@ -15,8 +14,7 @@ use api::types::config::{
     ApplyRequest, CommitResponse, CompareResponse, ConfirmPending, SetRequest, keys, text, typed,
 };
 use api::types::history::{ArmRequest, CheckResponse, DiffResponse};
-use gateway::settings::RUNNING;
-use gateway::settings::document;
+use context::settings::{RUNNING, document};
 use model::Collection;
 use raft_store::{DocKey, DocumentOp, Expect, State};
 use serde_json::{Value, json};

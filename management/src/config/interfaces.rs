@@ -2,16 +2,15 @@
 
 use api::types::config::{path, route_key};
 use api::types::{Configuration, FieldError};
+use context::{NodeContext, settings};
 use dataplane::Interfaces;
-use gateway::context::NodeContext;
 use gateway::kernel::shared_addresses::Host;
-use gateway::routing::interfaces::{
+use model::{Node, NodeRole, StaticRoute};
+use raft_store::State;
+use services::routing::interfaces::{
     OtherMember, Refusal, diverts, other_default_route, others_with_routes, refusals,
     remove_diverting_addresses,
 };
-use gateway::settings;
-use model::{Node, NodeRole, StaticRoute};
-use raft_store::State;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 

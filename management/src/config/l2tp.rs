@@ -3,8 +3,8 @@
 use crate::subscribers::tunnels::{open_tunnels, session_count};
 use api::types::config::{L2tpConfig, path};
 use api::types::{Configuration, FieldError};
-use gateway::context::NodeContext;
-use gateway::settings::{cluster_access, running};
+use context::NodeContext;
+use context::settings::{cluster_access, running};
 use raft_store::{State, Tunnel};
 use std::collections::BTreeMap;
 use std::net::IpAddr;

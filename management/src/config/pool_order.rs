@@ -1,6 +1,6 @@
 //! The order in which a group uses its pools: oldest first, whatever their names.
 
-use gateway::settings::document;
+use context::settings::document;
 use model::{Collection, Ipv4Range, Pool};
 use raft_store::{Command, DocumentOp, Expect, LEVEL_SOURCES, State};
 use serde::{Deserialize, Serialize};

@@ -8,7 +8,7 @@ use super::tree::{Members, Tree, delete, set};
 use api::types::Configuration;
 use api::types::config::{GroupConfig, ReservationConfig, rate_text};
 use api::types::firewall::{ById, FirewallConfig};
-use gateway::settings::{self, Running};
+use context::settings::{self, Running};
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use model::{GroupId, Pool, parse_rate};

@@ -8,13 +8,12 @@ use crate::errors::not_installed;
 use api::ApiError;
 use api::types::service::ServiceInfo;
 use api::types::{Configuration, FieldError};
+use context::peer::request;
+use context::{NodeContext, settings};
 use futures::future::join_all;
-use gateway::context::NodeContext;
-use gateway::peer::request;
-use gateway::services::{Change, DAEMONS, Daemon, changes, has_managed_services, routing_errors};
-use gateway::settings;
 use model::{Node, NodeRole};
 use raft_store::State;
+use services::{Change, DAEMONS, Daemon, changes, has_managed_services, routing_errors};
 
 /// Returns the settings that this host's daemons reject.
 pub(super) async fn service_errors(

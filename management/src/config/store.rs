@@ -18,8 +18,8 @@ use api::types::config::{
     self, CompareResponse, ConfigChange, ConfigView, ConfirmPending, DeleteRequest,
     DiscardResponse, EditResponse, RollbackRequest, SetRequest,
 };
-use gateway::context::NodeContext;
-use gateway::settings::{RUNNING, document};
+use context::NodeContext;
+use context::settings::{RUNNING, document};
 use model::{Collection, Revision};
 use raft_store::{DocKey, Expect, State};
 use serde_json::{Value, json};

@@ -4,7 +4,7 @@ use super::tree::Tree;
 use crate::auth::caller::Meta;
 use crate::errors::unreadable;
 use api::ApiError;
-use gateway::settings::{RUNNING, document, parsed, running};
+use context::settings::{RUNNING, document, parsed, running};
 use model::{Collection, Revision};
 use raft_store::{DocKey, Document, DocumentBase, DocumentOp, Expect, LEVEL_PARTS, Part, State};
 use serde::de::DeserializeOwned;

@@ -4,7 +4,7 @@ use super::confirm::for_current_members;
 use super::stored::running_tree;
 use super::tree::Tree;
 use api::types::{Configuration, FieldError};
-use gateway::settings::RUNNING;
+use context::settings::RUNNING;
 use model::{
     ApiRole, ApiUser, ClusterId, Collection, Node, NodeId, NodeRole, Revision, Secret, UnixMs,
 };

@@ -2,10 +2,10 @@
 
 use api::types::FieldError;
 use api::types::config::{UplinksConfig, path};
-use gateway::context::NodeContext;
-use gateway::routing::uplinks::interface_of;
-use gateway::settings::running;
+use context::NodeContext;
+use context::settings::running;
 use raft_store::State;
+use services::routing::uplinks::interface_of;
 
 /// Rejects new or changed gateways through which private source addresses would leave.
 pub(super) fn uplink_errors(

@@ -2,9 +2,9 @@
 
 use api::types::FieldError;
 use api::types::config::VpnConfig;
+use context::NodeContext;
+use context::settings::{cluster_access, running};
 use dataplane::wireguard;
-use gateway::context::NodeContext;
-use gateway::settings::{cluster_access, running};
 use raft_store::State;
 
 /// Rejects tunnels that would divert traffic for a member, or whose tools are not installed here.

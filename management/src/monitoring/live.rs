@@ -14,7 +14,7 @@ use api::types::status::{LiveFrame, LiveTick, MetricsSnapshot, Point, Series, Se
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
-use gateway::clock;
+use context::clock;
 use gateway::member::Member;
 use model::Tick;
 use recorder::{Recorder, SERIES};

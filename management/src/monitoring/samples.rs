@@ -2,9 +2,9 @@
 
 use api::types::problem::Problem;
 use api::types::radius::RadiusServerStatus;
+use context::settings::running;
 use dataplane::PortCounters;
 use gateway::member::Member;
-use gateway::settings::running;
 use model::{Epoch, Group, GroupId, Pool, SessionCounts};
 use raft_store::{Ipv6Usage, NatUsage, PoolUsage, Role};
 

@@ -100,6 +100,15 @@ const TARGET_ALIASES: &[(&str, &str)] = &[
     ("management", "server"),
     ("management::moves", "management::switchover"),
     ("management::config::companions", "management::config::services"),
+    ("gateway", "context"),
+    ("gateway", "failover"),
+    ("gateway", "subscribers"),
+    ("gateway", "services"),
+    ("gateway::cluster", "failover"),
+    ("gateway::config", "context::node_config"),
+    ("gateway::context", "context::node_context"),
+    ("gateway::services", "services"),
+    ("gateway::subscribers", "subscribers"),
     ("gateway::access", "gateway::subscribers::access"),
     ("gateway::announce", "gateway::subscribers::announce"),
     ("gateway::companions", "gateway::services"),
@@ -267,7 +276,7 @@ mod tests {
 
     #[test]
     fn a_filter_without_aliases_is_unchanged() {
-        for filter in ["info", "nodes=debug", "gateway::services=debug,warn", "server=trace"] {
+        for filter in ["info", "nodes=debug", "services=debug,warn", "server=trace"] {
             assert_eq!(widened(filter), filter);
         }
     }
@@ -278,7 +287,12 @@ mod tests {
         use tracing_subscriber::filter::Targets;
         for (filter, target, want) in [
             ("node=debug,info", "node::daemon", true),
-            ("node=debug,info", "gateway::lease", true),
+            ("node=debug,info", "failover::lease", true),
+            ("gateway=debug", "subscribers::radius", true),
+            ("gateway::lease=debug", "failover::lease::actor", true),
+            ("gateway::cluster::hold=debug", "failover::hold", true),
+            ("gateway::cluster=debug", "subscribers::radius", false),
+            ("gateway::routing=debug", "services::routing::uplinks", true),
             ("node=debug,info", "management::audit", true),
             ("node=debug,info", "server::http::access", true),
             ("node=debug,info", "raft_store", false),
@@ -289,10 +303,10 @@ mod tests {
             ("management::dialects=debug", "server::dialects::purenas", true),
             ("node::management::audit", "management::audit", true),
             ("node::management::http=debug", "server::http", true),
-            ("gateway::access=debug", "gateway::subscribers::access::dhcp", true),
-            ("gateway::access=debug", "gateway::subscribers::radius", false),
-            ("node::access=trace", "gateway::subscribers::access", true),
-            ("gateway::companions=debug", "gateway::services::frr", true),
+            ("gateway::access=debug", "subscribers::access::dhcp", true),
+            ("gateway::access=debug", "subscribers::radius", false),
+            ("node::access=trace", "subscribers::access", true),
+            ("gateway::companions=debug", "services::frr", true),
             // A directive for the module itself overrides a copy, in either order.
             ("management=warn,node=debug", "management::audit", false),
             ("server=warn,management=debug", "server::http", false),

@@ -12,11 +12,10 @@ use api::types::{
     NatBlockInfo, NodeStatus, RaftState, SessionCounts, SessionType, SubscriberDetail,
     SubscriberOrder, SubscriberQuery, SubscriberSummary, SubscriberTotals, TypeFilter,
 };
+use context::peer::Status;
+use context::reach::Reach;
 use dataplane::Counters;
 use gateway::member::Member;
-use gateway::peer::Status;
-use gateway::reach::Reach;
-use gateway::subscribers::forwarding_status::ForwardingStatus;
 use model::{
     AgentIds, Authorisation, Fence, Group, Line, NodeId, NodeRole, Session, SessionIpv6,
     SessionKind, UnixMs,
@@ -26,6 +25,7 @@ use search::SearchTerm;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use subscribers::forwarding_status::ForwardingStatus;
 
 /// Longer than the heartbeat interval of every timer profile.
 const CONFIRMED_WITHIN: std::time::Duration = std::time::Duration::from_secs(1);
@@ -281,7 +281,7 @@ pub fn cluster(member: &Member, statuses: &Statuses) -> ClusterStatus {
     let is_silent = !member.context.store.has_leader() && !has_failed(&raft.node);
     // That takes ten election timeouts, so without a majority, a leader that is missing or unconfirmed counts as lost at once.
     let has_majority =
-        gateway::lease::membership(&raft.membership).has_quorum(|id| statuses.contains_key(&id));
+        context::lease::membership(&raft.membership).has_quorum(|id| statuses.contains_key(&id));
     let is_unconfirmed = |id: NodeId| match id == raft.node {
         true => !raft.leads_within(CONFIRMED_WITHIN),
         false => !statuses.contains_key(&id),

@@ -25,7 +25,7 @@ pub(crate) use retention::deletion_warning;
 pub use search::{search, search_alone, search_here};
 pub use writer::Writer;
 
-use gateway::context::NodeContext;
+use context::NodeContext;
 use std::path::PathBuf;
 
 /// Starts the writer, the exporters, and the tasks that delete and copy files.

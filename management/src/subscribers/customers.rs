@@ -16,7 +16,7 @@ use crate::scan;
 use crate::subscribers::radius;
 use api::ApiError;
 use api::types::local_user::{LocalUser, LocalUserOrder, LocalUserQuery, customer_name, host_mac};
-use gateway::settings::users;
+use context::settings::users;
 use model::{Collection, Session, SessionId, Subscriber};
 use raft_store::State;
 use std::collections::BTreeSet;

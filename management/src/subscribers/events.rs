@@ -7,9 +7,9 @@ use api::types::event::{
     EventData, EventFilter, EventId, EventKind, Resync, StreamItem, SubscriberEvent,
 };
 use api::types::timestamp;
+use context::clock;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
-use gateway::clock;
 use model::{Revision, Session, Tick};
 use raft_store::{AccountingKey, Change, ChangeBatch, ChangeFeed, RaftStatus, State, Store};
 use std::collections::VecDeque;

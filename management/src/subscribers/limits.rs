@@ -10,16 +10,16 @@ use api::types::limits::{
     LimitDetail, LimitList, LimitStatus, LimitTraffic, LimitedBy, SessionLimit, UnknownLimit,
 };
 use congestion::History;
+use context::peer::request;
+use context::settings::{Running, limit_tree, running};
 use futures::future::join_all;
 use gateway::member::Member;
-use gateway::peer::request;
-use gateway::settings::{Running, limit_tree, running};
-use gateway::subscribers::limit_loads::{FULL_SHARE_PERMILLE, Loads};
 use model::{NodeId, NodeRole, Rate, Session};
 use raft_store::State;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use subscribers::limit_loads::{FULL_SHARE_PERMILLE, Loads};
 use survey::Survey;
 
 /// Timeout for a data node's loads.

@@ -4,8 +4,8 @@
 //! schedule begins or ends.
 
 use crate::cluster::job::leads;
-use gateway::context::NodeContext;
-use gateway::settings::{RUNNING, running, version};
+use context::NodeContext;
+use context::settings::{RUNNING, running, version};
 use model::Collection;
 use raft_store::{Command, DocumentBatch, DocumentOp, Expect, LEVEL_PLANS};
 use std::time::Duration;

@@ -4,10 +4,10 @@ use crate::monitoring::view::{group_name, interface, state_name};
 use api::ApiError;
 use api::types::SessionType;
 use api::types::policy::{IpoeSubscriber, WaitingSource};
+use context::peer::pending_hosts::PendingHost;
 use dataplane::Counters;
 use futures::future::join_all;
 use gateway::member::Member;
-use gateway::peer::pending_hosts::PendingHost;
 use model::{
     DhcpClient, GroupId, GroupService, Line, MacAddr, ReservationKey, Revision, Session, SessionId,
     SessionKind,

@@ -16,8 +16,8 @@ use api::types::radius::{
     AccessRequest, PostAuth, PostAuthEntry, PostAuthList, PostAuthQuery, Proof, RadiusBatchInfo,
     RadiusUser, RadiusUserInfo, RadiusUserList, RadiusUserQuery,
 };
-use gateway::settings::document;
-use gateway::settings::users::{BatchDoc, UserDoc, batch_of, find};
+use context::settings::document;
+use context::settings::users::{BatchDoc, UserDoc, batch_of, find};
 use model::{Collection, Revision};
 use ppp::Credentials;
 use raft_store::{Document, State};

@@ -4,11 +4,10 @@ mod pcapng;
 
 use api::ApiError;
 use api::types::trace::{CaptureRequest, TraceEvent, TraceRequest};
+use context::peer::{PeerRequest, request};
+use context::{NodeContext, clock};
 use futures::future::join_all;
 use futures::{Stream, StreamExt as _, stream};
-use gateway::clock;
-use gateway::context::NodeContext;
-use gateway::peer::{PeerRequest, request};
 use model::{NodeId, NodeRole, Tick};
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! L2TP tunnels and calls as API types.
 
 use api::types::l2tp::{L2tpCall, L2tpTunnel, L2tpTunnelState};
-use gateway::settings::running;
+use context::settings::running;
 use model::l2tp::{CallId, Phase, TunnelEnd};
 use model::{PppTransport, Session, octets_text};
 use raft_store::{State, Tunnel};

@@ -5,9 +5,9 @@ use api::ApiError;
 use api::types::config::NodeConfig;
 use api::types::interface::{InterfaceDetail, InterfaceDetailList, XdpStatus};
 use api::types::network::Interface;
+use context::NodeContext;
+use context::node_config::{AccessConfig, Config};
 use dataplane::host::{self, HostLink};
-use gateway::config::{AccessConfig, Config};
-use gateway::context::NodeContext;
 use model::Ipv4Net;
 use std::net::Ipv4Addr;
 
@@ -80,7 +80,7 @@ pub async fn interface_details(
     let own: &Config = &context.config;
     let (links, routes) = (host::links().await, host::routes().await);
     let (links, routes) = (links.map_err(internal)?, routes.map_err(internal)?);
-    let settings = gateway::settings::settings(state).nodes.remove(&own.name).unwrap_or_default();
+    let settings = context::settings::settings(state).nodes.remove(&own.name).unwrap_or_default();
     let detail = |link: HostLink| {
         let default = routes.iter().find(|route| {
             route.destination == "default" && route.interface.as_ref() == Some(&link.name)

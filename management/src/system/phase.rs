@@ -1,7 +1,7 @@
 //! Lifecycle of a node: not initialized, starting, serving, out of service or stopping.
 
 use api::ApiError;
-use gateway::supervisor;
+use context::supervisor;
 use tokio::sync::watch;
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 
 use api::ApiError;
 use api::types::timestamp;
-use gateway::clock::{unix, wall};
+use context::clock::{unix, wall};
 use model::UnixMs;
 use std::path::Path;
 

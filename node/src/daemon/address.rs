@@ -1,9 +1,9 @@
 //! Moves a member to the addresses in its `bngd.toml`.
 
 use api::types::problem::HealthCheck;
-use gateway::clock;
+use context::clock;
+use context::peer::request::ChangeAddresses;
 use gateway::member::Member;
-use gateway::peer::request::ChangeAddresses;
 use model::Node;
 use std::sync::Arc;
 use std::time::Duration;

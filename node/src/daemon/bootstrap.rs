@@ -2,7 +2,7 @@
 
 use super::files::save_ca;
 use super::{Daemon, DaemonError, START_TIMEOUT, recovery};
-use gateway::clock;
+use context::clock;
 use gateway::kernel::shared_addresses::Host;
 use gateway::member::{DataplanePolicy, OpenedDataplane, open_store};
 use management::errors::internal;
@@ -78,7 +78,7 @@ impl Daemon {
 
     /// Refuses a first configuration that does not fit this host's addresses, as a commit would.
     fn check_host(&self, state: &raft_store::State) -> Result<(), api::ApiError> {
-        let config = &gateway::settings::running(state).config;
+        let config = &context::settings::running(state).config;
         let errors = Host::read(&self.config).map(|host| host.errors(state, config));
         let errors = errors.filter(|errors| !errors.is_empty());
         errors.map_or(Ok(()), |errors| Err(api::ApiError::Invalid { errors }))

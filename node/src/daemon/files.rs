@@ -1,7 +1,7 @@
 //! Files in the data directory (identity, CA, bootstrap token) and the API secret from the environment.
 
 use super::DaemonError;
-use gateway::config::Config;
+use context::node_config::Config;
 use model::Secret;
 use raft_store::files::{write_private, write_private_dir};
 use raft_store::{ClusterCa, Identity};

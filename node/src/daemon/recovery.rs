@@ -2,12 +2,11 @@
 
 use super::DaemonError;
 use super::files::file_error;
-use gateway::clock;
-use gateway::cluster::timers::raft_timing;
-use gateway::config::Config;
-use gateway::context::NodeContext;
+use context::node_config::Config;
+use context::peer::{PeerRequest as _, request};
+use context::{NodeContext, clock};
+use failover::timers::raft_timing;
 use gateway::member::store_config;
-use gateway::peer::{PeerRequest as _, request};
 use model::{ClusterId, Node, NodeId, Revision};
 use raft_store::files::{sync_parent, write_private};
 use raft_store::{Identity, OpenError, request_member};

@@ -1,7 +1,7 @@
 //! Compares the interfaces in `bngd.toml` with this machine's.
 
+use context::node_config::{Config, ConfigError, DataplaneConfig};
 use dataplane::{Shaper, host};
-use gateway::config::{Config, ConfigError, DataplaneConfig};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::Path;

@@ -1,8 +1,8 @@
 //! Chooses the API's certificate by server name: an ACME certificate for its names, and the node's own otherwise.
 
 use api::types::config::{AcmeTargetKind, TlsVersion};
-use gateway::settings::certificate::Issued;
-use gateway::settings::running;
+use context::settings::certificate::Issued;
+use context::settings::running;
 use raft_store::State;
 use rustls::ServerConfig;
 use rustls::crypto::ring::default_provider;

@@ -16,7 +16,7 @@ const PENDING_TAGS: &[&str] = &[concat!("TO", "DO"), concat!("FIX", "ME")];
 const LOCAL_PATHS: &[&str] = &[concat!("/wo", "rk/"), concat!("/tmp", "/t-")];
 
 /// The module that must work over any transport, and the words that would tie it to Ethernet.
-const PPP_MODULE: &str = "gateway/src/subscribers/access/ppp";
+const PPP_MODULE: &str = "gateway/subscribers/src/access/ppp";
 const FRAMING: [&str; 2] = ["pppoe::", "ethertype"];
 
 /// Checks every file.

@@ -8,9 +8,7 @@ use crate::step::{
 use anyhow::{Context as _, Result, bail};
 use chaos_tests::lab::cluster::user_name;
 use chaos_tests::lab::subscribers::{Relay, mac_of};
-use gateway::settings::running;
-use gateway::subscribers::access::{LoginOutcome, LoginRequest};
-use gateway::subscribers::radius::{accept, dynamic};
+use context::settings::running;
 use model::{Secret, Tick, UnixMs};
 use radius::server::Received;
 use radius::{
@@ -18,6 +16,8 @@ use radius::{
 };
 use raft_store::State;
 use std::net::{Ipv4Addr, SocketAddr};
+use subscribers::access::{LoginOutcome, LoginRequest};
+use subscribers::radius::{accept, dynamic};
 
 pub(crate) const ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 10);
 pub(crate) const SECRET: &str = "shared with the server";

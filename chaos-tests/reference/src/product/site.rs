@@ -11,7 +11,7 @@ use api::types::Configuration;
 use chaos_tests::lab::cluster::user_name;
 use chaos_tests::lab::subscribers::{Relay, mac_of};
 use chaos_tests::lab::topology::CORE_VIP;
-use gateway::settings::{RUNNING, document};
+use context::settings::{RUNNING, document};
 use model::{
     ClusterId, Collection, Epoch, Group, GroupId, GroupService, NatPool, Node, NodeId, NodeRole,
     Placement, PoolOptions, Rate, Revision, Secret, Subscriber, UnixMs,

@@ -54,7 +54,7 @@ impl SiteView {
     }
 
     fn is_quorum(&self, agrees: impl Fn(Node) -> bool) -> bool {
-        let membership = gateway::lease::membership(&self.membership);
+        let membership = context::lease::membership(&self.membership);
         membership.has_quorum(|id| self.running.iter().any(|node| node.id() == id && agrees(*node)))
     }
 

@@ -1,7 +1,6 @@
 //! Handles subscribers whose CGNAT ports are exhausted: gets them a further block if their pool allows it, and logs them.
 
-use crate::clock;
-use crate::context::NodeContext;
+use context::{NodeContext, clock};
 use model::SessionId;
 use raft_store::Command;
 use std::collections::BTreeMap;

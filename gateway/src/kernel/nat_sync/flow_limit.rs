@@ -1,8 +1,7 @@
 //! Logs the subscribers that have used up their share of the flow table.
 
 use super::exhaustion::{LOGGED_MAX, new_drops};
-use crate::clock;
-use crate::context::NodeContext;
+use context::{NodeContext, clock};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tracing::{debug, warn};

@@ -1,6 +1,6 @@
 //! Tracks which subscribers are members of the installed firewall aliases.
 
-use crate::settings::FilteredRoutes;
+use context::settings::FilteredRoutes;
 use model::{Revision, Session, SessionId};
 use raft_store::{Change, State};
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,8 +1,8 @@
 //! Installs the shared limits, and gives each session's entry its limit.
 
 use super::Plane;
-use crate::settings::{limit_tree, running};
 use config::{LimitNode, LimitTree};
+use context::settings::{limit_tree, running};
 use dataplane::{DataplaneError, LimitId, SessionChange, SessionEntry, SharedLimit};
 use model::{Revision, Session};
 use raft_store::State;

@@ -1,14 +1,14 @@
 //! Errors of the handlers of peer requests.
 
-use crate::cluster::hold::HoldError;
-use crate::cluster::ownership::SwitchError;
 use crate::kernel::nat_sync::BatchError;
 use crate::member::pending_hosts::PendingHostsError;
-use crate::resync::RESYNC_TIMEOUT;
-use crate::routing::uplinks::FlowError;
-use crate::subscribers::counters::error::CounterError;
+use context::resync::RESYNC_TIMEOUT;
 use dataplane::DataplaneError;
+use failover::hold::HoldError;
+use failover::ownership::SwitchError;
 use model::NodeId;
+use services::routing::uplinks::FlowError;
+use subscribers::counters::error::CounterError;
 
 /// A failure to handle another node's request. That node receives only the message.
 #[derive(Debug, thiserror::Error)]

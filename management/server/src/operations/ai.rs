@@ -8,7 +8,7 @@ use api::types::ids::{AiAnalysis, AiLog, AiModels, AiTestRequest};
 use api::types::{Envelope, ErrorBody};
 use api::{ApiError, Permission, ReadLevel};
 use axum::extract::State;
-use gateway::settings::running;
+use context::settings::running;
 use management::addons::ids::analysis;
 use management::audit::AuditEvent;
 use management::auth::caller::{Caller, Meta};

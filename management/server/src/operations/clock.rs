@@ -6,7 +6,7 @@ use api::ApiError;
 use api::types::clock::ClockInfo;
 use api::types::{Envelope, ErrorBody};
 use axum::extract::State;
-use gateway::cluster::time::{self, Plan};
+use failover::time::{self, Plan};
 use management::audit::{AuditEvent, Write};
 use management::auth::caller::{Caller, Meta};
 use management::service::Api;

@@ -8,7 +8,7 @@ use api::types::{
 };
 use api::{ApiError, JoinTicket};
 use axum::extract::{DefaultBodyLimit, State};
-use gateway::cluster::ownership;
+use failover::ownership;
 use management::audit::AuditEvent;
 use management::auth::caller::{BootstrapAuth, Caller, Meta};
 use management::cluster::join::{self, TokenScope};

@@ -11,7 +11,7 @@ use api::types::{Deleted, Envelope, ErrorBody};
 use api::{ApiError, ReadLevel};
 use axum::extract::State;
 use axum::http::StatusCode;
-use gateway::settings::running;
+use context::settings::running;
 use management::addons::ddns::records::{forget, outcome_of};
 use management::auth::caller::{Caller, Meta};
 use management::config::{meta_of_running, shown_url};

@@ -16,12 +16,12 @@ use api::types::service::{ServiceLog, ServiceLogQuery, ServiceSwitched};
 use api::types::{ActionAnswer, Envelope, ErrorBody, MessageAnswer};
 use api::{ApiError, ReadLevel};
 use axum::extract::State;
-use gateway::services::{DNS, Statistics, dns_statistics, is_used};
-use gateway::settings::running;
+use context::settings::running;
 use management::auth::caller::{Caller, Meta};
 use management::config::meta_of_running;
 use management::service::Api;
 use management::system::host::name_servers;
+use services::{DNS, Statistics, dns_statistics, is_used};
 use std::sync::Arc;
 
 const SECTION: &str = "dns";

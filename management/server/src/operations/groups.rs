@@ -12,10 +12,9 @@ use api::types::{
     GroupStatus,
 };
 use axum::extract::State;
-use gateway::clock;
-use gateway::cluster::ownership;
-use gateway::context::NodeContext;
-use gateway::peer::{Status, request};
+use context::peer::{Status, request};
+use context::{NodeContext, clock};
+use failover::ownership;
 use management::audit::AuditEvent;
 use management::auth::caller::{Caller, Meta};
 use management::cluster::switchover::{fail_over, wait_open};

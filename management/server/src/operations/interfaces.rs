@@ -17,8 +17,8 @@ use axum::extract::State;
 
 use edit::{amendments, config_of, edited, merge, overlay};
 
-use gateway::peer::request;
-use gateway::settings::settings;
+use context::peer::request;
+use context::settings::settings;
 use management::auth::caller::{Caller, Meta};
 use management::config::{meta_of_running, unchanged};
 

@@ -5,7 +5,7 @@ use crate::operations::config::amend;
 use api::ApiError;
 use api::types::config::path;
 use api::types::{Configuration, Deleted};
-use gateway::settings::running;
+use context::settings::running;
 use management::auth::caller::{Caller, Meta};
 use management::config::Amendment;
 use management::service::Api;

@@ -7,7 +7,7 @@ use api::types::l2tp::{L2tpTunnel, L2tpTunnelList};
 use api::types::{Envelope, ErrorBody};
 use api::{ApiError, ReadLevel};
 use axum::extract::State;
-use gateway::settings::running;
+use context::settings::running;
 use management::audit::{AuditEvent, Write};
 use management::auth::caller::{Caller, Meta};
 use management::scan;

@@ -9,7 +9,7 @@ use api::types::mail::MailSent;
 use api::types::{Envelope, ErrorBody};
 use api::{ApiError, ReadLevel};
 use axum::extract::State;
-use gateway::settings::running;
+use context::settings::running;
 use management::audit::AuditEvent;
 use management::auth::caller::{Caller, Meta};
 use management::config::{meta_of_running, unmasked};

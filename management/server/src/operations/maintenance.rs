@@ -16,8 +16,8 @@ use api::{ApiError, BACKUP_KEY_HEADER, REVISION_HEADER, ReadLevel};
 use axum::extract::State;
 use axum::http::{HeaderMap, HeaderValue, header};
 use axum::response::{IntoResponse, Response};
+use failover::ownership;
 use futures::{StreamExt as _, TryStreamExt as _};
-use gateway::cluster::ownership;
 use management::audit::AuditEvent;
 use management::auth::caller::{BootstrapAuth, Caller, LocalAuth, Meta};
 use management::cluster::switchover::{STATUS_TIMEOUT, check_dispensable};
@@ -116,7 +116,7 @@ pub async fn promote_member(
     let store = &api.member()?.context.store;
     let name = name_of(&store.state(), id)?;
     let is_learner = store.status().borrow().membership.learners.contains(&id);
-    if is_learner && gateway::cluster::raft_membership::has_one_voter(&store.state()) {
+    if is_learner && failover::raft_membership::has_one_voter(&store.state()) {
         let deferred = Promoted { id, name, deferred: true };
         return Ok(Enveloped(deferred, Meta::at(store.state().applied())));
     }

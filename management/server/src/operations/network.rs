@@ -14,12 +14,12 @@ use api::types::routing::{NodeRouting, RoutingStatus};
 use api::types::{Envelope, ErrorBody};
 use api::{ApiError, ReadLevel};
 use axum::extract::State;
+use context::clock;
+use context::node_config::AccessConfig;
+use context::settings::running;
 use dataplane::host::{self, HostRoute};
 use dataplane::{DataplaneError, Overhead};
 use futures::StreamExt as _;
-use gateway::clock;
-use gateway::config::AccessConfig;
-use gateway::settings::running;
 use management::audit::{AuditEvent, WriteError};
 use management::auth::caller::{Caller, Meta};
 use management::errors::internal;
@@ -235,7 +235,7 @@ pub async fn overhead_profiles(_: State<Arc<Api>>, _: Read<NoQuery>) -> ApiResul
 )]
 pub async fn bgp_summary(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> ApiResult<BgpStatus> {
     let node = api.process.config.name.clone();
-    let socket = gateway::services::frr_socket(&api.member()?.context);
+    let socket = services::frr_socket(&api.member()?.context);
     let summary = match host::bgp_summary(socket.as_deref()).await {
         Ok(summary) => summary,
         Err(error) => {
@@ -277,7 +277,7 @@ pub async fn routing_status(
     State(api): State<Arc<Api>>,
     _: Read<NoQuery>,
 ) -> ApiResult<RoutingStatus> {
-    let responses = super::services::request_all(&api, &gateway::peer::request::Routing).await?;
+    let responses = super::services::request_all(&api, &context::peer::request::Routing).await?;
     let nodes: Vec<_> =
         responses.into_iter().map(|(node, routing)| NodeRouting { node, routing }).collect();
     Ok(Enveloped(RoutingStatus { count: nodes.len(), nodes }, Meta::default()))

@@ -19,7 +19,7 @@ use api::{ApiError, Permission};
 use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
-use gateway::settings::running;
+use context::settings::running;
 use management::auth::caller::{Caller, Meta};
 use management::config::{masked, meta_of_running, unmasked};
 use management::service::Api;

@@ -9,7 +9,7 @@ use api::types::history::ArmRequest;
 use api::types::opnsense::{OpnsenseImport, OpnsenseRequest};
 use api::types::{Envelope, ErrorBody};
 use axum::extract::{DefaultBodyLimit, State};
-use gateway::settings::running;
+use context::settings::running;
 use management::audit::Actor;
 use management::auth::caller::Caller;
 use management::config::meta_of_running;
@@ -39,7 +39,7 @@ pub async fn preview_opnsense(
     let state = api.read(ReadLevel::Linearizable).await?;
     let (meta, pre_import_version) = (
         meta_of_running(&state),
-        gateway::settings::version(&state).map_or(0, |version| version.0),
+        context::settings::version(&state).map_or(0, |version| version.0),
     );
     let convert = move || {
         management::addons::opnsense::convert(

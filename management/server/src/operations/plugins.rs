@@ -10,7 +10,7 @@ use api::types::plugin::{
 };
 use api::types::{Envelope, ErrorBody};
 use axum::extract::State;
-use gateway::settings::running;
+use context::settings::running;
 use management::addons::plugins::PLUGINS;
 use management::auth::caller::{Caller, Meta};
 use management::config::{masked, meta_of_running};

@@ -11,7 +11,6 @@ use api::types::{Envelope, ErrorBody, RateChanged, RateRequest};
 use api::{ApiError, ReadLevel};
 use axum::extract::State;
 use dataplane::Counters;
-use gateway::subscribers::pending_hosts;
 use management::audit::{AuditEvent, Write};
 use management::auth::caller::{Caller, IfMatch, Meta};
 use management::cluster::version::Subject;
@@ -23,6 +22,7 @@ use raft_store::{Command, Committed, LeaseEdit, Refusal, StaticEdit};
 use serde_json::{Value, json};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
+use subscribers::pending_hosts;
 use utoipa::IntoResponses;
 
 /// Error responses of a subscriber change.

@@ -176,7 +176,7 @@ pub async fn find_nat_holder(
     Read { level, query }: Read<NatQuery>,
 ) -> ApiResult<NatHolders> {
     let state = api.read(level).await?;
-    let asked = gateway::peer::request::Assignments {
+    let asked = context::peer::request::Assignments {
         address: address.to_canonical(),
         port: query.port,
         at: query.at,

@@ -13,11 +13,11 @@ use api::types::service::{ServiceList, ServiceLog, ServiceLogQuery, ServiceSwitc
 use api::types::{ActionAnswer, Envelope, ErrorBody};
 use api::{ApiError, Permission, ReadLevel};
 use axum::extract::State;
-use gateway::services::{PROXY, check_proxy, has_managed_services};
-use gateway::settings::running;
+use context::settings::running;
 use management::auth::caller::Caller;
 use management::errors::not_installed;
 use management::service::Api;
+use services::{PROXY, check_proxy, has_managed_services};
 use std::sync::Arc;
 
 const SUBJECT: Subject =

@@ -10,10 +10,10 @@ use api::types::radius::{
 use api::types::{Envelope, ErrorBody};
 use api::{ApiError, ReadLevel};
 use axum::extract::State;
+use context::peer;
+use context::settings::users::{UserDoc, find};
+use context::settings::{document, settings};
 use futures::future::join_all;
-use gateway::peer;
-use gateway::settings::users::{UserDoc, find};
-use gateway::settings::{document, settings};
 use management::audit::{AuditEvent, Write};
 use management::auth::caller::{Caller, Meta};
 use management::cluster::switchover::STATUS_TIMEOUT;

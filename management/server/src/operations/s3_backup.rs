@@ -11,7 +11,7 @@ use api::types::s3_backup::{
 };
 use api::types::{Envelope, ErrorBody};
 use axum::extract::State;
-use gateway::settings::running;
+use context::settings::running;
 use management::audit::AuditEvent;
 use management::auth::caller::{Caller, Meta};
 use management::cluster::backup;

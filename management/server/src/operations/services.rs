@@ -14,9 +14,8 @@ use api::types::service::{
 use api::types::{Envelope, ErrorBody};
 use api::url_mask::mask_urls_in;
 use axum::extract::State;
+use context::peer::{PeerRequest, Request, request};
 use futures::future::join_all;
-use gateway::peer::{PeerRequest, Request, request};
-use gateway::services::{DAEMONS, Daemon, has_managed_services};
 use management::audit::AuditEvent;
 use management::auth::caller::{Caller, Meta};
 use management::cluster::switchover::STATUS_TIMEOUT;
@@ -25,6 +24,7 @@ use management::errors::not_installed;
 use management::service::Api;
 use model::{Node, NodeRole, Secret};
 use serde::Serialize;
+use services::{DAEMONS, Daemon, has_managed_services};
 
 use serde_json::json;
 use std::sync::Arc;
@@ -268,7 +268,7 @@ pub async fn restart_service(
     PathArg(name): PathArg<String>,
 ) -> Result<WithMessage<ServiceSwitched>, ApiError> {
     let (daemon, state) = (named(&name)?, api.read(api::ReadLevel::Linearizable).await?);
-    restart(&api, daemon, daemon.is_enabled(&gateway::settings::running(&state).config), &caller)
+    restart(&api, daemon, daemon.is_enabled(&context::settings::running(&state).config), &caller)
         .await
 }
 

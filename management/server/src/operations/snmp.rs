@@ -9,11 +9,11 @@ use api::types::problem::{HealthCheck, Problem};
 use api::types::service::ServiceInfo;
 use api::types::snmp::{SnmpAgent, SnmpStatus};
 use axum::extract::State;
-use gateway::peer::request;
-use gateway::services::snmpd;
-use gateway::settings::running;
+use context::peer::request;
+use context::settings::running;
 use management::config::meta_of_running;
 use management::service::Api;
+use services::snmpd;
 use std::net::SocketAddr;
 use std::sync::Arc;
 

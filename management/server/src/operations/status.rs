@@ -11,11 +11,11 @@ use api::types::status::{
 };
 use api::types::{ActionAnswer, Envelope, ErrorBody};
 use axum::extract::State;
+use context::peer::request;
+use context::resync::RESYNC_TIMEOUT;
+use context::settings;
 use dataplane::Flow;
 use futures::future::join_all;
-use gateway::peer::request;
-use gateway::resync::RESYNC_TIMEOUT;
-use gateway::settings;
 use management::audit::AuditEvent;
 use management::auth::caller::{Caller, Meta};
 use management::errors::internal;

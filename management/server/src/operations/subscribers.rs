@@ -12,7 +12,6 @@ use api::types::{
     SubscriberQuery, SubscriberTotals,
 };
 use axum::extract::State;
-use gateway::subscribers::forwarding_status::ForwardingStatus;
 use management::audit::{AuditEvent, Write, WriteError};
 use management::auth::caller::{Caller, Meta};
 use management::cluster::version::Subject;
@@ -23,6 +22,7 @@ use model::{DownReason, Rate, Session, SessionId};
 use raft_store::{Command, Refusal};
 use serde_json::{Value, json};
 use std::sync::Arc;
+use subscribers::forwarding_status;
 
 /// Converts a write error, naming the session if it is unknown.
 fn session_error(error: WriteError, id: SessionId) -> ApiError {
@@ -128,7 +128,7 @@ pub async fn show_subscriber(
     let member = api.member()?;
     let (counters, serving) = tokio::join!(
         member.traffic.read(session, level),
-        ForwardingStatus::of(&member.context, session, level)
+        forwarding_status::of(&member.context, session, level)
     );
     let meta = Meta::at(state.applied()).of(session.modified);
     let detail = view::subscriber(&state, session, counters, serving.unwrap_or_default());

@@ -14,11 +14,11 @@ use api::types::{ActionAnswer, Deleted, Envelope, ErrorBody, MessageAnswer};
 use api::{ApiError, ReadLevel};
 use axum::extract::State;
 use axum::http::StatusCode;
-use gateway::services::{NtpSource, TIME, sources, tracking};
-use gateway::settings::running;
+use context::settings::running;
 use management::auth::caller::Caller;
 use management::config::meta_of_running;
 use management::service::Api;
+use services::{NtpSource, TIME, sources, tracking};
 use std::sync::Arc;
 
 const SOURCES: Items<TimeSourceConfig> =

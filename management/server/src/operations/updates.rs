@@ -11,7 +11,7 @@ use api::types::updates::{
 use api::types::{Envelope, ErrorBody};
 use api::{ApiError, ReadLevel};
 use axum::extract::State;
-use gateway::settings::running;
+use context::settings::running;
 use management::audit::AuditEvent;
 use management::auth::caller::{Caller, Meta};
 use management::config::{Amendment, meta_of_running};

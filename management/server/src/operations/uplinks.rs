@@ -15,9 +15,9 @@ use api::types::uplinks::{
 use api::types::{Envelope, ErrorBody};
 use api::{ApiError, ReadLevel};
 use axum::extract::State;
+use context::peer::{PeerRequest, Request, UplinkQuery, request};
+use context::settings::running;
 use futures::future::join_all;
-use gateway::peer::{PeerRequest, Request, UplinkQuery, request};
-use gateway::settings::running;
 use kinds::{GATEWAYS, GROUPS};
 use management::auth::caller::Meta;
 use management::config::meta_of_running;

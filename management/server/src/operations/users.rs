@@ -18,8 +18,8 @@ use api::types::local_user::{
 use api::types::{Deleted, Envelope, ErrorBody};
 use api::{ApiError, ReadLevel};
 use axum::extract::State;
+use context::clock;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use gateway::clock;
 use management::audit::{Actor, AuditEvent, WriteError};
 use management::auth::caller::{Caller, Meta};
 use management::scan;

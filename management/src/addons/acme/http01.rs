@@ -1,11 +1,10 @@
 //! Answers HTTP-01 challenges (RFC 8555 §8.3). The port is open only while an order is running.
 
 use super::{ORDER_TIMEOUT, POLL_INTERVAL, Progress};
+use context::peer::request::AcmeChallenges;
+use context::settings::running;
+use context::{NodeContext, clock};
 use futures::StreamExt as _;
-use gateway::clock;
-use gateway::context::NodeContext;
-use gateway::peer::request::AcmeChallenges;
-use gateway::settings::running;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr};

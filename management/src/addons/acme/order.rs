@@ -6,11 +6,10 @@ use crate::addons::dns_provider::{self, RecordSet, TTL_MIN};
 use api::types::config::{
     AcmeCertificateConfig, AcmeChallenge, AcmeConfig, DnsProviderConfig, DnsProviderKind,
 };
+use context::peer::request::AcmeChallenges;
+use context::settings::certificate::Issued;
+use context::{NodeContext, clock};
 use futures::future::join_all;
-use gateway::clock;
-use gateway::context::NodeContext;
-use gateway::peer::request::AcmeChallenges;
-use gateway::settings::certificate::Issued;
 use instant_acme::{
     AuthorizationStatus, ChallengeType, Error, Identifier, NewOrder, OrderStatus, RetryPolicy,
 };

@@ -10,9 +10,8 @@ use crate::outbound::{HttpError, call_json, failure, json_body, one_line, trusti
 use api::ApiError;
 use api::types::config::AiProviderConfig;
 use api::types::ids::{AiLog, AiLogEntry, Classification, IdsAlert};
-use gateway::clock;
-use gateway::context::NodeContext;
-use gateway::settings::{document, running};
+use context::settings::{document, running};
+use context::{NodeContext, clock};
 use model::Collection;
 use raft_store::{Expect, State};
 use reqwest::{Method, RequestBuilder, StatusCode};

@@ -3,10 +3,10 @@
 use super::{alerts, paged};
 use crate::scan;
 use api::types::ids::{IdsRule, IdsRuleList, RuleHeader, RuleQuery};
-use gateway::context::NodeContext;
-use gateway::services::rules_file;
-use gateway::settings::running;
+use context::NodeContext;
+use context::settings::running;
 use raft_store::State;
+use services::rules_file;
 use std::io::{BufRead as _, BufReader};
 
 fn find(state: &State, node: &str, query: &RuleQuery) -> IdsRuleList {

@@ -4,7 +4,7 @@ use super::REQUEST_TIMEOUT;
 use super::error::ProviderError;
 use crate::outbound::{call_json, trusting_client};
 use api::types::config::{OauthProviderConfig, is_secure_url};
-use gateway::clock;
+use context::clock;
 use model::Tick;
 use serde_json::Value;
 use std::collections::BTreeMap;

@@ -172,7 +172,7 @@ mod tests {
         assert_eq!((&*info.cluster_id.0, info.revision.0), ("dev-669f8bfa", 16));
         assert_eq!((state.level(), state.sessions().len()), (9, 4));
         assert_eq!(state.check_invariants(), Ok(()));
-        let running = gateway::settings::running(&state);
+        let running = context::settings::running(&state);
         assert_eq!(running.unknown_paths, [""; 0]);
         let config = serde_json::to_value(&running.config).unwrap();
         assert_eq!(config["policing"]["per_host"], 25);
@@ -185,7 +185,7 @@ mod tests {
         assert_eq!((&*info.cluster_id.0, info.revision.0), ("dev-ed61e0c9", 18));
         assert_eq!((state.level(), state.sessions().len()), (13, 4));
         assert_eq!(state.check_invariants(), Ok(()));
-        let running = gateway::settings::running(&state);
+        let running = context::settings::running(&state);
         assert_eq!(running.unknown_paths, [""; 0]);
         let config = serde_json::to_value(&running.config).unwrap();
         assert_eq!(config["limits"]["village"]["parent"], "backhaul");

@@ -136,7 +136,7 @@ fn a_key_that_an_older_build_committed_too_early_blocks_no_commit_and_no_rollbac
     assert_eq!(dry_run(&early, &state).unwrap_err()[0].path, "system.timezone");
     let pending =
         json!({"deadline_ms": 0, "previous": early, "previous_version": 1, "author": "a"});
-    let op = gateway::settings::document::put(Collection::Config, CONFIRM, &pending, Expect::Any);
+    let op = context::settings::document::put(Collection::Config, CONFIRM, &pending, Expect::Any);
     run(&mut state, Command::Documents(vec![op].into()));
     assert_eq!(dry_run(&early, &state), Ok(()));
 }

@@ -3,7 +3,6 @@
 use super::*;
 use crate::config::stored::CONFIRM;
 use crate::subscribers::limits::survey::check;
-use gateway::subscribers::radius::dynamic;
 use model::{
     Attachment, Authorisation, Epoch, MacAddr, PortId, Rate, Session, Subscriber, Terms, Usage,
     Vlans,
@@ -12,6 +11,7 @@ use radius::coa::ErrorCause;
 use radius::{Accept, Attributes, attr};
 use raft_store::{LEVEL_SHARED_LIMITS, PppoeUp, SessionBatch, SessionOp};
 use std::sync::Arc;
+use subscribers::radius::dynamic;
 
 /// Returns a site of this rate above a tower, whose two customers are guaranteed this much each.
 fn site(rate: &str, guaranteed: &str) -> Value {
@@ -78,7 +78,7 @@ fn a_shortfall_that_new_customers_caused_blocks_neither_other_commits_nor_a_roll
     assert!(dry_run(&previous, &state).is_err());
     let pending =
         json!({ "deadline_ms": 1, "previous": previous, "previous_version": 1, "author": "a" });
-    let put = gateway::settings::document::put(Collection::Config, CONFIRM, &pending, Expect::Any);
+    let put = context::settings::document::put(Collection::Config, CONFIRM, &pending, Expect::Any);
     done(&mut state, Command::Documents(vec![put].into()));
     assert_eq!(dry_run(&previous, &state), Ok(()));
 }

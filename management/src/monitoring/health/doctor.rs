@@ -8,13 +8,13 @@ use api::types::config::{LoginOrder, MailConfig, OperatorLoginConfig, RadiusConf
 use api::types::problem::{CoreRoute, Diagnosis, HealthCheck, Problem, ReturnPath};
 use api::types::radius::RadiusServerStatus;
 use api::types::trace::{RadiusTestOutcome, RadiusTestRequest};
+use context::clock;
+use context::peer::{RequestError, request};
+use context::settings::running;
+use failover::ownership;
 use futures::future::{join, join_all, join3};
-use gateway::clock;
-use gateway::cluster::ownership;
 use gateway::member::Member;
-use gateway::peer::{RequestError, request};
 use gateway::probes::{return_path, routes};
-use gateway::settings::running;
 use model::{Group, NodeId, NodeRole, Secret};
 use std::time::Duration;
 

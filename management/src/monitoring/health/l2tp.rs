@@ -2,9 +2,9 @@
 
 use crate::subscribers::tunnels::open_tunnels;
 use api::types::problem::{HealthCheck, Problem};
+use context::NodeContext;
+use context::settings::running;
 use dataplane::host;
-use gateway::context::NodeContext;
-use gateway::settings::running;
 use model::l2tp::{OVERHEAD_BYTES, PORT};
 use raft_store::State;
 use std::collections::BTreeSet;

@@ -3,11 +3,10 @@
 use api::types::problem::{HealthCheck, Problem};
 use api::types::radius::RadiusServerStatus;
 use api::types::uplinks::GatewayState;
-use gateway::clock;
-use gateway::cluster::slowness::Cause;
-use gateway::cluster::time::WARN_OFFSET_MS;
-use gateway::context::NodeContext;
-use gateway::eligibility::Fault;
+use context::eligibility::Fault;
+use context::{NodeContext, clock};
+use failover::slowness::Cause;
+use failover::time::WARN_OFFSET_MS;
 use gateway::member::Member;
 use model::Tick;
 use std::time::Duration;

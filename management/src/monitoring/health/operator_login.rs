@@ -5,9 +5,9 @@ use crate::auth::external::{is_local_admin, role_exists};
 use crate::auth::radius;
 use api::types::problem::HealthCheck;
 use api::types::trace::RadiusTestOutcome;
+use context::NodeContext;
+use context::settings::running;
 use futures::future::join_all;
-use gateway::context::NodeContext;
-use gateway::settings::running;
 
 async fn check_server(context: &NodeContext, server: &str) -> Option<Outcome> {
     let test = radius::test(context, &test_login(server), TIMEOUT / 2).await.ok()?;

@@ -2,9 +2,9 @@
 
 use super::doctor::Outcome;
 use api::types::problem::HealthCheck;
-use gateway::context::NodeContext;
-use gateway::services::has_managed_services;
-use gateway::settings::running;
+use context::NodeContext;
+use context::settings::running;
+use services::has_managed_services;
 use std::net::{IpAddr, SocketAddr};
 use tokio::net::UdpSocket;
 

@@ -2,7 +2,7 @@
 
 use crate::config::affected::source_nat_warnings;
 use api::types::problem::{HealthCheck, Problem};
-use gateway::settings::running;
+use context::settings::running;
 use model::{SESSIONS_MAX, UnixMs};
 use raft_store::State;
 

@@ -2,10 +2,10 @@
 
 use super::recorder::{Recorder, SavedTier};
 use super::{Live, now_s};
+use context::clock;
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
-use gateway::clock;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs::File;

@@ -28,7 +28,7 @@ impl Trace {
     pub(super) fn now(cpu_percent: f64, values: [f64; SERIES]) -> Self {
         let memory = host::memory_now();
         Self {
-            at: gateway::clock::wall().as_secs(),
+            at: context::clock::wall().as_secs(),
             values,
             cpu_percent,
             memory_used: memory.used,

@@ -3,9 +3,8 @@
 use super::{Live, Trace};
 use crate::cluster::job::next_turn;
 use api::types::config::DashboardConfig;
-use gateway::clock;
-use gateway::context::NodeContext;
-use gateway::settings::running;
+use context::settings::running;
+use context::{NodeContext, clock};
 use raft_store::State;
 use redis::{Connection, IntoConnectionInfo as _, RedisResult};
 use std::sync::atomic::Ordering;

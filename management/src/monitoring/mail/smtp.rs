@@ -2,8 +2,8 @@
 
 use api::ApiError;
 use api::types::config::{MailConfig, MailTls};
-use gateway::context::NodeContext;
-use gateway::settings::running;
+use context::NodeContext;
+use context::settings::running;
 use lettre::message::header::ContentType;
 use lettre::transport::smtp::authentication::Credentials;
 use lettre::transport::smtp::client::{Certificate, Tls, TlsParameters};

@@ -3,7 +3,7 @@
 use super::{Rows, Text, label};
 use crate::subscribers::tunnels;
 use api::types::l2tp::L2tpTunnelState;
-use gateway::settings::running;
+use context::settings::running;
 use raft_store::State;
 
 pub(super) fn write(text: &mut Text, state: &State) {

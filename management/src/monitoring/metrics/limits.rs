@@ -1,9 +1,9 @@
 //! Metrics of shared limits.
 
 use super::{Rows, Text, label};
+use context::NodeContext;
+use context::settings::limit_tree;
 use dataplane::LimitLoad;
-use gateway::context::NodeContext;
-use gateway::settings::limit_tree;
 
 pub(super) fn write(text: &mut Text, context: &NodeContext) {
     let Some(plane) = &context.dataplane else { return };

@@ -3,9 +3,9 @@
 use crate::monitoring::samples::{GroupSample, PoolSample, Samples};
 use agentx::{Notification, Objects, Oid, Value, VarBind};
 use api::types::problem::{HealthCheck, Problem, ProblemSeverity};
-use gateway::services::snmpd::{CISCO_ACTIVE_SESSIONS, PortColumn};
 use model::{MoveReason, SessionCounts};
 use raft_store::{Takeover, hash_name};
+use services::snmpd::{CISCO_ACTIVE_SESSIONS, PortColumn};
 use std::collections::BTreeSet;
 
 /// The branches of the MIB.

@@ -1,7 +1,7 @@
 //! Ring buffer of recent log lines, for API users without access to the host's journal.
 
 use api::types::status::{LogLine, LogQuery};
-use gateway::clock;
+use context::clock;
 use std::collections::VecDeque;
 use std::fmt::{Debug, Write as _};
 use std::sync::{Mutex, PoisonError};

@@ -4,8 +4,8 @@ use crate::subscribers::limits::find;
 use api::ApiError;
 use api::types::SubscriberQuery;
 use api::types::limits::{LimitMember, LimitMemberList, LimitMemberQuery};
+use context::settings::limit_tree;
 use gateway::member::Member;
-use gateway::settings::limit_tree;
 use raft_store::State;
 
 /// Returns a page of the sessions in a limit and below it. It may look at all sessions.

@@ -50,7 +50,7 @@ pub(crate) fn warnings(state: &State, session: &Session) -> Vec<String> {
         });
     }
     let static_routes = || {
-        gateway::settings::running(state)
+        context::settings::running(state)
             .config
             .routes
             .keys()
@@ -76,7 +76,7 @@ pub(crate) fn warnings(state: &State, session: &Session) -> Vec<String> {
             Networks6::MAX
         ));
     }
-    let config = &gateway::settings::running(state).config;
+    let config = &context::settings::running(state).config;
     for name in session.radius_filters().iter().filter(|name| !config.is_filter(name)) {
         all.push(format!("{name:?} from RADIUS is no filter, plan or rate"));
     }
@@ -87,7 +87,7 @@ pub(crate) fn warnings(state: &State, session: &Session) -> Vec<String> {
             all.push(format!("the plan {name:?} from RADIUS does not exist"));
         }
     }
-    if let Some(name) = gateway::settings::limit_tree(state).unknown_name(session) {
+    if let Some(name) = context::settings::limit_tree(state).unknown_name(session) {
         all.push(format!("the shared limit {name:?} from RADIUS does not exist"));
     }
     all.extend(plan_warnings(state, session));
@@ -119,7 +119,7 @@ fn plan_warnings(state: &State, session: &Session) -> Vec<String> {
         _ => {}
     }
     let Some((plan, named_by)) = terms.plan else { return all };
-    let settings = gateway::settings::running(state);
+    let settings = context::settings::running(state);
     let takes_rate = settings.config.plans.get(&plan.name).is_some_and(|plan| {
         plan.parameters.contains(&ServiceParameter::Rate)
             || plan.parameters.contains(&ServiceParameter::RateDown)

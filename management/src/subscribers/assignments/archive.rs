@@ -8,7 +8,7 @@ use api::ApiError;
 use api::types::address::AssignmentArchive;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use gateway::context::NodeContext;
+use context::NodeContext;
 use model::Secret;
 use raft_store::BackupError;
 use std::path::Path;

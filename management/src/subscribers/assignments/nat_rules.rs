@@ -1,7 +1,7 @@
 //! The NAT rules that put a subscriber behind another outside address or port than its own.
 
 use api::types::address::NatRuleUse;
-use gateway::settings::running;
+use context::settings::running;
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use model::firewall::{
     Addresses, Endpoint, Firewall, Interface, NamedSet, NatRule, PortRange, Ports, Translation,

@@ -2,9 +2,9 @@
 
 use super::files::{self, Segment};
 use super::record::Line;
+pub(super) use context::peer::request::{AssignmentFile as Part, FileForm};
 use flate2::Compression;
 use flate2::write::GzEncoder;
-pub(super) use gateway::peer::request::{AssignmentFile as Part, FileForm};
 use model::{Revision, UnixMs};
 use std::fs::{self, File};
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};

@@ -5,7 +5,7 @@ use super::tail::Tail;
 use super::writer::Writer;
 use super::{archive, copy, files, parts, syslog};
 use api::types::address::NatHolders;
-use gateway::peer::request::Assignments;
+use context::peer::request::Assignments;
 use model::{
     Attachment, DhcpSession, DownReason, GroupId, NatBlock, Rate, Revision, Session, SessionId,
     SessionIpv6, SessionKind, UnixMs,
@@ -245,10 +245,10 @@ fn a_holder_is_found_in_a_day_of_50000_subscribers() {
         );
     }
     log.write(2 * DAY_S, []);
-    let started = gateway::clock::now();
+    let started = context::clock::now();
     assert_eq!(log.names("203.0.113.9", Some(5000), DAY_S + 40_000).len(), 1);
     let (ms, bytes) = (
-        gateway::clock::now().since(started).as_millis(),
+        context::clock::now().since(started).as_millis(),
         files::list(log.dir.path()).unwrap()[1].bytes(),
     );
     println!("{{\"search_ms\":{ms},\"day_bytes\":{bytes}}}");

@@ -3,7 +3,7 @@
 use crate::audit::Write;
 use api::ApiError;
 use api::types::local_user::UserState;
-use gateway::settings::{document, users};
+use context::settings::{document, users};
 use model::{Collection, Secret, Subscriber};
 use raft_store::{Command, DocumentBatch, DocumentOp, Expect, LEVEL_CUSTOMERS, State};
 
@@ -86,7 +86,7 @@ impl Change {
     pub fn write_state(self, state: &State) -> Write {
         let (name, new) = (self.record.username.clone(), self.result(state));
         let stored = state.subscriber(&name);
-        let admits = gateway::settings::running(state).config.dhcp.customers_only
+        let admits = context::settings::running(state).config.dhcp.customers_only
             && api::types::local_user::host_mac(&name).is_some();
         let is_needed = new != super::empty_record(&name) || (stored.is_some() && admits);
         let command = match is_needed {

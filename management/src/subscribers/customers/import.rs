@@ -5,7 +5,7 @@ use crate::subscribers::limits::survey::Survey;
 use api::types::FieldError;
 use api::types::import::ImportReport;
 use api::types::local_user::{LocalUser, LocalUserRequest, UserState};
-use gateway::settings::limit_tree;
+use context::settings::limit_tree;
 use import::customer_file::{
     CustomerFile, CustomerRow, ERRORS_MAX, Field, PresentColumns, fill_missing, line_error,
 };

@@ -6,12 +6,12 @@ use super::table::Flows;
 use crate::outbound::{udp_from, udp_to};
 use api::types::config::FlowCollectorConfig;
 use api::types::flow_export::FlowCollectorStatus;
-use gateway::clock;
-use gateway::subscribers::access::EventCounters;
+use context::clock;
 use model::Tick;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
+use subscribers::access::EventCounters;
 use tokio::net::UdpSocket;
 use tokio::sync::{mpsc, watch};
 

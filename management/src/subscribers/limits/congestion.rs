@@ -7,15 +7,14 @@ use crate::audit::Journal;
 use crate::cluster::job::next_turn;
 use api::types::limits::{CONGESTION_DAYS, LimitDay};
 use api::types::zone;
-use gateway::clock;
-use gateway::context::NodeContext;
-use gateway::settings::{document, running};
-use gateway::subscribers::limit_loads::{Congestion, LimitLoads};
+use context::settings::{document, running};
+use context::{NodeContext, clock};
 use model::{Collection, LIMITS_MAX, NodeId, Tick, UnixMs};
 use raft_store::{DocumentOp, Expect, State};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use subscribers::limit_loads::{Congestion, LimitLoads};
 use tracing::warn;
 
 /// Minimum interval between a node's writes. A node that fails loses at most this much of the history.

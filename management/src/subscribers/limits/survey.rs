@@ -3,7 +3,7 @@
 use super::directions;
 use api::types::config::{LimitNode, LimitTree, rate_text};
 use api::types::problem::{HealthCheck, Problem};
-use gateway::settings::limit_tree;
+use context::settings::limit_tree;
 use model::{NodeId, Rate, Subscriber};
 use raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};

@@ -15,8 +15,8 @@ use api::types::radius::{
     BatchRequest, BatchUsers, NewRadiusUser, RadiusBatch, RadiusRemoved, RadiusUser,
 };
 use api::types::timestamp;
-use gateway::settings::document;
-use gateway::settings::users::{BatchDoc, UserDoc, find};
+use context::settings::document;
+use context::settings::users::{BatchDoc, UserDoc, find};
 use model::{Collection, Revision, Secret};
 use raft_store::{Command, Committed, DocumentBatch, DocumentOp, Expect, Refusal, State, Store};
 use rand::Rng as _;

@@ -7,15 +7,15 @@ use super::accounting::Record;
 use crate::errors::{internal, propose_error, refused};
 use api::ApiError;
 use api::types::radius::{AccountingReport, PostAuth};
-use gateway::clock;
-use gateway::settings::document;
-use gateway::subscribers::proposer::LogClient;
+use context::clock;
+use context::settings::document;
 use model::{Collection, UnixMs};
 use raft_store::{
     Command, Committed, DocKey, DocumentOp, Expect, ProposeError, Refusal, RequestId, State, Store,
 };
 use std::collections::BTreeMap;
 use std::time::Duration;
+use subscribers::proposer::LogClient;
 use tokio::sync::{mpsc, oneshot};
 
 /// Queue capacity. Each queued report is an API request, and the API admits fewer than this.
@@ -52,7 +52,7 @@ impl Recorder {
     /// Starts the writer task, which ends when the recorder is dropped.
     pub fn start(store: Store) -> Self {
         let (queue, inbox) = mpsc::channel(QUEUE_MAX);
-        gateway::supervisor::spawn_vital(run(store, inbox));
+        context::supervisor::spawn_vital(run(store, inbox));
         Self { queue }
     }
 

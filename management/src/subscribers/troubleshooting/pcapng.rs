@@ -1,6 +1,6 @@
 //! Writes the blocks of a pcapng file (draft-ietf-opsawg-pcapng), little-endian and with times in microseconds.
 
-use gateway::subscribers::capture::Packet;
+use subscribers::capture::Packet;
 
 const SECTION_HEADER: u32 = 0x0a0d_0d0a;
 const INTERFACE_DESCRIPTION: u32 = 1;

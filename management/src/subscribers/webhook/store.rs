@@ -10,8 +10,8 @@ use api::types::webhook::{
     DeadLetter, DeadLetterList, DeadLetterQuery, Webhook, WebhookCreated, WebhookDeleted,
     WebhookFailing, WebhookList, WebhookRequest,
 };
-use gateway::context::NodeContext;
-use gateway::settings::document;
+use context::NodeContext;
+use context::settings::document;
 use model::{Collection, Revision, Secret};
 use raft_store::{Command, DocKey, DocumentBatch, DocumentOp, Expect, RequestId, State};
 use serde::{Deserialize, Serialize};

@@ -3,7 +3,7 @@
 use super::jobs;
 use api::ApiError;
 use api::types::updates::{ConsoleKind, ConsoleSettings, SshSettings};
-use gateway::context::NodeContext;
+use context::NodeContext;
 
 /// GRUB drop-in that the console job writes.
 const GRUB: &str = "/etc/default/grub.d/tandem.cfg";

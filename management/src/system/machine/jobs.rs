@@ -3,9 +3,8 @@
 
 use api::ApiError;
 use api::types::updates::MachineJob;
-use gateway::clock;
-use gateway::context::NodeContext;
-use gateway::services::{has_units, systemctl};
+use context::{NodeContext, clock};
+use services::{has_units, systemctl};
 use std::time::Duration;
 
 /// Directory for job output.

@@ -5,7 +5,7 @@ use crate::support::mock::Mock;
 use crate::support::trio::{Trio, eventually};
 use api::types::acme::AcmeState;
 use api::types::config::{CommitRequest, SetRequest};
-use gateway::settings::certificate::Issued;
+use context::settings::certificate::Issued;
 use serde_json::{Value, json};
 
 async fn commit(trio: &Trio, path: &str, value: Value) {

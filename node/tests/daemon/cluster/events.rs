@@ -8,12 +8,12 @@ use api::types::webhook::{DeadLetterQuery, WebhookRequest};
 use api::types::{AuditQuery, RateRequest};
 use client::EventFollower;
 use gateway::member::Member;
-use gateway::subscribers::proposer::{OpOutcome, Proposer};
 use model::{Attachment, MacAddr, PortId, Revision, Secret, SessionId, Vlans};
 use raft_store::{OpReply, PppoeUp, SessionOp};
 use serde_json::json;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use subscribers::proposer::{OpOutcome, Proposer};
 
 /// Creates PPPoE sessions in one batch and returns their ids.
 pub(crate) async fn connect_pppoe(trio: &Trio, users: std::ops::Range<u8>) -> Vec<SessionId> {

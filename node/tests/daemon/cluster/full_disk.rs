@@ -1,9 +1,9 @@
 //! Stores that fail on really full file systems: the quorum lease outlives them, and they recover without a restart.
 
 use crate::support::trio::{TIMEOUT, Trio, eventually};
-use gateway::clock;
-use gateway::config::Profile;
-use gateway::eligibility::Fault;
+use context::clock;
+use context::eligibility::Fault;
+use context::node_config::Profile;
 use gateway::member::Member;
 use model::NodeId;
 use raft_store::{Command, Remedy, RequestId};

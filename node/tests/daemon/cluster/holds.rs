@@ -3,8 +3,8 @@
 use crate::support::trio::{TIMEOUT, Trio, eventually};
 use api::types::operations::DrainRequest;
 use api::types::{ExtendHoldRequest, FailoverRequest};
-use gateway::clock;
-use gateway::config::{Config, HoldConfig};
+use context::clock;
+use context::node_config::{Config, HoldConfig};
 use gateway::member::Member;
 use model::{Fence, NodeId};
 use std::sync::Arc;

@@ -3,7 +3,7 @@
 use crate::support::smtp::SmtpServer;
 use crate::support::trio::{Trio, eventually};
 use api::types::config::{CommitRequest, SetRequest};
-use gateway::eligibility::Fault;
+use context::eligibility::Fault;
 use serde_json::{Value, json};
 
 /// Sets and commits one value.

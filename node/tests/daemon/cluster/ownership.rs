@@ -1,9 +1,9 @@
 //! Selection of the active node, and its separation from the Raft leader.
 
 use crate::support::trio::{Trio, eventually};
-use gateway::clock;
-use gateway::cluster::ownership::SwitchError;
-use gateway::eligibility::Fault;
+use context::clock;
+use context::eligibility::Fault;
+use failover::ownership::SwitchError;
 use model::MoveReason;
 use std::time::Duration;
 

@@ -3,7 +3,7 @@
 use crate::support::trio::{Machine, TIMEOUT, client, config, eventually, init_request, join};
 use api::types::LoginRequest;
 use api::types::cluster_path::PathKind::{self, Additional, Primary};
-use gateway::config::{AdditionalAddressConfig, Config};
+use context::node_config::{AdditionalAddressConfig, Config};
 use gateway::member::Member;
 use management::system::process::Membership as _;
 use model::{NodeRole, Secret, Subscriber};

@@ -1,8 +1,8 @@
 //! The list of pending hosts survives a failover.
 
 use crate::support::trio::{Trio, eventually};
-use gateway::clock;
-use gateway::eligibility::Fault;
+use context::clock;
+use context::eligibility::Fault;
 use model::{Attachment, MacAddr, NodeId, PortId, Vlans};
 use std::net::Ipv4Addr;
 use std::time::Duration;

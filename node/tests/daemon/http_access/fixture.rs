@@ -114,7 +114,7 @@ impl Fixture {
         let letter = json!({ "webhook": "a1b2c3d4", "attempts": 10, "error": "x", "event": null });
         site.put_document(Collection::WebhookDeadLetter, "7-1", &letter).await;
         let alert = json!({
-            "at": gateway::clock::wall().as_secs(), "node": "dev", "signature_id": 1, "signature_msg": "x", "severity": 3, "action": "alert",
+            "at": context::clock::wall().as_secs(), "node": "dev", "signature_id": 1, "signature_msg": "x", "severity": 3, "action": "alert",
             "src_ip": "192.0.2.1", "dst_ip": "192.0.2.2", "protocol": "tcp", "is_source_verified": false, "payload_excerpt": "",
             "acknowledged": false, "classification": "unreviewed",
         });

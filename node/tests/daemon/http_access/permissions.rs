@@ -180,9 +180,7 @@ async fn every_operation_works_with_only_its_permission_and_operators_only_read(
                 "{row}: {}",
                 done.body
             );
-        } else if row.ends_with("/reverse-proxy/validate")
-            && !gateway::services::PROXY.is_installed()
-        {
+        } else if row.ends_with("/reverse-proxy/validate") && !services::PROXY.is_installed() {
             assert!(done.status == 503 && refusal(&done).2.contains("traefik"), "{}", done.body);
         } else if let Some((_, status, why)) = REFUSED.iter().find(|(name, ..)| *name == row) {
             let (got, _, message) = refusal(&done);

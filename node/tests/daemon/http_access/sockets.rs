@@ -1,8 +1,8 @@
 //! The live status WebSocket.
 
 use crate::http_access::fixture::Fixture;
+use context::eligibility::Fault;
 use futures::{SinkExt as _, StreamExt as _};
-use gateway::eligibility::Fault;
 use raft_store::node_name;
 use serde_json::{Value, json};
 use std::time::Duration;

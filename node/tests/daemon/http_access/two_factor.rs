@@ -3,7 +3,7 @@
 use crate::http_access::fixture::{Fixture, refusal};
 use crate::http_access::permissions::assert_unauthorized;
 use crate::support::totp::code_at;
-use gateway::clock;
+use context::clock;
 use serde_json::{Value, json};
 
 const LOGIN: &str = "/api/v1/auth/login";

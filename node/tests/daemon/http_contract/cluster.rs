@@ -7,9 +7,9 @@ use crate::support::trio::{Machine, client, config, eventually, init_request, jo
 use api::JoinTicket;
 use api::types::{AdmitRequest, FailoverRequest, InitRequest, JoinTokenRequest, LoginRequest};
 use client::{Client, ClientConfig, ClientError, TlsTrust};
+use context::clock;
+use context::node_config::{Config, Profile};
 use futures::future::join_all;
-use gateway::clock;
-use gateway::config::{Config, Profile};
 use management::system::process::Membership as _;
 use model::{NodeRole, Secret};
 use serde_json::{Value, json};
@@ -102,10 +102,7 @@ async fn a_witness_takes_no_group(admin: &Client) {
     let refused = loop {
         // The leader may be placing the group at this moment.
         let refused = admin.failover("south", &to).await.unwrap_err();
-        if !refused
-            .to_string()
-            .contains(&gateway::cluster::ownership::SwitchError::Busy.to_string())
-        {
+        if !refused.to_string().contains(&failover::ownership::SwitchError::Busy.to_string()) {
             break refused;
         }
     };

@@ -2,7 +2,7 @@
 
 use crate::support::site::{Reply, Site, send_request};
 use crate::support::trio::TIMEOUT;
-use gateway::clock;
+use context::clock;
 use serde_json::Value;
 
 /// An HTTPS client with a bearer token.

@@ -28,7 +28,7 @@ mod vpn;
 
 use crate::support::ports::free;
 use crate::support::site::Site;
-use gateway::clock;
+use context::clock;
 use reqwest::header::HeaderMap;
 use serde_json::{Value, json};
 use std::time::Duration;

@@ -8,7 +8,7 @@ use ::radius::{
     Action, Answer, AttributeId, Attributes, Client, Code, Config, Event, Request, Server, Token,
     Value as _, attr,
 };
-use gateway::clock;
+use context::clock;
 use model::{Secret, Session};
 use serde_json::json;
 use std::net::SocketAddr;

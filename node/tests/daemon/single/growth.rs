@@ -4,7 +4,7 @@ use crate::support::call::{admin_caller, linearizable};
 use crate::support::site::Site;
 use api::ApiError;
 use api::types::config::{CommitRequest, ConfigView, DeleteRequest, HistoryQuery, SetRequest};
-use gateway::settings::settings;
+use context::settings::settings;
 use model::Collection;
 use serde_json::{Value, json};
 use server::http::extract::{Body, NoQuery, OptionalBody, PathArg};
@@ -92,9 +92,9 @@ async fn measure(what: &str, bench: &Bench, times: usize, each: impl AsyncFn(usi
     let (bytes, memory) = (bench.logged(), memory_kib());
     let mut took = Vec::new();
     for n in 0..times {
-        let start = gateway::clock::now();
+        let start = context::clock::now();
         each(n).await;
-        took.push(gateway::clock::now().since(start));
+        took.push(context::clock::now().since(start));
     }
     let tenth = times / 10;
     let mean = |part: &[Duration]| part.iter().sum::<Duration>() / u32::try_from(tenth).unwrap();

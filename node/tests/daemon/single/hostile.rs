@@ -8,7 +8,7 @@ mod http;
 
 use crate::support::ports::free;
 use crate::support::snapshot::StateSnapshot;
-use gateway::clock;
+use context::clock;
 use generate::Generator;
 use http::{Http, Reply, Request};
 use node::daemon::Daemon;

@@ -4,7 +4,7 @@ use crate::support::ports::free;
 use crate::support::site::Site;
 use crate::support::trio::eventually;
 use api::ReadLevel;
-use gateway::clock;
+use context::clock;
 use management::monitoring::snmp::serve;
 use serde_json::json;
 use std::net::SocketAddr;

@@ -1,8 +1,7 @@
 //! A mock RADIUS accounting server, and sessions with accounting enabled.
 
-use gateway::clock;
+use context::clock;
 use gateway::member::Member;
-use gateway::subscribers::proposer::{OpOutcome, Proposer};
 use model::{Attachment, Authorisation, MacAddr, PortId, Secret, Session, Terms, Vlans};
 use radius::server::Received;
 use radius::{Attributes, Code};
@@ -11,6 +10,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use subscribers::proposer::{OpOutcome, Proposer};
 use tokio::net::UdpSocket;
 
 pub(crate) const SECRET: &str = "shared with the test";

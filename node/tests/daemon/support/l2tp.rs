@@ -1,10 +1,10 @@
 //! Stored L2TP tunnels and sessions. A simulated node has no sockets for them.
 
 use gateway::member::Member;
-use gateway::subscribers::proposer::{OpOutcome, Proposer};
 use model::l2tp::{Call, CallId, CallInfo, Head, Phase, Saved, TunnelLine, Update};
 use raft_store::{OpReply, PppoeUp, SessionOp, TunnelChange};
 use std::net::{Ipv4Addr, SocketAddrV4};
+use subscribers::proposer::{OpOutcome, Proposer};
 
 pub(crate) const LNS: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 251);
 pub(crate) const LAC: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(198, 51, 100, 7), 1702);

@@ -3,9 +3,9 @@
 use crate::support::ports::free;
 use api::types::{AdminInit, GroupInit, InitRequest, JoinTokenRequest, LoginRequest, PoolInit};
 use axum::extract::State;
-use gateway::clock;
-use gateway::config::{AccessConfig, Config, DataplaneConfig, Profile};
-use gateway::eligibility::Fault;
+use context::clock;
+use context::eligibility::Fault;
+use context::node_config::{AccessConfig, Config, DataplaneConfig, Profile};
 use gateway::member::Member;
 use management::service::Api;
 use management::system::process::Membership as _;
@@ -62,13 +62,13 @@ pub(crate) fn config(name: &str, role: NodeRole, dir: &std::path::Path) -> Confi
         lease_addr: free(1),
         // Use long timers, since the test machine may be busy.
         profile: Profile::Wan,
-        hold: gateway::config::HoldConfig::default(),
+        hold: context::node_config::HoldConfig::default(),
         disk_slow: Duration::from_secs(60),
         api_listen: api,
         api_addr: api,
         api_tls: None,
         auto_rejoin: false,
-        additional_addresses: gateway::config::AdditionalAddressConfig::Core,
+        additional_addresses: context::node_config::AdditionalAddressConfig::Core,
         dataplane: (role == NodeRole::Data).then_some(dataplane),
     }
 }

@@ -1,8 +1,8 @@
 //! Tests that the kernel's sessions follow the shared limits.
 
 use super::*;
-use crate::settings::document;
 use config::Configuration;
+use context::settings::document;
 use model::{Attachment, Epoch, Group, MacAddr, Placement, Rate, Vlans};
 use raft_store::{DocumentBatch, PppoeUp, SessionBatch, SessionOp};
 use serde_json::{Value, json};

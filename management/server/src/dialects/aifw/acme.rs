@@ -11,7 +11,7 @@ use api::ReadLevel;
 use api::types::acme::{AcmeAccount, AcmeState, AcmeStatus};
 use axum::Router;
 use axum::response::Response;
-use gateway::settings::running;
+use context::settings::running;
 use management::auth::caller::Caller;
 use serde_json::{Value, json};
 
@@ -28,7 +28,7 @@ static CERTIFICATES: Table = Table {
     row: |one| {
         let status = &one["status"];
         let days = status["expires_at"].as_i64().map(|end| {
-            end.saturating_sub_unsigned(gateway::clock::wall().as_secs()).div_euclid(86_400)
+            end.saturating_sub_unsigned(context::clock::wall().as_secs()).div_euclid(86_400)
         });
         let row = json!({
             "dns_provider_id": number(&one["dns_provider"]), "status": status["state"], "issued_at": time_of(&status["issued_at"]),

@@ -15,7 +15,7 @@ use api::types::history::{
 use api::types::interface::{InterfaceDetail, NodeQuery};
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, Query, State};
-use gateway::clock;
+use context::clock;
 use management::auth::caller::Caller;
 use management::service::Api;
 use serde::{Deserialize, Serialize};

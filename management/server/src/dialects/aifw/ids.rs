@@ -13,7 +13,7 @@ use api::types::ids::{AlertQuery, IdsAlert, IdsEngine, IdsRule, IdsStats, RuleQu
 use axum::Router;
 use axum::extract::Query;
 use axum::http::Uri;
-use gateway::settings::running;
+use context::settings::running;
 use management::auth::caller::Caller;
 use serde_json::{Value, json};
 

@@ -12,7 +12,7 @@ use api::types::config::IpsecTunnelConfig;
 use api::types::vpn::IpsecTunnel;
 use axum::Router;
 use axum::extract::State;
-use gateway::settings::running;
+use context::settings::running;
 use management::auth::caller::Caller;
 use management::service::Api;
 use serde_json::{Value, json};

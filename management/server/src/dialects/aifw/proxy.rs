@@ -10,7 +10,7 @@ use crate::operations::proxy::{self, KINDS, SETTINGS};
 use api::types::service::ServiceLogQuery;
 use api::{ApiError, ReadLevel};
 use axum::Router;
-use gateway::settings::running;
+use context::settings::running;
 use management::auth::caller::Caller;
 use management::config::MASK;
 use serde::Deserialize;

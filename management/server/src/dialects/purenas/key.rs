@@ -7,7 +7,7 @@ use api::types::config::PurenasConfig;
 use axum::extract::FromRequestParts;
 use axum::http::Method;
 use axum::http::request::Parts;
-use gateway::settings::running;
+use context::settings::running;
 use ipnet::IpNet;
 use management::auth::caller::Caller;
 use management::auth::secret::same_secret;

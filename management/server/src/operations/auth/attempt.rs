@@ -5,7 +5,7 @@ use crate::http::lockout::{Limits, Outcome, Verdict, truncate};
 use crate::http::router::Shared;
 use api::ApiError;
 use api::types::AuthSettings;
-use gateway::clock;
+use context::clock;
 use management::auth::caller::Origin;
 use management::service::Api;
 use std::sync::PoisonError;

@@ -13,7 +13,7 @@ use api::types::{Envelope, ErrorBody, LoginAnswer};
 use api::{ApiError, Permission};
 use axum::extract::State;
 use axum::http::{HeaderMap, header};
-use gateway::settings::running;
+use context::settings::running;
 use management::auth::caller::{Meta, Origin};
 use management::auth::oauth::Provider;
 use management::service::Api;

@@ -2,7 +2,7 @@
 
 use api::types::AuthSettings;
 use api::{BuiltinRole, PermissionSet, builtin_role, support_role};
-pub(super) use gateway::settings::document::{delete, put, read};
+pub(super) use context::settings::document::{delete, put, read};
 use management::auth::caller::{CredentialRef, Identity};
 use management::auth::external::{Authority, has_second_factor};
 use model::{ApiUser, Collection, Revision, UnixMs};

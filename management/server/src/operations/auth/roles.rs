@@ -13,7 +13,7 @@ use api::{
 };
 use axum::extract::State;
 use axum::http::StatusCode;
-use gateway::settings::running;
+use context::settings::running;
 use management::audit::{AuditEvent, Write};
 use management::auth::caller::{Caller, Meta};
 use management::cluster::version::Subject;

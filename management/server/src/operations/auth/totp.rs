@@ -1,7 +1,7 @@
 //! 2FA with time-based one-time passwords (RFC 6238) and recovery codes.
 
 use api::ApiError;
-use gateway::clock;
+use context::clock;
 use management::errors::internal;
 use management::service::Api;
 use model::{Secret, Totp, UnixMs};

@@ -7,7 +7,7 @@ use api::types::{Deleted, Envelope, ErrorBody, UserCreate, UserInfo, UserList, U
 use api::{ApiError, PermissionSet, ReadLevel};
 use axum::extract::State;
 use axum::http::StatusCode;
-use gateway::settings::running;
+use context::settings::running;
 use management::audit::{Actor, AuditEvent, Write, WriteError};
 use management::auth::caller::{Caller, Meta};
 use management::auth::external::{Authority, is_challenged, is_local_admin};

@@ -10,7 +10,7 @@ use api::types::dhcp::{DhcpSubnet, DhcpSubnetList, DhcpSubnetRequest};
 use api::types::{Deleted, Envelope};
 use axum::extract::State;
 use axum::http::StatusCode;
-use gateway::settings::settings;
+use context::settings::settings;
 use management::auth::caller::Caller;
 use management::config::{Amendment, meta_of_running};
 use management::service::Api;

@@ -11,7 +11,7 @@ use api::types::dns::{DnsAcl, DnsAclList, DnsDomain, DnsDomainList, DnsHost, Dns
 use api::types::{Deleted, Envelope, ErrorBody};
 use axum::extract::State;
 use axum::http::StatusCode;
-use gateway::settings::running;
+use context::settings::running;
 use management::auth::caller::Caller;
 use management::config::meta_of_running;
 use management::service::Api;

@@ -13,11 +13,11 @@ use axum::extract::ws::WebSocketUpgrade;
 use axum::extract::ws::rejection::WebSocketUpgradeRejection;
 use axum::extract::{Extension, State};
 use axum::response::Response;
+use context::clock;
+use context::settings::running;
 use futures::{Stream, StreamExt as _, stream};
-use gateway::clock;
-use gateway::services::DNS;
-use gateway::settings::running;
 use management::service::Api;
+use services::DNS;
 use std::sync::Arc;
 use std::time::Duration;
 

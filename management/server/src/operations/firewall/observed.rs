@@ -10,8 +10,8 @@ use api::types::firewall::{
     FirewallConfig, LoggedList, LoggedQuery, RuleHitList, StateTable, StateTableRequest,
 };
 use axum::extract::State;
+use context::peer::request;
 use dataplane::{Hits, RuleHits};
-use gateway::peer::request;
 use management::auth::caller::{Caller, Meta};
 use management::service::Api;
 use std::cmp::Reverse;

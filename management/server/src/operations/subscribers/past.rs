@@ -10,7 +10,6 @@ use api::types::past::{
 };
 use api::{ApiError, ReadLevel};
 use axum::extract::State;
-use gateway::subscribers::line_history::{STEP_S, Step};
 use management::auth::caller::Meta;
 use management::monitoring::view;
 use management::scan;
@@ -19,6 +18,7 @@ use model::{Attachment, DownReason, Line, SessionId, UnixMs, Vlans};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use subscribers::line_history::{STEP_S, Step};
 
 /// Default time range of a listing.
 const HOUR_MS: u64 = 3_600_000;

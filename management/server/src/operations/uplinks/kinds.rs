@@ -17,7 +17,7 @@ use api::types::uplinks::{
 use api::types::{Deleted, Envelope};
 use axum::extract::State;
 use axum::http::StatusCode;
-use gateway::peer::request;
+use context::peer::request;
 use management::auth::caller::{Caller, Meta};
 use management::config::meta_of_running;
 use management::service::Api;

@@ -15,7 +15,7 @@ use api::types::uplinks::{
 };
 use axum::extract::State;
 use axum::http::StatusCode;
-use gateway::settings::running;
+use context::settings::running;
 use management::auth::caller::Caller;
 use management::config::meta_of_running;
 use management::service::Api;

@@ -10,12 +10,9 @@ use api::types::local_user::{
 use api::types::zone::{day_text, local_day};
 use api::types::{Envelope, parse_timestamp};
 use axum::extract::State;
+use context::peer;
+use context::settings::running;
 use futures::future::join_all;
-use gateway::peer;
-use gateway::settings::running;
-use gateway::subscribers::access::Refused;
-use gateway::subscribers::counters::Traffic;
-use gateway::subscribers::radius::usage;
 use management::auth::caller::Meta;
 use management::scan;
 use management::service::Api;
@@ -25,6 +22,9 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
+use subscribers::access::Refused;
+use subscribers::counters::Traffic;
+use subscribers::radius::usage;
 
 /// Timeout for another node to report its rejected logins.
 const PEER_TIMEOUT: Duration = Duration::from_millis(500);

@@ -12,7 +12,7 @@ use api::types::vpn::{FreeAddress, Peer, PeerFiles, PeerList};
 use api::types::{Deleted, Envelope, ErrorBody};
 use axum::extract::State;
 use axum::http::StatusCode;
-use gateway::settings::running;
+use context::settings::running;
 use ipnet::IpNet;
 use management::auth::caller::{Caller, Meta};
 use management::config::meta_of_running;

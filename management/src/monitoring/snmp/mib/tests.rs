@@ -28,7 +28,7 @@ impl Definition {
 }
 
 fn mib() -> Mib {
-    Mib(gateway::services::snmpd::mib_root(&api::types::config::SnmpConfig::default()))
+    Mib(services::snmpd::mib_root(&api::types::config::SnmpConfig::default()))
 }
 
 fn definitions() -> BTreeMap<Oid, Definition> {

@@ -2,7 +2,7 @@
 
 use super::{Firewall, assert_fields};
 use crate::support::totp::code_at;
-use gateway::clock;
+use context::clock;
 use serde_json::{Value, json};
 
 const TOKENS: &str = "access_token refresh_token access_expires_at refresh_expires_at token_type";

@@ -11,7 +11,7 @@ impl Firewall {
     /// Stores an alert of the rule 7, `age_s` old.
     async fn raise(&self, id: &str, source: &str, age_s: u64) {
         let alert = json!({
-            "at": gateway::clock::wall().as_secs() - age_s, "node": "dev", "signature_id": 7, "signature_msg": "probe", "severity": 1, "action": "drop",
+            "at": context::clock::wall().as_secs() - age_s, "node": "dev", "signature_id": 7, "signature_msg": "probe", "severity": 1, "action": "drop",
             "src_ip": source, "dst_ip": "100.64.0.9", "protocol": "tcp", "subscriber": "alice", "is_source_verified": true,
             "payload_excerpt": PAYLOAD, "acknowledged": false, "classification": "unreviewed",
         });

@@ -72,7 +72,7 @@ async fn rows_survive_being_sent_back_and_objects_in_use_stay() {
     }
     let state = firewall.site.daemon.member.get().unwrap().context.store.state();
     assert_eq!(
-        gateway::settings::running(&state).config.proxy.http_middlewares["login"]
+        context::settings::running(&state).config.proxy.http_middlewares["login"]
             .users
             .as_ref()
             .unwrap()

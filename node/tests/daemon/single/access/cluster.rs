@@ -2,7 +2,7 @@
 
 use super::*;
 use api::{ApiError, JoinTicket};
-use gateway::config::{Config, Profile};
+use context::node_config::{Config, Profile};
 use management::system::process::Membership as _;
 use model::NodeRole;
 use server::operations::auth::credentials;
@@ -28,13 +28,13 @@ async fn join(first: &Node, name: &str) -> Node {
         raft_addr: at(1),
         lease_addr: at(2),
         profile: Profile::Default,
-        hold: gateway::config::HoldConfig::default(),
+        hold: context::node_config::HoldConfig::default(),
         disk_slow: Profile::Default.disk_slow(),
         api_listen: api,
         api_addr: api,
         api_tls: None,
         auto_rejoin: false,
-        additional_addresses: gateway::config::AdditionalAddressConfig::Core,
+        additional_addresses: context::node_config::AdditionalAddressConfig::Core,
         dataplane: None,
     };
     let daemon = Daemon::prepare(config).await.unwrap();

@@ -3,7 +3,7 @@
 use super::*;
 use crate::support::totp::code_at;
 use api::ApiError;
-use gateway::clock;
+use context::clock;
 use model::Collection;
 use server::operations::auth::credentials;
 

@@ -1,0 +1,131 @@
+//! The networks that a node announces for each group, and their metric.
+
+use crate::NodeContext;
+use config::Configuration;
+use ipnet::{IpNet, Ipv4Subnets};
+use model::{Group, GroupId, Ipv4Net};
+use raft_store::State;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{Ipv4Addr, Ipv6Addr};
+
+/// The metric of a standby: the highest that OSPF takes for reachable (RFC 2328, appendix B).
+pub const STANDBY_METRIC: u32 = (1 << 24) - 2;
+
+/// A group as a node announces it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AnnouncedGroup {
+    /// Its ID.
+    pub id: GroupId,
+    /// Its name.
+    pub name: String,
+    /// Also its route tag.
+    pub vrid: u8,
+    /// Its address on the core.
+    pub core_address: Ipv4Addr,
+    /// The prefix length of that address.
+    pub core_prefix_len: u8,
+    /// The link-local address of its virtual MAC.
+    pub link_local: Ipv6Addr,
+    /// The networks of its pools, and for those with CGNAT the public ones instead of the private.
+    pub public: BTreeSet<IpNet>,
+    /// Its access interfaces on this node.
+    pub access: BTreeSet<String>,
+    /// Falls with each epoch, so the newest active node wins without a withdrawal by the former one.
+    pub metric: u32,
+}
+
+/// The groups that a node announces.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Announced {
+    /// In ID order.
+    pub groups: Vec<AnnouncedGroup>,
+    /// The group that the VPN, proxy and NAS addresses belong to by default.
+    pub first: Option<GroupId>,
+    /// Whether the core is routed, so that the nodes share no LAN there.
+    pub is_routed: bool,
+}
+
+impl AnnouncedGroup {
+    fn of(group: &Group, state: &State, context: &NodeContext) -> Self {
+        let mut public = BTreeSet::new();
+        for pool in state.pools().filter(|pool| pool.group == group.id) {
+            public.extend(
+                pool.ip_networks().filter(|net| pool.nat.is_none() || net.addr().is_ipv6()),
+            );
+            let ranges = pool.nat.iter().map(|nat| nat.public);
+            public.extend(
+                ranges
+                    .flat_map(|range| Ipv4Subnets::new(range.first, range.last, 0))
+                    .map(IpNet::V4),
+            );
+        }
+        let ports = context.config.dataplane.iter().flat_map(|plane| &plane.access);
+        let epoch = if group.owner == Some(context.me) { group.epoch.0 } else { 0 };
+        Self {
+            id: group.id,
+            name: group.name.clone(),
+            vrid: group.vrid,
+            core_address: group.core_address,
+            core_prefix_len: group.core_prefix_len,
+            link_local: group.virtual_mac().link_local(),
+            public,
+            access: ports
+                .filter(|port| port.group == group.name)
+                .map(|port| port.interface.clone())
+                .collect(),
+            metric: STANDBY_METRIC.saturating_sub(u32::try_from(epoch).unwrap_or(u32::MAX)).max(1),
+        }
+    }
+}
+
+impl Announced {
+    /// On a shared segment a node announces all groups, and on a routed core those that it has a port for.
+    pub fn of(state: &State, context: &NodeContext) -> Self {
+        let is_routed = context.config.core().is_routed();
+        let groups = state.groups().map(|group| AnnouncedGroup::of(group, state, context));
+        let groups = groups.filter(|group| !is_routed || !group.access.is_empty()).collect();
+        Self { groups, first: state.groups().next().map(|group| group.id), is_routed }
+    }
+
+    /// Returns the networks to announce, each with its group.
+    pub fn networks(&self, config: &Configuration) -> BTreeMap<IpNet, &AnnouncedGroup> {
+        let host = |address: Ipv4Addr| IpNet::V4(address.into());
+        let named = |name: &str| self.groups.iter().find(|group| group.name == name);
+        let first = self.groups.iter().find(|group| Some(group.id) == self.first);
+        let mut all = BTreeMap::new();
+        all.extend(
+            config
+                .announced_networks()
+                .filter_map(|(network, group)| Some((network, named(group)?))),
+        );
+        for (address, group) in [
+            (config.vpn.address, &config.vpn.group),
+            (config.l2tp.address, &config.l2tp.group),
+            (config.proxy.served_address(), &config.proxy.group),
+        ] {
+            all.extend(address.map(host).zip(group.as_deref().map_or(first, named)));
+        }
+        if self.is_routed {
+            if let Some(address) = config.radius.nas_address() {
+                let is_around = |group: &&AnnouncedGroup| {
+                    Ipv4Net::around(group.core_address, group.core_prefix_len)
+                        .is_some_and(|net| net.contains(address))
+                };
+                all.extend(
+                    self.groups
+                        .iter()
+                        .find(is_around)
+                        .or(first)
+                        .map(|group| (host(address), group)),
+                );
+            }
+            all.extend(self.groups.iter().map(|group| (host(group.core_address), group)));
+        }
+        all.extend(
+            self.groups
+                .iter()
+                .flat_map(|group| group.public.iter().map(move |network| (*network, group))),
+        );
+        all
+    }
+}

@@ -1,0 +1,84 @@
+//! The `[api]` section. `enabled` and `port` exist so that AthenaBNG's settings can be carried over.
+
+use serde::Deserialize;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+use toml::Spanned;
+
+const DEFAULT_PORT: u16 = 8443;
+
+/// The offset, key and description of an invalid value.
+type Problem = (usize, &'static str, String);
+
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct RawApi {
+    enabled: Option<Spanned<bool>>,
+    listen: Option<Spanned<String>>,
+    port: Option<Spanned<u16>>,
+    tls_cert: Option<Spanned<PathBuf>>,
+    tls_key: Option<Spanned<PathBuf>>,
+}
+
+fn problem<T>(value: &Spanned<T>, key: &'static str, text: &str) -> Problem {
+    (value.span().start, key, text.to_owned())
+}
+
+impl RawApi {
+    /// Returns the address to listen on.
+    pub(super) fn address(&self) -> Result<SocketAddr, Problem> {
+        if let Some(enabled) = self.enabled.as_ref().filter(|enabled| !enabled.get_ref()) {
+            let text =
+                "must be true, because nodes join through the API; restrict it with api.listen";
+            return Err(problem(enabled, "api.enabled", text));
+        }
+        let port = self.port.as_ref().map_or(DEFAULT_PORT, |port| *port.get_ref());
+        let Some(listen) = &self.listen else { return Ok((Ipv4Addr::UNSPECIFIED, port).into()) };
+        if let Ok(address) = listen.get_ref().parse::<IpAddr>() {
+            return Ok((address, port).into());
+        }
+        let Ok(address) = listen.get_ref().parse::<SocketAddr>() else {
+            let text = "is not an address such as 192.0.2.1 or 192.0.2.1:8443";
+            return Err(problem(listen, "api.listen", text));
+        };
+        match &self.port {
+            Some(other) if port != address.port() => {
+                Err(problem(other, "api.port", "differs from the port in api.listen; remove one"))
+            }
+            _ => Ok(address),
+        }
+    }
+
+    /// Returns the files of the certificate and its key, if they are set.
+    pub(super) fn tls(self) -> Result<Option<(PathBuf, PathBuf)>, Problem> {
+        match (self.tls_cert, self.tls_key) {
+            (Some(cert), Some(key)) => Ok(Some((cert.into_inner(), key.into_inner()))),
+            (None, None) => Ok(None),
+            (Some(cert), None) => Err(problem(&cert, "api.tls_cert", "also needs api.tls_key")),
+            (None, Some(key)) => Err(problem(&key, "api.tls_key", "also needs api.tls_cert")),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::node_config::Config;
+    use crate::node_config::tests::GOOD;
+
+    #[test]
+    fn the_port_is_in_listen_or_in_its_own_key() {
+        for (keys, want) in [
+            ("enabled = true\nlisten = \"0.0.0.0\"\nport = 9443", "0.0.0.0:9443"),
+            ("port = 443", "0.0.0.0:443"),
+            ("listen = \"::\"", "[::]:8443"),
+            ("listen = \"10.255.0.1:1\"\nport = 1", "10.255.0.1:1"),
+            ("listen = \"10.255.0.1:1\"\nport = 2", "x:14: api.port: differs"),
+            ("listen = \"here\"", "x:13: api.listen: is not an address"),
+            ("enabled = false", "x:13: api.enabled: must be true"),
+        ] {
+            let parsed = Config::parse(&format!("{GOOD}[api]\n{keys}"), "x".as_ref());
+            let got = parsed.map_or_else(|e| e.to_string(), |config| config.api_listen.to_string());
+            assert!(got.starts_with(want), "{keys}: {got}");
+        }
+    }
+}

@@ -1,0 +1,335 @@
+//! The node context: the handles that all tasks of a member share, and requests to its peers.
+
+use crate::eligibility::{Eligibility, Fault};
+use crate::health::Health;
+use crate::node_config::{AccessConfig, Config};
+use crate::peer::{Candidate, PeerRequest, RequestError, Status, request};
+use crate::reach::Reach;
+use crate::supervisor::Tasks;
+use crate::{clock, lease};
+use dataplane::Dataplane;
+use model::{Group, GroupId, Node, NodeId, Revision, UnixMs};
+use platform::Bug;
+use raft_store::{LEVEL_PORT_RANKING, State, Store};
+use status::problem::Problem;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// How long a candidate waits for its kernel to catch up before it reports itself ineligible.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(300);
+/// Maximum kernel lag of a last-resort candidate, in Raft log entries: a few seconds on a busy cluster.
+const LAG_MAX: u64 = 5_000;
+/// A voter that answers no renewal for this long counts as cut off, although its connection has not timed out yet.
+const SILENCE_MAX: Duration = Duration::from_secs(1);
+
+/// Ineligibility reason of a data node whose data plane failed to open.
+const NO_DATAPLANE: &str =
+    "its data plane did not open; its log says why (TANDEM-DATAPLANE-FAILED)";
+/// Ineligibility reason of a node that cannot open its fence yet.
+const UNSETTLED: &str = "it learned the members less than a lease ago";
+/// Ineligibility reason of a node whose kernel did not catch up in time.
+const KERNEL_BEHIND: &str = "the kernel is not programmed up to the group's revision";
+/// Ineligibility reason of a node that too few voters answer.
+const NO_MAJORITY: &str = "it reaches no majority of the voters; see `bngctl cluster paths`";
+/// Ineligibility reason of a drained node, which remains a last resort.
+const DRAINED: &str = "it is drained (`bngctl node undrain` ends that)";
+
+/// The handles that all tasks of a cluster member share. Cheap to clone.
+#[derive(Clone)]
+pub struct NodeContext {
+    /// This node.
+    pub me: NodeId,
+    /// Replicated state.
+    pub store: Store,
+    /// The lease thread.
+    pub lease: lease::Handle,
+    /// The revision up to which the kernel is programmed; `None` without a data plane.
+    pub programmed: Option<watch::Receiver<Revision>>,
+    /// The faults that prevent this node from owning groups.
+    pub eligibility: Eligibility,
+    /// Since when this node has been forwarding without a Raft quorum, in cluster time.
+    pub no_quorum_since: watch::Sender<Option<UnixMs>>,
+    /// The results of the health checks.
+    pub health: Health,
+    /// The node's `bngd.toml`.
+    pub config: Arc<Config>,
+    /// The data plane; `None` on a witness or if it failed to open.
+    pub dataplane: Option<Arc<Dataplane>>,
+    /// The tasks that are restarted after a panic.
+    pub tasks: Tasks,
+}
+
+/// Returns the bytes received and sent by `ports`, in the calling thread's network namespace.
+fn port_bytes(ports: &[AccessConfig]) -> Option<(u64, u64)> {
+    let text = std::fs::read_to_string("/proc/thread-self/net/dev").ok()?;
+    let mut sum = (0_u64, 0_u64);
+    for line in text.lines() {
+        let Some((name, counters)) = line.split_once(':') else { continue };
+        if ports.iter().any(|port| port.interface == name.trim()) {
+            // Each direction has eight counters, and bytes come first.
+            let mut numbers = counters.split_whitespace().map(|n| n.parse::<u64>().unwrap_or(0));
+            sum.0 = sum.0.saturating_add(numbers.next()?);
+            sum.1 = sum.1.saturating_add(numbers.nth(7)?);
+        }
+    }
+    Some(sum)
+}
+
+impl NodeContext {
+    /// Starts a restartable task that needs only this context. See [`Tasks::spawn`].
+    pub fn supervise<F>(&self, name: &'static str, task: impl Fn(Self) -> F + Send + 'static)
+    where
+        F: Future<Output = ()> + Send,
+    {
+        self.tasks.spawn(name, self.clone(), task);
+    }
+
+    /// Returns whether this node may configure the host, which a simulated node may not.
+    #[must_use]
+    pub fn has_kernel(&self) -> bool {
+        self.config.dataplane.as_ref().is_none_or(|plane| !plane.simulated)
+            && platform::simulated().is_none()
+    }
+
+    /// Returns whether the replicated state marks this node as drained.
+    #[must_use]
+    pub fn is_drained(&self) -> bool {
+        self.store.state().is_drained(self.me)
+    }
+
+    /// Returns whether this node is active for the first group that has an active node. That node does the work that
+    /// needs one data node for the whole cluster.
+    #[must_use]
+    pub fn is_first_owner(&self, state: &State) -> bool {
+        let lease = self.lease.status();
+        let lease = lease.borrow();
+        let is_served =
+            |id: &GroupId| lease.promises.contains_key(id) || lease.open.contains_key(id);
+        let first = state.groups().map(|group| group.id).find(is_served);
+        first.is_some_and(|id| lease.open.contains_key(&id))
+    }
+
+    /// Returns this node's access ports.
+    pub fn access_ports(&self) -> impl Iterator<Item = &AccessConfig> {
+        self.config.dataplane.iter().flat_map(|plane| &plane.access)
+    }
+
+    /// Returns the state of this node's access ports for a group.
+    #[must_use]
+    pub fn reach(&self, group: &Group) -> Reach {
+        let ports = self.access_ports().filter(|port| port.group == group.name);
+        let (links, findings) = (self.eligibility.links(), self.eligibility.findings());
+        let mut reach = Reach::of(ports, &links.borrow(), &findings.borrow(), clock::now());
+        if group.owner != Some(self.me) && self.lease.status().borrow().is_announcing {
+            let why = "it has just started or stalled, and would forward only in a few seconds";
+            reach.suspected_fault.get_or_insert_with(|| why.to_owned());
+        }
+        reach
+    }
+
+    /// Returns the reason if the cluster has a leader, but this node could not get a quorum lease. With four or more voters the
+    /// leader may go on hearing such a node, and would not replace it.
+    pub fn missing_votes(&self) -> Option<String> {
+        let silent = {
+            let lease = self.lease.status();
+            let lease = lease.borrow();
+            lease.open.is_empty().then(|| lease.silent.clone())?
+        };
+        let voters = lease::membership(&self.store.status().borrow().membership);
+        let answers = |node| {
+            let is_silent =
+                silent.get(&node).is_some_and(|since| clock::now() >= *since + SILENCE_MAX);
+            node == self.me || (self.lease.paths().is_connected(node) && !is_silent)
+        };
+        (self.store.has_leader() && !voters.has_quorum(answers)).then(|| NO_MAJORITY.to_owned())
+    }
+
+    /// Returns whether an address is this node's own on a shared core. The kernel then answers for it.
+    #[must_use]
+    pub fn has_core_address(&self, address: Ipv4Addr) -> bool {
+        self.eligibility.findings().borrow().core_addresses.contains(&address)
+    }
+
+    /// Returns the member whose own address this is.
+    #[must_use]
+    pub fn holder<'a>(&self, address: Ipv4Addr, state: &'a State) -> Option<&'a Node> {
+        if self.has_core_address(address) {
+            return state.node(self.me);
+        }
+        let known = self.lease.paths().addresses.borrow();
+        state.nodes().find(|node| {
+            let others = known.peers.get(&node.id).into_iter().flatten();
+            node.id != self.me && others.chain([&node.raft_addr.ip()]).any(|own| *own == address)
+        })
+    }
+
+    /// Returns why `node` cannot serve a group, if its core address is another member's own.
+    #[must_use]
+    pub fn tie(&self, group: &Group, node: NodeId, state: &State) -> Option<String> {
+        let address = group.core_address;
+        let holder = self.holder(address, state).filter(|holder| holder.id != node)?;
+        Some(format!("the core address {address} is the own address of {}", holder.name))
+    }
+
+    /// Returns this node's eligibility for a group, provided that its kernel catches up.
+    pub(crate) fn local_verdict(&self, group: GroupId, programmed: Revision) -> Candidate {
+        let state = self.store.state();
+        let reach = state.group(group).map(|group| self.reach(group)).unwrap_or_default();
+        let has_no_port =
+            reach.working.is_empty() || (Bug::PortStopsNode.is_planted() && !reach.down.is_empty());
+        // An older leader would not compare the ports, and move the group back and forth.
+        let is_unranked = state.level() < LEVEL_PORT_RANKING || has_no_port;
+        let carrier_loss = || reach.carrier_loss().filter(|_| is_unranked);
+        let missing_votes = self.missing_votes();
+        let foreign = state.group(group).and_then(|group| self.tie(group, self.me, &state));
+        if let Some(why) = foreign.filter(|_| self.has_kernel()) {
+            let (refusal, reach) = (Some(why), Some(reach));
+            return Candidate {
+                programmed,
+                refusal,
+                reach,
+                impaired: true,
+                ..Candidate::default()
+            };
+        }
+        let refusal =
+            (self.eligibility.refusal().or_else(|| reach.refusal()).or_else(carrier_loss))
+                .or_else(|| missing_votes.clone())
+                .or_else(|| state.is_drained(self.me).then(|| DRAINED.to_owned()));
+        Candidate {
+            programmed,
+            // A silent port may have been repaired unnoticed.
+            last_resort: refusal.is_some()
+                && (!has_no_port || !reach.silent.is_empty())
+                && self.eligibility.last_resort(),
+            eligible_ms: if refusal.is_none() { self.eligibility.fault_free_ms() } else { 0 },
+            impaired: has_no_port || missing_votes.is_some() || self.eligibility.is_impaired(),
+            refusal,
+            reach: Some(reach),
+        }
+    }
+
+    /// Returns whether this node can take over a group, after briefly waiting for its kernel to catch up.
+    pub async fn candidate(&self, group: GroupId, revision: Revision) -> Candidate {
+        let Some(mut programmed) = self.programmed.clone() else {
+            let is_witness = self.config.dataplane.is_none();
+            let why = if is_witness { "a witness owns no group" } else { NO_DATAPLANE };
+            return Candidate {
+                refusal: Some(why.to_owned()),
+                impaired: true,
+                ..Candidate::default()
+            };
+        };
+        if self.eligibility.is_stopping() {
+            return Candidate {
+                refusal: Some("it is stopping".to_owned()),
+                ..Candidate::default()
+            };
+        }
+        let at = *programmed.borrow();
+        let verdict = self.local_verdict(group, at);
+        if verdict.refusal.is_some() {
+            return verdict;
+        }
+        let mut lease = self.lease.status();
+        let ready = async {
+            lease.wait_for(|l| l.settled).await.ok()?;
+            programmed.wait_for(|p| *p >= revision).await.ok().map(|p| *p)
+        };
+        let ready = tokio::time::timeout(CATCH_UP_TIMEOUT, ready).await;
+        let ready = ready.ok().flatten();
+        // Programming the kernel may have raised a fault.
+        let verdict = self.local_verdict(group, ready.unwrap_or(at));
+        if ready.is_some() || verdict.refusal.is_some() {
+            return verdict;
+        }
+        let is_settled = self.lease.status().borrow().settled;
+        let why = if is_settled { KERNEL_BEHIND } else { UNSETTLED };
+        // A slightly lagging kernel may just be in a full resync and still forwards its sessions. A kernel far behind
+        // may map addresses to the wrong subscribers.
+        let last_resort =
+            is_settled && at > Revision(0) && revision.0.saturating_sub(at.0) <= LAG_MAX;
+        Candidate { refusal: Some(why.to_owned()), last_resort, eligible_ms: 0, ..verdict }
+    }
+
+    /// Returns what this node's checks have found.
+    #[must_use]
+    pub fn problems(&self) -> Vec<Problem> {
+        let own = |problem| Problem { node: Some(self.config.name.clone()), ..problem };
+        self.health.problems().into_iter().map(own).collect()
+    }
+
+    /// Returns this node's status.
+    #[must_use]
+    pub fn status(&self) -> Status {
+        // Borrow only once. A second borrow would deadlock with a writer that waits for the first.
+        let lease = self.lease.status().borrow().clone();
+        let (now, state) = (clock::now(), self.store.state());
+        let groups = state.groups().filter(|_| self.config.dataplane.is_some());
+        Status {
+            reach: groups.map(|group| (group.id, self.reach(group))).collect(),
+            profile: Some(self.config.profile.to_string()),
+            problems: self.problems(),
+            applied: state.applied(),
+            programmed: self.programmed.as_ref().map(|p| *p.borrow()),
+            open: lease.open,
+            additional_addresses: self.lease.paths().own_addresses(),
+            paths: self.lease.paths().statuses(&state),
+            extended: lease.forced.keys().copied().collect(),
+            holds: lease.holds.iter().map(|(g, end)| (*g, end.since(now).as_secs())).collect(),
+            no_quorum_since: *self.no_quorum_since.borrow(),
+            ineligible: (self.eligibility.refusal())
+                .or_else(|| self.is_drained().then(|| DRAINED.to_owned()))
+                .or_else(|| (!lease.settled).then(|| UNSETTLED.to_owned()))
+                .or_else(|| self.missing_votes()),
+            bytes: self
+                .config
+                .dataplane
+                .as_ref()
+                .filter(|plane| !plane.access.is_empty() && platform::simulated().is_none())
+                .and_then(|plane| port_bytes(&plane.access)),
+            store_failure: self.store.failure().map(|failure| failure.reason),
+            disk_fault: self.eligibility.has(Fault::Disk),
+        }
+    }
+
+    /// Sends a request to node `to` and returns its response. A request to this node bypasses the network.
+    ///
+    /// # Errors
+    /// [`RequestError`].
+    pub async fn request<R: PeerRequest>(
+        &self,
+        to: NodeId,
+        request: &R,
+        timeout: Duration,
+    ) -> Result<R::Response, RequestError> {
+        let call = self.store.request(to, "node", request.encode()?);
+        let response = tokio::time::timeout(timeout, call)
+            .await
+            .map_err(|_| RequestError::Timeout { node: to, timeout })??;
+        Ok(serde_json::from_slice(&response)?)
+    }
+
+    /// Queries a node's eligibility for a group. For this node, no request is sent.
+    ///
+    /// # Errors
+    /// The request failed.
+    pub async fn query_candidate(
+        &self,
+        node: NodeId,
+        group: GroupId,
+        revision: Revision,
+    ) -> Result<Candidate, RequestError> {
+        if node == self.me {
+            return Ok(self.candidate(group, revision).await);
+        }
+        self.request(
+            node,
+            &request::Candidate { group, revision },
+            CATCH_UP_TIMEOUT + Duration::from_millis(100),
+        )
+        .await
+    }
+}

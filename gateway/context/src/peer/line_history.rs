@@ -1,0 +1,241 @@
+//! One line's 24-hour history, in four bytes per five-minute step.
+
+use model::UnixMs;
+use serde::{Deserialize, Serialize};
+
+/// Length of a step in seconds.
+pub const STEP_S: u64 = 300;
+/// Steps per day.
+const STEPS: usize = 288;
+/// Codes per doubling on the one-byte logarithmic scale. The error is at most 5 %, and the scale ends at 80 Gbit/s.
+const PER_DOUBLING: f64 = 7.0;
+/// Minimum length assumed for the current step, since counters arrive only every three seconds.
+const ELAPSED_MIN_S: u64 = 15;
+
+/// Download rate, upload rate, echo latency and echo loss. Zero means no data.
+type Sample = [u8; 4];
+
+#[expect(clippy::cast_possible_truncation, reason = "the cast saturates at the end of the scale")]
+fn pack(value: u64) -> u8 {
+    if value == 0 { 0 } else { (1.0 + (value as f64).log2() * PER_DOUBLING).round() as u8 }
+}
+
+#[expect(clippy::cast_possible_truncation, reason = "the scale ends at 2^37")]
+fn unpack(code: u8) -> Option<u64> {
+    Some((f64::from(code.checked_sub(1)?) / PER_DOUBLING).exp2().round() as u64)
+}
+
+/// Exact sums for the current step.
+#[derive(Clone, Copy, Debug, Default)]
+struct Sums {
+    bytes: [u64; 2],
+    answered: u64,
+    answered_ms: u64,
+    lost: u64,
+}
+
+/// Five minutes of a line's history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Step {
+    /// Start time, in seconds since the Unix epoch.
+    pub at_s: u64,
+    /// Mean download and upload rates in bit/s.
+    pub bps: [u64; 2],
+    /// Mean round-trip time of the answered echoes.
+    pub echo_ms: Option<u64>,
+    /// Echo loss in percent; `None` if no echo was sent.
+    pub lost_percent: Option<u8>,
+}
+
+/// A ring buffer of one day's samples.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(into = "WireDay", try_from = "WireDay")]
+pub struct Day {
+    /// The newest step, counted from the Unix epoch.
+    step: u64,
+    sums: Sums,
+    samples: Box<[Sample; STEPS]>,
+}
+
+/// Wire format of a [`Day`]: the newest step and the ring in hexadecimal.
+#[derive(Serialize, Deserialize)]
+struct WireDay(u64, String);
+
+impl From<Day> for WireDay {
+    fn from(day: Day) -> Self {
+        Self(day.step, hex::encode(day.samples.as_flattened()))
+    }
+}
+
+impl TryFrom<WireDay> for Day {
+    type Error = hex::FromHexError;
+
+    fn try_from(WireDay(step, digits): WireDay) -> Result<Self, Self::Error> {
+        let mut day = Self { step, ..Self::default() };
+        hex::decode_to_slice(digits, day.samples.as_flattened_mut())?;
+        Ok(day)
+    }
+}
+
+impl Default for Day {
+    fn default() -> Self {
+        Self { step: 0, sums: Sums::default(), samples: Box::new([[0; 4]; STEPS]) }
+    }
+}
+
+fn step_of(now: UnixMs) -> u64 {
+    now.as_secs() / STEP_S
+}
+
+fn slot(step: u64) -> usize {
+    usize::try_from(step % STEPS as u64).unwrap_or_default()
+}
+
+/// Returns the steps of the 24 hours that end with `step`.
+fn day_until(step: u64) -> std::ops::RangeInclusive<u64> {
+    step.saturating_sub(STEPS as u64 - 1)..=step
+}
+
+impl Day {
+    /// Makes `step` the newest and clears samples outside its day. Cluster time may have moved backwards.
+    fn advance_to(&mut self, step: u64) {
+        if step == self.step {
+            return;
+        }
+        let before = day_until(self.step);
+        for other in day_until(step).filter(|other| !before.contains(other)) {
+            self.samples[slot(other)] = Sample::default();
+        }
+        (self.step, self.sums) = (step, Sums::default());
+    }
+
+    /// Adds downloaded and uploaded bytes.
+    pub fn add_traffic(&mut self, bytes: [u64; 2], now: UnixMs) {
+        self.advance_to(step_of(now));
+        let sample = &mut self.samples[slot(self.step)];
+        for ((sum, more), code) in self.sums.bytes.iter_mut().zip(bytes).zip(sample) {
+            *sum = sum.saturating_add(more);
+            // A merge may have stored a higher value for this step.
+            *code = (*code).max(pack(sum.saturating_mul(8).div_ceil(STEP_S)));
+        }
+    }
+
+    /// Adds an echo with its round-trip time, or `None` if it was lost.
+    pub fn add_echo(&mut self, answered_ms: Option<u32>, now: UnixMs) {
+        self.advance_to(step_of(now));
+        let sums = &mut self.sums;
+        match answered_ms {
+            Some(ms) => {
+                sums.answered += 1;
+                sums.answered_ms += u64::from(ms.max(1));
+            }
+            None => sums.lost += 1,
+        }
+        let percent = (sums.lost * 100).div_ceil(sums.lost + sums.answered);
+        let [_, _, time, loss] = &mut self.samples[slot(self.step)];
+        *time = pack(sums.answered_ms.checked_div(sums.answered).unwrap_or(0));
+        *loss = u8::try_from(percent + 1).unwrap_or(u8::MAX);
+    }
+
+    /// Merges a peer's history by taking the maximum, since a node that was down can only have less.
+    pub fn merge(&mut self, mut other: Self, now: UnixMs) {
+        self.advance_to(step_of(now));
+        other.advance_to(self.step);
+        let theirs = other.samples.as_flattened();
+        for (mine, theirs) in self.samples.as_flattened_mut().iter_mut().zip(theirs) {
+            *mine = (*mine).max(*theirs);
+        }
+    }
+
+    /// Returns whether there has been no activity for a day.
+    pub fn is_expired(&self, now: UnixMs) -> bool {
+        self.step < *day_until(step_of(now)).start()
+    }
+
+    /// Returns the steps with any activity, oldest first. The current step's rates cover the elapsed time.
+    #[must_use]
+    pub fn steps(mut self, now: UnixMs) -> Vec<Step> {
+        self.advance_to(step_of(now));
+        let read = |step: u64| {
+            let sample = self.samples[slot(step)];
+            let [down, up, time, loss] = sample;
+            let at_s = step * STEP_S;
+            let elapsed_s = (now.as_secs() - at_s).clamp(ELAPSED_MIN_S, STEP_S);
+            let bps = [down, up].map(|code| unpack(code).unwrap_or(0) * STEP_S / elapsed_s);
+            let (echo_ms, lost_percent) = (unpack(time), loss.checked_sub(1));
+            (sample != Sample::default()).then_some(Step { at_s, bps, echo_ms, lost_percent })
+        };
+        day_until(self.step).filter_map(read).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the time `s` seconds into a step, counted from an arbitrary midnight.
+    fn at(step: u64, s: u64) -> UnixMs {
+        UnixMs((20_000 * 86_400 + step * STEP_S + s) * 1000)
+    }
+
+    fn step_numbers(day: &Day, now: UnixMs) -> Vec<u64> {
+        let number = |step: Step| (step.at_s - at(0, 0).as_secs()) / STEP_S;
+        day.clone().steps(now).into_iter().map(number).collect()
+    }
+
+    #[test]
+    fn packing_error_is_at_most_five_percent() {
+        for value in [1, 2, 3, 7, 19, 250, 64_000, 100_000_000, 10_000_000_000, 80_000_000_000] {
+            let back = unpack(pack(value)).unwrap();
+            assert!(back.abs_diff(value) * 19 <= value, "{value} became {back}");
+        }
+        assert_eq!((unpack(pack(0)), pack(u64::MAX)), (None, u8::MAX));
+    }
+
+    #[test]
+    fn a_step_has_mean_rates_the_mean_time_of_echoes_and_their_loss() {
+        let mut day = Day::default();
+        day.add_traffic([19_200, 4_800], at(0, 10));
+        day.add_traffic([19_200, 0], at(0, 299));
+        for ms in [Some(6), Some(10), None, Some(8)] {
+            day.add_echo(ms, at(0, 30));
+        }
+        day.add_traffic([3_840 * 5, 0], at(1, 20));
+        day.add_echo(None, at(1, 21));
+        let step = |n, bps, echo_ms, lost| Step {
+            at_s: at(n, 0).as_secs(),
+            bps,
+            echo_ms,
+            lost_percent: Some(lost),
+        };
+        let (whole, running) = (step(0, [1024, 128], Some(8), 25), step(1, [5120, 0], None, 100));
+        assert_eq!(day.steps(at(1, 30)), [whole, running]);
+    }
+
+    #[test]
+    fn samples_outside_the_last_day_are_dropped() {
+        let mut day = Day::default();
+        for step in [0, 5, 287] {
+            day.add_traffic([1, 1], at(step, 0));
+        }
+        assert_eq!(step_numbers(&day, at(287, 0)), [0, 5, 287]);
+        assert_eq!(step_numbers(&day, at(288, 0)), [5, 287]);
+        assert_eq!(step_numbers(&day, at(100, 0)), [0, 5], "the clock was set back");
+        assert!(!day.is_expired(at(574, 0)) && day.is_expired(at(575, 0)));
+        assert!(step_numbers(&day, at(575, 0)).is_empty());
+    }
+
+    #[test]
+    fn merge_fills_the_gaps_of_each_node() {
+        let (mut one, mut other) = (Day::default(), Day::default());
+        one.add_traffic([38_400, 0], at(0, 0));
+        one.add_traffic([100, 0], at(1, 0));
+        other.add_traffic([38_400, 0], at(1, 0));
+        other.add_traffic([38_400, 0], at(2, 0));
+        let json = serde_json::to_string(&other).unwrap();
+        one.merge(serde_json::from_str(&json).unwrap(), at(3, 0));
+        let down: Vec<_> = one.steps(at(3, 0)).iter().map(|step| step.bps[0]).collect();
+        assert_eq!(down, [1024; 3]);
+        assert!(serde_json::from_str::<Day>("[1, \"00\"]").is_err());
+    }
+}

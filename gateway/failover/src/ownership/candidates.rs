@@ -1,0 +1,195 @@
+//! Candidate selection: collects eligibility responses and picks a group's next owner.
+
+use super::SwitchError;
+use context::clock;
+use context::peer::{Candidate, RequestError};
+use context::reach::{Ports, Reach};
+use model::{Group, MoveReason, NodeId};
+use raft_store::State;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+pub(super) type Verdicts = BTreeMap<NodeId, Candidate>;
+/// Why each node cannot take a group.
+pub(super) type Refusals = BTreeMap<NodeId, String>;
+
+/// Treats a node that does not respond as ineligible.
+pub(super) fn verdict_of(response: Result<Candidate, RequestError>) -> Candidate {
+    response.unwrap_or_else(|error| Candidate {
+        refusal: Some(error.to_string()),
+        ..Candidate::default()
+    })
+}
+
+/// Collects responses. After the first eligible one, the remaining nodes get only a short grace period, since the timeout
+/// of a dead node would dominate the failover time. The owner gets none if [`pick`] would not take it anyway.
+pub(super) async fn collect_verdicts<F: Future<Output = Candidate>>(
+    state: &State,
+    group: &Group,
+    nodes: &[NodeId],
+    ask: impl Fn(NodeId) -> F,
+) -> Verdicts {
+    use futures::{FutureExt as _, StreamExt as _};
+    const GRACE: Duration = Duration::from_millis(3);
+    let mut answers = Verdicts::new();
+    let request = |node: &NodeId| {
+        let node = *node;
+        ask(node).map(move |answer| (node, answer))
+    };
+    let mut pending: futures::stream::FuturesUnordered<_> = nodes.iter().map(request).collect();
+    let mut stop_at = None;
+    loop {
+        let next = tokio::select! {
+            answer = pending.next() => answer,
+            () = clock::until(stop_at) => None,
+        };
+        let Some((node, answer)) = next else { return answers };
+        if answer.refusal.is_none() && stop_at.is_none() {
+            stop_at = Some(clock::now() + GRACE);
+        }
+        answers.insert(node, answer);
+        let is_settled = |node: &NodeId| answers.contains_key(node) || Some(*node) == group.owner;
+        let is_complete = |answer: &Candidate| {
+            answer.refusal.is_none()
+                && answer.reach.as_ref().is_some_and(|reach| reach.is_complete(state, group.id))
+        };
+        if nodes.iter().all(is_settled) && answers.values().any(is_complete) {
+            return answers;
+        }
+    }
+}
+
+/// Returns the nodes that pass `is_usable`, without those that serve less of the group than another of them.
+fn widest<'a>(
+    state: &'a State,
+    group: &'a Group,
+    answers: &'a Verdicts,
+    is_usable: fn(&Candidate) -> bool,
+) -> impl Iterator<Item = (&'a NodeId, &'a Candidate)> {
+    let usable = move || answers.iter().filter(move |(_, answer)| is_usable(answer));
+    usable().filter(move |(_, answer)| {
+        let mut pairs =
+            usable().filter_map(|(_, other)| other.reach.as_ref().zip(answer.reach.as_ref()));
+        !pairs.any(|(other, own)| other.serves_more(own, state, group.id))
+    })
+}
+
+/// Picks the eligible node that serves most of the group. Among equals it avoids the current owner, then orders by
+/// configured preference, fewest groups and lowest ID.
+pub(super) fn pick(state: &State, group: &Group, answers: &Verdicts) -> Option<NodeId> {
+    let eligible = widest(state, group, answers, |answer| answer.refusal.is_none());
+    eligible.map(|(node, _)| *node).min_by_key(|node| rank(state, group, *node))
+}
+
+/// Picks the last-resort candidate with the most up-to-date kernel, for when no node is eligible.
+///
+/// Sessions already in a kernel keep working despite a slow disk or rejected updates. Without an owner they would all
+/// drop.
+pub(super) fn last_resort(state: &State, group: &Group, answers: &Verdicts) -> Option<NodeId> {
+    let usable = widest(state, group, answers, |answer| answer.last_resort);
+    let best = usable
+        .min_by_key(|(node, answer)| (Reverse(answer.programmed), rank(state, group, **node)));
+    best.map(|(node, _)| *node)
+}
+
+/// The owner's part in a planned move.
+#[derive(Clone, Debug)]
+pub(super) enum Owner {
+    /// Its own verdict.
+    Verdict(Box<Candidate>),
+    /// It is silent, or leaves anyway.
+    Unknown,
+    /// An operator moves the group whatever the nodes serve.
+    Overruled,
+}
+
+impl Owner {
+    pub(super) fn verdict(&self) -> Option<&Candidate> {
+        match self {
+            Self::Verdict(verdict) => Some(verdict),
+            Self::Unknown | Self::Overruled => None,
+        }
+    }
+}
+
+/// Picks the target of a planned move.
+///
+/// A group does not move to a node that serves less of it, unless the owner's forwarding is impaired. An eligible owner
+/// that asks for a better node keeps the group unless another serves more.
+pub(super) fn successor(
+    state: &State,
+    group: &Group,
+    owner: &Owner,
+    mut answers: Verdicts,
+    reason: MoveReason,
+) -> Result<NodeId, Refusals> {
+    let wants_better = reason == MoveReason::BetterFound;
+    let (is_forced, owner) = (matches!(owner, Owner::Overruled), owner.verdict());
+    // It has no fault but its silent ports, so it must not yield to a node that is as silent.
+    let is_deaf = owner.is_some_and(|owner| owner.last_resort && owner.reaches_nobody());
+    let served = match owner {
+        Some(owner) => owner.reach.clone().filter(|_| !owner.impaired || is_deaf),
+        // It still renews its lease, so it may be forwarding on all ports.
+        None => wants_better.then(|| {
+            let working: Ports = state.ports_in_use(group.id).collect();
+            Reach { unverified: working.clone(), working, ..Reach::default() }
+        }),
+    };
+    let must_gain = wants_better && (is_deaf || owner.is_some_and(|owner| owner.refusal.is_none()));
+    for answer in
+        answers.values_mut().filter(|answer| answer.refusal.is_none() || answer.last_resort)
+    {
+        let Some((served, reach)) = served.as_ref().zip(answer.reach.as_ref()) else { continue };
+        // Of a silent owner, only the ports are assumed.
+        let served = &if owner.is_some() { served.clone() } else { served.with_routes_of(reach) };
+        let gains = if is_deaf { reach.clone() } else { reach.stable() };
+        let why = if served.serves_more(reach, state, group.id) {
+            reach.deficit(served)
+        } else if must_gain && !gains.serves_more(served, state, group.id) {
+            "it serves no more ports than the active node".to_owned()
+        } else {
+            continue;
+        };
+        (answer.refusal, answer.last_resort) = (Some(why), false);
+    }
+    let is_down =
+        is_deaf || owner.is_some_and(|owner| owner.refusal.is_some() && !owner.last_resort);
+    let fallback =
+        || last_resort(state, group, &answers).filter(|_| is_forced || (wants_better && is_down));
+    pick(state, group, &answers).or_else(fallback).ok_or_else(|| refusals(&answers))
+}
+
+/// Returns a node's sort key; lower is better.
+fn rank(state: &State, group: &Group, node: NodeId) -> (bool, usize, usize, NodeId) {
+    let load = state.groups().filter(|g| g.owner == Some(node)).count();
+    let preference = group.preferred.iter().position(|p| *p == node).unwrap_or(usize::MAX);
+    (Some(node) == group.owner, preference, load, node)
+}
+
+pub(super) fn refusals(answers: &Verdicts) -> Refusals {
+    answers.iter().filter_map(|(node, answer)| Some((*node, answer.refusal.clone()?))).collect()
+}
+
+/// Returns the error of a planned move to the node `to`, or to any node.
+pub(super) fn no_successor(state: &State, to: Option<NodeId>, refusals: &Refusals) -> SwitchError {
+    match to.zip(refusals.values().next()) {
+        Some((node, why)) => {
+            SwitchError::NotEligible { node: state.node_name(node), why: why.clone() }
+        }
+        None => no_candidate(state, refusals),
+    }
+}
+
+pub(super) fn no_candidate(state: &State, refusals: &Refusals) -> SwitchError {
+    let reasons: Vec<String> =
+        refusals.iter().map(|(node, why)| format!("{}: {why}", state.node_name(*node))).collect();
+    SwitchError::NoCandidate(if reasons.is_empty() {
+        "no node responded".into()
+    } else {
+        reasons.join("; ")
+    })
+}
+
+#[cfg(test)]
+mod tests;

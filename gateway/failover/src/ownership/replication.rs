@@ -1,0 +1,84 @@
+//! Replaces an active node that renews its quorum lease but is cut off from Raft.
+//!
+//! Such a node forwards, but admits nobody and extends no DHCP lease. It gives the group up when it sees the next owner's
+//! renewal, which needs no TCP.
+
+use super::{Manager, QUORUM_FRESH, statuses};
+use context::clock;
+use context::peer::request::Failover;
+use futures::future::join_all;
+use model::{Group, MoveReason, NodeId, Tick};
+use platform::Bug;
+use raft_store::State;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use tracing::{debug, warn};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// An active node is replaced after this long without replication. TCP retransmits four times meanwhile.
+const STALL_MAX: Duration = Duration::from_secs(5);
+
+/// What the leader knows of an active node's replication.
+#[derive(Clone, Copy)]
+struct Progress {
+    matched: Option<u64>,
+    /// When it was last known to replicate.
+    at: Tick,
+}
+
+/// Runs until the store stops.
+pub(super) async fn run(manager: &Manager) {
+    let context = &manager.context;
+    let mut known: BTreeMap<NodeId, Progress> = BTreeMap::new();
+    while context.store.status().has_changed().is_ok() {
+        clock::until(Some(clock::now() + POLL_INTERVAL)).await;
+        let (raft, state) = (context.store.status().borrow().clone(), context.store.state());
+        let is_watched = |node: &NodeId| *node != context.me && raft.leads_within(QUORUM_FRESH);
+        let owners: BTreeSet<NodeId> =
+            state.groups().filter_map(|g| g.owner).filter(is_watched).collect();
+        known.retain(|node, _| owners.contains(node));
+        let mut idle = Vec::new();
+        for node in owners {
+            let now =
+                Progress { matched: raft.peers.get(&node).copied().flatten(), at: clock::now() };
+            let before = known.entry(node).or_insert(now);
+            if now.matched != before.matched {
+                *before = now;
+            } else if now.matched >= Some(raft.committed) {
+                idle.push(node);
+            }
+        }
+        // Without new entries, only a response shows that the connection works.
+        for node in statuses(context, idle, POLL_INTERVAL).await.keys() {
+            known.entry(*node).and_modify(|progress| progress.at = clock::now());
+        }
+        let is_stalled =
+            |node: &NodeId| known.get(node).is_some_and(|p| clock::now() >= p.at + STALL_MAX);
+        let state = context.store.state();
+        let stalled = state.groups().filter(|_| !Bug::CutOffOwnerStays.is_planted());
+        // All at once: after one move the leadership may move too, and the next leader would wait again.
+        let moves = stalled.filter_map(|group| {
+            Some(relieve(manager, &state, group, group.owner.filter(is_stalled)?))
+        });
+        join_all(moves).await;
+    }
+}
+
+async fn relieve(manager: &Manager, state: &State, group: &Group, from: NodeId) {
+    let context = &manager.context;
+    // Otherwise a takeover is due.
+    let is_renewed = context.lease.status().borrow().has_promised(group.id, group.epoch);
+    if state.hold(group.id).is_some() {
+        // Only the node itself can give up its hold, so it needs a leader that it can reach.
+        manager.transfer_towards(from).await;
+    } else if is_renewed {
+        let request =
+            Failover { group: group.id, to: None, reason: MoveReason::BetterFound, force: false };
+        match manager.switch_from(request, false).await {
+            Ok(moved) => {
+                warn!(event = "TANDEM-OWNER-CUT-OFF", group = group.name, %from, to = %moved.to, "the active node did not replicate; group moved");
+            }
+            Err(error) => debug!(group = group.name, %error, "cannot replace the active node"),
+        }
+    }
+}

@@ -1,0 +1,336 @@
+//! Raft membership changes: the leader reconciles voters and learners with the replicated node list.
+//!
+//! A joining node becomes a learner, then a voter once it has caught up. A removed node is dropped. Changes are made
+//! one at a time. Two changes of the voters are separated by the quarantine of the slowest timer profile in use.
+//!
+//! Two voters would stop when either fails. So of two members only one votes: the one that is active.
+
+use crate::ownership;
+use crate::voters::VoterWatch;
+use context::{NodeContext, clock};
+use model::{Node, NodeId, Tick};
+use quorum_lease::Timing;
+use raft_store::{
+    LEVEL_PORT_RANKING, LEVEL_RENUMBERING, MemberError, Membership, RaftStatus, State,
+};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::time::Duration;
+use tracing::{debug, info};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Timeout for a learner to show that it runs.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
+/// Maximum lag, in log entries, at which a learner is promoted.
+const LAG_MAX: u64 = 100;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Step {
+    AddLearner(NodeId),
+    SetAddress(NodeId, SocketAddr),
+    Promote(NodeId),
+    Remove(NodeId),
+    Demote(NodeId),
+    TransferLeadership(NodeId),
+}
+
+impl Step {
+    fn changes_voters(self, status: &RaftStatus) -> bool {
+        match self {
+            Self::AddLearner(_) | Self::SetAddress(..) | Self::TransferLeadership(_) => false,
+            Self::Promote(_) | Self::Demote(_) => true,
+            Self::Remove(id) => !status.membership.learners.contains(&id),
+        }
+    }
+}
+
+/// Runs until the store stops.
+pub async fn run(context: NodeContext) {
+    let (mut voters, mut up_since) = (VoterWatch::default(), BTreeMap::new());
+    loop {
+        clock::until(Some(clock::now() + POLL_INTERVAL)).await;
+        if context.store.status().has_changed().is_err() {
+            return;
+        }
+        let mut status = context.store.status().borrow().clone();
+        voters.observe(&status.membership, status.committed, clock::now());
+        if !may_change_members(&status) {
+            continue;
+        }
+        let state = context.store.state();
+        let desired: BTreeSet<NodeId> = state.nodes().map(|n| n.id).collect();
+        let only_voter =
+            has_one_voter(&state).then(|| active_node(&context, &state).unwrap_or(context.me));
+        if let Some(Step::Promote(_)) = next_step(&desired, only_voter, &status) {
+            let fit = fit_learners(&context, &status, only_voter, &mut up_since).await;
+            status.peers.retain(|id, _| fit.contains(id));
+        } else {
+            up_since.clear();
+        }
+        let step =
+            moved_member(&state, &status).or_else(|| next_step(&desired, only_voter, &status));
+        let Some(step) = step else { continue };
+        if step.changes_voters(&status)
+            && !(is_settled(&context, &voters, &status).await
+                && active_nodes_follow(&context, &state).await)
+        {
+            continue;
+        }
+        let result = match step {
+            Step::AddLearner(id) => match state.node(id) {
+                Some(node) => context.store.add_learner(id, node.raft_addr).await,
+                None => Ok(()),
+            },
+            Step::SetAddress(id, addr) => context.store.set_address(id, addr).await,
+            Step::Promote(id) => context.store.promote(id).await,
+            Step::Remove(id) => context.store.remove(id).await,
+            Step::Demote(id) => context.store.demote(id).await,
+            Step::TransferLeadership(id) => context
+                .store
+                .transfer_leader(id)
+                .await
+                .map_err(|e| MemberError::Refused(e.to_string())),
+        };
+        match result {
+            Ok(()) => info!(?step, "membership changed"),
+            Err(error) => debug!(?step, %error, "membership change failed; retrying"),
+        }
+    }
+}
+
+/// Returns whether this node is a leader that may act. One that has not caught up would remove the nodes that have joined
+/// since its state, itself included. One that has removed itself keeps its role for a moment.
+fn may_change_members(status: &RaftStatus) -> bool {
+    status.is_caught_up_leader() && status.membership.addresses.contains_key(&status.node)
+}
+
+/// Returns the learners whose vote would not cost the quorum. One that has died still looks caught up for a while, and one
+/// that has just started promises no lease yet. `up_since` has the time since which each responds.
+async fn fit_learners(
+    context: &NodeContext,
+    status: &RaftStatus,
+    active: Option<NodeId>,
+    up_since: &mut BTreeMap<NodeId, Tick>,
+) -> BTreeSet<NodeId> {
+    let learners = status.membership.learners.iter().copied().collect();
+    let mut up = ownership::statuses(context, learners, STATUS_TIMEOUT).await;
+    up.retain(|_, status| status.store_failure.is_none());
+    let (now, profile) = (clock::now(), context.config.profile);
+    *up_since = up.keys().map(|id| (*id, up_since.get(id).copied().unwrap_or(now))).collect();
+    // Only a second voter is needed for every renewal.
+    let is_second = status.membership.voters.iter().any(|set| set.len() == 1);
+    up.retain(|id, status| {
+        let is_alike = status.profile == Some(profile.to_string());
+        let timing = if is_alike { profile.lease_timing() } else { Timing::WAN };
+        !is_second || active == Some(*id) || now >= up_since[id] + timing.quarantine()
+    });
+    up.into_keys().collect()
+}
+
+/// Returns whether the cluster is a pair, in which only one member votes. An older release would promote the other.
+#[must_use]
+pub fn has_one_voter(state: &State) -> bool {
+    state.nodes().count() == 2 && state.level() >= LEVEL_PORT_RANKING
+}
+
+/// Returns whether this node is in a pair whose other node has all groups. It has no vote then, or is about to lose it.
+#[must_use]
+pub fn is_standby_of_pair(context: &NodeContext) -> bool {
+    let state = context.store.state();
+    let owners: BTreeSet<NodeId> = state.groups().filter_map(|group| group.owner).collect();
+    has_one_voter(&state)
+        && !owners.is_empty()
+        && !owners.contains(&context.me)
+        && context.store.has_leader()
+}
+
+/// Returns the node that renews the leases of all groups.
+fn active_node(context: &NodeContext, state: &State) -> Option<NodeId> {
+    let lease = context.lease.status();
+    let lease = lease.borrow();
+    let served = state.groups().filter(|group| group.owner.is_some());
+    let owners: BTreeSet<_> =
+        served.map(|g| g.owner.filter(|_| lease.has_promised(g.id, g.epoch))).collect();
+    owners.first().copied().flatten().filter(|_| owners.len() == 1)
+}
+
+/// Returns whether the promises from before the last change of voters have expired.
+async fn is_settled(context: &NodeContext, voters: &VoterWatch, status: &RaftStatus) -> bool {
+    let has_passed = |timing: Timing| voters.is_older_than(clock::now(), timing.quarantine());
+    let are_profiles_equal = async {
+        let nodes: Vec<NodeId> = status.membership.addresses.keys().copied().collect();
+        let (count, own) = (nodes.len(), Some(context.config.profile.to_string()));
+        let statuses = ownership::statuses(context, nodes, POLL_INTERVAL).await;
+        statuses.values().filter(|status| status.profile == own).count() == count
+    };
+    has_passed(Timing::WAN)
+        || (has_passed(context.config.profile.lease_timing()) && are_profiles_equal.await)
+}
+
+/// Returns whether every node that renews a lease can learn of new voters. One that does not would have to stop forwarding.
+async fn active_nodes_follow(context: &NodeContext, state: &State) -> bool {
+    let lease = context.lease.status().borrow().clone();
+    let renewed = state.groups().filter(|group| lease.has_promised(group.id, group.epoch));
+    let owners: BTreeSet<NodeId> = renewed.filter_map(|group| group.owner).collect();
+    let up = ownership::statuses(context, owners.iter().copied().collect(), STATUS_TIMEOUT).await;
+    owners.iter().all(|id| up.get(id).is_some_and(|status| status.store_failure.is_none()))
+}
+
+/// Returns the change for a member whose address on record is not the one that Raft uses.
+fn moved_member(state: &State, status: &RaftStatus) -> Option<Step> {
+    let Membership { addresses, voters, .. } = &status.membership;
+    let is_moved = |node: &&Node| {
+        addresses.get(&node.id).is_some_and(|used| *used != node.raft_addr.to_string())
+    };
+    let can_change = voters.len() == 1 && state.level() >= LEVEL_RENUMBERING;
+    state
+        .nodes()
+        .filter(|_| can_change)
+        .find(is_moved)
+        .map(|node| Step::SetAddress(node.id, node.raft_addr))
+}
+
+/// Returns the next change. `only_voter` is the node that should vote in a pair.
+fn next_step(
+    desired: &BTreeSet<NodeId>,
+    only_voter: Option<NodeId>,
+    status: &RaftStatus,
+) -> Option<Step> {
+    // Do nothing during joint consensus. An empty node list means that the state is not loaded yet.
+    if desired.is_empty() || status.membership.voters.len() != 1 {
+        return None;
+    }
+    let voters = &status.membership.voters[0];
+    let learners = &status.membership.learners;
+    let matched = |id: &NodeId| status.peers.get(id).copied().flatten().unwrap_or(0);
+    let caught_up =
+        |id: &&NodeId| matched(id) > 0 && status.last_log.saturating_sub(matched(id)) <= LAG_MAX;
+    let ready: Vec<NodeId> =
+        learners.iter().filter(|id| desired.contains(id)).filter(caught_up).copied().collect();
+    let staying = voters.intersection(desired).count();
+    let is_wanted = |id: &&NodeId| match only_voter {
+        Some(only) => only == **id || staying == 0,
+        // A second vote helps only together with a third.
+        None => staying != 1 || voters.len() > 1 || ready.len() > 1 || desired.len() < 3,
+    };
+    if let Some(id) = ready.iter().find(is_wanted) {
+        return Some(Step::Promote(*id));
+    }
+    // Remove before adding, because the new node may reuse the address of the one it replaces.
+    if let Some(id) = voters.iter().chain(learners).find(|id| !desired.contains(id)) {
+        return Some(Step::Remove(*id));
+    }
+    let absent = desired.iter().find(|id| !voters.contains(id) && !learners.contains(id));
+    let surplus = || match only_voter.filter(|only| voters.len() > 1 && voters.contains(only))? {
+        only if only == status.node => {
+            voters.iter().find(|id| **id != only).map(|id| Step::Demote(*id))
+        }
+        only => Some(Step::TransferLeadership(only)),
+    };
+    absent.map(|id| Step::AddLearner(*id)).or_else(surplus)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use raft_store::Role;
+
+    fn set(ids: &[u64]) -> BTreeSet<NodeId> {
+        ids.iter().copied().map(NodeId).collect()
+    }
+
+    #[test]
+    fn only_a_leader_that_has_caught_up_and_is_a_member_changes_members() {
+        // role, node, applied index, expected result
+        let rows = [
+            (Role::Leader, 1, 900, true),
+            (Role::Leader, 1, 899, false),
+            (Role::Leader, 2, 900, false),
+            (Role::Follower, 1, 900, false),
+        ];
+        for (role, node, applied, want) in rows {
+            let addresses = [(NodeId(1), "192.0.2.1:7400".to_owned())].into();
+            let status = RaftStatus {
+                role,
+                node: NodeId(node),
+                applied,
+                last_log: 1_000,
+                last_log_at_election: 900,
+                membership: Membership { addresses, ..Membership::default() },
+                ..RaftStatus::default()
+            };
+            assert_eq!(may_change_members(&status), want, "{role:?} {node} {applied}");
+        }
+    }
+
+    #[test]
+    fn members_follow_the_list_of_nodes_one_step_at_a_time() {
+        // desired nodes, voters, learners, their matched index, expected step
+        type Row<'a> = (&'a [u64], &'a [&'a [u64]], &'a [u64], u64, Option<Step>);
+        let rows: &[Row<'_>] = &[
+            (&[], &[&[1]], &[], 0, None),
+            (&[1], &[&[1]], &[], 0, None),
+            (&[1, 2], &[&[1]], &[], 0, Some(Step::AddLearner(NodeId(2)))),
+            (&[1, 2], &[&[1]], &[2], 0, None),
+            (&[1, 2], &[&[1]], &[2], 1, None),
+            (&[1, 2], &[&[1]], &[2], 950, Some(Step::Promote(NodeId(2)))),
+            (&[1, 2], &[&[1], &[1, 2]], &[], 950, None),
+            (&[1], &[&[1, 2]], &[], 950, Some(Step::Remove(NodeId(2)))),
+            (&[1, 3], &[&[1, 2]], &[], 950, Some(Step::Remove(NodeId(2)))),
+            (&[1, 3], &[&[1]], &[2], 950, Some(Step::Remove(NodeId(2)))),
+        ];
+        for (desired, voters, learners, matched, want) in rows {
+            let status = RaftStatus {
+                last_log: 1_000,
+                membership: Membership {
+                    voters: voters.iter().map(|v| set(v)).collect(),
+                    learners: set(learners),
+                    ..Membership::default()
+                },
+                peers: learners.iter().map(|l| (NodeId(*l), Some(*matched))).collect(),
+                ..RaftStatus::default()
+            };
+            assert_eq!(
+                next_step(&set(desired), None, &status),
+                *want,
+                "{desired:?} {voters:?} {learners:?} {matched}"
+            );
+        }
+    }
+
+    #[test]
+    fn of_two_members_only_the_active_one_votes_until_a_third_has_caught_up() {
+        // desired nodes, the active one of a pair, leader, voters, learners that have caught up, expected step
+        type Row<'a> = (&'a [u64], Option<u64>, u64, &'a [u64], &'a [u64], Option<Step>);
+        let rows: &[Row<'_>] = &[
+            (&[1, 2], Some(1), 1, &[1], &[2], None),
+            (&[1, 2], Some(2), 1, &[1], &[2], Some(Step::Promote(NodeId(2)))),
+            (&[1, 2], Some(2), 1, &[1, 2], &[], Some(Step::TransferLeadership(NodeId(2)))),
+            (&[1, 2], Some(2), 2, &[1, 2], &[], Some(Step::Demote(NodeId(1)))),
+            (&[1, 2], Some(1), 1, &[1, 2, 3], &[], Some(Step::Remove(NodeId(3)))),
+            (&[2, 3], Some(1), 1, &[1], &[2], Some(Step::Promote(NodeId(2)))),
+            (&[2], None, 1, &[1], &[2], Some(Step::Promote(NodeId(2)))),
+            (&[1, 2, 3], None, 1, &[1], &[2], Some(Step::AddLearner(NodeId(3)))),
+            (&[1, 2, 3], None, 1, &[1], &[2, 3], Some(Step::Promote(NodeId(2)))),
+            (&[1, 2, 3], None, 1, &[1, 2], &[3], Some(Step::Promote(NodeId(3)))),
+        ];
+        for (desired, active, leader, voters, learners, want) in rows {
+            let status = RaftStatus {
+                node: NodeId(*leader),
+                last_log: 1_000,
+                membership: Membership {
+                    voters: vec![set(voters)],
+                    learners: set(learners),
+                    ..Membership::default()
+                },
+                peers: learners.iter().map(|l| (NodeId(*l), Some(1_000))).collect(),
+                ..RaftStatus::default()
+            };
+            assert_eq!(
+                next_step(&set(desired), active.map(NodeId), &status),
+                *want,
+                "{desired:?} {active:?} {voters:?}"
+            );
+        }
+    }
+}

@@ -1,0 +1,150 @@
+//! Step-down: asks the leader to move a group that this node serves badly or only in part.
+//!
+//! The node keeps forwarding until another has taken over. A released group needs a Raft entry to be served again, so
+//! releasing it would turn a link flap without a quorum into a lasting outage. The exception is a node that cannot read
+//! the firewall rules.
+
+use crate::ownership::Manager;
+use context::eligibility::Fault;
+use context::{NodeContext, clock};
+use futures::future::join_all;
+use model::{Group, GroupId, MoveReason, NodeRole, Revision, Tick};
+use platform::Bug;
+use raft_store::State;
+use std::time::Duration;
+use tracing::{debug, warn};
+
+/// First delay between requests to move the groups. It doubles up to [`RETRY_MAX`], unless a group is not served at all.
+const RETRY_MIN: Duration = Duration::from_millis(100);
+const RETRY_MAX: Duration = Duration::from_secs(1);
+/// Wait after the loss of some of a group's ports. If their switch has failed, the other nodes lose them too.
+const PORT_LOSS_DELAY: Duration = Duration::from_millis(100);
+
+/// Runs until the store stops.
+pub async fn watch(context: NodeContext, manager: Manager) {
+    tokio::select! {
+        () = release_groups(&context) => {}
+        () = request_moves(&context, &manager) => {}
+    }
+}
+
+/// Closes the fences while this node would forward traffic that the firewall rules block.
+async fn release_groups(context: &NodeContext) {
+    let mut faults = context.eligibility.subscribe();
+    let mut lease = context.lease.status();
+    let fault =
+        if Bug::ReleaseOnCarrierLoss.is_planted() { Fault::Carrier } else { Fault::Firewall };
+    loop {
+        let why = faults.borrow_and_update().get(&fault).cloned();
+        let open = lease.borrow_and_update().open.clone();
+        for (group, why) in open.into_keys().filter_map(|group| Some((group, why.as_ref()?))) {
+            warn!(event = "TANDEM-GROUP-GIVEN-UP", %group, why, "releasing the group");
+            context.lease.release(group);
+        }
+        tokio::select! {
+            r = faults.changed() => if r.is_err() { return },
+            r = lease.changed() => if r.is_err() { return },
+        }
+    }
+}
+
+/// A reason to move a group.
+struct Shortfall {
+    why: String,
+    /// Whether this node serves none of its subscribers.
+    is_total: bool,
+    /// When to request the move.
+    due: Tick,
+    /// Whether a site may run like this for good.
+    may_be_normal: bool,
+}
+
+fn shortfall(context: &NodeContext, state: &State, group: &Group) -> Option<Shortfall> {
+    let reach = context.reach(group);
+    let is_total = reach.working.is_empty() || context.eligibility.has(Fault::Carrier);
+    if let Some(why) = context.eligibility.refusal().or_else(|| reach.refusal()) {
+        return Some(Shortfall { why, is_total, due: Tick::ZERO, may_be_normal: false });
+    }
+    if let Some(why) = context.missing_votes() {
+        return Some(Shortfall { why, is_total: true, due: Tick::ZERO, may_be_normal: false });
+    }
+    if let Some(why) = reach.silence() {
+        return Some(Shortfall { why, is_total, due: Tick::ZERO, may_be_normal: false });
+    }
+    let links = context.eligibility.links();
+    let lost_at =
+        reach.down.values().filter_map(|name| Some(links.borrow().get(name)?.since)).min();
+    let due = lost_at.map_or(Tick::ZERO, |at| at + PORT_LOSS_DELAY);
+    let why = reach.shortfall(state, group);
+    let lacks_route =
+        why.is_none() && (reach.lacks_ipv4 || reach.lacks_ipv6 || reach.has_router == Some(false));
+    let why =
+        why.or_else(|| lacks_route.then(|| "a default route or its router is missing".to_owned()))?;
+    Some(Shortfall { why, is_total, due, may_be_normal: lacks_route })
+}
+
+/// Returns whether another node says that it serves more. Asking the leader instead would make other moves wait.
+async fn has_better_node(context: &NodeContext, group: GroupId) -> bool {
+    let state = context.store.state();
+    let Some(own) = state.group(group).map(|group| context.reach(group)) else { return false };
+    let others = state.nodes().filter(|node| node.role == NodeRole::Data && node.id != context.me);
+    let verdicts =
+        join_all(others.map(|node| context.query_candidate(node.id, group, Revision(0)))).await;
+    let mut reaches = verdicts.into_iter().filter_map(|verdict| verdict.ok()?.reach);
+    reaches.any(|reach| reach.serves_more(&own, &state, group))
+}
+
+/// Returns the groups that this node owns and should hand over.
+fn shortfalls(context: &NodeContext) -> Vec<(GroupId, Shortfall)> {
+    let (state, lease) = (context.store.state(), context.lease.status().borrow().clone());
+    // Not only the open fences: after a change of members, a node with a failed store still collects promises, which
+    // prevent a takeover, although they no longer open its fence.
+    let is_held = |group: &&Group| {
+        let is_promised = lease.promises.get(&group.id).is_some_and(|(to, _)| *to == context.me);
+        group.owner == Some(context.me) && (is_promised || lease.open.contains_key(&group.id))
+    };
+    let held = state.groups().filter(is_held);
+    held.filter_map(|group| Some((group.id, shortfall(context, &state, group)?))).collect()
+}
+
+/// Returns whether this node renews a lease that does not open its fence, which becomes a shortfall if it lasts.
+fn is_fenced(context: &NodeContext) -> bool {
+    let lease = context.lease.status();
+    let lease = lease.borrow();
+    lease
+        .promises
+        .iter()
+        .any(|(group, (to, _))| *to == context.me && !lease.open.contains_key(group))
+}
+
+async fn request_moves(context: &NodeContext, manager: &Manager) {
+    let (mut faults, mut links) = (context.eligibility.subscribe(), context.eligibility.links());
+    let (mut lease, mut findings) = (context.lease.status(), context.eligibility.findings());
+    let mut delay = RETRY_MIN;
+    loop {
+        let (all, now) = (shortfalls(context), clock::now());
+        let requests = all.iter().filter(|(_, one)| one.due <= now).map(|(group, one)| async move {
+            if one.may_be_normal && !has_better_node(context, *group).await {
+                return;
+            }
+            match manager.move_away(*group, MoveReason::BetterFound).await {
+                Ok(moved) => {
+                    warn!(event = "TANDEM-GROUP-GIVEN-UP", %group, why = one.why, to = %moved.to, "handed the group over");
+                }
+                Err(error) => debug!(%group, %error, "no better owner"),
+            }
+        });
+        join_all(requests).await;
+        let is_urgent = all.iter().any(|(_, one)| one.is_total) || is_fenced(context);
+        let retry_at = clock::now() + if is_urgent { RETRY_MIN } else { delay };
+        let wake =
+            all.iter().map(|(_, one)| one.due).filter(|due| *due > now).fold(retry_at, Tick::min);
+        delay = tokio::select! {
+            Ok(()) = faults.changed() => RETRY_MIN,
+            Ok(()) = links.changed() => RETRY_MIN,
+            Ok(()) = findings.changed() => RETRY_MIN,
+            r = lease.changed() => if r.is_ok() { delay } else { return },
+            () = clock::until(Some(wake)) => RETRY_MAX.min(delay * 2),
+        };
+    }
+}

@@ -1,0 +1,342 @@
+//! Service manager: starts, reloads, restarts and stops one daemon to match the configuration.
+
+use super::backoff::Backoff;
+use super::daemon::{ConfigSource, Daemon, Dirs, Plan};
+use super::error::ServiceError;
+use super::frr::{LinkLoss, OSPF};
+use super::log::Log;
+use super::runner::Runner;
+use super::site::Site;
+use super::snmpd::{Agent, SNMP};
+use super::{chrony::TIME, files, has_same_settings, unbound::DNS};
+use config::Configuration;
+use context::settings::{Running, replaced, running, version};
+use context::{NodeContext, clock};
+use dataplane::LinkEvents;
+use model::Tick;
+use raft_store::State;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{Notify, watch};
+use tracing::{error, info, warn};
+
+/// How often the daemon and its package are checked.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// Startup grace period: a daemon with bad settings or a busy port exits within it.
+const STARTUP_GRACE: Duration = Duration::from_millis(500);
+
+/// The status of a managed service.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct ServiceStatus {
+    /// Whether the configuration enables it.
+    pub(super) enabled: bool,
+    pub(super) running: bool,
+    /// Number of unexpected exits.
+    pub(super) crashes: u64,
+    /// Why it is not running as configured.
+    pub(super) problem: Option<String>,
+}
+
+/// A cached plan and its inputs.
+struct CachedPlan {
+    config: Arc<Running>,
+    site: Site,
+    plan: Option<Arc<Plan>>,
+}
+
+/// The manager of one daemon.
+pub(super) struct ServiceManager {
+    daemon: &'static Daemon,
+    dirs: Dirs,
+    log: Log,
+    runner: Runner,
+    /// The plan that the daemon is running with.
+    plan: Option<Arc<Plan>>,
+    cached: Option<CachedPlan>,
+    /// Only the manager of ospfd updates it.
+    link_loss: LinkLoss,
+    backoff: Backoff,
+    /// Earliest time of the next start.
+    not_before: Tick,
+    /// Restart even if nothing changed.
+    force_restart: bool,
+    /// This process has ensured that the daemon is stopped.
+    is_stopped: bool,
+    status: watch::Sender<ServiceStatus>,
+    /// Notified when an operator requests a restart.
+    restart_requested: Arc<Notify>,
+}
+
+impl ServiceManager {
+    pub(super) fn new(
+        daemon: &'static Daemon,
+        dirs: Dirs,
+        log: Log,
+        status: watch::Sender<ServiceStatus>,
+        restart_requested: Arc<Notify>,
+    ) -> Self {
+        Self {
+            daemon,
+            runner: Runner::new(daemon, dirs.clone(), log.clone()),
+            dirs,
+            log,
+            plan: None,
+            cached: None,
+            link_loss: LinkLoss::default(),
+            backoff: Backoff::default(),
+            not_before: Tick::ZERO,
+            force_restart: false,
+            is_stopped: false,
+            status,
+            restart_requested,
+        }
+    }
+
+    /// Runs until the store stops. Daemons under systemd outlive this process and keep serving.
+    pub(super) async fn run(mut self, context: NodeContext) {
+        let (store, mut lease) = (&context.store, context.lease.status());
+        let core = context.config.core();
+        let has_metrics = self.daemon.is_routing() && core.is_routed();
+        let mut links = None;
+        loop {
+            let state = store.state();
+            let current = version(&state);
+            let desired_plan = self.desired_plan(&state, &context);
+            drop(state);
+            let enabled = desired_plan.is_some();
+            let follows_links = has_metrics && enabled && self.daemon.name == OSPF.name;
+            // Events would pile up in a socket that nobody reads.
+            links = follows_links.then(|| links.or_else(|| LinkEvents::open().ok())).flatten();
+            let result = match desired_plan {
+                Some(plan) => self.ensure_running(plan, &context).await,
+                None => self.ensure_stopped().await,
+            };
+            self.publish(enabled, result.err().map(|error| error.to_string()));
+            let next_check = clock::now() + CHECK_INTERVAL;
+            let next = if self.not_before > clock::now() {
+                self.not_before.min(next_check)
+            } else {
+                next_check
+            };
+            tokio::select! {
+                committed = replaced(store, current) => {
+                    if committed.is_err() {
+                        return;
+                    }
+                    // The new configuration may have fixed the failure.
+                    self.not_before = Tick::ZERO;
+                }
+                Ok(()) = lease.changed(), if has_metrics && enabled => {}
+                () = self.link_loss.changed(core, &mut links), if follows_links => {}
+                () = self.runner.ended() => {}
+                () = self.restart_requested.notified() => (self.force_restart, self.not_before) = (true, Tick::ZERO),
+                () = clock::until(Some(next)) => {}
+            }
+        }
+    }
+
+    /// Returns the daemon's plan. It is regenerated only when its inputs change, because blocklists can be large.
+    fn desired_plan(&mut self, state: &State, context: &NodeContext) -> Option<Arc<Plan>> {
+        let config = running(state);
+        let site = if !self.daemon.is_routing() {
+            let mut site = Site::with_data(state, context, &config.config);
+            let Configuration { dns, time, snmp, .. } = &config.config;
+            let is = |daemon: &Daemon| daemon.name == self.daemon.name;
+            if (is(&DNS) && dns.enabled) || (is(&TIME) && time.enabled && time.ntp_enabled) {
+                site.add_outside(state, self.cached.as_ref().map(|cached| &cached.site));
+            }
+            site.snmp = (is(&SNMP) && snmp.enabled).then(|| Agent::of(state, context));
+            site
+        } else if config.config.has_routing() {
+            let mut site = Site::for_routing(state, context);
+            self.link_loss.adjust(&mut site.announced);
+            site
+        } else {
+            return None;
+        };
+        let is_current = |cached: &CachedPlan| {
+            has_same_settings(&cached.config.config, &config.config) && cached.site == site
+        };
+        if let Some(cached) = self.cached.as_ref().filter(|cached| is_current(cached)) {
+            return cached.plan.clone();
+        }
+        let plan = (self.daemon.plan)(&config.config, &site, &self.dirs).map(Arc::new);
+        self.cached = Some(CachedPlan { config, site, plan: plan.clone() });
+        plan
+    }
+
+    /// Ensures that the daemon runs with `plan`.
+    async fn ensure_running(
+        &mut self,
+        plan: Arc<Plan>,
+        context: &NodeContext,
+    ) -> Result<(), ServiceError> {
+        self.is_stopped = false;
+        if !self.daemon.is_installed() {
+            return Err(self.daemon.missing());
+        }
+        let is_running = self.runner.is_running().await;
+        if self.plan.is_some() && !is_running {
+            self.on_exit().await;
+        }
+        if is_running && self.plan.as_ref() == Some(&plan) && !self.force_restart {
+            return Ok(());
+        }
+        if clock::now() < self.not_before {
+            return self.last_failure();
+        }
+        let loads_by_reload = self.daemon.config_source == ConfigSource::Reload;
+        let files_changed = self
+            .write_files(&plan)
+            .map_err(|error| ServiceError::WriteFiles { dir: self.dirs.files.clone(), error })?;
+        if is_running && !self.force_restart && self.run_commands(&plan).await {
+            self.plan = Some(plan);
+            return Ok(());
+        }
+        if self.daemon.is_routing() {
+            let settings = running(&context.store.state());
+            super::frr::wait_for_dependencies(self.daemon, &settings.config, &context.config.name)
+                .await;
+        }
+        let can_reload =
+            self.plan.as_ref().is_some_and(|old| old.restart_settings == plan.restart_settings);
+        if is_running
+            && files_changed
+            && can_reload
+            && !loads_by_reload
+            && !self.force_restart
+            && (plan.watched.is_some() || self.runner.reload().await.is_ok())
+        {
+            self.plan = Some(plan);
+            return Ok(());
+        }
+        // A daemon started by an earlier process keeps running if its files are unchanged.
+        if !is_running || (files_changed && !loads_by_reload) || self.force_restart {
+            self.force_restart = false;
+            self.status.send_modify(|status| status.running = false);
+            wait_for_address(plan.address).await;
+            let started = self.runner.start(&plan.options).await;
+            if started.is_err() {
+                self.not_before = clock::now() + self.backoff.record(clock::now());
+            }
+            started?;
+            tokio::select! {
+                () = self.runner.ended() => {}
+                () = clock::until(Some(clock::now() + STARTUP_GRACE)) => {}
+            }
+            if !self.runner.is_running().await {
+                self.on_exit().await;
+                return self.last_failure();
+            }
+        }
+        if loads_by_reload && self.daemon.reload.is_some() {
+            // If the reload fails, the next check repeats it.
+            self.plan = None;
+            self.runner.reload().await?;
+        }
+        self.plan = Some(plan);
+        Ok(())
+    }
+
+    /// Returns whether any file has changed.
+    fn write_files(&self, plan: &Plan) -> std::io::Result<bool> {
+        let dir = &self.dirs.files;
+        if plan.is_private {
+            files::create_private_dir(dir)?;
+        }
+        let is_secret = plan.is_secret || self.daemon.config_source == ConfigSource::Reload;
+        let secret = is_secret.then_some(self.daemon.main_file);
+        let is_changed = files::replace(dir, &plan.all_files(), secret)?;
+        plan.watched.map_or(Ok(()), |name| files::relink(dir, name))?;
+        Ok(is_changed)
+    }
+
+    /// Applies a plan that differs from the current one only in its commands. Returns false if it needs a reload.
+    async fn run_commands(&self, plan: &Plan) -> bool {
+        let is_enough = self.plan.as_ref().is_some_and(|old| old.checked == plan.checked)
+            && !plan.commands.is_empty();
+        is_enough
+            && super::frr::configure(&self.dirs.state, self.daemon.program(), &plan.commands)
+                .await
+                .is_ok()
+    }
+
+    /// Returns the last failure, which stays reported until the daemon runs.
+    fn last_failure(&self) -> Result<(), ServiceError> {
+        self.status.borrow().problem.clone().map(ServiceError::AwaitingRestart).map_or(Ok(()), Err)
+    }
+
+    async fn ensure_stopped(&mut self) -> Result<(), ServiceError> {
+        (self.force_restart, self.not_before) = (false, Tick::ZERO);
+        if self.is_stopped {
+            return Ok(());
+        }
+        files::withdraw(&self.dirs.files).map_err(ServiceError::RemoveFiles)?;
+        // An earlier process may have started the daemon.
+        if self.plan.take().is_some() || self.runner.is_running().await {
+            self.runner.stop().await?;
+        }
+        files::remove(&self.dirs.files).map_err(ServiceError::RemoveFiles)?;
+        self.is_stopped = true;
+        Ok(())
+    }
+
+    /// Records an unexpected exit and schedules the restart.
+    async fn on_exit(&mut self) {
+        self.plan = None;
+        let pause = self.backoff.record(clock::now());
+        self.not_before = clock::now() + pause;
+        // systemd's own lines name the unit, and snmpd's last one its exit code, but never the cause.
+        let last = self
+            .log
+            .lines(1, |line| !line.contains(self.daemon.unit) && !line.contains("Server Exiting"))
+            .await
+            .unwrap_or_default()
+            .pop();
+        let why = last.unwrap_or_else(|| "no log output".to_owned());
+        warn!(
+            event = "TANDEM-COMPANION-DIED",
+            service = self.daemon.name,
+            program = self.daemon.program(),
+            why,
+            again_in_s = pause.as_secs(),
+            "managed service exited unexpectedly; restarting"
+        );
+        self.status.send_modify(|status| {
+            status.crashes += 1;
+            status.problem = Some(format!("it exited unexpectedly: {why}"));
+        });
+    }
+
+    /// Publishes the status and logs changes.
+    fn publish(&self, enabled: bool, problem: Option<String>) {
+        let (service, program) = (self.daemon.name, self.daemon.program());
+        let before = self.status.borrow().clone();
+        let running = enabled && problem.is_none() && self.plan.is_some();
+        if let Some(why) = problem.as_ref().filter(|_| before.problem != problem) {
+            error!(
+                event = "TANDEM-COMPANION-FAILED",
+                service, program, why, "managed service failed; retrying"
+            );
+        }
+        if running && !before.running {
+            info!(event = "TANDEM-COMPANION-RUNS", service, program, "managed service is running");
+        }
+        self.status.send_replace(ServiceStatus {
+            enabled,
+            running,
+            problem,
+            crashes: before.crashes,
+        });
+    }
+}
+
+/// Gives the data plane some time to add an address.
+async fn wait_for_address(address: Option<std::net::Ipv4Addr>) {
+    let Some(address) = address else { return };
+    let deadline = clock::now() + CHECK_INTERVAL;
+    let exists = || dataplane::host::addresses().iter().any(|(_, net)| net.addr() == address);
+    while !exists() && clock::now() < deadline {
+        clock::until(Some(clock::now() + Duration::from_millis(50))).await;
+    }
+}

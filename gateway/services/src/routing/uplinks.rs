@@ -1,0 +1,466 @@
+//! Multi-WAN uplinks. Every data node probes the gateways and programs its own kernel, so a standby's routes are ready
+//! before a failover.
+//!
+//! Each gateway, group and instance has a routing table, which holds a default route while one of its gateways is up.
+//! Policy rules do not change when a gateway fails, because a lookup in an empty table falls through to the next rule.
+//! NAT addresses do not depend on the uplink, so connections survive.
+
+mod flows;
+mod health;
+mod probe;
+mod rules;
+mod selection;
+
+pub use flows::FlowError;
+
+use crate::routing::interfaces::next_deletion;
+use config::{Configuration, DEFAULT_INSTANCE, Sticky, UplinkGatewayConfig, UplinksConfig};
+use context::settings::{cluster_access, replaced, running, version};
+use context::{NodeContext, clock};
+use dataplane::Monitor;
+use dataplane::uplinks::{Defaults, FIRST_TABLE, Hop, Rule, UplinkRoutes, share_by_source};
+use futures::StreamExt as _;
+use futures::stream::FuturesOrdered;
+use health::{Health, Outcome};
+use ipnet::IpNet;
+use model::{StaticRoute, Tick};
+use probe::Probe;
+use raft_store::State;
+use selection::{Candidate, select};
+use status::uplinks::{GatewayHealth, GatewayHistory, GatewayState, NodeUplinks, SlaWindow};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::sync::Notify;
+use tokio::task::JoinSet;
+use tracing::{error, info, warn};
+
+/// How often the kernel is reconciled. It drops routes when their interface goes down.
+const RECONCILE_INTERVAL: Duration = Duration::from_secs(3);
+
+/// An enabled gateway and its health.
+#[derive(Debug)]
+struct MonitoredGateway {
+    probe: Probe,
+    health: Health,
+    /// Why probing is suspended: the probe would leave by another route.
+    unreachable: Option<String>,
+}
+
+/// Gateway health and selection on one node.
+#[derive(Debug, Default)]
+struct UplinkState {
+    gateways: BTreeMap<String, MonitoredGateway>,
+    /// The selected gateways and weights of each gateway, group and instance. Empty if none is usable.
+    active: BTreeMap<String, Vec<(String, u32)>>,
+    /// The routing table of each gateway and group. A gateway's probes use the next table number.
+    tables: BTreeMap<String, u32>,
+    problem: Option<String>,
+}
+
+/// The uplinks of one node.
+#[derive(Clone, Debug, Default)]
+pub struct Uplinks {
+    inner: Arc<Mutex<UplinkState>>,
+    /// Notified when a probe changes the selection.
+    changed: Arc<Notify>,
+}
+
+/// Returns the names of the access interfaces.
+fn access(context: &NodeContext) -> Vec<String> {
+    let ports = context.config.dataplane.iter().flat_map(|plane| &plane.access);
+    Vec::from_iter(ports.map(|port| port.interface.clone()).collect::<BTreeSet<_>>())
+}
+
+/// Returns the networks exempt from policy routing: subscribers, core, members, tunnels and static routes.
+fn exempt_networks(config: &Configuration, state: &State) -> BTreeSet<IpNet> {
+    let mut exempt: BTreeSet<_> =
+        config.used_networks(state.pools()).into_iter().map(|used| used.network).collect();
+    let core =
+        |group: &model::Group| IpNet::new(group.core_address.into(), group.core_prefix_len).ok();
+    exempt.extend(state.groups().filter_map(core).map(|net| net.trunc()));
+    exempt.extend(cluster_access(state).addresses.into_iter().map(IpNet::from));
+    for (_, tunnel) in config.vpn.enabled() {
+        exempt.extend(
+            tunnel.interface_address().map(|net| net.trunc()).into_iter().chain(tunnel.routes()),
+        );
+    }
+    let endpoint = crate::vpn::wireguard::endpoint(&config.vpn, state);
+    exempt.extend(endpoint.into_iter().flat_map(|endpoint| endpoint.protected).map(IpNet::V4));
+    exempt.extend(
+        config
+            .proxy
+            .served_address()
+            .into_iter()
+            .chain(config.l2tp.address)
+            .map(|address| IpNet::V4(address.into())),
+    );
+    let routes =
+        config.static_routes().into_iter().filter(|route| route.table == StaticRoute::MAIN);
+    exempt.extend(routes.map(|route| route.destination));
+    exempt.retain(|net| net.prefix_len() > 0);
+    exempt
+}
+
+/// Returns the Linux name of a gateway's interface on this node.
+///
+/// # Errors
+/// Private subscriber addresses would leave through it without NAT.
+pub fn interface_of(
+    gateway: &UplinkGatewayConfig,
+    context: &NodeContext,
+    state: &State,
+) -> Result<String, String> {
+    let (core, name) = (context.config.core(), &gateway.interface);
+    let names = Vec::from_iter(core.interfaces());
+    let needs_nat = gateway.address().is_some_and(|a| a.is_ipv4())
+        && state.pools().any(|pool| pool.nat.is_some());
+    match names[..] {
+        _ if core.has(name) => Ok(name.clone()),
+        [first, ..] if name == UplinkGatewayConfig::CORE => Ok(first.to_owned()),
+        [_, ..] if needs_nat => Err(format!(
+            "NAT applies only on core interfaces: connect the gateway to the network of {}, or add {name} to `routed_core` in bngd.toml",
+            names.join(" or ")
+        )),
+        _ => Ok(name.clone()),
+    }
+}
+
+impl UplinkState {
+    /// Applies the configuration. A gateway keeps its table, and keeps its health while its address is unchanged.
+    fn configure(&mut self, config: &UplinksConfig, context: &NodeContext, state: &State) {
+        let ids: BTreeSet<_> = config.gateways.keys().chain(config.groups.keys()).collect();
+        // Do not reuse the table of a just-removed gateway, because a rule may still refer to it.
+        let in_use: BTreeSet<_> = self.tables.values().copied().collect();
+        let mut free = (FIRST_TABLE..).step_by(2).filter(|table| !in_use.contains(table));
+        self.tables.retain(|id, _| ids.contains(id));
+        for id in ids {
+            self.tables.entry(id.clone()).or_insert_with(|| free.next().unwrap_or_default());
+        }
+        let mut before = std::mem::take(&mut self.gateways);
+        for (id, gateway) in config.gateways.iter().filter(|(_, gateway)| gateway.enabled) {
+            let Some(next_hop) = gateway.address() else { continue };
+            let old = before.remove(id).filter(|old| old.probe.next_hop == next_hop);
+            let (health, unreachable) = old.map_or_else(
+                || (Health::new(clock::now()), None),
+                |old| (old.health, old.unreachable),
+            );
+            let (interface, unreachable) = match interface_of(gateway, context, state) {
+                Ok(interface) => (interface, unreachable),
+                Err(why) => (String::new(), Some(why)),
+            };
+            let probe =
+                Probe { config: gateway.clone(), next_hop, interface, mark: self.tables[id] + 1 };
+            self.gateways.insert(id.clone(), MonitoredGateway { probe, health, unreachable });
+        }
+    }
+
+    /// Selects gateways by their health. Returns whether the selection changed.
+    fn select(&mut self, config: &UplinksConfig, now: Tick) -> bool {
+        let is_usable = |(_, entry): &(&String, &MonitoredGateway)| {
+            entry.health.state != GatewayState::Down && entry.unreachable.is_none()
+        };
+        let usable: BTreeMap<_, _> = self.gateways.iter().filter(is_usable).collect();
+        let mut active = BTreeMap::<String, Vec<_>>::new();
+        for (id, MonitoredGateway { probe, .. }) in &usable {
+            for target in [*id, &probe.config.instance_id]
+                .into_iter()
+                .filter(|target| *target != DEFAULT_INSTANCE)
+            {
+                active
+                    .entry(target.clone())
+                    .or_default()
+                    .push(((*id).clone(), probe.config.weight));
+            }
+        }
+        for ((name, group), is_v6) in
+            config.groups.iter().flat_map(|group| [(group, false), (group, true)])
+        {
+            let before = self.active.get(name).map_or(&[][..], Vec::as_slice);
+            let candidates = group.members.iter().filter_map(|(id, member)| {
+                let MonitoredGateway { probe, health, .. } =
+                    usable.get(id).filter(|entry| entry.probe.next_hop.is_ipv6() == is_v6)?;
+                Some(Candidate {
+                    id,
+                    tier: member.tier,
+                    weight: member.weight * probe.config.weight,
+                    state: health.state,
+                    good_for: now.since(health.since),
+                    is_active: before.iter().any(|(active, _)| active == id),
+                })
+            });
+            let selected = select(group, candidates.collect())
+                .into_iter()
+                .map(|(id, share)| (id.to_owned(), share));
+            active.entry(name.clone()).or_default().extend(selected);
+        }
+        std::mem::replace(&mut self.active, active) != self.active
+    }
+
+    fn table(&self, config: &UplinksConfig, target: &str) -> u32 {
+        let instance = config.instances.get(target).map(|instance| instance.fib_number);
+        instance.or_else(|| self.tables.get(target).copied()).unwrap_or(StaticRoute::MAIN)
+    }
+
+    fn defaults(&self, config: &UplinksConfig) -> Defaults {
+        let mut defaults = Defaults::new();
+        let mut add = |table: u32, probe: &Probe, weight: u32| {
+            let hop = Hop { address: probe.next_hop, interface: probe.interface.clone(), weight };
+            defaults.entry((table, hop.address.is_ipv6())).or_default().push(hop);
+        };
+        for MonitoredGateway { probe, .. } in
+            self.gateways.values().filter(|entry| !entry.probe.interface.is_empty())
+        {
+            add(probe.mark, probe, 1);
+        }
+        for (target, gateways) in &self.active {
+            gateways.iter().for_each(|(id, share)| {
+                add(self.table(config, target), &self.gateways[id].probe, *share)
+            });
+        }
+        defaults
+    }
+
+    fn rules(&self, config: &UplinksConfig, policy_rules: Vec<rules::PolicyRule>) -> Vec<Rule> {
+        let probes = self.gateways.values().map(|MonitoredGateway { probe, .. }| Rule {
+            is_v6: probe.next_hop.is_ipv6(),
+            interface: Some("lo".to_owned()),
+            mark: Some(probe.mark),
+            table: Some(probe.mark),
+            ..Rule::default()
+        });
+        let resolve = |policy_rule: rules::PolicyRule| Rule {
+            table: policy_rule.to.map(|to| self.table(config, &to.target)),
+            ..policy_rule.rule
+        };
+        probes.chain(policy_rules.into_iter().map(resolve)).collect()
+    }
+
+    fn ipv4_gateways(&self) -> BTreeMap<String, Vec<String>> {
+        let is_v4 = |id: &&String| {
+            self.gateways.get(*id).is_some_and(|entry| entry.probe.next_hop.is_ipv4())
+        };
+        let of = |all: &Vec<(String, u32)>| {
+            Vec::from_iter(all.iter().map(|(id, _)| id).filter(is_v4).cloned())
+        };
+        self.active
+            .iter()
+            .map(|(target, all)| (target.clone(), of(all)))
+            .filter(|(_, all)| !all.is_empty())
+            .collect()
+    }
+}
+
+impl Uplinks {
+    fn lock(&self) -> MutexGuard<'_, UplinkState> {
+        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the uplink status of this node.
+    #[must_use]
+    pub fn status(&self, context: &NodeContext) -> NodeUplinks {
+        let (running, inner) = (running(&context.store.state()), self.lock());
+        let active = |id: &String| {
+            inner.active.get(id).into_iter().flatten().map(|(id, _)| id.clone()).collect()
+        };
+        NodeUplinks {
+            node: context.config.name.clone(),
+            gateways: inner
+                .gateways
+                .iter()
+                .map(|(id, entry)| (id.clone(), entry.health.to_info()))
+                .collect(),
+            groups: running
+                .config
+                .uplinks
+                .groups
+                .keys()
+                .map(|id| (id.clone(), active(id)))
+                .collect(),
+            problem: inner.problem.clone(),
+        }
+    }
+
+    /// Returns this node's probe history of a gateway.
+    #[must_use]
+    pub fn history(&self, context: &NodeContext, id: &str, window: SlaWindow) -> GatewayHistory {
+        let of = |MonitoredGateway { health, .. }: &MonitoredGateway| {
+            (health.events.clone().into(), health.samples(window, clock::wall()))
+        };
+        let (events, samples) = self.lock().gateways.get(id).map(of).unwrap_or_default();
+        GatewayHistory { node: context.config.name.clone(), events, samples }
+    }
+
+    /// Probes a gateway immediately.
+    pub async fn probe_now(&self, context: &NodeContext, id: &str) -> GatewayHealth {
+        if let Some(outcome) = self.probe(id).await {
+            self.record(context, id, outcome);
+        }
+        self.lock().gateways.get(id).map(|entry| entry.health.to_info()).unwrap_or_default()
+    }
+
+    async fn probe(&self, id: &str) -> Option<Outcome> {
+        let (probe, unreachable) = self
+            .lock()
+            .gateways
+            .get(id)
+            .map(|entry| (entry.probe.clone(), entry.unreachable.clone()))?;
+        Some(match unreachable {
+            Some(why) => Err(why),
+            None => probe.send().await,
+        })
+    }
+
+    fn record(&self, context: &NodeContext, id: &str, outcome: Outcome) {
+        let mut inner = self.lock();
+        let Some(MonitoredGateway { probe, health, .. }) = inner.gateways.get_mut(id) else {
+            return;
+        };
+        match health.record(&probe.config, outcome, clock::now(), clock::wall()) {
+            Some(event) if event.to == GatewayState::Down => {
+                warn!(
+                    event = "TANDEM-UPLINK-DOWN",
+                    gateway = id,
+                    why = event.reason,
+                    "uplink is down"
+                );
+            }
+            Some(event) if event.from == GatewayState::Down => {
+                info!(event = "TANDEM-UPLINK-UP", gateway = id, "uplink is up");
+            }
+            Some(_) | None => {}
+        }
+        if inner.select(&running(&context.store.state()).config.uplinks, clock::now()) {
+            self.changed.notify_one();
+        }
+    }
+
+    /// Probes a gateway at its interval, without waiting for earlier probes to complete.
+    async fn watch(self, context: NodeContext, id: String, interval: Duration) {
+        let (mut in_flight, mut due) = (FuturesOrdered::new(), clock::now());
+        loop {
+            tokio::select! {
+                () = clock::until(Some(due)) => {
+                    due = clock::now() + interval;
+                    in_flight.push_back(self.probe(&id));
+                }
+                Some(Some(outcome)) = in_flight.next(), if !in_flight.is_empty() => self.record(&context, &id, outcome),
+            }
+        }
+    }
+
+    /// Programs the selection into the kernel. Routes go first, so that no new rule sees an empty table.
+    async fn program(
+        &self,
+        kernel: &mut UplinkRoutes,
+        context: &NodeContext,
+        state: &State,
+    ) -> Result<(), String> {
+        let running = running(state);
+        let config = &running.config.uplinks;
+        let mut policy_rules =
+            rules::compile(config, &access(context), &exempt_networks(&running.config, state));
+        if let Some(endpoint) = running.config.l2tp.address {
+            rules::apply_to_tunnels(&mut policy_rules, endpoint);
+        }
+        let ranges = state.pools().filter_map(|pool| Some(pool.nat.as_ref()?.public));
+        let public = ranges
+            .flat_map(|range| ipnet::Ipv4Subnets::new(range.first, range.last, 0))
+            .map(IpNet::V4)
+            .collect();
+        let first = rules::for_subscribers(&policy_rules, context.config.core().shared(), &public);
+        let (defaults, rules) = {
+            let mut inner = self.lock();
+            inner.configure(config, context, state);
+            inner.select(config, clock::now());
+            (inner.defaults(config), [first, inner.rules(config, policy_rules)].concat())
+        };
+        let refused = kernel.set_defaults(&defaults).await.map_err(|error| error.to_string())?;
+        {
+            let mut inner = self.lock();
+            for entry in
+                inner.gateways.values_mut().filter(|entry| !entry.probe.interface.is_empty())
+            {
+                let why = |why| {
+                    format!(
+                        "{} is not reachable through {}: {why}",
+                        entry.probe.next_hop, entry.probe.interface
+                    )
+                };
+                entry.unreachable = refused.get(&entry.probe.mark).map(why);
+            }
+            if inner.select(config, clock::now()) {
+                self.changed.notify_one();
+            }
+        }
+        if kernel.set_rules(&rules).await.map_err(|error| error.to_string())?
+            && let Some(plane) = &context.dataplane
+        {
+            plane.follow_routing_rules().await.map_err(|error| error.to_string())?;
+        }
+        let mut sticky = config
+            .groups
+            .values()
+            .map(|entry| entry.sticky)
+            .chain(config.policies.values().map(|entry| entry.sticky));
+        if !defaults.is_empty() {
+            share_by_source(sticky.any(|sticky| sticky == Sticky::Src))
+                .map_err(|error| error.to_string())?;
+        }
+        self.lock()
+            .gateways
+            .values()
+            .find_map(|entry| entry.unreachable.clone())
+            .map_or(Ok(()), Err)
+    }
+
+    /// Follows the configuration and probe results until the store stops.
+    pub async fn run(self, context: NodeContext) {
+        if !context.has_kernel() {
+            return;
+        }
+        let mut kernel = match UplinkRoutes::open() {
+            Ok(kernel) => kernel,
+            Err(error) => {
+                return error!(event = "TANDEM-ROUTES-FAILED", %error, "cannot manage uplinks on this node");
+            }
+        };
+        let (mut probers, mut intervals, mut monitor) =
+            (JoinSet::new(), Vec::new(), Monitor::open().ok());
+        let mut is_clean = false;
+        loop {
+            let state = context.store.state();
+            let (running, seen) = (running(&state), version(&state));
+            let is_unused = running.config.uplinks == UplinksConfig::default();
+            if !(is_unused && is_clean) {
+                let problem = self.program(&mut kernel, &context, &state).await.err();
+                let before = std::mem::replace(&mut self.lock().problem, problem.clone());
+                if let Some(why) = problem.as_ref().filter(|_| problem != before) {
+                    warn!(
+                        event = "TANDEM-ROUTE-REFUSED",
+                        why, "cannot install an uplink route; retrying"
+                    );
+                }
+                is_clean = is_unused && problem.is_none();
+            }
+            drop(state);
+            let interval_of = |(id, entry): (&String, &MonitoredGateway)| {
+                (id.clone(), Duration::from_millis(entry.probe.config.interval_ms.into()))
+            };
+            let current: Vec<_> = self.lock().gateways.iter().map(interval_of).collect();
+            if current != intervals {
+                probers.shutdown().await;
+                intervals = current;
+                for (id, interval) in intervals.iter().cloned() {
+                    probers.spawn(self.clone().watch(context.clone(), id, interval));
+                }
+            }
+            tokio::select! {
+                committed = replaced(&context.store, seen) => if committed.is_err() { return },
+                () = self.changed.notified() => {}
+                () = next_deletion(&mut monitor) => {}
+                () = clock::until(Some(clock::now() + RECONCILE_INTERVAL)) => {}
+            }
+        }
+    }
+}

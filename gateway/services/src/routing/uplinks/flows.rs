@@ -1,0 +1,187 @@
+//! Shows which uplink each flow on this node uses, and previews the effect of other policies.
+
+use super::rules::{PolicyRule, RuleTarget, compile};
+use super::{Uplinks, access, exempt_networks};
+use config::DEFAULT_INSTANCE;
+use context::NodeContext;
+use context::settings::running;
+use dataplane::{DataplaneError, Flow};
+use model::StaticRoute;
+use raft_store::State;
+use status::firewall::protocol_name;
+use status::uplinks::{FlowWay, PreviewRequest, UplinkFlow, UplinkFlowList};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use tokio::task::JoinError;
+
+/// Maximum number of flows examined.
+const EXAMINED_MAX: usize = 20_000;
+/// Maximum number of flows returned.
+const LISTED_MAX: usize = 1000;
+/// Maximum number of a node's flows at which a migration is possible. It holds all of them in memory.
+const MIGRATION_FLOWS_MAX: usize = 500_000;
+
+/// A model of the routing tables.
+struct Tables {
+    /// The table number of each routing instance.
+    instances: BTreeMap<String, u32>,
+    routes: Vec<StaticRoute>,
+    /// The IPv4 gateways of each target that has any.
+    gateways: BTreeMap<String, Vec<String>>,
+}
+
+impl Tables {
+    /// Resolves a flow as the kernel does: by the first matching rule whose table has a route.
+    fn resolve<'a>(
+        &self,
+        mut matching: impl Iterator<Item = &'a PolicyRule>,
+        to: Ipv4Addr,
+    ) -> FlowWay {
+        let path = matching.find_map(|rule| {
+            let Some(RuleTarget { origin: by, target }) = &rule.to else {
+                return Some(FlowWay::default());
+            };
+            let fib_number = self.instances.get(target).copied();
+            let covers = |route: &StaticRoute| {
+                Some(route.table) == fib_number
+                    && route.destination.contains(&std::net::IpAddr::V4(to))
+            };
+            let is_routed = target == DEFAULT_INSTANCE || self.routes.iter().any(covers);
+            let gateways = if is_routed { Vec::new() } else { self.gateways.get(target)?.clone() };
+            Some(FlowWay { by: Some(by.clone()), gateways, fib_number })
+        });
+        path.unwrap_or_default()
+    }
+}
+
+/// A failure to list or migrate flows.
+#[derive(Debug, thiserror::Error)]
+pub enum FlowError {
+    /// The conntrack table could not be read or changed.
+    #[error(transparent)]
+    Dataplane(#[from] DataplaneError),
+    /// The conntrack table exceeds the limit of a migration.
+    #[error(
+        "the node has more than {MIGRATION_FLOWS_MAX} flows, so none was restarted; \
+         try again when there is less traffic"
+    )]
+    TooManyFlows,
+    /// A blocking task panicked or was cancelled.
+    #[error(transparent)]
+    Task(#[from] JoinError),
+}
+
+impl Uplinks {
+    /// Lists the flows of this node's subscribers. With `preview`, lists only those whose gateways or table would
+    /// change.
+    ///
+    /// # Errors
+    /// The conntrack table cannot be read.
+    pub async fn flows(
+        &self,
+        context: &NodeContext,
+        preview: Option<PreviewRequest>,
+    ) -> Result<UplinkFlowList, FlowError> {
+        let Some(plane) = &context.dataplane else { return Ok(UplinkFlowList::default()) };
+        let flows = plane.flows(0, EXAMINED_MAX).await?;
+        let (gateways, context) = (self.lock().ipv4_gateways(), context.clone());
+        let work = move || {
+            let (state, examined) = (context.store.state(), flows.len());
+            let describe = describer(&context, &state, gateways, preview);
+            let flows: Vec<_> = flows.iter().filter_map(describe).take(LISTED_MAX).collect();
+            let is_partial = examined == EXAMINED_MAX || flows.len() == LISTED_MAX;
+            UplinkFlowList { count: flows.len(), flows, is_partial }
+        };
+        platform::spawn_blocking(work).await.map_err(FlowError::Task)
+    }
+
+    /// Forgets the flows of each subscriber that has one which `policy` routes, so that source NAT chooses the address
+    /// of the current uplink. Returns the number of the policy's flows.
+    ///
+    /// # Errors
+    /// The conntrack table cannot be read, or the node has too many flows.
+    pub async fn migrate(&self, context: &NodeContext, policy: &str) -> Result<usize, FlowError> {
+        let Some(plane) = &context.dataplane else { return Ok(0) };
+        let flows = plane.flows(0, MIGRATION_FLOWS_MAX + 1).await?;
+        if flows.len() > MIGRATION_FLOWS_MAX {
+            return Err(FlowError::TooManyFlows);
+        }
+        let (gateways, context) = (self.lock().ipv4_gateways(), context.clone());
+        let origin = Some(format!("policies.{policy}"));
+        let work = move || {
+            let state = context.store.state();
+            let describe = describer(&context, &state, gateways, None);
+            let routed = flows
+                .iter()
+                .filter(|flow| describe(flow).is_some_and(|flow| flow.way.by == origin));
+            let sessions = routed.filter_map(|flow| state.session_by_address(flow.source.0?));
+            sessions.map(|session| session.id).collect::<Vec<_>>()
+        };
+        let sessions = platform::spawn_blocking(work).await?;
+        let count = sessions.len();
+        if count > 0 {
+            let sessions = BTreeSet::from_iter(sessions);
+            plane.forget_flows(sessions).await?;
+        }
+        Ok(count)
+    }
+}
+
+/// Returns a function that finds a flow's uplink. It returns `None` for a flow that is not from this node's subscribers,
+/// or that `preview` would not move.
+fn describer<'a>(
+    context: &'a NodeContext,
+    state: &'a State,
+    gateways: BTreeMap<String, Vec<String>>,
+    preview: Option<PreviewRequest>,
+) -> impl Fn(&Flow) -> Option<UplinkFlow> + 'a {
+    let running = running(state);
+    let config = &running.config;
+    let (access, exempt) = (access(context), exempt_networks(config, state));
+    let current_rules = compile(&config.uplinks, &access, &exempt);
+    let preview_rules = preview.map(|PreviewRequest { policies }| {
+        compile(&config::UplinksConfig { policies, ..config.uplinks.clone() }, &access, &exempt)
+    });
+    let instances = config.uplinks.instances.iter();
+    let instances = instances.map(|(id, instance)| (id.clone(), instance.fib_number)).collect();
+    let tables = Tables { instances, routes: config.static_routes(), gateways };
+    let ports = context.config.dataplane.iter().flat_map(|plane| &plane.access);
+    let ports: BTreeMap<_, _> = ports.map(|port| (port.port, &port.interface)).collect();
+    move |flow| {
+        let (from, to) = flow.source.0.zip(flow.destination.0)?;
+        let session = state.session_by_address(from)?;
+        state.group(session.group).filter(|group| group.owner == Some(context.me))?;
+        // The IP stack sees L2TP subscribers on an access port too.
+        let for_tunnels =
+            ports.values().next().filter(|_| session.attachment.l2tp_call().is_some());
+        let interface = ports.get(&session.attachment.port.0).or(for_tunnels)?;
+        let ends = [(from, flow.source.1), (to, flow.destination.1)];
+        let ends @ [src, dst] =
+            ends.map(|(address, port)| SocketAddr::new(IpAddr::V4(address), port));
+        let is_local = state.session_by_address(to).is_some();
+        let resolve = |rules: &Vec<PolicyRule>| {
+            tables.resolve(
+                rules
+                    .iter()
+                    .filter(|rule| !is_local && rule.matches(interface, flow.protocol, ends)),
+                to,
+            )
+        };
+        let (way, future_way) = (resolve(&current_rules), preview_rules.as_ref().map(resolve));
+        let is_unchanged = |future: &FlowWay| {
+            (&future.gateways, future.fib_number) == (&way.gateways, way.fib_number)
+        };
+        if future_way.as_ref().is_some_and(is_unchanged) {
+            return None;
+        }
+        let bytes = flow.sent.zip(flow.received).map(|((_, up), (_, down))| up + down);
+        Some(UplinkFlow {
+            protocol: protocol_name(flow.protocol),
+            src,
+            dst,
+            bytes,
+            way,
+            future_way,
+        })
+    }
+}

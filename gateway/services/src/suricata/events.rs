@@ -1,0 +1,227 @@
+//! Receives Suricata's events (EVE JSON), and replicates its alerts with the subscriber that each concerns.
+
+use super::{Dirs, EVENT_SOCKET, IDS};
+use crate::files;
+use config::RuleHeader;
+use context::settings::{document, replaced, running, version};
+use context::{NodeContext, clock};
+use model::{Collection, Tick};
+use raft_store::{Command, DocKey, Expect, State};
+use serde::Deserialize;
+use serde_json::Value;
+use status::ids::{Classification, IdsAlert, IdsEngine};
+use std::collections::BTreeMap;
+use std::io;
+use std::net::IpAddr;
+use std::os::unix::fs::PermissionsExt as _;
+use std::time::Duration;
+use tokio::net::UnixDatagram;
+use tokio::sync::watch;
+use tracing::warn;
+
+/// A node stores at most [`BATCH_MAX`] alerts in each such interval, so that a flood cannot load the Raft log.
+const BATCH_INTERVAL: Duration = Duration::from_secs(1);
+const BATCH_MAX: usize = 20;
+/// An alert is not repeated within this time for the same rule and addresses.
+const REPEAT_INTERVAL: Duration = Duration::from_secs(60);
+const EVENT_BYTES_MAX: usize = 256 << 10;
+const TEXT_CHARS_MAX: usize = 255;
+const RETRY_DELAY: Duration = Duration::from_secs(5);
+
+#[derive(Deserialize)]
+struct AlertEvent {
+    src_ip: IpAddr,
+    src_port: Option<u16>,
+    dest_ip: IpAddr,
+    dest_port: Option<u16>,
+    proto: String,
+    alert: Signature,
+    #[serde(default)]
+    flow: Flow,
+    #[serde(default)]
+    payload_printable: String,
+}
+
+#[derive(Deserialize)]
+struct Signature {
+    signature_id: u32,
+    signature: String,
+    severity: u8,
+    rule: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Flow {
+    pkts_toserver: u64,
+    pkts_toclient: u64,
+}
+
+impl AlertEvent {
+    fn into_alert(self, state: &State, node: &str, at: u64) -> IdsAlert {
+        let [sender, receiver] = [self.src_ip, self.dest_ip].map(|address| match address {
+            IpAddr::V4(address) => state.session_by_address(address),
+            IpAddr::V6(address) => state.session_by_ipv6(address),
+        });
+        let Signature { signature_id, signature, severity, rule } = self.alert;
+        let own_action = RuleHeader::parse(&rule).map(|header| header.action).unwrap_or_default();
+        let is_established =
+            self.proto == "TCP" && self.flow.pkts_toserver > 2 && self.flow.pkts_toclient > 0;
+        let short = |text: &str| text.chars().take(TEXT_CHARS_MAX).collect();
+        IdsAlert {
+            id: String::new(),
+            at,
+            node: node.to_owned(),
+            signature_id,
+            signature_msg: short(&signature),
+            severity: severity.clamp(1, 4),
+            action: running(state)
+                .config
+                .ids
+                .override_of(signature_id)
+                .action
+                .unwrap_or(own_action),
+            src_ip: self.src_ip,
+            src_port: self.src_port,
+            dst_ip: self.dest_ip,
+            dst_port: self.dest_port,
+            protocol: short(&self.proto.to_lowercase()),
+            subscriber: sender.or(receiver).map(|session| session.account().to_owned()),
+            is_source_verified: sender.is_some() || is_established,
+            payload_excerpt: short(&self.payload_printable),
+            acknowledged: false,
+            classification: Classification::Unreviewed,
+            analyst_notes: None,
+        }
+    }
+}
+
+/// The alerts that wait to be stored.
+#[derive(Default)]
+struct Batch {
+    alerts: Vec<IdsAlert>,
+    /// When each rule and pair of addresses last raised a stored alert. The rate limit bounds its size.
+    recent: BTreeMap<(u32, IpAddr, IpAddr), Tick>,
+    skipped: u64,
+}
+
+impl Batch {
+    fn add(&mut self, alert: IdsAlert, now: Tick) {
+        let key = (alert.signature_id, alert.src_ip, alert.dst_ip);
+        if self.alerts.len() == BATCH_MAX || self.recent.contains_key(&key) {
+            self.skipped += 1;
+        } else {
+            self.recent.insert(key, now);
+            self.alerts.push(alert);
+        }
+    }
+
+    fn take(&mut self, now: Tick) -> Vec<IdsAlert> {
+        self.recent.retain(|_, at| now.since(*at) < REPEAT_INTERVAL);
+        std::mem::take(&mut self.alerts)
+    }
+}
+
+fn engine(stats: &Value, alerts_skipped: u64) -> IdsEngine {
+    let number = |pointer| stats.pointer(pointer).and_then(Value::as_u64).unwrap_or_default();
+    IdsEngine {
+        running: true,
+        uptime_s: number("/uptime"),
+        loaded_rules: number("/detect/engines/0/rules_loaded"),
+        failed_rules: number("/detect/engines/0/rules_failed"),
+        packets: number("/decoder/pkts"),
+        flows: number("/flow/active"),
+        reassembly_bytes: number("/tcp/reassembly_memuse"),
+        alerts_skipped,
+    }
+}
+
+/// Receives events until the intrusion detection is disabled.
+async fn receive(context: &NodeContext, status: &watch::Sender<IdsEngine>) -> io::Result<()> {
+    let (store, node) = (&context.store, &context.config.name);
+    let dir = Dirs::of(&IDS, node).files;
+    files::create_private_dir(&dir)?;
+    let path = dir.join(EVENT_SOCKET);
+    // If an old socket cannot be removed, binding fails.
+    let _ = std::fs::remove_file(&path);
+    let socket = UnixDatagram::bind(&path)?;
+    // The directory admits only Suricata's group.
+    std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o666))?;
+    let (mut batch, mut buffer) = (Batch::default(), vec![0; EVENT_BYTES_MAX]);
+    while store.status().has_changed().is_ok() && running(&store.state()).config.ids.enabled {
+        let due = clock::now() + BATCH_INTERVAL;
+        while clock::now() < due {
+            let length = tokio::select! {
+                length = socket.recv(&mut buffer) => length?,
+                () = clock::until(Some(due)) => break,
+            };
+            let event = buffer.get(..length).unwrap_or_default();
+            if let Ok(alert) = serde_json::from_slice::<AlertEvent>(event) {
+                batch.add(
+                    alert.into_alert(&store.state(), node, store.now().as_secs()),
+                    clock::now(),
+                );
+            } else if let Some(stats) =
+                serde_json::from_slice::<Value>(event).unwrap_or_default().get("stats")
+            {
+                status.send_replace(engine(stats, batch.skipped));
+            }
+        }
+        let put = |alert: &IdsAlert| {
+            document::put_at(Collection::IdsAlert, DocKey::FromRevision, alert, Expect::Any)
+        };
+        let ops: Vec<_> = batch.take(clock::now()).iter().map(put).collect();
+        let count = ops.len() as u64;
+        if count > 0 && store.propose(Command::Documents(ops.into())).await.is_err() {
+            batch.skipped += count;
+        }
+    }
+    Ok(())
+}
+
+/// Runs until the store stops.
+pub(crate) async fn follow(context: NodeContext, status: watch::Sender<IdsEngine>) {
+    while context.store.status().has_changed().is_ok() {
+        let state = context.store.state();
+        let (seen, is_enabled) = (version(&state), running(&state).config.ids.enabled);
+        drop(state);
+        if !is_enabled {
+            status.send_replace(IdsEngine::default());
+            let _stopped = replaced(&context.store, seen).await;
+        } else if let Err(error) = receive(&context, &status).await {
+            warn!(event = "TANDEM-IDS-FAILED", %error, "cannot receive Suricata's alerts; retrying");
+            clock::until(Some(clock::now() + RETRY_DELAY)).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn alert(sid: usize, proto: &str) -> IdsAlert {
+        let event = json!({
+            "src_ip": "192.0.2.1", "dest_ip": "100.64.0.9", "proto": proto, "flow": { "pkts_toserver": 3, "pkts_toclient": 1 },
+            "alert": { "signature_id": sid, "signature": "x", "severity": 3, "rule": "drop ip any any -> any any (sid:1;)" },
+        });
+        serde_json::from_value::<AlertEvent>(event).unwrap().into_alert(&State::new(), "n1", 0)
+    }
+
+    #[test]
+    fn a_source_outside_is_verified_only_by_a_tcp_connection() {
+        assert_eq!(["TCP", "UDP"].map(|proto| alert(1, proto).is_source_verified), [true, false]);
+    }
+
+    #[test]
+    fn repetitions_and_floods_are_counted_instead_of_stored() {
+        let mut batch = Batch::default();
+        let mut round = |sids: &[usize], at_ms| {
+            sids.iter().for_each(|sid| batch.add(alert(*sid, "TCP"), Tick::from_ms(at_ms)));
+            (batch.take(Tick::from_ms(at_ms)).len(), batch.skipped)
+        };
+        assert_eq!(round(&[1, 1, 2], 0), (2, 1));
+        assert_eq!(round(&[1], 60_000), (0, 2));
+        assert_eq!(round(&Vec::from_iter(1..=30), 61_000), (BATCH_MAX, 12));
+    }
+}

@@ -1,4 +1,0 @@
-//! WireGuard and IPsec tunnels, which run on the active node of their group.
-
-pub(crate) mod ipsec;
-pub mod wireguard;

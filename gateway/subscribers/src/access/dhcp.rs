@@ -1,0 +1,492 @@
+//! DHCPv4 for IPoE subscribers: pool selection, RADIUS authorisation and committing leases to the Raft log.
+
+mod forcerenew;
+mod grants;
+mod ipv6_only;
+mod lease_limits;
+mod no_quorum;
+mod pool_choice;
+mod reconnect;
+mod settings;
+
+pub(super) use forcerenew::ForceRenew;
+use grants::{
+    address_problem, line_change, needs_new_session, ops, reauthorisation, replaced_session,
+};
+use lease_limits::LeaseLimiter;
+pub(super) use reconnect::Reconnects;
+pub(super) use settings::lease_s;
+
+use super::engine::{Ingress, NO_QUORUM, Pending, Wire};
+use super::events::EventCounters;
+use super::exhausted::ExhaustedPools;
+use super::host_logins::{
+    Admission, HostLogins, PendingLogin, Trigger, has_authorised_lease, lease_of,
+};
+use super::ipv6::probe_host;
+use super::login::{
+    Grant, HostLine, LoginChecker, LoginId, LoginOutcome, SUSPENDED, log_ipv6_mismatch,
+};
+use crate::proposer::OpOutcome;
+use dhcp::wire::{CLIENT_PORT, SERVER_PORT};
+use dhcp::{
+    Action, ClientKey, Commit, CustomOptions, Destination, DropReason, Lease, Leases, Origin,
+    Outcome, Server, Token,
+};
+use ether::{Udp4, ethertype};
+use model::{
+    AgentIds, Attachment, DhcpClient, DownReason, Group, GroupId, GroupService, Pool, Session,
+    SessionId, SessionKind, Tick,
+};
+use raft_store::{OpReply, Refusal, SessionOp, State};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use tracing::warn;
+
+const TTL: u8 = 64;
+/// Minimum lease time that a RADIUS server can set, in seconds.
+const LEASE_S_MIN: u32 = 60;
+
+/// DHCPv4 of one group, with one server state machine per pool.
+pub(super) struct DhcpAccess {
+    servers: BTreeMap<String, Server>,
+    /// The group's addresses that relay agents may send to.
+    addresses: Vec<Ipv4Addr>,
+    /// Configured DHCP options, by pool.
+    extras: BTreeMap<String, Arc<CustomOptions>>,
+    /// Lease time for new clients that do not support FORCERENEW.
+    first_lease_s: Option<u32>,
+    is_stopped: bool,
+    pub(super) host_logins: HostLogins,
+    exhausted: ExhaustedPools,
+    /// IPv6-only hosts whose sessions are being committed.
+    pending_ipv6: BTreeSet<Attachment>,
+    pub(super) limiter: LeaseLimiter,
+    pub(super) reconnects: Reconnects,
+    pub(super) renewals: ForceRenew,
+    counters: Arc<EventCounters>,
+}
+
+/// One pool's leases, as presented to its DHCP server.
+struct LeaseView<'a> {
+    state: &'a State,
+    group: GroupId,
+    pool: &'a str,
+    /// The address that RADIUS assigned to the client.
+    assigned: Option<Ipv4Addr>,
+    /// The static address of the client's customer record, or that of its lease without a session.
+    fixed: Option<Ipv4Addr>,
+    /// A session that is being ended and must be ignored.
+    ending: Option<SessionId>,
+}
+
+impl LeaseView<'_> {
+    fn lease(&self, session: &Session) -> Option<Lease> {
+        Some(session).filter(|session| self.ending != Some(session.id)).and_then(as_lease)
+    }
+}
+
+impl Leases for LeaseView<'_> {
+    fn by_client(&self, key: &ClientKey) -> Option<Lease> {
+        let found = self.state.lease_by_client(self.group, &key.client_id, &key.attachment);
+        found.and_then(|s| self.lease(s))
+    }
+
+    fn by_address(&self, address: Ipv4Addr) -> Option<Lease> {
+        self.state.session_by_address(address).and_then(|s| self.lease(s))
+    }
+
+    fn by_host(&self, host: &Attachment) -> Option<Lease> {
+        self.state.sessions_by_attachment(self.group, host).find_map(|s| self.lease(s))
+    }
+
+    fn free(&self, wanted: Option<Ipv4Addr>) -> Option<Ipv4Addr> {
+        self.state.free_address(self.pool, wanted, &|_| false).filter(|_| !self.state.is_full())
+    }
+
+    fn reserved(&self, client: &DhcpClient<'_>) -> Option<Ipv4Addr> {
+        let reserved = || self.state.reserved_address(self.group, Some(self.pool), client);
+        self.assigned.or_else(reserved).or(self.fixed)
+    }
+
+    fn is_reserved_for_other(&self, address: Ipv4Addr, client: &DhcpClient<'_>) -> bool {
+        self.state.is_reserved_for_other(address, Some(client))
+    }
+}
+
+fn as_lease(session: &Session) -> Option<Lease> {
+    let SessionKind::Dhcp(dhcp) = &session.kind else { return None };
+    Some(Lease {
+        session: session.id,
+        key: ClientKey { attachment: session.attachment, client_id: dhcp.client_id.clone() },
+        address: session.address,
+        router: dhcp.router,
+        expires_at: dhcp.expires_at,
+        is_acked: !session.waits_for_dhcp(),
+    })
+}
+
+impl DhcpAccess {
+    pub(super) fn new(group: &Group, state: &State, counters: Arc<EventCounters>) -> Self {
+        let pools = || state.pools_of(group.id, GroupService::Dhcp);
+        let settings = context::settings::settings(state);
+        let dhcp_config = settings.dhcp;
+        let extras = pools().map(|pool| {
+            let (all, of) = dhcp_config.of_pool(pool);
+            (pool.name.clone(), Arc::new(CustomOptions { all, by_address: of }))
+        });
+        let host_logins = HostLogins::new(
+            settings.radius.dhcp,
+            dhcp_config.customers_only,
+            LoginChecker::new(settings.radius, counters.clone(), group.id, true),
+        );
+        let addresses = pools().filter_map(Pool::own_gateway).chain([group.core_address]);
+        Self {
+            servers: BTreeMap::new(),
+            addresses: addresses.collect(),
+            extras: extras.collect(),
+            first_lease_s: dhcp_config.first_lease_s,
+            is_stopped: dhcp_config.stopped,
+            host_logins,
+            exhausted: ExhaustedPools::default(),
+            pending_ipv6: BTreeSet::new(),
+            limiter: LeaseLimiter::new(group.id, dhcp_config.leases, counters.clone()),
+            reconnects: Reconnects::default(),
+            renewals: ForceRenew::default(),
+            counters,
+        }
+    }
+
+    pub(super) fn on_message(
+        &mut self,
+        wire: &mut Wire,
+        from: Attachment,
+        s_tag: bool,
+        udp: &Udp4<'_>,
+        state: &State,
+        now: Tick,
+    ) {
+        if self.is_stopped {
+            return self.counters.add("dhcp_drop", "stopped");
+        }
+        let host = Attachment { mac: Origin::of(udp.payload).chaddr, ..from };
+        if wire.quorum.is_lost() && lease_of(state, wire.group, &host).is_none() {
+            return self.counters.add("dhcp_drop", NO_QUORUM);
+        }
+        if let Some(op) = reconnect::release(state, wire.group, host, udp.payload) {
+            return wire.propose(Pending::Nothing, op);
+        }
+        let from_host = HostLine { host: &host, agent: &AgentIds::default() };
+        if self.host_logins.checker.check_suspended(&host.mac.to_string(), from_host, state) {
+            return self.counters.add("dhcp_drop", SUSPENDED);
+        }
+        match self.host_logins.on_dhcp(wire, Ingress { from, s_tag }, udp, state, now) {
+            Admission::Admit(grant) => {
+                self.serve(wire, Ingress { from, s_tag }, udp, grant.as_deref(), state, now);
+            }
+            Admission::Deny(None) => {}
+            Admission::Deny(Some(reason)) => self.counters.add("dhcp_drop", reason),
+        }
+    }
+
+    /// Passes an admitted client's message to its pool's server.
+    fn serve(
+        &mut self,
+        wire: &mut Wire,
+        Ingress { from, s_tag }: Ingress,
+        udp: &Udp4<'_>,
+        grant: Option<&Grant>,
+        state: &State,
+        now: Tick,
+    ) {
+        let origin = Origin::of(udp.payload);
+        let host = Attachment { mac: origin.chaddr, ..from };
+        let (session, ending) = continuing_session(wire, &host, grant, udp.payload, state);
+        // The customer record applies only to clients without an existing session.
+        let user =
+            session.is_none().then(|| state.subscriber_by_login(&host.mac.to_string())).flatten();
+        let known = pool_choice::ClientContext { host, grant, session, user };
+        let fits = |pool: &&Pool| is_in_pool_network(&origin, &from, pool);
+        let Some(pool) = pool_choice::for_client(state, wire.group, known, udp.payload, fits)
+        else {
+            self.list_refusal(grant, &host, "no DHCP pool matches the client", state);
+            return self.counters.add("dhcp_drop", "no_pool");
+        };
+        if pool.is_routed() && !self.addresses.contains(&udp.dst) {
+            return self.counters.add("dhcp_drop", "other_server");
+        }
+        let assigned = grant.and_then(|grant| grant.address);
+        if let Some(grant) = grant {
+            if let Some((label, reason)) = address_problem(grant, &host, pool, state) {
+                self.counters.add("session_refused", label);
+                return self.log_refusal(&grant.authorisation.username, &host, &reason, state);
+            }
+            session
+                .and_then(|session| reauthorisation(session, grant, state))
+                .into_iter()
+                .for_each(|op| wire.propose(Pending::Nothing, op));
+        }
+        let fixed = user.and_then(|user| state.fixed_address(pool, user));
+        let fixed = fixed.or_else(|| reconnect::kept_address(pool, host, state));
+        let pool = pool_choice::former(pool, &origin, udp.dst, state)
+            .filter(|_| session.is_none())
+            .unwrap_or(pool);
+        let view =
+            LeaseView { state, group: wire.group, pool: &pool.name, assigned, fixed, ending };
+        if session.is_none() && !self.limiter.admits_message(&view, pool, host, udp.payload, now) {
+            return;
+        }
+        let mut client = session.map(settings::Client::from).unwrap_or_default();
+        client.authorisation = grant.map(|grant| &grant.authorisation).or(client.authorisation);
+        client.address = assigned.or(client.address);
+        let cfg = self.config(pool, client, state);
+        let Some(cfg) = no_quorum::limit_lease(cfg, session, wire.quorum.time_while_lost(now))
+        else {
+            return self.counters.add("dhcp_drop", NO_QUORUM);
+        };
+        self.renewals.on_message(host, udp.payload);
+        let server = self.servers.entry(pool.name.clone()).or_default();
+        let mut actions = server.on_message(&view, udp.payload, from, udp.dst, now, &cfg);
+        if wire.quorum.is_lost() {
+            actions = no_quorum::answer(server, actions, session, now, &cfg);
+        }
+        self.limiter.on_actions(&actions, now);
+        if actions.iter().any(|action| matches!(action, Action::Drop(DropReason::PoolExhausted))) {
+            let exhausted = Refusal::PoolExhausted { pool: pool.name.clone() };
+            let refusal = if state.is_full() { Refusal::ClusterFull } else { exhausted };
+            self.list_refusal(grant, &host, &refusal.to_string(), state);
+        }
+        self.act(wire, pool, s_tag, actions, state);
+    }
+
+    /// Lists a client that gets no offer. The cause is logged once for all of them, if at all.
+    fn list_refusal(&self, grant: Option<&Grant>, host: &Attachment, reason: &str, state: &State) {
+        let user = grant
+            .map_or_else(|| host.mac.to_string(), |grant| grant.authorisation.username.clone());
+        let line = HostLine { host, agent: &AgentIds::default() };
+        self.host_logins.checker.refuse(&user, line, reason, state);
+    }
+
+    /// Lists and logs that a client gets no lease.
+    fn log_refusal(&self, user: &str, host: &Attachment, reason: &str, state: &State) {
+        let line = HostLine { host, agent: &AgentIds::default() };
+        if self.host_logins.checker.refuse(user, line, reason, state) {
+            let (mac, line) = (host.mac, host.line());
+            warn!(event = "TANDEM-SESSION-REFUSED", user, %mac, %line, refusal = reason, "no session for an authenticated subscriber");
+        }
+    }
+
+    /// Handles the RADIUS outcome for an IPoE client.
+    pub(super) fn on_login(
+        &mut self,
+        wire: &mut Wire,
+        id: LoginId,
+        outcome: LoginOutcome,
+        state: &State,
+        now: Tick,
+    ) {
+        if let Some((pending_login, label)) = self.host_logins.answer(wire, id, outcome, state, now)
+        {
+            self.counters.add("auth", label);
+            let PendingLogin { from, s_tag, trigger } = *pending_login;
+            match trigger {
+                Trigger::Dhcp { src, dst, payload } => {
+                    let (src_port, dst_port, payload) = (CLIENT_PORT, SERVER_PORT, &payload);
+                    let udp = Udp4 { src, dst, src_port, dst_port, ttl: TTL, payload };
+                    let host = Attachment { mac: Origin::of(payload).chaddr, ..from };
+                    if self.host_logins.grant(&host).is_some() {
+                        self.on_message(wire, from, s_tag, &udp, state, now);
+                    } else if label == "radius_silent"
+                        && has_authorised_lease(state, wire.group, &host)
+                    {
+                        // A RADIUS outage must not end an authorised lease.
+                        self.serve(wire, Ingress { from, s_tag }, &udp, None, state, now);
+                    } else if label == "radius_silent" {
+                        self.list_refusal(None, &host, status::refusal::RADIUS_TIMEOUT, state);
+                    }
+                }
+                Trigger::Ipv6(address) if self.host_logins.grant(&from).is_some() => {
+                    probe_host(wire, from, s_tag, address)
+                }
+                Trigger::Ended(previous)
+                    if label == "radius_silent"
+                        || self.host_logins.grant(&previous.attachment).is_some() =>
+                {
+                    let grant = self.host_logins.grant(&previous.attachment);
+                    self.propose_reconnect(wire, &previous, grant.as_deref(), state);
+                }
+                Trigger::Renewal(id) => {
+                    let grant = self.host_logins.grant(&from);
+                    // A RADIUS outage must not end an authorised session.
+                    if let Some(session) = state.session(id).filter(|s| {
+                        grant.is_some() || (label == "radius_silent" && !s.policy.is_rejected)
+                    }) {
+                        ipv6_only::extend(wire, session, grant.as_deref(), state);
+                    }
+                }
+                Trigger::Ipv6(_) | Trigger::Relayed | Trigger::Ended(_) => {}
+            }
+        }
+    }
+
+    #[expect(
+        clippy::too_many_arguments,
+        reason = "single call site that passes the fields of one outcome"
+    )]
+    pub(super) fn on_outcome(
+        &mut self,
+        wire: &mut Wire,
+        pool: &str,
+        token: Token,
+        s_tag: bool,
+        outcome: &OpOutcome,
+        state: &State,
+        now: Tick,
+    ) {
+        let Some(pool) = state.pool(pool) else { return };
+        let client = match outcome {
+            OpOutcome::Committed(OpReply::Session(session)) => settings::Client::from(&**session),
+            OpOutcome::Committed(_) | OpOutcome::Unknown => settings::Client::default(),
+        };
+        let (cfg, mut reason) = (self.config(pool, client, state), None);
+        let outcome = match outcome {
+            OpOutcome::Committed(OpReply::Session(s)) => {
+                let grant = self.host_logins.grant(&s.attachment);
+                log_ipv6_mismatch(grant.as_ref().and_then(|grant| grant.ipv6.as_ref()), s);
+                self.exhausted.on_session(&pool.name, state);
+                Outcome::Granted { session: s.id, address: s.address }
+            }
+            OpOutcome::Committed(OpReply::Done) => Outcome::Done,
+            // This node is not the owner, or the outcome is unknown. Send no reply.
+            OpOutcome::Committed(OpReply::Refused(Refusal::StaleEpoch { .. }))
+            | OpOutcome::Unknown => Outcome::Unknown,
+            OpOutcome::Committed(OpReply::Refused(refusal)) => {
+                self.counters.add("session_refused", refusal.label());
+                self.exhausted.on_refusal(refusal);
+                reason = Some(refusal.to_string());
+                Outcome::Refused
+            }
+        };
+        let Some(server) = self.servers.get_mut(&pool.name) else { return };
+        let actions = server.on_committed(token, outcome, now, &cfg);
+        if let (Some(reason), Some(Action::Reply { to, payload })) = (reason, actions.first()) {
+            let host = Attachment { mac: Origin::of(payload).chaddr, ..to.attachment };
+            let user = self
+                .host_logins
+                .grant(&host)
+                .map_or(host.mac.to_string(), |grant| grant.authorisation.username.clone());
+            self.log_refusal(&user, &host, &reason, state);
+        }
+        self.act(wire, pool, s_tag, actions, state);
+    }
+
+    fn act(
+        &mut self,
+        wire: &mut Wire,
+        pool: &Pool,
+        s_tag: bool,
+        actions: Vec<Action>,
+        state: &State,
+    ) {
+        for action in actions {
+            match action {
+                Action::Reply { to, payload } => reply(wire, s_tag, &to, &payload),
+                Action::Commit { token, request } => {
+                    let pending = Pending::Dhcp { pool: pool.name.clone(), token, s_tag };
+                    let grant = match &request {
+                        Commit::Grant { key, .. } => self.host_logins.grant(&key.attachment),
+                        Commit::Renew { .. } | Commit::Release { .. } | Commit::Decline { .. } => {
+                            None
+                        }
+                    };
+                    if let Commit::Grant { key, address, .. } = &request
+                        && let Some(previous) =
+                            replaced_session(grant.as_deref(), key, *address, state)
+                    {
+                        let reason = DownReason::Replaced;
+                        wire.propose(
+                            Pending::Nothing,
+                            SessionOp::Down { session: previous, reason },
+                        );
+                    }
+                    for op in ops(request, pool, grant.as_deref(), state) {
+                        wire.propose(pending.clone(), op);
+                    }
+                }
+                Action::Drop(DropReason::PoolExhausted) if state.is_full() => {
+                    self.counters.add("session_refused", Refusal::ClusterFull.label());
+                    self.exhausted.on_refusal(&Refusal::ClusterFull);
+                }
+                Action::Drop(reason) => {
+                    self.counters.add("dhcp_drop", reason.label());
+                    if matches!(reason, DropReason::PoolExhausted) {
+                        self.exhausted.refused(&pool.name);
+                    }
+                }
+            }
+        }
+    }
+
+    pub(super) fn on_time(&mut self, wire: &mut Wire, state: &State, now: Tick) {
+        for server in self.servers.values_mut() {
+            server.step(now);
+        }
+        self.reconnect_due(wire, state, now);
+        self.send_due_renewals(wire, state, now);
+    }
+
+    pub(super) fn deadline(&self) -> Option<Tick> {
+        let servers = self.servers.values().filter_map(Server::deadline);
+        servers.chain(self.reconnects.deadline()).chain(self.renewals.deadline()).min()
+    }
+}
+
+/// Returns a client's session if it goes on, and updates its line. Otherwise ends it, and returns its ID.
+fn continuing_session<'a>(
+    wire: &mut Wire,
+    host: &Attachment,
+    grant: Option<&Grant>,
+    payload: &[u8],
+    state: &'a State,
+) -> (Option<&'a Session>, Option<SessionId>) {
+    let mut sessions = state.sessions_by_attachment(wire.group, host);
+    let session = sessions.find(|session| matches!(session.kind, SessionKind::Dhcp(_)));
+    match session.zip(grant) {
+        Some((session, grant)) if needs_new_session(session, grant, payload, state) => {
+            wire.propose(
+                Pending::Nothing,
+                SessionOp::Down { session: session.id, reason: DownReason::Replaced },
+            );
+            (None, Some(session.id))
+        }
+        _ => {
+            let op = session.and_then(|session| line_change(session, payload, state));
+            op.into_iter().for_each(|op| wire.propose(Pending::Nothing, op));
+            (session.map(|session| &**session), None)
+        }
+    }
+}
+
+fn reply(wire: &mut Wire, s_tag: bool, to: &Destination, payload: &[u8]) {
+    let packet = Udp4 {
+        src: to.src,
+        dst: to.ip,
+        src_port: SERVER_PORT,
+        dst_port: to.port,
+        ttl: TTL,
+        payload,
+    }
+    .emit();
+    wire.send(to.attachment, s_tag, to.mac, ethertype::IPV4, &packet);
+}
+
+/// Returns whether a message belongs to a pool's network. Relayed messages match by the relay's link address and
+/// unicast renewals by `ciaddr`. All others match directly attached pools.
+fn is_in_pool_network(origin: &Origin, from: &Attachment, pool: &Pool) -> bool {
+    let bypasses_relay = origin.chaddr != from.mac && !origin.ciaddr.is_unspecified();
+    match origin.link.or(bypasses_relay.then_some(origin.ciaddr)) {
+        Some(address) => pool.network().is_some_and(|network| network.contains(address)),
+        None => !pool.is_routed(),
+    }
+}

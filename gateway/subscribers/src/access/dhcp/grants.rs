@@ -1,0 +1,204 @@
+//! Turns a DHCP server's commits and RADIUS grants into operations of the Raft log.
+
+use super::LEASE_S_MIN;
+use crate::access::host_logins::lease_of;
+use crate::access::login::Grant;
+use dhcp::wire::{Message, MessageType, code};
+use dhcp::{ClientKey, Commit};
+use model::{
+    AgentIds, Attachment, DhcpClient, DownReason, GroupService, Pool, Session, SessionId,
+    SessionKind, fold_name,
+};
+use platform::Bug;
+use raft_store::{LEVEL_SOURCES, LeaseGrant, SessionOp, State};
+use std::net::Ipv4Addr;
+
+/// A smaller change of a line's rate is not worth an entry in the Raft log.
+const LINE_CHANGE_PERCENT: u64 = 2;
+
+pub(super) fn ops(
+    request: Commit,
+    pool: &Pool,
+    grant: Option<&Grant>,
+    state: &State,
+) -> Vec<SessionOp> {
+    match request {
+        Commit::Grant { key, router, address, hostname, mut relay_info, lease_s } => {
+            // The unicast renewal of a kept lease has no option 82.
+            let kept =
+                state.kept_lease_of(pool.group, key.attachment).filter(|_| relay_info.is_empty());
+            if let Some(SessionKind::Dhcp(lease)) = kept.map(|kept| &kept.session.kind) {
+                relay_info.clone_from(&lease.relay_info);
+            }
+            // A host that only changes its address is not reauthorised and keeps its RADIUS attributes.
+            let login = lease_of(state, pool.group, &key.attachment)
+                .filter(|session| grant.is_none() && session.authorisation.is_some());
+            vec![SessionOp::LeaseGrant(LeaseGrant {
+                attachment: key.attachment,
+                client_id: key.client_id,
+                hostname,
+                relay_info,
+                address: Some(address),
+                lease_s,
+                pool: Some(pool.name.clone()),
+                rate: grant.and_then(|grant| grant.rate(pool.group, pool.service, state)).or_else(
+                    || {
+                        // Other rates are derived again.
+                        let Session { policy, rate, .. } = login?;
+                        let is_fixed = policy.plan.is_none() && state.level() < LEVEL_SOURCES;
+                        policy.own_rate.or(is_fixed.then_some(*rate))
+                    },
+                ),
+                authorisation: grant
+                    .map(|grant| Box::new(grant.authorisation.clone()))
+                    .or_else(|| login?.current_authorisation()),
+                // Only a pool with IPv6 says that its routers forward it.
+                ipv6: grant
+                    .filter(|_| router.is_none() || pool.ipv6.is_some())
+                    .and_then(|grant| grant.ipv6.clone())
+                    .map(Box::new),
+                router,
+            })]
+        }
+        Commit::Renew { session, lease_s } => vec![SessionOp::LeaseRenew { session, lease_s }],
+        // The DHCPv6 lease is independent and often held by another client program, so keep the session and its
+        // address.
+        Commit::Release { session } if stays_for_ipv6(session, state) => {
+            vec![SessionOp::LeaseRenew { session, lease_s: LEASE_S_MIN }]
+        }
+        Commit::Release { session } => {
+            vec![SessionOp::Down { session, reason: DownReason::UserRequest }]
+        }
+        // The state machine ends any session on the address.
+        Commit::Decline { address, .. } => {
+            vec![SessionOp::Decline { address, pool: pool.name.clone() }]
+        }
+    }
+}
+
+/// Returns whether a session outlives its DHCPv4 release: it has a DHCPv6 lease, and its address is not reserved for
+/// another client.
+fn stays_for_ipv6(session: SessionId, state: &State) -> bool {
+    state.session(session).is_some_and(|session| {
+        let client = DhcpClient::at(session.attachment, &session.kind);
+        session.ipv6.as_ref().is_some_and(|ipv6| ipv6.lease.is_some())
+            && !state.is_reserved_for_other(session.address, client.as_ref())
+    })
+}
+
+/// Returns whether a client that has just been authorised cannot keep its session.
+pub(super) fn needs_new_session(
+    session: &Session,
+    grant: &Grant,
+    payload: &[u8],
+    state: &State,
+) -> bool {
+    // A DHCPv6 Interface-Id need not equal the line's circuit ID.
+    (!session.waits_for_dhcp() && has_moved(session, payload))
+        || is_renamed(session, grant, state)
+        || grant.withdraws_address(session, state)
+        || super::pool_choice::needs_other_pool(session, grant, state)
+}
+
+/// Returns whether a message comes from a different access line than the client's session.
+fn has_moved(session: &Session, payload: &[u8]) -> bool {
+    let message = Message::decode(payload).ok();
+    let relay_info = message.as_ref().and_then(|message| message.options.get(code::RELAY_INFO));
+    session.agent_ids().is_other_line(&AgentIds::of_relay_info(relay_info.unwrap_or_default()))
+}
+
+/// Returns the session of the line's previous device, if it still holds the address that RADIUS assigns to the line.
+pub(super) fn replaced_session(
+    grant: Option<&Grant>,
+    key: &ClientKey,
+    address: Ipv4Addr,
+    state: &State,
+) -> Option<SessionId> {
+    let grant = grant.filter(|grant| grant.address == Some(address))?;
+    let holder = state.session_by_address(address)?;
+    let name = &holder.authorisation.as_ref()?.username;
+    let is_previous = matches!(holder.kind, SessionKind::Dhcp(_))
+        && holder.attachment != key.attachment
+        && *name == grant.authorisation.username;
+    is_previous.then_some(holder.id)
+}
+
+/// Returns the counter label and the reason if a client cannot have the address that RADIUS assigns. Offering it would fail
+/// repeatedly.
+pub(super) fn address_problem(
+    grant: &Grant,
+    host: &Attachment,
+    pool: &Pool,
+    state: &State,
+) -> Option<(&'static str, String)> {
+    let address = grant.address?;
+    let is_in_pool = state
+        .ipoe_pool_of(address)
+        .is_some_and(|own| own.name == pool.name || pool.leads_to(address.into()));
+    if !is_in_pool && (pool.is_routed() || !state.is_external(address)) {
+        return Some((
+            "address_outside_pool",
+            format!(
+                "{address}, which RADIUS gives, is not available to this client's group and service"
+            ),
+        ));
+    }
+    let holder = state.session_by_address(address).filter(|holder| holder.attachment != *host)?;
+    let is_other = holder
+        .authorisation
+        .as_ref()
+        .is_none_or(|given| given.username != grant.authorisation.username);
+    is_other.then(|| {
+        ("address_taken", format!("{address}, which RADIUS gives, is that of {}", holder.username))
+    })
+}
+
+/// Returns whether the server has named another customer than that of a client's session.
+fn is_renamed(session: &Session, grant: &Grant, state: &State) -> bool {
+    let is_other = fold_name(session.account()) != fold_name(&grant.authorisation.username);
+    state.level() >= LEVEL_SOURCES && grant.is_named && is_other && session.authorisation.is_some()
+}
+
+/// Returns the operation that stores the server's answer for a running session, if it differs from the last.
+pub(super) fn reauthorisation(
+    session: &Session,
+    grant: &Grant,
+    state: &State,
+) -> Option<SessionOp> {
+    let (old, new) = (session.authorisation.as_deref()?, &grant.authorisation);
+    // An older build would lose the changes by CoA.
+    let has_changed = if state.level() < LEVEL_SOURCES || Bug::RenewalIgnoresReply.is_planted() {
+        old.terms.result != new.terms.result
+    } else {
+        old.with_answer_of(new) != *old || session.policy.is_rejected
+    };
+    has_changed.then(|| SessionOp::Reauthorise {
+        session: session.id,
+        rate: grant.rate(session.group, GroupService::Dhcp, state),
+        authorisation: Box::new(grant.authorisation.clone()),
+        usage: None,
+    })
+}
+
+/// Returns the operation that stores a message's option 82, if its line or that line's rates differ from the session's.
+pub(super) fn line_change(session: &Session, payload: &[u8], state: &State) -> Option<SessionOp> {
+    let message = Message::decode(payload).ok().filter(|_| state.level() >= LEVEL_SOURCES)?;
+    let relay_info = message.options.get(code::RELAY_INFO)?;
+    let (old, new) = (session.agent_ids(), AgentIds::of_relay_info(relay_info));
+    let differs = |(old, new): (Option<u64>, Option<u64>)| {
+        new.is_some_and(|new| {
+            old.is_none_or(|old| old.abs_diff(new) * 100 >= old * LINE_CHANGE_PERCENT)
+        })
+    };
+    let has_changed = old.line_bps().into_iter().zip(new.line_bps()).any(differs);
+    let client = DhcpClient { relay_info, ..DhcpClient::at(session.attachment, &session.kind)? };
+    // With RADIUS, another line starts another session. A renewal may have bypassed the access node, and a neighbour must
+    // not take a session away from the line for which its address is reserved.
+    let follows = session.authorisation.is_none()
+        && message.kind == MessageType::Request
+        && !new.circuit_id.is_empty()
+        && (message.ciaddr.is_unspecified() || old.circuit_id.is_empty())
+        && !state.is_reserved_for_other(session.address, Some(&client));
+    (if old.circuit_id == new.circuit_id { has_changed } else { follows })
+        .then(|| SessionOp::SetRelayInfo { session: session.id, relay_info: relay_info.to_vec() })
+}

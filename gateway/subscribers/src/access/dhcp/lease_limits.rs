@@ -1,0 +1,229 @@
+//! Limits on the leases of one access line.
+//!
+//! Nothing in a request tells a subscriber's own VLAN or circuit ID from one that thousands share, so fixed limits apply
+//! only where they are configured. By default, a VLAN with many leases is only refused the last free addresses.
+//!
+//! All leases of a group are proposed by its active node, which counts the committed ones and its own proposals.
+
+use super::LeaseView;
+use crate::access::events::EventCounters;
+use crate::access::policing::Limit;
+use config::LeaseLimits;
+use dhcp::wire::{Message, MessageType, code};
+use dhcp::{Action, COMMIT_WAIT_MAX, Commit, Leases as _};
+use model::{
+    AgentIds, Attachment, DhcpClient, GroupId, GroupService, Line, MacAddr, Pool, Session,
+    SessionId, SessionKind, Tick, Vlans,
+};
+use raft_store::{Change, LEVEL_LEASE_LIMITS, State};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// Number of leases from which a VLAN is refused the reserve.
+const MANY_LEASES: usize = 64;
+/// The default reserve: one in this many of a group's addresses, and its maximum.
+const RESERVE_DIVISOR: u64 = 32;
+const RESERVE_MAX: u64 = 256;
+
+type CircuitKey = (Line, String, SessionId);
+
+/// Enforces the lease limits of one group.
+pub(in crate::access) struct LeaseLimiter {
+    group: GroupId,
+    limits: LeaseLimits,
+    /// Hosts whose lease is being committed, with their circuit ID and the time at which the proposal is given up.
+    proposed: BTreeMap<Attachment, (String, Tick)>,
+    next_expiry: Tick,
+    /// Leases by circuit ID. Built at first use, so that a takeover does not wait for it.
+    circuits: Option<BTreeSet<CircuitKey>>,
+    counters: Arc<EventCounters>,
+}
+
+fn is_lease(session: &Session) -> bool {
+    matches!(session.kind, SessionKind::Dhcp(_))
+}
+
+fn circuit_key(session: &Session) -> Option<CircuitKey> {
+    let circuit_id = is_lease(session).then(|| session.agent_ids().circuit_id)?;
+    (!circuit_id.is_empty()).then(|| (session.attachment.line(), circuit_id, session.id))
+}
+
+/// Returns whether there are at least `limit` different hosts other than `own`.
+fn reaches(limit: usize, own: MacAddr, hosts: impl Iterator<Item = MacAddr>) -> bool {
+    let mut seen = BTreeSet::new();
+    hosts.filter(|mac| *mac != own && seen.insert(*mac)).take(limit).count() == limit
+}
+
+impl LeaseLimiter {
+    pub(super) fn new(group: GroupId, limits: LeaseLimits, counters: Arc<EventCounters>) -> Self {
+        let proposed = BTreeMap::new();
+        Self { group, limits, proposed, next_expiry: Tick::ZERO, circuits: None, counters }
+    }
+
+    /// Returns whether to serve a DHCPv4 message from a host that has no lease. Reports a refusal.
+    pub(super) fn admits_message(
+        &mut self,
+        view: &LeaseView<'_>,
+        pool: &Pool,
+        host: Attachment,
+        payload: &[u8],
+        now: Tick,
+    ) -> bool {
+        self.expire(now);
+        let of_vlan = if pool.is_routed() { None } else { self.vlan_limit(host, view.state) };
+        if of_vlan.is_none() && self.limits.per_circuit.is_none() {
+            return true;
+        }
+        // Leave malformed messages to the pool's server, which counts them.
+        let Ok(message) = Message::decode(payload) else { return true };
+        let option = |code| message.options.get(code).unwrap_or_default();
+        let (client_id, relay_info) = (option(code::CLIENT_ID), option(code::RELAY_INFO));
+        let client = DhcpClient { attachment: host, client_id, relay_info };
+        let wants_lease = matches!(message.kind, MessageType::Discover | MessageType::Request);
+        if !wants_lease || view.reserved(&client).is_some() {
+            return true;
+        }
+        let circuit_id = AgentIds::of_relay_info(relay_info).circuit_id;
+        let limit = of_vlan.or_else(|| self.circuit_limit(host, circuit_id, view.state));
+        limit.inspect(|limit| self.report("dhcp_drop", host, limit, view.state, now)).is_none()
+    }
+
+    /// Returns whether an IPv6-only host may get a session, which holds an IPv4 address. Reports a refusal.
+    pub(super) fn admits_ipv6_host(&mut self, host: Attachment, state: &State, now: Tick) -> bool {
+        self.expire(now);
+        let limit = self.vlan_limit(host, state);
+        limit.inspect(|limit| self.report("ipv6_drop", host, limit, state, now)).is_none()
+    }
+
+    /// Counts the grants among a server's actions.
+    pub(super) fn on_actions(&mut self, actions: &[Action], now: Tick) {
+        for action in actions {
+            if let Action::Commit { request: Commit::Grant { key, relay_info, .. }, .. } = action {
+                let circuit_id = AgentIds::of_relay_info(relay_info).circuit_id;
+                self.on_proposed(key.attachment, circuit_id, now);
+            }
+        }
+    }
+
+    /// Counts a host's lease until it is committed.
+    pub(super) fn on_proposed(&mut self, host: Attachment, circuit_id: String, now: Tick) {
+        self.expire(now);
+        self.proposed.insert(host, (circuit_id, now + COMMIT_WAIT_MAX));
+    }
+
+    /// Follows the committed sessions.
+    pub(in crate::access) fn on_change(&mut self, change: &Change) {
+        let (Change::SessionUp(session)
+        | Change::SessionChanged(session)
+        | Change::SessionDown { session, .. }) = change
+        else {
+            return;
+        };
+        if session.group != self.group {
+            return;
+        }
+        let is_down = matches!(change, Change::SessionDown { .. });
+        if !is_down {
+            self.proposed.remove(&session.attachment);
+        }
+        if let Some(circuits) = &mut self.circuits
+            && let Some(key) = circuit_key(session)
+        {
+            if is_down {
+                circuits.remove(&key);
+            } else {
+                circuits.insert(key);
+            }
+        }
+    }
+
+    /// Forgets proposals that were refused or lost.
+    fn expire(&mut self, now: Tick) {
+        if now >= self.next_expiry {
+            self.next_expiry = now + COMMIT_WAIT_MAX / 10;
+            self.proposed.retain(|_, (_, until)| now < *until);
+        }
+    }
+
+    fn report(
+        &self,
+        name: &'static str,
+        host: Attachment,
+        limit: &Limit,
+        state: &State,
+        now: Tick,
+    ) {
+        self.counters.add(name, limit.label());
+        self.counters.report_limit(host, limit, 1, now, state.time());
+    }
+
+    /// Returns the proposed hosts on the line of `host`, with their circuit IDs.
+    fn proposed_beside(&self, host: Attachment) -> impl Iterator<Item = (MacAddr, &str)> {
+        let at = |octet| Attachment { mac: MacAddr([octet; 6]), ..host };
+        let on_line = self.proposed.range(at(0)..=at(u8::MAX));
+        on_line.map(|(host, (circuit_id, _))| (host.mac, circuit_id.as_str()))
+    }
+
+    /// Returns the limit that the host's VLAN has reached. Untagged hosts share the whole port and have none.
+    fn vlan_limit(&self, host: Attachment, state: &State) -> Option<Limit> {
+        if host.vlans == Vlans::NONE {
+            return None;
+        }
+        let has = |leases| {
+            let committed = state.sessions_on_line(self.group, host.line());
+            let committed = committed.filter(|s| is_lease(s)).map(|s| s.attachment.mac);
+            let proposed = self.proposed_beside(host).map(|(mac, _)| mac);
+            reaches(leases, host.mac, committed.chain(proposed))
+        };
+        if self.limits.per_vlan.is_some_and(|limit| has(usize::from(limit))) {
+            return Some(Limit::VlanLeases);
+        }
+        let is_refused =
+            self.is_in_reserve(host, state) && has(MANY_LEASES) && self.is_reserve_needed(state);
+        is_refused.then_some(Limit::Reserve)
+    }
+
+    /// Returns whether the reserve is all that the proposals of other hosts leave free.
+    fn is_in_reserve(&self, host: Attachment, state: &State) -> bool {
+        let pools = state.pools_of(self.group, GroupService::Dhcp).filter(|pool| !pool.is_routed());
+        let (total, free) = pools
+            .filter_map(|pool| state.pool_usage(&pool.name))
+            .fold((0, 0), |(total, free), usage| (total + usage.total, free + usage.free));
+        let default = RESERVE_MAX.min(total / RESERVE_DIVISOR);
+        let reserve = self.limits.reserve.map_or(default, u64::from);
+        let proposed = self.proposed.len() - usize::from(self.proposed.contains_key(&host));
+        let left = u64::saturating_sub(free, u64::try_from(proposed).unwrap_or(u64::MAX));
+        // A full pool is reported as such.
+        state.level() >= LEVEL_LEASE_LIMITS && reserve > 0 && free > 0 && left <= reserve
+    }
+
+    /// Returns whether a line in service could use the reserve. A site with only shared VLANs keeps all its addresses.
+    fn is_reserve_needed(&self, state: &State) -> bool {
+        state.lines_of(self.group).any(|line| {
+            let is_small =
+                || state.sessions_on_line(self.group, line).nth(MANY_LEASES - 1).is_none();
+            // Static subscribers that were never seen are on no line.
+            line != Attachment::UNKNOWN.line() && (line.vlans == Vlans::NONE || is_small())
+        })
+    }
+
+    /// Returns the limit if the circuit ID has reached it.
+    fn circuit_limit(
+        &mut self,
+        host: Attachment,
+        circuit_id: String,
+        state: &State,
+    ) -> Option<Limit> {
+        let limit = self.limits.per_circuit.filter(|_| !circuit_id.is_empty())?;
+        if self.circuits.is_none() {
+            self.circuits =
+                Some(state.sessions_of(self.group).filter_map(|s| circuit_key(s)).collect());
+        }
+        let at = |id| (host.line(), circuit_id.clone(), SessionId(id));
+        let committed = self.circuits.as_ref()?.range(at(0)..=at(u64::MAX));
+        let committed = committed.filter_map(|(.., id)| Some(state.session(*id)?.attachment.mac));
+        let proposed = self.proposed_beside(host).filter(|(_, id)| *id == circuit_id);
+        let hosts = committed.chain(proposed.map(|(mac, _)| mac));
+        reaches(limit.into(), host.mac, hosts).then_some(Limit::CircuitLeases(circuit_id))
+    }
+}

@@ -1,0 +1,272 @@
+//! Gives a DHCP client a new session after its last has ended without the client knowing.
+//!
+//! The client would be offline until its next renewal. It is authorised again and keeps its leases: shortly after a
+//! disconnect, when its customer's record changes, and when it sends a packet. A client that is suspended, rejected or
+//! assigned another address stays offline.
+
+use super::pool_choice::{is_moved_by_record, needs_other_pool};
+use super::{Admission, DhcpAccess, Grant};
+use crate::access::engine::{Pending, Wire};
+use crate::access::host_logins::{PendingLogin, Trigger, is_known};
+use config::DhcpLogin;
+use context::settings::running;
+use context::settings::users::is_suspended;
+use dhcp::wire::{Message, MessageType};
+use model::{
+    Attachment, DhcpClient, DownReason, GroupId, Ipv6Request, Ipv6Use, Pool, Session, SessionId,
+    SessionKind, Tick,
+};
+use platform::Bug;
+use raft_store::{CustomerNames, KeptLease, LEVEL_SOURCES, LeaseGrant, Refusal, SessionOp, State};
+use std::collections::{BTreeSet, VecDeque};
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Delay before reconnecting, which gives the operator time to delete the pool. Also the least time between two attempts.
+const RECONNECT_DELAY: Duration = Duration::from_secs(3);
+
+/// Ended sessions whose clients still hold their leases.
+#[derive(Default)]
+pub(in crate::access) struct Reconnects {
+    /// The end of each delay, and whether the session is then reconnected.
+    delays: VecDeque<(Tick, Arc<Session>, bool)>,
+    /// The sessions whose packets start no attempt now.
+    delayed: BTreeSet<SessionId>,
+}
+
+impl Reconnects {
+    pub(super) fn add(&mut self, session: &Arc<Session>, now: Tick) {
+        self.delay(session, true, now);
+    }
+
+    fn delay(&mut self, session: &Arc<Session>, is_due_then: bool, now: Tick) {
+        self.delayed.insert(session.id);
+        self.delays.push_back((now + RECONNECT_DELAY, Arc::clone(session), is_due_then));
+    }
+
+    pub(super) fn deadline(&self) -> Option<Tick> {
+        self.delays.front().map(|(at, ..)| *at)
+    }
+}
+
+/// Returns whether the client of an ended session still holds a usable lease.
+pub(super) fn has_lease(session: &Session, state: &State) -> bool {
+    let SessionKind::Dhcp(lease) = &session.kind else { return false };
+    let client = DhcpClient::of(session);
+    let matches_reservation = client.as_ref().is_some_and(|client| {
+        let reserved = state.reserved_address(session.group, None, client);
+        reserved.is_none_or(|address| address == session.address)
+    });
+    !session.waits_for_dhcp()
+        && lease.expires_at > state.time()
+        && state.session_by_address(session.address).is_none()
+        && matches_reservation
+        && !state.is_reserved_for_other(session.address, client.as_ref())
+}
+
+/// Returns the request for the IPv6 prefixes of an ended session.
+pub(super) fn same_ipv6(previous: &Session) -> Option<Ipv6Request> {
+    previous.ipv6.as_deref().map(|old| Ipv6Request {
+        pool: Some(old.pool.clone()),
+        link: old.get(Ipv6Use::Link),
+        address: old.address,
+        delegated: old.get(Ipv6Use::Delegated),
+    })
+}
+
+/// Returns the address in `pool` for which a host without a DHCP session still has a lease, or has logged in at its first packet.
+pub(super) fn kept_address(pool: &Pool, host: Attachment, state: &State) -> Option<Ipv4Addr> {
+    let mut here = state.sessions_by_attachment(pool.group, &host);
+    if let Some(session) = here.find(|s| s.is_first_packet_login() && pool.contains(s.address)) {
+        return Some(session.address);
+    }
+    let session = &state.kept_lease_of(pool.group, host)?.session;
+    (pool.contains(session.address) && has_lease(session, state)).then_some(session.address)
+}
+
+/// Returns the operation for a DHCPRELEASE of a lease without a session.
+pub(super) fn release(
+    state: &State,
+    group: GroupId,
+    host: Attachment,
+    payload: &[u8],
+) -> Option<SessionOp> {
+    let session = &state.kept_lease_of(group, host)?.session;
+    let message = Message::decode(payload).ok()?;
+    (message.kind == MessageType::Release && message.ciaddr == session.address)
+        .then_some(SessionOp::Down { session: session.id, reason: DownReason::UserRequest })
+}
+
+/// Ends the sessions of removed customers, which would otherwise go on without their rates and restrictions.
+fn end_unknown(wire: &mut Wire, names: &CustomerNames, state: &State) {
+    let group = wire.group;
+    let is_unknown = |session: &&Arc<Session>| {
+        let trigger = || Trigger::Ended(Arc::clone(session));
+        matches!(session.kind, SessionKind::Dhcp(_))
+            && names.may_own(session)
+            && !is_known(state, group, session.attachment, &session.agent_ids(), &trigger())
+    };
+    for session in state.sessions_of(group).filter(is_unknown) {
+        let down = SessionOp::Down { session: session.id, reason: DownReason::AdminReset };
+        wire.propose(Pending::Nothing, down);
+    }
+}
+
+impl DhcpAccess {
+    /// Reconnects the sessions that are due.
+    pub(super) fn reconnect_due(&mut self, wire: &mut Wire, state: &State, now: Tick) {
+        while let Some((_, session, is_due)) =
+            self.reconnects.delays.pop_front_if(|(at, ..)| *at <= now)
+        {
+            self.reconnects.delayed.remove(&session.id);
+            // The client or an operator may have ended the lease meanwhile.
+            let is_kept =
+                state.level() < LEVEL_SOURCES || state.kept_lease(session.address).is_some();
+            if is_due && is_kept && has_lease(&session, state) {
+                self.host_logins.forget(wire, session.attachment);
+                self.reauthorise(wire, &session, state, now);
+            } else if is_due && session.waits_for_dhcp() {
+                self.host_logins.forget(wire, session.attachment);
+                self.probe_again(wire, &session, state, now);
+            }
+        }
+    }
+
+    /// Handles a packet from an address without a session. Returns whether its sender has a lease for it.
+    pub(in crate::access) fn on_source(
+        &mut self,
+        wire: &mut Wire,
+        (address, from): (Ipv4Addr, Attachment),
+        state: &State,
+        now: Tick,
+    ) -> bool {
+        let is_routed_to = |lease: &&KeptLease| {
+            lease.session.routes().any(|net| net.contains(&IpAddr::from(address)))
+        };
+        let of_network = || state.kept_lease_of(wire.group, from).filter(is_routed_to);
+        let kept = state.kept_lease(address).or_else(of_network).map(|lease| &lease.session);
+        let kept = kept.filter(|session| !session.waits_for_dhcp());
+        let Some(session) =
+            kept.filter(|session| session.group == wire.group && session.station() == from)
+        else {
+            return false;
+        };
+        let is_paused = self.is_stopped
+            || wire.quorum.is_lost()
+            || self.reconnects.delayed.contains(&session.id);
+        if !is_paused && has_lease(session, state) && !Bug::PacketIgnored.is_planted() {
+            self.reconnects.delay(session, false, now);
+            self.reauthorise(wire, session, state, now);
+        }
+        true
+    }
+
+    /// Reconnects the disconnected clients of customers whose records have changed.
+    pub(in crate::access) fn on_customers_changed(
+        &mut self,
+        wire: &mut Wire,
+        names: &CustomerNames,
+        state: &State,
+        now: Tick,
+    ) {
+        if names.is_empty() || Bug::EnableIgnored.is_planted() {
+            return;
+        }
+        for lease in state.kept_leases().filter(|lease| lease.reason == DownReason::AdminReset) {
+            if lease.session.group == wire.group && names.may_own(&lease.session) {
+                self.reconnects.add(&lease.session, now);
+            }
+        }
+        if self.host_logins.needs_record()
+            && names.macs().any(|mac| state.subscriber_by_login(&mac.to_string()).is_none())
+        {
+            end_unknown(wire, names, state);
+        }
+    }
+
+    /// Reports why the client of an ended session stays offline.
+    pub(in crate::access) fn on_reconnect_refused(
+        &self,
+        previous: &Session,
+        refusal: &Refusal,
+        state: &State,
+    ) {
+        if !matches!(refusal, Refusal::StaleEpoch { .. }) {
+            self.counters.add("session_refused", refusal.label());
+            self.log_refusal(previous.account(), &previous.attachment, &refusal.to_string(), state);
+        }
+    }
+
+    /// Reauthorises the client of an ended session.
+    fn reauthorise(&mut self, wire: &mut Wire, session: &Arc<Session>, state: &State, now: Tick) {
+        if session.names().any(|name| is_suspended(state, name)) {
+            return;
+        }
+        let from = session.attachment;
+        let s_tag = from.vlans.has_service_tag();
+        let pending_login =
+            PendingLogin { from, s_tag, trigger: Trigger::Ended(Arc::clone(session)) };
+        match self.host_logins.admit(wire, from, &session.agent_ids(), pending_login, state, now) {
+            Admission::Admit(grant) => {
+                self.propose_reconnect(wire, session, grant.as_deref(), state)
+            }
+            Admission::Deny(None) => {}
+            Admission::Deny(Some(reason)) => self.counters.add("dhcp_drop", reason),
+        }
+    }
+
+    /// Proposes the successor of an ended session, with the client's existing leases. Without an answer from RADIUS it has the
+    /// last one until its next renewal, unless that volume is used up or it has been rejected since.
+    pub(super) fn propose_reconnect(
+        &self,
+        wire: &mut Wire,
+        previous: &Arc<Session>,
+        grant: Option<&Grant>,
+        state: &State,
+    ) {
+        let SessionKind::Dhcp(lease) = &previous.kind else { return };
+        let (until, now) = (lease.expires_at.as_secs(), state.time().as_secs());
+        let is_other = |address| address != previous.address;
+        let uses_radius = running(state).config.radius.dhcp != DhcpLogin::Open;
+        let is_authorised = state.kept_lease(previous.address).is_none_or(KeptLease::is_authorised);
+        // The client may have reconnected by itself.
+        if state.sessions_by_attachment(wire.group, &previous.attachment).next().is_some()
+            || (!is_authorised && uses_radius && grant.is_none())
+        {
+            return;
+        }
+        let is_moved_by_server = grant.is_some_and(|grant| {
+            grant.address.is_some_and(is_other)
+                || needs_other_pool(previous, grant, state)
+                || grant.withdraws_address(previous, state)
+        });
+        // Without an answer the client could not get a new lease.
+        let can_move = grant.is_some() || !uses_radius;
+        if is_moved_by_server || (can_move && is_moved_by_record(previous, grant, state)) {
+            return self.force_renew(wire, previous, state);
+        }
+        let mut last = previous.current_authorisation().filter(|_| grant.is_none());
+        if let Some(last) = last.as_mut().filter(|_| uses_radius) {
+            last.terms.session_timeout_s.get_or_insert(running(state).config.radius.retry_s());
+        }
+        let Some(pool) = state.pool(&previous.pool) else { return };
+        let op = SessionOp::LeaseGrant(LeaseGrant {
+            attachment: previous.attachment,
+            client_id: lease.client_id.clone(),
+            hostname: lease.hostname.clone(),
+            relay_info: lease.relay_info.clone(),
+            address: Some(previous.address),
+            lease_s: u32::try_from(until.saturating_sub(now).max(1)).unwrap_or(u32::MAX),
+            pool: Some(previous.pool.clone()),
+            rate: match grant {
+                Some(grant) => grant.rate(pool.group, pool.service, state),
+                None => previous.policy.own_rate.filter(|_| last.is_some()),
+            },
+            authorisation: grant.map(|grant| Box::new(grant.authorisation.clone())).or(last),
+            ipv6: grant.and_then(|grant| grant.ipv6.clone()).or(same_ipv6(previous)).map(Box::new),
+            router: lease.router,
+        });
+        wire.propose(Pending::Reconnect { previous: Arc::clone(previous) }, op);
+    }
+}

@@ -1,0 +1,500 @@
+//! The sans-I/O access engine of one group: dispatches frames to PPPoE, L2TP, DHCP, IPv6 and static access.
+
+mod ipv6_events;
+mod no_quorum;
+mod output;
+mod transports;
+
+pub use output::{Output, Pending, TunnelOutput};
+
+use super::arp::{arp_reply, proxy_arp_target};
+use super::dhcp::{DhcpAccess, ForceRenew, Reconnects};
+use super::events::EventCounters;
+use super::first_packet::{self, FirstPacketAccess};
+use super::ipv6::{self, Ipv6Access, Reconfigure, SubscriberPacket};
+use super::login::{LoginId, LoginOutcome, Requester, log_withheld_routes};
+use super::ppp::UnconfirmedLogins;
+use super::statics::StaticAccess;
+use crate::pending_hosts::PendingHosts;
+use crate::proposer::OpOutcome;
+use dataplane::UnknownSource;
+use ether::{Arp, ArpOperation, Frame, Udp4, ethertype};
+use model::l2tp::CallId;
+use model::{
+    Attachment, DownReason, Group, GroupId, GroupService, MacAddr, Pool, PortId, SessionId, Tick,
+    UnixMs,
+};
+use no_quorum::Quorum;
+use raft_store::{Change, ChangeBatch, OpReply, SessionOp, State};
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use transports::PppAccess;
+
+/// The drop reason of a request that needs a commit while there is no quorum.
+pub(super) const NO_QUORUM: &str = "no_quorum";
+
+/// The state that the engine shares with its driver.
+#[derive(Clone)]
+pub struct Shared {
+    /// Drop reasons and events.
+    pub counters: Arc<EventCounters>,
+    /// Unknown hosts awaiting admission.
+    pub pending_hosts: Arc<PendingHosts>,
+    /// The MTU of the access ports in bytes, excluding the Ethernet header and outer tag.
+    pub mtu: u16,
+    /// The MTU of the core ports.
+    pub core_mtu: u16,
+    /// Returns a session's upstream packet count from the kernel.
+    pub packets_sent: Arc<dyn Fn(SessionId) -> Option<u64> + Send + Sync>,
+}
+
+/// Client state that one engine passes to its successor on the same node.
+#[derive(Default)]
+pub(super) struct ClientState {
+    reconnects: Reconnects,
+    presence: first_packet::Presence,
+    renewals: ForceRenew,
+    renewals6: Reconfigure,
+    ppp: Option<PppAccess>,
+    unconfirmed: UnconfirmedLogins,
+}
+
+/// The engine's output queue, with the group's ID and virtual MAC.
+pub(super) struct Wire {
+    pub(super) group: GroupId,
+    pub(super) vmac: MacAddr,
+    pub(super) output: Vec<Output>,
+    /// PPP frames that have yet to be put into their tunnels.
+    pub(super) call_frames: Vec<(CallId, Vec<u8>)>,
+    pub(super) quorum: Quorum,
+    pub(super) unconfirmed: UnconfirmedLogins,
+}
+
+/// The origin of a received frame.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Ingress {
+    /// The sender's port, VLANs and MAC address.
+    pub(super) from: Attachment,
+    /// Whether the outer tag was an S-tag.
+    pub(super) s_tag: bool,
+}
+
+/// The current time on both clocks.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Timestamps {
+    /// This node's monotonic time.
+    pub(super) now: Tick,
+    /// Cluster time.
+    pub(super) wall: UnixMs,
+}
+
+impl Wire {
+    pub(super) fn send(
+        &mut self,
+        to: Attachment,
+        s_tag: bool,
+        dst: MacAddr,
+        ethertype: u16,
+        payload: &[u8],
+    ) {
+        let frame =
+            Frame { dst, src: self.vmac, vlans: to.vlans, s_tag, ethertype, payload }.emit();
+        self.output.push(Output::Send { port: to.port, frame });
+    }
+
+    pub(super) fn propose(&mut self, pending: Pending, op: SessionOp) {
+        self.unconfirmed.on_proposal(&op);
+        self.output.push(Output::Propose { pending, op });
+    }
+}
+
+/// The protocol state of one group while this node is active. No I/O and no clock.
+pub struct Engine {
+    wire: Wire,
+    ppp: Option<PppAccess>,
+    dhcp: Option<DhcpAccess>,
+    ipv6: Option<Ipv6Access>,
+    statics: StaticAccess,
+    first_packet: FirstPacketAccess,
+    packets_sent: Arc<dyn Fn(SessionId) -> Option<u64> + Send + Sync>,
+    pending_hosts: Arc<PendingHosts>,
+    gateways: Vec<Ipv4Addr>,
+    group: Group,
+    counters: Arc<EventCounters>,
+}
+
+impl Engine {
+    /// Creates an engine that resumes the sessions in `state`. Takes constant time: links are resumed on their next
+    /// frame, or in small batches by `on_time`.
+    #[must_use]
+    pub fn new(group: &Group, state: &State, shared: Shared, now: Tick) -> Self {
+        let serves = |s| group.services.contains(&s);
+        let ppp = serves(GroupService::Pppoe).then(|| PppAccess::new(group, state, &shared, now));
+        let ipv6 =
+            ipv6::is_served(group, state).then(|| Ipv6Access::new(state, shared.clone(), now));
+        let Shared { counters, pending_hosts, packets_sent, .. } = shared;
+        let unconfirmed = UnconfirmedLogins::new(group.id, state);
+        Self {
+            wire: Wire {
+                group: group.id,
+                vmac: group.virtual_mac(),
+                output: Vec::new(),
+                call_frames: Vec::new(),
+                quorum: Quorum::default(),
+                unconfirmed,
+            },
+            ppp,
+            dhcp: serves(GroupService::Dhcp)
+                .then(|| DhcpAccess::new(group, state, counters.clone())),
+            ipv6,
+            statics: StaticAccess::new(pending_hosts.clone(), counters.clone()),
+            first_packet: FirstPacketAccess::new(group.id, state, counters.clone(), now),
+            packets_sent,
+            pending_hosts,
+            gateways: state
+                .pools_of(group.id, GroupService::Dhcp)
+                .filter_map(Pool::own_gateway)
+                .collect(),
+            group: group.clone(),
+            counters,
+        }
+    }
+
+    /// Returns the number of PPPoE sessions.
+    #[must_use]
+    pub fn pppoe_sessions(&self) -> usize {
+        self.ppp.as_ref().map_or(0, |ppp| ppp.pppoe.sessions())
+    }
+
+    /// Returns whether PADIs may be delivered now. Otherwise they wait until links finish setup or [`Engine::deadline`]
+    /// passes.
+    #[must_use]
+    pub fn admits(&mut self, now: Tick) -> bool {
+        self.ppp.as_mut().is_none_or(|ppp| ppp.pppoe.admits(now))
+    }
+
+    /// Handles a frame from an access port.
+    pub fn on_frame(&mut self, port: PortId, bytes: &[u8], state: &State, now: Tick, wall: UnixMs) {
+        let frame = match Frame::parse(bytes) {
+            Ok(frame) => frame,
+            Err(error) => return self.counters.add("access_drop", error.label()),
+        };
+        let is_pppoe =
+            matches!(frame.ethertype, ethertype::PPPOE_DISCOVERY | ethertype::PPPOE_SESSION);
+        if is_pppoe && frame.dst != self.wire.vmac && !frame.dst.is_multicast() {
+            // A frame for another access concentrator, flooded by the switches.
+            return self.counters.add("access_drop", "to_another");
+        }
+        let from = Attachment { port, vlans: frame.vlans, mac: frame.src };
+        if self.wire.quorum.is_lost() && no_quorum::starts_pppoe_session(&frame) {
+            return self.counters.add("pppoe_drop", NO_QUORUM);
+        }
+        if self.on_router_frame(from, &frame, state, now) {
+            return;
+        }
+        if let Some(ipv6) = &mut self.ipv6
+            && let Some(incoming) = SubscriberPacket::of(&frame, from, self.wire.group, state)
+        {
+            ipv6.on_packet(&mut self.wire, &incoming, state, now);
+            return self.extend_ipv6_hosts(state, now);
+        }
+        match frame.ethertype {
+            ethertype::PPPOE_DISCOVERY => self.with_ppp(|PppAccess { links, pppoe, .. }, wire| {
+                pppoe.on_discovery(links, wire, from, &frame, state, Timestamps { now, wall });
+            }),
+            ethertype::PPPOE_SESSION => self.with_ppp(|PppAccess { links, pppoe, .. }, wire| {
+                pppoe.on_session(links, wire, from, &frame, state, now);
+            }),
+            ethertype::ARP => {
+                if let Some(reply) = arp_reply(&self.group, &self.gateways, bytes) {
+                    self.wire.output.push(Output::Send { port, frame: reply });
+                    self.on_arp_sender(from, frame.payload, state, now, wall);
+                } else if let Some(other) =
+                    proxy_arp_target(self.wire.group, from, frame.payload, state)
+                    && let Some(reply) = arp_reply(&self.group, &[other], bytes)
+                {
+                    self.wire.output.push(Output::Send { port, frame: reply });
+                } else if let Ok(arp) = Arp::parse(frame.payload)
+                    && (arp.operation, arp.sender_mac, frame.dst)
+                        == (ArpOperation::Reply, from.mac, self.wire.vmac)
+                {
+                    self.first_packet.on_source(
+                        &mut self.wire,
+                        (from, arp.sender_ip),
+                        true,
+                        state,
+                        now,
+                    );
+                }
+            }
+            ethertype::IPV4 => self.on_ipv4(from, &frame, state, now),
+            ethertype::IPV6 => match &mut self.dhcp {
+                Some(_) if self.wire.quorum.is_lost() => self.counters.add("ipv6_drop", NO_QUORUM),
+                Some(dhcp) => dhcp.on_ipv6(&mut self.wire, from, &frame, state, now),
+                None => self.counters.add("ipv6_drop", "no_session"),
+            },
+            _other => self.counters.add("access_drop", "unknown_ethertype"),
+        }
+    }
+
+    /// Learns a host's attachment from its ARP request for the gateway, before any traffic flows.
+    fn on_arp_sender(
+        &mut self,
+        from: Attachment,
+        payload: &[u8],
+        state: &State,
+        now: Tick,
+        wall: UnixMs,
+    ) {
+        let Ok(arp) = Arp::parse(payload) else { return };
+        // Ignore probes, which have no sender address (RFC 5227 §2.1.1), and proxies, which speak for another host.
+        if !arp.sender_ip.is_unspecified() && arp.sender_mac == from.mac {
+            self.on_unknown(
+                &[UnknownSource { address: arp.sender_ip, attachment: from }],
+                state,
+                now,
+                wall,
+            );
+        }
+    }
+
+    /// Handles source addresses for which the kernel found no session.
+    pub fn on_unknown(
+        &mut self,
+        sources: &[UnknownSource],
+        state: &State,
+        now: Tick,
+        wall: UnixMs,
+    ) {
+        for &UnknownSource { address, attachment } in sources {
+            let wire = &mut self.wire;
+            if !self
+                .dhcp
+                .as_mut()
+                .is_some_and(|dhcp| dhcp.on_source(wire, (address, attachment), state, now))
+            {
+                self.statics.on_source(wire, address, attachment, state, now, wall);
+                self.first_packet.on_source(wire, (attachment, address), false, state, now);
+            }
+        }
+    }
+
+    fn on_ipv4(&mut self, from: Attachment, frame: &Frame<'_>, state: &State, now: Tick) {
+        let Some(dhcp) = &mut self.dhcp else { return };
+        match Udp4::parse(frame.payload) {
+            Ok(Some(udp)) if udp.dst_port == 67 => {
+                dhcp.on_message(&mut self.wire, from, frame.s_tag, &udp, state, now);
+            }
+            Ok(_) => self.counters.add("access_drop", "not_dhcp"),
+            Err(error) => self.counters.add("access_drop", error.label()),
+        }
+    }
+
+    /// Handles the outcome of a proposal. `state` may not have the change yet.
+    pub fn on_outcome(&mut self, pending: Pending, outcome: &OpOutcome, state: &State, now: Tick) {
+        match pending {
+            Pending::PppUp { link } => {
+                self.wire.unconfirmed.on_outcome(link, outcome, now);
+                self.with_ppp(|ppp, wire| ppp.links.on_outcome(wire, link, outcome, state, now));
+            }
+            Pending::Dhcp { pool, token, s_tag } => {
+                if let Some(dhcp) = &mut self.dhcp {
+                    dhcp.on_outcome(&mut self.wire, &pool, token, s_tag, outcome, state, now);
+                }
+            }
+            Pending::Dhcpv6 { session, pool, token, s_tag } => {
+                if let Some(ipv6) = &mut self.ipv6 {
+                    let wire = &mut self.wire;
+                    ipv6.on_outcome(wire, session, &pool, token, s_tag, outcome, state, now);
+                }
+                self.extend_ipv6_hosts(state, now);
+            }
+            Pending::StaticSeen { address } => self.statics.on_outcome(address, outcome),
+            Pending::Source { source, username } => {
+                self.first_packet.on_outcome(source, &username, outcome, state)
+            }
+            Pending::Host { at, previous } => {
+                if let Some(dhcp) = &mut self.dhcp {
+                    dhcp.on_host(&at, outcome);
+                }
+                if let Some(previous) = previous {
+                    self.on_outcome(Pending::Reconnect { previous }, outcome, state, now);
+                }
+            }
+            Pending::Reconnect { previous } => match (outcome, &self.dhcp) {
+                (OpOutcome::Committed(OpReply::Session(session)), _) => {
+                    ipv6::transfer_lease(&mut self.wire, &previous, session, state);
+                }
+                (OpOutcome::Committed(OpReply::Refused(refusal)), Some(dhcp)) => {
+                    dhcp.on_reconnect_refused(&previous, refusal, state);
+                }
+                _ => {}
+            },
+            Pending::Down { session } => {
+                if let (OpOutcome::Unknown, Some(ppp)) = (outcome, &mut self.ppp) {
+                    ppp.links.queue_resume(session);
+                }
+            }
+            Pending::Reauthorised { session } => {
+                if let (OpOutcome::Unknown, Some(ppp)) = (outcome, &mut self.ppp) {
+                    ppp.links.repeat_rechallenge(session, state, now);
+                }
+            }
+            Pending::Tunnel { id, version } => {
+                self.with_l2tp(|l2tp, _, _| l2tp.on_outcome(id, version, outcome, now))
+            }
+            Pending::Nothing => {}
+        }
+    }
+
+    /// Handles the outcome of a RADIUS request.
+    pub fn on_login(&mut self, id: LoginId, outcome: LoginOutcome, state: &State, now: Tick) {
+        match id.requester {
+            Requester::FirstPacket => {
+                self.first_packet.on_login(&mut self.wire, id, outcome, state, now)
+            }
+            Requester::Host => {
+                if let Some(dhcp) = &mut self.dhcp {
+                    dhcp.on_login(&mut self.wire, id, outcome, state, now);
+                }
+            }
+            Requester::Link(link) => {
+                self.with_ppp(|ppp, wire| ppp.links.on_login(wire, link, id, outcome, state, now))
+            }
+        }
+    }
+
+    /// Handles committed changes: sessions that started, were disconnected or were replaced, and IPv6 changes.
+    pub fn on_changes(&mut self, batch: &ChangeBatch, state: &State, now: Tick) {
+        if batch.changes.iter().any(|change| matches!(change, Change::SubscriberChanged(_))) {
+            self.first_packet.on_customers_changed();
+        }
+        if let Some(dhcp) = &mut self.dhcp {
+            let names = batch.changes.iter().filter_map(|change| {
+                if let Change::SubscriberChanged(name) = change { Some(name) } else { None }
+            });
+            dhcp.on_customers_changed(&mut self.wire, &names.collect(), state, now);
+        }
+        for change in &batch.changes {
+            self.on_ipv6_change(change, state, now);
+            if let Some(dhcp) = &mut self.dhcp {
+                dhcp.limiter.on_change(change);
+            }
+            if let Change::SessionUp(session) = change
+                && session.group == self.wire.group
+            {
+                self.pending_hosts.forget(session.group, session.address);
+                log_withheld_routes(session, state);
+                if let Some(dhcp) = &mut self.dhcp {
+                    dhcp.host_logins.on_up(session);
+                }
+                if let Some(ppp) =
+                    self.ppp.as_mut().filter(|_| session.kind.ppp_transport().is_some())
+                {
+                    ppp.pppoe.on_up(session);
+                    // Its link may have closed in the meantime.
+                    ppp.links.queue_resume(session.id);
+                }
+            }
+            if let (Change::SessionChanged(session), Some(ppp)) = (change, &mut self.ppp) {
+                ppp.links.on_changed(session, state, now);
+            }
+            if let Change::SessionDown { session, reason } = change
+                && session.group == self.wire.group
+            {
+                self.first_packet.presence.on_heard(session.address);
+                if let Some(dhcp) = &mut self.dhcp {
+                    dhcp.on_down(&mut self.wire, session, *reason, state, now);
+                }
+                self.with_ppp(|ppp, wire| {
+                    ppp.pppoe.on_down(session);
+                    ppp.links.on_down(wire, session, *reason, state, now);
+                });
+            }
+        }
+    }
+
+    /// Handles due timers. Call it before [`Engine::take_output`]. Early and repeated calls are harmless.
+    pub fn on_time(&mut self, state: &State, now: Tick) {
+        self.with_l2tp(|l2tp, _, wire| l2tp.on_time(wire, state, now));
+        self.with_ppp(|ppp, wire| {
+            ppp.pppoe.on_time(wire, now);
+            ppp.links.on_time(wire, state, now);
+        });
+        if let Some(dhcp) = &mut self.dhcp {
+            dhcp.on_time(&mut self.wire, state, now);
+        }
+        if let Some(ipv6) = &mut self.ipv6 {
+            ipv6.on_time(&mut self.wire, state, now);
+        }
+        self.extend_ipv6_hosts(state, now);
+        self.first_packet.presence.on_time(&mut self.wire, &*self.packets_sent, state, now);
+        for session in self.wire.unconfirmed.on_time(self.wire.group, state, now) {
+            let op = SessionOp::Down { session, reason: DownReason::NegotiationFailed };
+            self.wire.propose(Pending::Down { session }, op);
+        }
+        self.poll_tunnels(None, state, now);
+        self.withhold_proposals(state, now);
+    }
+
+    /// Terminates links that are still in setup, because the next engine will not know them.
+    pub fn abort_setups(&mut self) {
+        self.with_ppp(|ppp, wire| ppp.links.abort_setups(wire));
+    }
+
+    pub(super) fn take_clients(&mut self) -> ClientState {
+        let presence = std::mem::take(&mut self.first_packet.presence);
+        let mut clients = ClientState { presence, ppp: self.ppp.take(), ..ClientState::default() };
+        if let Some(dhcp) = &mut self.dhcp {
+            clients.reconnects = std::mem::take(&mut dhcp.reconnects);
+            clients.renewals = std::mem::take(&mut dhcp.renewals);
+        }
+        if let Some(ipv6) = &mut self.ipv6 {
+            clients.renewals6 = std::mem::take(&mut ipv6.renewals);
+        }
+        clients
+    }
+
+    /// Leaves the logins that await their commit to the next engine.
+    pub(super) fn leave_logins(&mut self, clients: &mut ClientState) {
+        clients.unconfirmed = std::mem::take(&mut self.wire.unconfirmed);
+    }
+
+    pub(super) fn set_clients(&mut self, clients: ClientState, state: &State, now: Tick) {
+        let ClientState { reconnects, presence, renewals, renewals6, ppp, unconfirmed } = clients;
+        if let Some((ppp, former)) = self.ppp.as_mut().zip(ppp) {
+            ppp.succeed(former, self.group.id, state);
+        }
+        if presence.deadline().is_some() {
+            self.first_packet.presence = presence;
+        }
+        self.wire.unconfirmed.adopt(unconfirmed, now);
+        if let Some(dhcp) = &mut self.dhcp {
+            dhcp.reconnects = reconnects;
+            dhcp.set_renewals(renewals, state, now);
+        }
+        if let Some(ipv6) = &mut self.ipv6 {
+            ipv6.set_renewals(renewals6, state, now);
+        }
+    }
+
+    /// Returns when [`Engine::on_time`] is next due.
+    #[must_use]
+    pub fn deadline(&self) -> Option<Tick> {
+        let ppp = self.ppp.as_ref().and_then(PppAccess::deadline);
+        let dhcp = self.dhcp.as_ref().and_then(DhcpAccess::deadline);
+        let ipv6 = self.ipv6.as_ref().and_then(Ipv6Access::deadline);
+        [ppp, dhcp, ipv6, self.first_packet.presence.deadline(), self.wire.unconfirmed.deadline()]
+            .into_iter()
+            .flatten()
+            .min()
+    }
+
+    /// Takes the queued actions, in order.
+    pub fn take_output(&mut self) -> Vec<Output> {
+        std::mem::take(&mut self.wire.output)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,50 @@
+//! Decides when a change of the configuration needs a new engine.
+
+use config::{Configuration, DhcpConfig, L2tpConfig, PppoeConfig, RadiusConfig};
+use context::settings::{RUNNING, settings};
+use model::{Collection, GroupId, Pool};
+use raft_store::{Change, ChangeBatch, State};
+
+/// The settings that an engine reads once, at creation.
+#[derive(PartialEq)]
+pub(super) struct EngineSettings {
+    pools: Vec<Pool>,
+    pppoe: PppoeConfig,
+    l2tp: L2tpConfig,
+    dhcp: DhcpConfig,
+    radius: RadiusConfig,
+}
+
+impl EngineSettings {
+    pub(super) fn of(group: GroupId, state: &State) -> Self {
+        let Configuration { pppoe, l2tp, dhcp, radius, .. } = settings(state);
+        let pools = state.pools().filter(|pool| pool.group == group).cloned().collect();
+        Self { pools, pppoe, l2tp, dhcp, radius }
+    }
+
+    /// Returns whether the engine must be recreated. That loses only incomplete session setups, which clients retry.
+    pub(super) fn are_outdated(&self, batch: &ChangeBatch, group: GroupId, state: &State) -> bool {
+        let mut changes = batch.changes.iter();
+        changes.clone().any(|c| matches!(c, Change::GroupChanged(id) if *id == group))
+            || changes.any(may_affect_settings) && *self != Self::of(group, state)
+    }
+}
+
+fn may_affect_settings(change: &Change) -> bool {
+    match change {
+        Change::PoolChanged(_) => true,
+        Change::DocumentPut { collection, key } | Change::DocumentDeleted { collection, key } => {
+            *collection == Collection::Config && **key == *RUNNING
+        }
+        Change::GroupChanged(_)
+        | Change::SessionUp(_)
+        | Change::SessionChanged(_)
+        | Change::SessionDown { .. }
+        | Change::OwnerChanged { .. }
+        | Change::NodeChanged(_)
+        | Change::SubscriberChanged(_)
+        | Change::ApiUserChanged(_)
+        | Change::ClusterChanged
+        | Change::BanChanged(_) => false,
+    }
+}

@@ -1,0 +1,73 @@
+//! Counters and other records that the access engines keep for operators.
+
+use super::policing::LimitedLines;
+use super::refused::RefusedList;
+use crate::trace::Tracer;
+use context::peer::counters::Echo;
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
+
+thread_local! {
+    /// The reason of the last drop counted on this thread. An engine handles a frame without yielding.
+    static LAST_DROP: Cell<Option<&'static str>> = const { Cell::new(None) };
+}
+
+/// Event and drop counters and recent refusals, shared with `/metrics` and the API.
+#[derive(Debug, Default)]
+pub struct EventCounters {
+    counts: Mutex<BTreeMap<(&'static str, &'static str), u64>>,
+    /// Subscribers that were refused a session.
+    pub refused: RefusedList,
+    /// Access lines that exceed a limit.
+    pub limited: LimitedLines,
+    /// The login traces that run.
+    pub tracer: Tracer,
+    /// Completed LCP echoes that have not been reported yet.
+    echoes: Mutex<Vec<Echo>>,
+}
+
+impl EventCounters {
+    /// Adds one to `name{label}`.
+    pub fn add(&self, name: &'static str, label: &'static str) {
+        if name.ends_with("_drop") {
+            LAST_DROP.set(Some(label));
+        }
+        self.add_many(name, label, 1);
+    }
+
+    /// Adds to `name{label}`.
+    pub fn add_many(&self, name: &'static str, label: &'static str, count: u64) {
+        let mut counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
+        *counts.entry((name, label)).or_default() += count;
+    }
+
+    /// Runs `handle` and returns the reason of the last drop that it counted.
+    pub(super) fn drop_reason(handle: impl FnOnce()) -> Option<&'static str> {
+        LAST_DROP.set(None);
+        handle();
+        LAST_DROP.get()
+    }
+
+    pub(super) fn record_echo(&self, echo: Echo) {
+        /// More than all sessions produce between two reports.
+        const ECHOES_MAX: usize = 200_000;
+        let mut echoes = self.echoes.lock().unwrap_or_else(PoisonError::into_inner);
+        if echoes.len() < ECHOES_MAX {
+            echoes.push(echo);
+        }
+    }
+
+    /// Takes the echoes completed since the last call.
+    #[must_use]
+    pub fn take_echoes(&self) -> Vec<Echo> {
+        std::mem::take(&mut self.echoes.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Returns all counters as name, label and value.
+    #[must_use]
+    pub fn all(&self) -> Vec<(&'static str, &'static str, u64)> {
+        let map = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
+        map.iter().map(|((name, label), n)| (*name, *label, *n)).collect()
+    }
+}

@@ -1,0 +1,287 @@
+//! RADIUS login of a host with a static address, at its first packet.
+//!
+//! An unknown source gets an ARP request, and only its reply starts a login, so a spoofed source costs no memory and no RADIUS
+//! request. A trusted router vouches for the hosts behind it.
+
+mod presence;
+
+use super::engine::{Output, Pending, Wire};
+use super::events::EventCounters;
+use super::login::{
+    HostLine, LoginChecker, LoginId, LoginOutcome, LoginRequest, Requester, SUSPENDED, refusal,
+    unauthenticated,
+};
+use crate::proposer::OpOutcome;
+use config::TemplateValues;
+use ether::{Arp, ArpOperation, ethertype};
+use model::{
+    AgentIds, Attachment, Authorisation, DownReason, GroupId, GroupService, Line, MacAddr, Pool,
+    Restriction, SecretOctets, Session, Tick,
+};
+use ppp::Credentials;
+pub(super) use presence::Presence;
+use raft_store::{OpReply, SessionOp, State};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The most logins that are in progress or have failed: from a host, from a line, and in the group.
+const PER_HOST_MAX: usize = 16;
+const PER_LINE_MAX: usize = 256;
+const ALL_MAX: usize = 4096;
+/// How long a source waits for its next attempt after a refusal, and after no answer.
+const REFUSED_DELAY: Duration = Duration::from_secs(30);
+const RETRY_DELAY: Duration = Duration::from_secs(3);
+/// How long a login may take.
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A source address and where it was seen.
+pub(super) type Source = (Attachment, Ipv4Addr);
+
+/// The logins that are in progress or have failed, each with the time at which it is forgotten.
+#[derive(Default)]
+struct Attempts {
+    by_source: BTreeMap<Source, Tick>,
+    by_end: BTreeSet<(Tick, Source)>,
+    per_line: BTreeMap<Line, usize>,
+    /// Those that have failed because their customer is suspended.
+    suspended: BTreeSet<Source>,
+}
+
+impl Attempts {
+    fn set(&mut self, source: Source, until: Tick) {
+        self.remove(source);
+        self.by_source.insert(source, until);
+        self.by_end.insert((until, source));
+        *self.per_line.entry(source.0.line()).or_default() += 1;
+    }
+
+    fn remove(&mut self, source: Source) {
+        let Some(until) = self.by_source.remove(&source) else { return };
+        self.by_end.remove(&(until, source));
+        self.suspended.remove(&source);
+        if let Some(count) = self.per_line.remove(&source.0.line()).filter(|count| *count > 1) {
+            self.per_line.insert(source.0.line(), count - 1);
+        }
+    }
+
+    fn contains(&mut self, source: Source, now: Tick) -> bool {
+        while let Some(&(_, old)) = self.by_end.first().filter(|(until, _)| *until <= now) {
+            self.remove(old);
+        }
+        self.by_source.contains_key(&source)
+    }
+
+    fn has_room(&self, from: Attachment, is_router: bool) -> bool {
+        let of_host =
+            self.by_source.range((from, Ipv4Addr::UNSPECIFIED)..=(from, Ipv4Addr::BROADCAST));
+        self.by_source.len() < ALL_MAX
+            && self.per_line.get(&from.line()).is_none_or(|count| *count < PER_LINE_MAX)
+            && (is_router || of_host.count() < PER_HOST_MAX)
+    }
+}
+
+pub(super) struct FirstPacketAccess {
+    checker: LoginChecker,
+    counters: Arc<EventCounters>,
+    attempts: Attempts,
+    requests: BTreeMap<LoginId, (Source, Authorisation)>,
+    pub(super) presence: Presence,
+}
+
+/// Returns the pool of an address whose user may log in.
+fn pool_of(address: Ipv4Addr, group: GroupId, state: &State) -> Option<&Pool> {
+    state
+        .ipoe_pool_of(address)
+        .filter(|pool| pool.group == group && pool.options.has_first_packet_login)
+}
+
+/// Returns whether a session is that of a rejected host, which has no right to its address.
+fn is_rejected(session: &Session) -> bool {
+    session.is_first_packet_login() && session.policy.restriction == Some(Restriction::Reject)
+}
+
+/// Sends a host an ARP request from its gateway.
+fn probe(wire: &mut Wire, (to, target_ip): Source, pool: &Pool) {
+    let (operation, target_mac) = (ArpOperation::Request, MacAddr::default());
+    let request =
+        Arp { operation, sender_mac: wire.vmac, sender_ip: pool.gateway, target_mac, target_ip };
+    wire.send(to, to.vlans.has_service_tag(), to.mac, ethertype::ARP, &request.emit());
+}
+
+impl FirstPacketAccess {
+    pub(super) fn new(
+        group: GroupId,
+        state: &State,
+        counters: Arc<EventCounters>,
+        now: Tick,
+    ) -> Self {
+        let radius = context::settings::running(state).config.radius.clone();
+        Self {
+            checker: LoginChecker::new(radius, counters.clone(), group, false),
+            counters,
+            attempts: Attempts::default(),
+            requests: BTreeMap::new(),
+            presence: Presence::new(group, state, now),
+        }
+    }
+
+    /// Handles a packet without a session, or with `is_verified` an ARP reply.
+    pub(super) fn on_source(
+        &mut self,
+        wire: &mut Wire,
+        source: Source,
+        is_verified: bool,
+        state: &State,
+        now: Tick,
+    ) {
+        let (from, address) = source;
+        let Some(pool) = pool_of(address, wire.group, state) else { return };
+        let session = state.session_by_address(address);
+        if session.is_some_and(|session| session.attachment == from) {
+            return self.presence.on_heard(address);
+        }
+        let is_taken = session
+            .is_some_and(|session| !session.is_first_packet_login() || pool.is_routed())
+            || state.reserved_for(address).is_some()
+            || state.kept_lease(address).is_some();
+        let is_station = from.is_known() && !from.mac.is_multicast() && from.mac != wire.vmac;
+        if is_taken || !is_station || wire.quorum.is_lost() || self.attempts.contains(source, now) {
+            return;
+        }
+        if pool.is_routed() && !pool.relays.values().any(|router| router.admits(&from)) {
+            self.counters.add("source_refused", "untrusted_router");
+        } else if !self.attempts.has_room(from, pool.is_routed()) {
+            self.counters.add("source_refused", "too_many_logins");
+        } else if !is_verified && !pool.is_routed() {
+            probe(wire, source, pool);
+        } else if let Some(session) = session.filter(|session| !is_rejected(session)) {
+            self.presence.challenge(wire, session, pool, now);
+        } else {
+            self.request(wire, source, state, now);
+        }
+    }
+
+    fn request(&mut self, wire: &mut Wire, source: Source, state: &State, now: Tick) {
+        let ((host, address), agent) = (source, AgentIds::default());
+        let values = TemplateValues {
+            host: &host,
+            agent: &agent,
+            subscriber_id: "",
+            address: Some(address),
+        };
+        let render = |template| values.render(template).unwrap_or_default().0;
+        let formats = self.checker.formats();
+        let username = render(
+            Some(&*formats.first_packet_username).filter(|t| !t.is_empty()).unwrap_or("{ip}"),
+        );
+        let password = formats
+            .dhcp_password
+            .as_ref()
+            .map_or(username.clone(), |secret| render(secret.expose()));
+        if self.checker.check_suspended(&username, HostLine { host: &host, agent: &agent }, state) {
+            self.counters.add("auth", SUSPENDED);
+            return self.attempts.set(source, now + RETRY_DELAY);
+        }
+        let (id, names) = (
+            self.checker.next_id(Requester::FirstPacket),
+            self.checker.names(&username, values, state),
+        );
+        self.attempts.set(source, now + LOGIN_TIMEOUT);
+        self.requests.insert(id, (source, names.clone()));
+        let request = LoginRequest {
+            credentials: Credentials::Pap { password: SecretOctets::new(&*password), username },
+            attachment: host,
+            group: wire.group,
+            service: GroupService::Dhcp,
+            agent,
+            names,
+            address: Some(address),
+        };
+        wire.output.push(Output::Login { id, request: Box::new(request) });
+    }
+
+    /// Handles the outcome of a RADIUS request.
+    pub(super) fn on_login(
+        &mut self,
+        wire: &mut Wire,
+        id: LoginId,
+        outcome: LoginOutcome,
+        state: &State,
+        now: Tick,
+    ) {
+        let Some((source @ (attachment, address), names)) = self.requests.remove(&id) else {
+            return;
+        };
+        let from = HostLine { host: &attachment, agent: &AgentIds::default() };
+        let holder = state.session_by_address(address).filter(|session| is_rejected(session));
+        let refuse = |reason: &str| self.checker.refuse(&names.username, from, reason, state);
+        let (label, delay, grant) = match outcome {
+            LoginOutcome::Accepted(grant)
+                if self.checker.check_suspended(&grant.authorisation.username, from, state) =>
+            {
+                (SUSPENDED, REFUSED_DELAY, None)
+            }
+            LoginOutcome::Accepted(grant) => {
+                let other = grant.address.filter(|given| *given != address);
+                other.map(|other| refuse(&format!("it uses {address}, but RADIUS gives {other}")));
+                ("radius_accepted", REFUSED_DELAY, other.is_none().then_some(*grant))
+            }
+            LoginOutcome::Rejected { message } => {
+                refuse(&refusal(&message));
+                // Otherwise one line could take all of the DHCP clients' addresses.
+                let is_static =
+                    pool_of(address, wire.group, state).is_some_and(|pool| !pool.contains(address));
+                let grant = self.checker.restricted_grant(unauthenticated(&names.username, &names));
+                ("radius_rejected", REFUSED_DELAY, grant.filter(|_| is_static && holder.is_none()))
+            }
+            LoginOutcome::Timeout => {
+                refuse(status::refusal::RADIUS_TIMEOUT);
+                ("radius_silent", RETRY_DELAY, None)
+            }
+        };
+        self.counters.add("auth", label);
+        self.attempts.set(source, now + delay);
+        self.attempts.suspended.extend((label == SUSPENDED).then_some(source));
+        if let Some(grant) = grant {
+            if let Some(holder) = holder {
+                wire.propose(
+                    Pending::Nothing,
+                    SessionOp::Down { session: holder.id, reason: DownReason::Replaced },
+                );
+            }
+            let pending =
+                Pending::Source { source, username: grant.authorisation.username.clone() };
+            let authorisation = Box::new(grant.authorisation);
+            wire.propose(pending, SessionOp::SourceUp { address, attachment, authorisation });
+        }
+    }
+
+    /// Lets the hosts of suspended customers try again.
+    pub(super) fn on_customers_changed(&mut self) {
+        while let Some(source) = self.attempts.suspended.pop_first() {
+            self.attempts.remove(source);
+        }
+    }
+
+    /// Handles the outcome of a proposed session.
+    pub(super) fn on_outcome(
+        &mut self,
+        source: Source,
+        username: &str,
+        outcome: &OpOutcome,
+        state: &State,
+    ) {
+        match outcome {
+            OpOutcome::Committed(OpReply::Refused(refusal)) => {
+                self.counters.add("session_refused", refusal.label());
+                let from = HostLine { host: &source.0, agent: &AgentIds::default() };
+                self.checker.refuse(username, from, &refusal.to_string(), state);
+            }
+            // Rejected hosts in the walled garden keep counting towards the limits.
+            OpOutcome::Committed(OpReply::Session(session)) if is_rejected(session) => {}
+            OpOutcome::Committed(_) | OpOutcome::Unknown => self.attempts.remove(source),
+        }
+    }
+}

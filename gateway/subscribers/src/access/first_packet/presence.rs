@@ -1,0 +1,108 @@
+//! Ends the sessions of hosts that no longer answer ARP. All counts start again at a failover.
+
+use super::{pool_of, probe};
+use crate::access::engine::{Pending, Wire};
+use model::{DownReason, GroupId, GroupService, Pool, Session, SessionId, Tick};
+use raft_store::{SessionOp, State};
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+/// Time between two probes of a host, and the number that may go unanswered.
+const INTERVAL: Duration = Duration::from_secs(30);
+const UNANSWERED_MAX: u8 = 4;
+/// A round probes this many hosts at a time.
+const BATCH: usize = 256;
+const BATCH_PAUSE: Duration = Duration::from_millis(50);
+/// How long a host has to answer when another uses its address.
+const CHALLENGE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A host that has been probed and has not answered.
+#[derive(Default)]
+struct Silence {
+    probes: u8,
+    /// Its packet count at the last probe.
+    packets: Option<u64>,
+    challenged_at: Option<Tick>,
+}
+
+#[derive(Default)]
+pub(in crate::access) struct Presence {
+    silent: BTreeMap<Ipv4Addr, Silence>,
+    /// The time and the first address of the next batch.
+    next: Option<(Tick, Ipv4Addr)>,
+}
+
+fn end(wire: &mut Wire, session: &Session, reason: DownReason) {
+    wire.propose(Pending::Nothing, SessionOp::Down { session: session.id, reason });
+}
+
+impl Presence {
+    pub(super) fn new(group: GroupId, state: &State, now: Tick) -> Self {
+        let statics = state.session_counts(group).statics;
+        let is_used = statics > 0
+            || state
+                .pools_of(group, GroupService::Dhcp)
+                .any(|pool| pool.options.has_first_packet_login);
+        Self {
+            silent: BTreeMap::new(),
+            next: is_used.then_some((now + INTERVAL, Ipv4Addr::UNSPECIFIED)),
+        }
+    }
+
+    /// Notes that the host with this address has answered, or that its session has ended.
+    pub(in crate::access) fn on_heard(&mut self, address: Ipv4Addr) {
+        self.silent.remove(&address);
+    }
+
+    /// Handles a host that uses a session's address elsewhere. The session ends if its own host does not answer.
+    pub(super) fn challenge(&mut self, wire: &mut Wire, session: &Session, pool: &Pool, now: Tick) {
+        let since =
+            self.silent.entry(session.address).or_default().challenged_at.get_or_insert(now);
+        if now.since(*since) >= CHALLENGE_TIMEOUT {
+            *since = now;
+            end(wire, session, DownReason::Replaced);
+        } else {
+            probe(wire, (session.attachment, session.address), pool);
+        }
+    }
+
+    pub(in crate::access) fn on_time(
+        &mut self,
+        wire: &mut Wire,
+        packets_sent: &dyn Fn(SessionId) -> Option<u64>,
+        state: &State,
+        now: Tick,
+    ) {
+        let Some((_, first)) = self.next.filter(|(at, _)| *at <= now) else { return };
+        let (mut all, group) = (state.statics_from(first), wire.group);
+        for session in
+            all.by_ref().take(BATCH).filter(|s| s.group == group && s.is_first_packet_login())
+        {
+            match pool_of(session.address, group, state) {
+                None => end(wire, session, DownReason::AdminReset),
+                Some(pool) if pool.is_routed() => {}
+                Some(pool) => {
+                    let silence = self.silent.entry(session.address).or_default();
+                    // Some hosts ignore a unicast ARP request.
+                    let packets = (silence.probes > 0).then(|| packets_sent(session.id)).flatten();
+                    let has_sent =
+                        silence.packets.zip(packets).is_some_and(|(old, new)| old != new);
+                    (silence.probes, silence.packets) =
+                        (if has_sent { 1 } else { silence.probes.saturating_add(1) }, packets);
+                    if silence.probes > UNANSWERED_MAX {
+                        end(wire, session, DownReason::LostCarrier);
+                    } else {
+                        probe(wire, (session.attachment, session.address), pool);
+                    }
+                }
+            }
+        }
+        let rest = all.next().map(|session| (now + BATCH_PAUSE, session.address));
+        self.next = rest.or(Some((now + INTERVAL, Ipv4Addr::UNSPECIFIED)));
+    }
+
+    pub(in crate::access) fn deadline(&self) -> Option<Tick> {
+        self.next.map(|(at, _)| at)
+    }
+}

@@ -1,0 +1,281 @@
+//! L2TP as the transport of a group's PPP links.
+
+mod admission;
+mod commits;
+mod settings;
+
+pub(crate) use settings::address_of;
+pub use settings::endpoint;
+
+use super::carrier::{Carrier, LinkId};
+use super::engine::{Output, Shared, TunnelOutput, Wire};
+use super::events::EventCounters;
+use super::login::Login;
+use super::ppp::{NewLink, PppLinks};
+use crate::proposer::OpOutcome;
+use commits::{Commits, Settled};
+use dataplane::LnsEndpoint;
+use ether::{Frame, ethertype};
+use l2tp::{Action, DropReason, Lns};
+use model::l2tp::{CallId, Phase, Proxy, TunnelEnd, TunnelLine};
+use model::{Group, GroupId, Tick, Vlans, octets_text};
+use ppp::wire::protocol;
+use raft_store::{State, Tunnel};
+use settings::Settings;
+use status::trace::Direction;
+use std::net::{Ipv6Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+use tracing::{info, warn};
+
+/// How often the tunnels are compared with the stored ones, and failed commits repeated.
+const AUDIT_INTERVAL: Duration = Duration::from_millis(250);
+/// A refusal is logged at most this often.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+const IPV6_DESTINATION_AT: usize = 24;
+
+/// The L2TP network server of one group.
+pub(super) struct L2tpAccess {
+    lns: Lns,
+    settings: Settings,
+    commits: Commits,
+    admission: admission::Admission,
+    audit_at: Tick,
+    log_at: Tick,
+    counters: Arc<EventCounters>,
+}
+
+/// Whether an IPv6 packet is for the link, like neighbour discovery and DHCPv6.
+fn stays_on_link(packet: &[u8]) -> bool {
+    let to = packet.get(IPV6_DESTINATION_AT..).and_then(<[u8]>::first_chunk::<16>);
+    to.copied().map(Ipv6Addr::from).is_none_or(|to| to.is_multicast() || to.is_unicast_link_local())
+}
+
+impl L2tpAccess {
+    /// Returns `None` unless the group has the endpoint, or tunnels from when it had. The first audit resumes them.
+    pub(super) fn new(group: &Group, state: &State, shared: &Shared) -> Option<Self> {
+        let settings = Settings::of(group, state, shared.core_mtu);
+        let is_needed =
+            !settings.address.is_unspecified() || state.tunnels_of(group.id).next().is_some();
+        let (lns, commits, admission) = Default::default();
+        is_needed.then_some(Self {
+            lns,
+            settings,
+            commits,
+            admission,
+            audit_at: Tick::ZERO,
+            log_at: Tick::ZERO,
+            counters: shared.counters.clone(),
+        })
+    }
+
+    pub(super) fn deadline(&self) -> Tick {
+        self.lns.deadline().map_or(self.audit_at, |at| at.min(self.audit_at))
+    }
+
+    pub(super) fn on_datagram(&mut self, from: SocketAddr, datagram: &[u8], now: Tick) {
+        self.lns.on_datagram(from, datagram, rand::random(), now, &self.settings.server);
+    }
+
+    pub(super) fn on_outcome(&mut self, id: u16, version: u64, outcome: &OpOutcome, now: Tick) {
+        match self.commits.settle(id, version, outcome) {
+            Some(Settled::Stored) => self.lns.on_committed(id),
+            Some(Settled::Gone) => self.lns.reload(id, None, now),
+            None => {}
+        }
+    }
+
+    /// Takes over the tunnels that another engine has changed, and carries out operators' requests.
+    pub(super) fn on_time(&mut self, wire: &mut Wire, state: &State, now: Tick) {
+        if now < self.audit_at {
+            return;
+        }
+        self.audit_at = now + AUDIT_INTERVAL;
+        self.admission.expire(now);
+        for tunnel in state.tunnels_of(wire.group) {
+            if self.commits.adopt_if_newer(tunnel) {
+                self.lns.reload(tunnel.id, Some(tunnel.saved.clone()), now);
+                self.readmit(tunnel, state);
+            }
+            let end = if tunnel.address == self.settings.address {
+                tunnel.end
+            } else {
+                Some(TunnelEnd::Close)
+            };
+            match end.zip(self.lns.head(tunnel.id).map(|head| head.phase)) {
+                None | Some((_, Phase::Closed) | (TunnelEnd::Drain, Phase::Draining)) => {}
+                Some((TunnelEnd::Drain, _)) => self.lns.drain(tunnel.id, now),
+                Some((TunnelEnd::Close, _)) => self.lns.close(tunnel.id, now),
+            }
+        }
+        self.commits.repeat_failed(wire);
+    }
+
+    /// Continues the tunnels of the engine with the former settings. The outcomes of its commits are lost.
+    pub(super) fn succeed(&mut self, former: Self, group: GroupId, state: &State) {
+        (self.lns, self.commits) = (former.lns, former.commits);
+        self.lns.on_config();
+        self.commits.fail_all();
+        state.tunnels_of(group).for_each(|tunnel| self.readmit(tunnel, state));
+    }
+
+    /// Makes the calls without a session negotiate LCP again.
+    fn readmit(&mut self, tunnel: &Tunnel, state: &State) {
+        for &session in tunnel.saved.calls.keys() {
+            let call = CallId { tunnel: tunnel.id, session };
+            if self.lns.call(call).is_some_and(|(_, call)| call.is_connected)
+                && state.session_by_link(tunnel.group, LinkId::L2tp(call)).is_none()
+            {
+                self.admission.push(call, None);
+            }
+        }
+    }
+
+    /// Notes that a call's session is committed.
+    pub(super) fn on_established(&mut self, call: CallId) {
+        self.admission.end(call);
+    }
+
+    fn new_link(&self, id: CallId, proxy: Option<Box<Proxy>>) -> Option<NewLink> {
+        let (head, call) = self.lns.call(id)?;
+        let SocketAddr::V4(lac) = head.peer else { return None };
+        let line = TunnelLine {
+            lac,
+            lac_name: head.peer_name.clone(),
+            lns: self.settings.address,
+            peer_tunnel: head.peer_id,
+            peer_session: call.peer_id,
+            info: call.info.clone(),
+        };
+        let login = Login::for_service(self.settings.service_name(head.peer.ip()).as_bytes());
+        Some(NewLink { agent: line.into(), login, mru: Some(self.settings.mtu), proxy })
+    }
+
+    /// Ends the call of a link that is gone.
+    pub(super) fn disconnect(&mut self, call: CallId) {
+        self.lns.disconnect(call);
+    }
+
+    /// Puts the queued PPP frames into their tunnels, unless their call has just ended.
+    pub(super) fn send_frames(&mut self, wire: &mut Wire) {
+        for (call, ppp) in wire.call_frames.drain(..) {
+            if self.lns.call(call).is_some() {
+                self.counters.tracer.on_call_frame(Direction::Out, call, &ppp);
+                self.lns.send_ppp(call, &ppp);
+            }
+        }
+    }
+
+    /// Opens the links of admitted calls, and returns the actions for [`Self::act`].
+    pub(super) fn poll(
+        &mut self,
+        links: &mut PppLinks,
+        wire: &mut Wire,
+        state: &State,
+        now: Tick,
+    ) -> Vec<Action> {
+        while let Some((call, proxy)) = self.admission.next(now) {
+            match self.new_link(call, proxy).filter(|_| links.agent(LinkId::L2tp(call)).is_none()) {
+                Some(new) => links.open(wire, Carrier::L2tp(call), new, state, now),
+                None => self.admission.end(call),
+            }
+        }
+        self.send_frames(wire);
+        self.lns.poll(now, &self.settings.server)
+    }
+
+    /// Carries out an action. Returns a call's link-local IPv6 packet, which the caller must handle.
+    pub(super) fn act(
+        &mut self,
+        links: &mut PppLinks,
+        wire: &mut Wire,
+        (action, sender): (Action, Option<SocketAddr>),
+        state: &State,
+        now: Tick,
+    ) -> Option<(CallId, Vec<u8>)> {
+        match action {
+            Action::Send { to, datagram } => {
+                wire.output.push(Output::Tunnel(TunnelOutput::Datagram(to, datagram)))
+            }
+            Action::Commit { tunnel, update } => {
+                self.commits.propose(wire, tunnel, self.settings.address, update)
+            }
+            Action::Frame { call, ppp } => {
+                return self.on_frame(links, wire, call, &ppp, state, now);
+            }
+            Action::Connected { call, proxy } => self.admission.push(call, proxy),
+            Action::Disconnected { call, reason } => {
+                self.admission.end(call);
+                links.forget(wire, LinkId::L2tp(call), reason.into());
+            }
+            Action::TunnelUp { tunnel } => {
+                self.counters.add("l2tp_tunnel", "up");
+                let head = self.lns.head(tunnel)?;
+                info!(tunnel, lac = %head.peer, name = octets_text(&head.peer_name), "L2TP tunnel established");
+            }
+            Action::TunnelDown { tunnel, peer, was_open, reason } => {
+                self.counters.add("l2tp_tunnel", reason.label());
+                if was_open || self.may_log(now) {
+                    warn!(event = "TANDEM-L2TP-TUNNEL-DOWN", tunnel, lac = %peer, %reason, "an L2TP tunnel has ended");
+                }
+            }
+            Action::Missed { tunnel, messages } => {
+                self.counters.add("l2tp_tunnel", "resynchronised");
+                warn!(
+                    tunnel,
+                    messages,
+                    "skipped L2TP messages that the former active node may have acknowledged"
+                );
+            }
+            Action::Drop(reason) => self.on_drop(reason, sender, now),
+        }
+        None
+    }
+
+    /// Limits the messages that any sender can cause.
+    fn may_log(&mut self, now: Tick) -> bool {
+        let is_due = now >= self.log_at;
+        if is_due {
+            self.log_at = now + LOG_INTERVAL;
+        }
+        is_due
+    }
+
+    fn on_drop(&mut self, reason: DropReason, sender: Option<SocketAddr>, now: Tick) {
+        self.counters.add("l2tp_drop", reason.label());
+        let is_routine = matches!(reason, DropReason::Duplicate | DropReason::UnknownSession);
+        if let Some(lac) = sender.filter(|_| !is_routine && self.may_log(now)) {
+            warn!(event = "TANDEM-L2TP-REFUSED", %lac, %reason, "an L2TP packet was refused");
+        }
+    }
+
+    fn on_frame(
+        &self,
+        links: &mut PppLinks,
+        wire: &mut Wire,
+        call: CallId,
+        ppp: &[u8],
+        state: &State,
+        now: Tick,
+    ) -> Option<(CallId, Vec<u8>)> {
+        let (ethertype, payload) = match ppp::wire::split(ppp) {
+            Ok((protocol::IPV4, packet)) => (ethertype::IPV4, packet),
+            Ok((protocol::IPV6, packet)) if !stays_on_link(packet) => (ethertype::IPV6, packet),
+            control => {
+                self.counters.tracer.on_call_frame(Direction::In, call, ppp);
+                if let Ok((protocol::IPV6, packet)) = control {
+                    return Some((call, packet.to_vec()));
+                }
+                if !links.on_frame(wire, Carrier::L2tp(call), ppp, state, now) {
+                    self.counters.add("l2tp_drop", "no_link");
+                }
+                return None;
+            }
+        };
+        self.counters.add("l2tp_data", "through_daemon");
+        let (dst, src) = (call.attachment().mac, LnsEndpoint::INJECTED);
+        let frame = Frame { dst, src, vlans: Vlans::NONE, s_tag: false, ethertype, payload };
+        wire.output.push(Output::Tunnel(TunnelOutput::Inject(frame.emit())));
+        None
+    }
+}

@@ -1,0 +1,444 @@
+//! The PPP links of one group, whatever carries them: their state machines, timers and sessions.
+
+mod authentication;
+mod resumption;
+mod settings;
+mod unconfirmed;
+
+pub(super) use unconfirmed::UnconfirmedLogins;
+
+use super::carrier::{Carrier, LinkId};
+use super::engine::{Output, Pending, Shared, Wire};
+use super::exhausted::ExhaustedPools;
+use super::login::{HostLine, LineLimits, Login, LoginChecker, log_ipv6_mismatch};
+use crate::proposer::OpOutcome;
+use authentication::{random_seed, rechallenge_at};
+use context::peer::counters::Echo;
+use model::l2tp::Proxy;
+use model::{AgentIds, DownReason, Group, Session, SessionId, Tick};
+use ppp::{Action, Event, InterfaceIds, Networks, SessionOutcome};
+use raft_store::{OpReply, Refusal, SessionLimits, SessionOp, State};
+use resumption::Backlog;
+use settings::{addresses, ppp_config, session_limits};
+use std::collections::{BTreeMap, BTreeSet};
+use tracing::warn;
+
+/// A link event for its transport.
+pub(super) enum Notice {
+    /// The link's session is committed.
+    Established(LinkId),
+    /// The link is gone, and the transport should tell the peer.
+    Closed(Carrier),
+}
+
+/// The parameters of a new link, from its transport.
+#[derive(Default)]
+pub(super) struct NewLink {
+    pub(super) agent: AgentIds,
+    pub(super) login: Login,
+    /// The largest MRU that it can carry; by default the configured one.
+    pub(super) mru: Option<u16>,
+    /// The negotiation that a LAC has done.
+    pub(super) proxy: Option<Box<Proxy>>,
+}
+
+struct Link {
+    carrier: Carrier,
+    ppp: ppp::Server,
+    /// Set once the session is committed.
+    session: Option<SessionId>,
+    timer: Option<Tick>,
+    /// A session of this link that ended before its commit was reported here.
+    ended: Option<SessionId>,
+    agent: AgentIds,
+    /// The host's upstream packet count at the last keepalive check.
+    packets_sent: u64,
+    login: Login,
+    /// The peer's interface ID while IPv6CP is open, as last proposed.
+    interface_id: Option<u64>,
+    /// When the peer is authenticated again.
+    rechallenge_at: Option<Tick>,
+}
+
+impl Link {
+    fn new(carrier: Carrier, ppp: ppp::Server, agent: AgentIds) -> Self {
+        Self {
+            carrier,
+            ppp,
+            session: None,
+            timer: None,
+            ended: None,
+            agent,
+            packets_sent: 0,
+            login: Login::default(),
+            interface_id: None,
+            rechallenge_at: None,
+        }
+    }
+}
+
+/// The PPP links of one group.
+pub(super) struct PppLinks {
+    limits: SessionLimits,
+    ppp_cfg: ppp::ServerConfig,
+    checker: LoginChecker,
+    /// The local interface ID on every link, derived from the virtual MAC.
+    interface_id: u64,
+    links: BTreeMap<LinkId, Link>,
+    /// The links from before a change of the settings, until they are resumed.
+    former: BTreeMap<LinkId, Link>,
+    timers: BTreeSet<(Tick, LinkId)>,
+    exhausted: ExhaustedPools,
+    backlog: Backlog,
+    notices: Vec<Notice>,
+    shared: Shared,
+}
+
+impl PppLinks {
+    pub(super) fn new(group: &Group, state: &State, shared: Shared, now: Tick) -> Self {
+        let settings = context::settings::settings(state);
+        let config = settings.pppoe;
+        Self {
+            limits: session_limits(&config),
+            ppp_cfg: ppp_config(&config, group, state),
+            checker: LoginChecker::new(
+                settings.radius,
+                shared.counters.clone(),
+                group.id,
+                config.sessions.per_host <= 1,
+            ),
+            interface_id: group.virtual_mac().interface_id(),
+            links: BTreeMap::new(),
+            former: BTreeMap::new(),
+            timers: BTreeSet::new(),
+            exhausted: ExhaustedPools::default(),
+            backlog: Backlog::new(now),
+            notices: Vec::new(),
+            shared,
+        }
+    }
+
+    /// Continues the echoes of these links, or frequent commits would keep a dead peer's session up.
+    pub(super) fn succeed(&mut self, former: Self) {
+        self.former = former.links;
+    }
+
+    fn count(&self, name: &'static str, label: &'static str) {
+        self.shared.counters.add(name, label);
+    }
+
+    pub(super) fn take_notices(&mut self) -> impl Iterator<Item = Notice> {
+        self.notices.drain(..)
+    }
+
+    /// Returns the line IDs of a link, if it exists.
+    pub(super) fn agent(&self, id: LinkId) -> Option<&AgentIds> {
+        self.links.get(&id).map(|link| &link.agent)
+    }
+
+    /// Adds a link and starts LCP.
+    pub(super) fn open(
+        &mut self,
+        wire: &mut Wire,
+        carrier: Carrier,
+        NewLink { agent, login, mru, proxy }: NewLink,
+        state: &State,
+        now: Tick,
+    ) {
+        let ppp = ppp::Server::new(random_seed()).with_mru(mru.unwrap_or(self.ppp_cfg.mru_octets));
+        self.links.insert(carrier.link(), Link { login, ..Link::new(carrier, ppp, agent) });
+        let start = match carrier.link() {
+            LinkId::Pppoe { .. } => Event::Start,
+            LinkId::L2tp(_) => Event::Connected(proxy.as_deref()),
+        };
+        self.step(wire, carrier.link(), start, state, now);
+    }
+
+    /// Whether the link that a frame names exists, and belongs to its sender.
+    fn has_link(&self, from: Carrier) -> bool {
+        self.links
+            .get(&from.link())
+            .is_some_and(|link| link.carrier.attachment() == from.attachment())
+    }
+
+    /// Handles a PPP frame. Returns false if its sender has no such link.
+    pub(super) fn on_frame(
+        &mut self,
+        wire: &mut Wire,
+        from: Carrier,
+        ppp: &[u8],
+        state: &State,
+        now: Tick,
+    ) -> bool {
+        let id = from.link();
+        if wire.unconfirmed.is_abandoned(wire.group, id, state) {
+            return false;
+        }
+        if !self.links.contains_key(&id)
+            && let Some(session) = state.session_by_link(wire.group, id)
+            && session.attachment == from.attachment()
+        {
+            self.resume(session, from, state, now);
+        }
+        let is_known = self.has_link(from);
+        if is_known {
+            self.step(wire, id, Event::Frame(ppp), state, now);
+        }
+        is_known
+    }
+
+    /// Ends the link or session of a peer that has closed its carrier. Returns whether it had a link.
+    pub(super) fn on_hangup(&mut self, wire: &mut Wire, from: Carrier, state: &State) -> bool {
+        let reason = DownReason::UserRequest;
+        if self.has_link(from) {
+            return self.remove(wire, from.link(), reason).is_some();
+        }
+        if let Some(session) = state.session_by_link(wire.group, from.link())
+            && session.attachment == from.attachment()
+        {
+            let session = session.id;
+            wire.propose(Pending::Down { session }, SessionOp::Down { session, reason });
+        }
+        false
+    }
+
+    fn step(&mut self, wire: &mut Wire, id: LinkId, event: Event<'_>, state: &State, now: Tick) {
+        let Some(link) = self.links.get_mut(&id) else { return };
+        let before = link.ppp.dropped().count;
+        let actions = link.ppp.step(event, now, &self.ppp_cfg);
+        if let Some((session, echo)) = link.session.zip(link.ppp.take_echo()) {
+            self.shared.counters.record_echo(Echo(session, echo.answered_ms));
+        }
+        let dropped = link.ppp.dropped();
+        if let Some(why) = dropped.last.filter(|_| dropped.count != before) {
+            self.count("ppp_drop", why.label());
+        }
+        for action in actions {
+            self.act(wire, id, action, state, now);
+        }
+        self.arm(id);
+    }
+
+    fn act(&mut self, wire: &mut Wire, id: LinkId, action: Action, state: &State, now: Tick) {
+        let Some(link) = self.links.get(&id) else { return };
+        let carrier = link.carrier;
+        match action {
+            Action::Send(ppp) => wire.send_ppp(carrier, &ppp),
+            // An MS-CHAPv2 peer expects the authenticator response in the success message. With RADIUS it comes from
+            // MS-CHAP2-Success.
+            Action::Authenticate(credentials) => {
+                self.authenticate(wire, id, credentials, state, now);
+            }
+            Action::RequestSession(parameters) => {
+                let Some(link) = self.links.get_mut(&id) else { return };
+                let line = LineLimits { agent: link.agent.clone(), limits: self.limits };
+                let op = link.login.session(wire.group, carrier, parameters, line, state);
+                wire.propose(Pending::PppUp { link: id }, op);
+            }
+            Action::Up(_) => self.count("sessions", carrier.counter_names().up),
+            Action::Networks(open) => self.record_ipv6cp(wire, id, open.ipv6.map(|ids| ids.peer)),
+            Action::Down(reason) => self.finish(wire, id, reason),
+        }
+    }
+
+    /// Terminates links that have no session yet, so that their hosts reconnect immediately. L2TP calls stay, and
+    /// negotiate again with the next engine.
+    pub(super) fn abort_setups(&mut self, wire: &mut Wire) {
+        let unfinished = self
+            .links
+            .iter()
+            .filter(|(id, link)| link.session.is_none() && matches!(id, LinkId::Pppoe { .. }));
+        for id in unfinished.map(|(id, _)| *id).collect::<Vec<_>>() {
+            self.finish(wire, id, DownReason::AdminReset);
+        }
+    }
+
+    /// Like [`Self::remove`], with a notice for the transport.
+    fn finish(&mut self, wire: &mut Wire, id: LinkId, reason: DownReason) {
+        let carrier = self.remove(wire, id, reason);
+        self.notices.extend(carrier.map(Notice::Closed));
+    }
+
+    /// Removes a link whose session, if it had one, has ended with its carrier.
+    pub(super) fn forget(&mut self, wire: &mut Wire, id: LinkId, reason: DownReason) {
+        self.links.entry(id).and_modify(|link| link.session = None);
+        self.remove(wire, id, reason);
+    }
+
+    /// Removes a link and proposes the end of its session.
+    pub(super) fn remove(
+        &mut self,
+        wire: &mut Wire,
+        id: LinkId,
+        reason: DownReason,
+    ) -> Option<Carrier> {
+        let link = self.links.remove(&id)?;
+        if let Some(at) = link.timer {
+            self.timers.remove(&(at, id));
+        }
+        self.count(link.carrier.counter_names().down, reason.label());
+        if let Some(id) = link.login.pending_id() {
+            wire.output.push(Output::CancelLogin(id));
+        }
+        if let Some(session) = link.session {
+            wire.propose(Pending::Down { session }, SessionOp::Down { session, reason });
+        }
+        Some(link.carrier)
+    }
+
+    pub(super) fn on_outcome(
+        &mut self,
+        wire: &mut Wire,
+        id: LinkId,
+        outcome: &OpOutcome,
+        state: &State,
+        now: Tick,
+    ) {
+        match outcome {
+            OpOutcome::Committed(OpReply::Session(session)) => {
+                let networks = self.networks(session, state);
+                let ours = self
+                    .links
+                    .get_mut(&id)
+                    .filter(|l| l.carrier.attachment() == session.attachment);
+                let (Some(link), Some(networks)) = (ours, networks) else {
+                    // The peer disconnected while the session was being committed.
+                    let (session, reason) = (session.id, DownReason::UserRequest);
+                    let op = SessionOp::Down { session, reason };
+                    return wire.propose(Pending::Down { session }, op);
+                };
+                if link.ended == Some(session.id) {
+                    return self.finish(wire, id, DownReason::Replaced);
+                }
+                link.session = Some(session.id);
+                link.rechallenge_at = rechallenge_at(session, state, now);
+                log_ipv6_mismatch(link.login.wish.take().as_ref(), session);
+                self.notices.push(Notice::Established(id));
+                self.exhausted.on_session(&session.pool, state);
+                let granted = Event::Session(SessionOutcome::GrantedNetworks(networks));
+                self.step(wire, id, granted, state, now);
+            }
+            OpOutcome::Committed(OpReply::Refused(refusal)) => {
+                self.count("session_refused", refusal.label());
+                self.exhausted.on_refusal(refusal);
+                self.log_refusal(id, refusal, state);
+                let message = refusal.to_string();
+                let refused = Event::Session(SessionOutcome::Refused { message });
+                self.step(wire, id, refused, state, now);
+            }
+            OpOutcome::Committed(OpReply::Done) | OpOutcome::Unknown => {
+                self.count("session_refused", "no_answer");
+                self.step(wire, id, Event::Close(DownReason::NegotiationFailed), state, now);
+            }
+        }
+    }
+
+    /// Logs why an authenticated subscriber gets no session.
+    fn log_refusal(&self, id: LinkId, refusal: &Refusal, state: &State) {
+        let Some(link) = self.links.get(&id) else { return };
+        let Some(user) = link.login.user.as_deref() else { return };
+        let (host, agent) = (&link.carrier.attachment(), &link.agent);
+        if self.checker.refuse(user, HostLine { host, agent }, &refusal.to_string(), state) {
+            let (mac, line, circuit) = (host.mac, host.line_name(), &agent.circuit_id);
+            let address = link.login.address.map(|address| address.to_string());
+            warn!(event = "TANDEM-SESSION-REFUSED", user, %mac, %line, circuit, address, %refusal, "no session for an authenticated subscriber");
+        }
+    }
+
+    /// Handles an ended session by closing its link towards the peer.
+    pub(super) fn on_down(
+        &mut self,
+        wire: &mut Wire,
+        session: &Session,
+        reason: DownReason,
+        state: &State,
+        now: Tick,
+    ) {
+        let Some(carrier) = Carrier::of(session, None) else { return };
+        let id = carrier.link();
+        match self.links.get_mut(&id) {
+            Some(link) if link.session == Some(session.id) => {
+                link.session = None;
+                if reason == DownReason::Replaced {
+                    // The subscriber has reconnected, here or elsewhere, so closing the carrier is enough.
+                    return self.finish(wire, id, reason);
+                }
+                self.step(wire, id, Event::Close(reason), state, now);
+            }
+            Some(link) => link.ended = Some(session.id),
+            None => self.notices.push(Notice::Closed(carrier)),
+        }
+    }
+
+    pub(super) fn on_time(&mut self, wire: &mut Wire, state: &State, now: Tick) {
+        while let Some(&(at, id)) = self.timers.first() {
+            if at > now {
+                break;
+            }
+            self.timers.pop_first();
+            // Without a quorum a subscriber could not reconnect, so no echo times out.
+            if self.has_recent_traffic(id, now) || wire.quorum.is_lost() {
+                self.step(wire, id, Event::TrafficSeen, state, now);
+            }
+            self.rechallenge_if_due(wire, id, state, now);
+            self.step(wire, id, Event::Deadline, state, now);
+        }
+        self.resume_batch(wire.group, state, now);
+    }
+
+    /// Returns whether a link that is due for an LCP echo has carried upstream traffic, which makes the echo
+    /// unnecessary. Uses kernel counters, so it also works after a failover.
+    fn has_recent_traffic(&mut self, id: LinkId, now: Tick) -> bool {
+        let Some(link) = self.links.get_mut(&id) else { return false };
+        link.timer = None;
+        let Some(session) = link.session.filter(|_| link.ppp.is_echo_due(now)) else {
+            return false;
+        };
+        let packets_sent = (self.shared.packets_sent)(session).unwrap_or(link.packets_sent);
+        std::mem::replace(&mut link.packets_sent, packets_sent) < packets_sent
+    }
+
+    pub(super) fn deadline(&self) -> Option<Tick> {
+        let timer = self.timers.first().map(|(at, _)| *at);
+        timer.into_iter().chain(self.backlog.deadline()).min()
+    }
+
+    /// Commits the IPv6CP state, for the next owner.
+    fn record_ipv6cp(&mut self, wire: &mut Wire, id: LinkId, interface_id: Option<u64>) {
+        if let Some(link) = self.links.get_mut(&id)
+            && let Some(session) = link.session
+            && link.interface_id != interface_id
+        {
+            link.interface_id = interface_id;
+            let label = if interface_id.is_some() { "ipv6_up" } else { "ipv6_down" };
+            self.count("sessions", label);
+            wire.propose(Pending::Nothing, SessionOp::Ipv6Link { session, interface_id });
+        }
+    }
+
+    /// Returns the IPCP and IPv6CP parameters of a session.
+    fn networks(&self, session: &Session, state: &State) -> Option<Networks> {
+        let ipv4 = addresses(session, state)?;
+        // A peer without its own interface ID is offered the session ID, which is unique on the link.
+        let ipv6 = session.ipv6.as_ref().map(|ipv6| InterfaceIds {
+            local: self.interface_id,
+            peer: ipv6.interface_id.unwrap_or(session.id.0),
+        });
+        Some(Networks { ipv4: Some(ipv4), ipv6 })
+    }
+
+    fn arm(&mut self, id: LinkId) {
+        let Some(link) = self.links.get_mut(&id) else { return };
+        let next = link.ppp.deadline().into_iter().chain(link.rechallenge_at).min();
+        if next == link.timer {
+            return;
+        }
+        if let Some(at) = link.timer {
+            self.timers.remove(&(at, id));
+        }
+        if let Some(at) = next {
+            self.timers.insert((at, id));
+        }
+        link.timer = next;
+    }
+}

@@ -1,0 +1,239 @@
+//! PPPoE as the transport of a group's PPP links: discovery, session IDs and PADTs.
+
+mod discovery;
+mod setup;
+
+use super::carrier::{Carrier, LinkId};
+use super::engine::{Ingress, Shared, Timestamps, Wire};
+use super::events::EventCounters;
+use super::login::Login;
+use super::ppp::{NewLink, PppLinks};
+use context::settings::settings;
+use discovery::{Discovery, DiscoveryResult, agent_of};
+use ether::{Frame, ethertype};
+use model::{AgentIds, Attachment, DownReason, Group, GroupId, Session, Tick, UnixMs};
+use pppoe::{Packet, Padr, PadsError};
+use raft_store::State;
+use setup::SetupTable;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tracing::warn;
+
+/// A PADR later than this after its PADO comes from a slow host or from an attacker that hoards offers.
+const PROMPT_MS: u64 = 1000;
+/// Rate limit of PADTs for unknown sessions, to prevent amplification.
+const PADT_PER_S: u32 = 200;
+
+/// The PPPoE server of one group.
+pub(super) struct PppoeAccess {
+    discovery: Discovery,
+    sessions_per_host: usize,
+    /// For each link that this engine has opened: its PADO's time and its Host-Uniq, which identify a retransmitted PADR.
+    offers: BTreeMap<u16, (UnixMs, Option<Vec<u8>>)>,
+    setups: SetupTable,
+    last_sid: u16,
+    /// The last PADR found no free session ID.
+    is_full: bool,
+    padt_window: (u64, u32),
+    /// Number of PPPoE sessions in the group.
+    sessions: usize,
+    counters: Arc<EventCounters>,
+}
+
+fn send(wire: &mut Wire, to: Attachment, s_tag: bool, packet: &[u8]) {
+    wire.send(to, s_tag, to.mac, ethertype::PPPOE_DISCOVERY, packet);
+}
+
+/// Returns the session IDs of a host's sessions.
+fn sids_of(group: GroupId, host: &Attachment, state: &State) -> impl Iterator<Item = u16> {
+    state.sessions_by_attachment(group, host).filter_map(|session| session.kind.pppoe_sid())
+}
+
+impl PppoeAccess {
+    pub(super) fn new(group: &Group, state: &State, shared: &Shared) -> Self {
+        let config = settings(state).pppoe;
+        Self {
+            discovery: Discovery::new(group, state, shared.mtu, &config),
+            sessions_per_host: config.sessions.per_host.max(1).into(),
+            offers: BTreeMap::new(),
+            setups: SetupTable::default(),
+            // Start at random, because IDs that the previous engine assigned may not be committed yet.
+            last_sid: rand::random(),
+            is_full: false,
+            sessions: state.pppoe_count(group.id),
+            padt_window: (0, 0),
+            counters: shared.counters.clone(),
+        }
+    }
+
+    pub(super) fn sessions(&self) -> usize {
+        self.sessions
+    }
+
+    /// Returns whether a new PADI may be answered now.
+    pub(super) fn admits(&mut self, now: Tick) -> bool {
+        self.setups.admits(now)
+    }
+
+    pub(super) fn on_discovery(
+        &mut self,
+        links: &mut PppLinks,
+        wire: &mut Wire,
+        from: Attachment,
+        frame: &Frame<'_>,
+        state: &State,
+        time: Timestamps,
+    ) {
+        let packet = match Packet::parse(frame.payload) {
+            Ok(packet) => packet,
+            Err(error) => return self.count_drop(error.label()),
+        };
+        // Sessions that this host's new one would replace do not count towards the limit.
+        let sessions = self.sessions.saturating_sub(sids_of(wire.group, &from, state).count());
+        let s_tag = frame.s_tag;
+        match self.discovery.on_packet(wire, from, frame, &packet, sessions, time) {
+            DiscoveryResult::Offered => self.setups.offered(time.now),
+            DiscoveryResult::Refused => {}
+            DiscoveryResult::Open(request) => {
+                self.open(links, wire, Ingress { from, s_tag }, &request, state, time);
+            }
+            DiscoveryResult::Close(sid) => {
+                if links.on_hangup(wire, Carrier::Pppoe { to: from, s_tag, sid }, state) {
+                    self.forget(sid);
+                }
+            }
+            DiscoveryResult::Dropped(reason) => self.count_drop(reason),
+        }
+    }
+
+    fn count_drop(&self, label: &'static str) {
+        self.counters.add("pppoe_drop", label);
+    }
+
+    /// Handles a PADR with a valid cookie: sends the PADS and opens a link.
+    fn open(
+        &mut self,
+        links: &mut PppLinks,
+        wire: &mut Wire,
+        Ingress { from, s_tag }: Ingress,
+        request: &Padr,
+        state: &State,
+        Timestamps { now, wall }: Timestamps,
+    ) {
+        let offer = (request.offered_at, request.host_uniq.clone());
+        let is_copy = |sid: &u16| self.offers.get(sid) == Some(&offer);
+        if let Some(sid) =
+            self.setups.of(from).chain(sids_of(wire.group, &from, state)).find(is_copy)
+        {
+            return send(wire, from, s_tag, &pppoe::pads(&self.discovery.cfg, request, sid));
+        }
+        let agent = agent_of(request);
+        self.make_room(links, wire, from, &agent);
+        let is_taken = |sid| links.agent(LinkId::Pppoe { sid }).is_some();
+        let Some(sid) = state.next_sid(wire.group, self.last_sid, &is_taken) else {
+            self.count_drop("no_session_id");
+            if !std::mem::replace(&mut self.is_full, true) {
+                warn!(event = "TANDEM-SESSIONS-EXHAUSTED", group = %wire.group, "all PPPoE session IDs of the group are in use");
+            }
+            let text = "too many sessions";
+            let refusal =
+                pppoe::pads_refused(&self.discovery.cfg, request, PadsError::AcSystemError, text);
+            return send(wire, from, s_tag, &refusal);
+        };
+        (self.last_sid, self.is_full) = (sid, false);
+        send(wire, from, s_tag, &pppoe::pads(&self.discovery.cfg, request, sid));
+        self.offers.insert(sid, offer);
+        let is_prompt = wall.0.saturating_sub(request.offered_at.0) < PROMPT_MS;
+        self.setups.begin(sid, from, is_prompt, now);
+        let (login, mru) = (Login::for_service(&request.service), self.discovery.mru(request));
+        let carrier = Carrier::Pppoe { to: from, s_tag, sid };
+        links.open(wire, carrier, NewLink { agent, login, mru, proxy: None }, state, now);
+    }
+
+    /// Closes the unfinished links that a host's new one replaces, except those on other lines or within its session limit.
+    fn make_room(
+        &mut self,
+        links: &mut PppLinks,
+        wire: &mut Wire,
+        host: Attachment,
+        agent: &AgentIds,
+    ) {
+        let is_host = |&sid: &u16| {
+            links.agent(LinkId::Pppoe { sid }).is_none_or(|known| !known.is_other_line(agent))
+        };
+        let unfinished: Vec<u16> = self.setups.of(host).filter(is_host).collect();
+        let excess = (unfinished.len() + 1).saturating_sub(self.sessions_per_host);
+        for sid in unfinished.into_iter().take(excess).chain(self.setups.link_to_evict(host)) {
+            let removed = links.remove(wire, LinkId::Pppoe { sid }, DownReason::Replaced);
+            if let Some(Carrier::Pppoe { to, s_tag, sid }) = removed {
+                self.on_closed(wire, to, s_tag, sid);
+            }
+        }
+    }
+
+    /// Handles a PPP frame. Unknown sessions get a PADT.
+    pub(super) fn on_session(
+        &mut self,
+        links: &mut PppLinks,
+        wire: &mut Wire,
+        from: Attachment,
+        frame: &Frame<'_>,
+        state: &State,
+        now: Tick,
+    ) {
+        let (sid, ppp) = match pppoe::parse_session(frame.payload) {
+            Ok(parsed) => parsed,
+            Err(error) => return self.count_drop(error.label()),
+        };
+        if links.on_frame(
+            wire,
+            Carrier::Pppoe { to: from, s_tag: frame.s_tag, sid },
+            ppp,
+            state,
+            now,
+        ) {
+            return;
+        }
+        self.count_drop("unknown_session");
+        let second = now.as_ms() / 1000;
+        if self.padt_window.0 != second {
+            self.padt_window = (second, 0);
+        }
+        self.padt_window.1 += 1;
+        if self.padt_window.1 <= PADT_PER_S {
+            send(wire, from, frame.s_tag, &pppoe::padt(sid, Some("unknown session")));
+        }
+    }
+
+    pub(super) fn on_established(&mut self, sid: u16) {
+        self.setups.end(sid);
+    }
+
+    /// Sends the PADT for a link that is gone.
+    pub(super) fn on_closed(&mut self, wire: &mut Wire, to: Attachment, s_tag: bool, sid: u16) {
+        self.forget(sid);
+        send(wire, to, s_tag, &pppoe::padt(sid, None));
+    }
+
+    fn forget(&mut self, sid: u16) {
+        self.setups.end(sid);
+        self.offers.remove(&sid);
+    }
+
+    /// Counts a committed session.
+    pub(super) fn on_up(&mut self, session: &Session) {
+        self.sessions += usize::from(session.kind.pppoe_sid().is_some());
+    }
+
+    pub(super) fn on_down(&mut self, session: &Session) {
+        self.sessions = self.sessions.saturating_sub(session.kind.pppoe_sid().is_some().into());
+    }
+
+    pub(super) fn on_time(&mut self, wire: &mut Wire, now: Tick) {
+        self.discovery.on_time(wire, now);
+    }
+
+    pub(super) fn deadline(&self) -> Option<Tick> {
+        self.setups.admits_at().into_iter().chain(self.discovery.deadline()).min()
+    }
+}

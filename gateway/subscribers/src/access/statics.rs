@@ -1,0 +1,131 @@
+//! Attachment learning from ARP and data packets: locates static subscribers, follows relayed subscribers between
+//! routers, and lists unknown hosts for admission.
+
+use super::engine::{Pending, Wire};
+use super::events::EventCounters;
+use crate::pending_hosts::PendingHosts;
+use crate::proposer::OpOutcome;
+use model::{Attachment, SessionKind, Tick, UnixMs};
+use raft_store::{OpReply, SessionOp, State};
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Minimum time between moves of an address, so that two hosts claiming it cannot flood the Raft log.
+const MOVE_HOLD_DOWN: Duration = Duration::from_secs(5);
+/// Maximum number of recent moves tracked. Further moves are refused until old ones expire.
+const MOVES_MAX: usize = 4096;
+/// Maximum attachments being committed at once. Others are learned from later frames.
+const PENDING_MAX: usize = 256;
+
+/// Learns the attachments of subscribers that can move without signalling, and records unknown sources.
+pub(super) struct StaticAccess {
+    pending_hosts: Arc<PendingHosts>,
+    counters: Arc<EventCounters>,
+    /// Addresses whose attachment is being committed.
+    pending: BTreeMap<Ipv4Addr, Attachment>,
+    /// When each address last moved.
+    moved: BTreeMap<Ipv4Addr, Tick>,
+}
+
+impl StaticAccess {
+    pub(super) fn new(pending_hosts: Arc<PendingHosts>, counters: Arc<EventCounters>) -> Self {
+        Self { pending_hosts, counters, pending: BTreeMap::new(), moved: BTreeMap::new() }
+    }
+
+    /// Handles a source address seen at `from`.
+    pub(super) fn on_source(
+        &mut self,
+        wire: &mut Wire,
+        address: Ipv4Addr,
+        from: Attachment,
+        state: &State,
+        now: Tick,
+        wall: UnixMs,
+    ) {
+        if from.mac.is_multicast() || !from.is_known() || from.mac == wire.vmac {
+            return self.counters.add("source_refused", "not_a_station");
+        }
+        let Some(session) = state.session_by_address(address) else {
+            let is_in_group =
+                state.ipoe_pool_of(address).is_some_and(|pool| pool.group == wire.group);
+            if is_in_group && state.reserved_for(address).is_none() {
+                self.pending_hosts.note(wire.group, address, from, now, wall);
+            } else {
+                self.counters.add("source_refused", "outside");
+            }
+            return;
+        };
+        if session.group == wire.group && session.station() == from {
+            return;
+        }
+        let is_admitted = match &session.kind {
+            SessionKind::Static(fixed) => {
+                fixed.admits(&from) || state.is_reachable_via(session, &from)
+            }
+            SessionKind::Dhcp(_) if state.is_reachable_via(session, &from) => true,
+            SessionKind::Ppp(_) | SessionKind::Dhcp(_) => {
+                return self.counters.add("source_refused", "held_by_another");
+            }
+        };
+        if session.group != wire.group {
+            return self.counters.add("source_refused", "other_group");
+        }
+        if !is_admitted {
+            return self.counters.add("source_refused", "bound_elsewhere");
+        }
+        self.learn(wire, address, from, session.station(), now);
+    }
+
+    fn learn(
+        &mut self,
+        wire: &mut Wire,
+        address: Ipv4Addr,
+        from: Attachment,
+        previous: Attachment,
+        now: Tick,
+    ) {
+        if self.pending.contains_key(&address) {
+            return;
+        }
+        if self.pending.len() >= PENDING_MAX {
+            return self.counters.add("source_refused", "busy");
+        }
+        if previous.is_known() && !self.may_move(address, now) {
+            return self.counters.add("source_refused", "moves_too_often");
+        }
+        self.pending.insert(address, from);
+        let op = SessionOp::StaticSeen { address, attachment: from };
+        wire.propose(Pending::StaticSeen { address }, op);
+    }
+
+    /// Returns whether an address may move now, and records the move if so.
+    fn may_move(&mut self, address: Ipv4Addr, now: Tick) -> bool {
+        if self.moved.get(&address).is_some_and(|at| now.since(*at) < MOVE_HOLD_DOWN) {
+            return false;
+        }
+        if self.moved.len() >= MOVES_MAX {
+            self.moved.retain(|_, at| now.since(*at) < MOVE_HOLD_DOWN);
+            if self.moved.len() >= MOVES_MAX {
+                return false;
+            }
+        }
+        self.moved.insert(address, now);
+        true
+    }
+
+    /// Handles the outcome of a proposed attachment. If it failed, a later frame proposes it again.
+    pub(super) fn on_outcome(&mut self, address: Ipv4Addr, outcome: &OpOutcome) {
+        self.pending.remove(&address);
+        match outcome {
+            OpOutcome::Committed(OpReply::Session(_)) => self.counters.add("static", "learnt"),
+            OpOutcome::Committed(OpReply::Refused(refusal)) => {
+                self.counters.add("session_refused", refusal.label());
+            }
+            OpOutcome::Committed(OpReply::Done) | OpOutcome::Unknown => {
+                self.counters.add("static", "unknown");
+            }
+        }
+    }
+}

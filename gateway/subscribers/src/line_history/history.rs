@@ -1,0 +1,210 @@
+//! Derives each session's current rate and each customer's 24-hour history from counter reports. No I/O and no clock.
+
+use context::peer::line_history::Day;
+use model::{GroupId, SessionId, UnixMs};
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
+/// Maximum number of histories, 1.3 kB each. New lines get one only when others expire.
+const LINES_MAX: usize = 200_000;
+/// After a reporting gap this long, the next increment cannot be attributed to a time.
+const GAP_MS: u64 = 30_000;
+/// Minimum time between two samples for computing a rate.
+const SAMPLE_SPACING_MS: u64 = 1000;
+/// A session without a report for this long is idle, since owners report changes every three seconds.
+const IDLE_MS: u64 = 8000;
+
+/// One session's entry in a report.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Total<'a> {
+    pub(super) id: SessionId,
+    /// The customer's accounting name.
+    pub(super) account: &'a str,
+    pub(super) started_at: UnixMs,
+    /// Bytes downloaded and uploaded since the session started.
+    pub(super) bytes: [u64; 2],
+}
+
+/// A session's last sample. Pairs are download and upload.
+#[derive(Clone, Copy, Debug)]
+struct Count {
+    group: GroupId,
+    bytes: [u64; 2],
+    at: UnixMs,
+    bps: [u64; 2],
+}
+
+/// The period in which a group's reports have arrived without a gap.
+#[derive(Clone, Copy, Debug)]
+struct Coverage {
+    since: UnixMs,
+    last: UnixMs,
+}
+
+/// Rates of the live sessions and histories of the customers.
+#[derive(Debug, Default)]
+pub(crate) struct History {
+    coverage: BTreeMap<GroupId, Coverage>,
+    counts: BTreeMap<SessionId, Count>,
+    /// Keyed by accounting name, so that the history continues across reconnects.
+    days: BTreeMap<String, Day>,
+}
+
+impl History {
+    /// Records a group's report, which may be empty.
+    pub(super) fn report<'a>(
+        &mut self,
+        group: GroupId,
+        totals: impl Iterator<Item = Total<'a>>,
+        now: UnixMs,
+    ) {
+        let coverage = self.coverage.entry(group).or_insert(Coverage { since: now, last: now });
+        if now.0.abs_diff(coverage.last.0) > GAP_MS {
+            coverage.since = now;
+        }
+        coverage.last = now;
+        let since = coverage.since;
+        for Total { id, account, started_at, bytes } in totals {
+            let first = Count { group, bytes: [0; 2], at: started_at, bps: [0; 2] };
+            let count = self.counts.entry(id).or_insert(first);
+            if count.at < since || count.at > now {
+                *count = Count { group, bytes, at: now, bps: [0; 2] };
+                continue;
+            }
+            let ms = now.0 - count.at.0;
+            if ms < SAMPLE_SPACING_MS {
+                continue;
+            }
+            let delta =
+                [0, 1].map(|direction| bytes[direction].saturating_sub(count.bytes[direction]));
+            // A new owner may start below the previous owner's last report.
+            count.bytes = [0, 1].map(|direction| count.bytes[direction] + delta[direction]);
+            (count.at, count.bps) = (now, delta.map(|n| n.saturating_mul(8000) / ms.min(IDLE_MS)));
+            if delta != [0; 2] {
+                self.change(account, |day| day.add_traffic(delta, now));
+            }
+        }
+    }
+
+    fn change(&mut self, name: &str, change: impl FnOnce(&mut Day)) {
+        if let Some(day) = self.days.get_mut(name) {
+            change(day);
+        } else if self.days.len() < LINES_MAX {
+            change(self.days.entry(name.to_owned()).or_default());
+        }
+    }
+
+    pub(super) fn add_echo(&mut self, name: &str, answered_ms: Option<u32>, now: UnixMs) {
+        self.change(name, |day| day.add_echo(answered_ms, now));
+    }
+
+    pub(super) fn merge(&mut self, name: &str, other: Day, now: UnixMs) {
+        if !other.is_expired(now) {
+            self.change(name, |day| day.merge(other, now));
+        }
+    }
+
+    /// Returns a session's current download and upload rates in bit/s.
+    pub(super) fn rate(&self, id: SessionId, now: UnixMs) -> [u64; 2] {
+        let count = self.counts.get(&id).filter(|count| now.0.abs_diff(count.at.0) < IDLE_MS);
+        count.map_or([0; 2], |count| count.bps)
+    }
+
+    /// Returns the sums of the current rates, for the groups that have sessions with traffic.
+    pub(super) fn group_rates(&self, now: UnixMs) -> BTreeMap<GroupId, [u64; 2]> {
+        let mut sums = BTreeMap::<GroupId, [u64; 2]>::new();
+        for count in self.counts.values().filter(|count| now.0.abs_diff(count.at.0) < IDLE_MS) {
+            let sum = sums.entry(count.group).or_default();
+            *sum = [0, 1].map(|direction| sum[direction].saturating_add(count.bps[direction]));
+        }
+        sums
+    }
+
+    pub(super) fn day(&self, name: &str) -> Option<&Day> {
+        self.days.get(name)
+    }
+
+    /// Returns the histories whose names sort after `name`.
+    pub(super) fn days_after(&self, name: &str) -> impl Iterator<Item = (&String, &Day)> {
+        self.days.range::<str, _>((Bound::Excluded(name), Bound::Unbounded))
+    }
+
+    /// Removes the sample of an ended session. The customer's history remains.
+    pub(crate) fn ended(&mut self, id: SessionId) {
+        self.counts.remove(&id);
+    }
+
+    /// Removes the samples of all sessions for which `exists` returns false.
+    pub(crate) fn retain(&mut self, exists: impl Fn(SessionId) -> bool) {
+        self.counts.retain(|id, _| exists(*id));
+    }
+
+    /// Removes histories without activity for a day.
+    pub(super) fn sweep(&mut self, now: UnixMs) {
+        self.days.retain(|_, day| !day.is_expired(now));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIDNIGHT_S: u64 = 20_000 * 86_400;
+
+    fn at(s: u64) -> UnixMs {
+        UnixMs((MIDNIGHT_S + s) * 1000)
+    }
+
+    fn session(id: u64, since_s: u64) -> Total<'static> {
+        Total { id: SessionId(id), account: "ann", started_at: at(since_s), bytes: [0; 2] }
+    }
+
+    fn report(history: &mut History, s: u64, totals: &[(&Total<'_>, u64)]) {
+        let totals = totals.iter().map(|(session, down)| Total { bytes: [*down, 0], ..**session });
+        history.report(GroupId(1), totals, at(s));
+    }
+
+    /// Returns the mean download rate of the first five minutes, in bit/s.
+    fn mean(history: &History, session: &Total<'_>) -> Option<u64> {
+        Some(history.day(session.account)?.clone().steps(at(300)).first()?.bps[0])
+    }
+
+    #[test]
+    fn rate_is_the_delta_between_reports_and_decays_to_zero() {
+        let (mut history, ann) = (History::default(), session(1, 1));
+        report(&mut history, 0, &[]);
+        report(&mut history, 3, &[(&ann, 1000)]);
+        assert_eq!(history.rate(ann.id, at(3)), [4000, 0]);
+        report(&mut history, 6, &[(&ann, 4000)]);
+        report(&mut history, 6, &[(&ann, 4001)]);
+        assert_eq!(history.rate(ann.id, at(7)), [8000, 0]);
+        assert_eq!(history.rate(ann.id, at(20)), [0, 0]);
+    }
+
+    #[test]
+    fn history_continues_across_failover_and_reconnect() {
+        let (mut history, first, second) = (History::default(), session(1, 0), session(2, 10));
+        report(&mut history, 0, &[]);
+        report(&mut history, 3, &[(&first, 20_000)]);
+        // The new owner missed the last report and merges it later.
+        report(&mut history, 6, &[(&first, 15_000)]);
+        report(&mut history, 9, &[(&first, 30_000)]);
+        history.ended(first.id);
+        report(&mut history, 12, &[(&second, 8_400)]);
+        assert_eq!(mean(&history, &second), Some(1024));
+        history.sweep(at(86_400));
+        assert!(history.day(first.account).is_none());
+    }
+
+    #[test]
+    fn traffic_during_a_reporting_gap_is_not_attributed_to_now() {
+        let (mut history, ann) = (History::default(), session(1, 0));
+        report(&mut history, 10, &[(&ann, 1 << 30)]);
+        assert_eq!(mean(&history, &ann), None, "before the process began");
+        report(&mut history, 13, &[(&ann, (1 << 30) + 19_200)]);
+        report(&mut history, 100, &[(&ann, 1 << 40)]);
+        assert_eq!(history.rate(ann.id, at(100)), [0, 0], "while it was cut off");
+        report(&mut history, 103, &[(&ann, (1 << 40) + 19_200)]);
+        assert_eq!(mean(&history, &ann), Some(1024));
+    }
+}

@@ -1,0 +1,341 @@
+//! I/O driver of a RADIUS client: sockets and timers.
+
+use super::nas::NasRoute;
+use crate::access::EventCounters;
+use ::radius::{
+    Action, Answer, Client as Engine, Config, DropReason, Event, GiveUp, PACKET_OCTETS_MAX,
+    Request, Token,
+};
+use context::clock;
+use futures::future::BoxFuture;
+use status::trace::Direction;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::net::UdpSocket;
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinSet;
+use tracing::{debug, info, warn};
+
+/// Capacity of the request queue and of the datagram queue.
+const QUEUE_MAX: usize = 1024;
+/// Delay after a read error.
+const READ_RETRY_DELAY: Duration = Duration::from_millis(50);
+
+/// The kind of requests that a client sends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// Access-Requests.
+    Authentication,
+    /// Accounting-Requests.
+    Accounting,
+}
+
+impl Purpose {
+    /// Returns the stable name used in metrics and events.
+    pub(super) const fn label(self) -> &'static str {
+        match self {
+            Self::Authentication => "authentication",
+            Self::Accounting => "accounting",
+        }
+    }
+
+    /// Returns the counter name for dropped datagrams.
+    const fn drops(self) -> &'static str {
+        match self {
+            Self::Authentication => "radius_authentication_drop",
+            Self::Accounting => "radius_accounting_drop",
+        }
+    }
+}
+
+enum Job {
+    Send { token: Token, request: Box<Request>, done: oneshot::Sender<Outcome> },
+    Cancel(Token),
+}
+
+/// The outcome of a request.
+pub(super) type Outcome = Result<Answer, GiveUp>;
+
+/// Handle to a running client, which stops when the last clone is dropped.
+#[derive(Clone)]
+pub(super) struct Client {
+    jobs: mpsc::Sender<Job>,
+    next_token: Arc<AtomicU64>,
+    health: Arc<Health>,
+}
+
+/// The servers, and which of them are down.
+pub(super) struct Health {
+    servers: Vec<SocketAddr>,
+    down: Mutex<BTreeSet<SocketAddr>>,
+    /// The servers that have sent a valid response.
+    answered: Mutex<BTreeSet<SocketAddr>>,
+}
+
+impl Health {
+    fn down(&self) -> MutexGuard<'_, BTreeSet<SocketAddr>> {
+        self.down.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn answered(&self) -> MutexGuard<'_, BTreeSet<SocketAddr>> {
+        self.answered.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns each server in failover order, and whether it is considered up.
+    pub(super) fn servers(&self) -> Vec<(SocketAddr, bool)> {
+        let down = self.down();
+        self.servers.iter().map(|server| (*server, !down.contains(server))).collect()
+    }
+}
+
+/// Cancels a request when dropped.
+struct CancelGuard {
+    token: Token,
+    jobs: mpsc::Sender<Job>,
+}
+
+impl Drop for CancelGuard {
+    fn drop(&mut self) {
+        // If the queue is full, the request runs to completion and its outcome is discarded.
+        let _ = self.jobs.try_send(Job::Cancel(self.token));
+    }
+}
+
+impl Client {
+    /// Spawns the client's task.
+    pub(super) fn start(
+        purpose: Purpose,
+        config: Config,
+        nas: Option<NasRoute>,
+        counters: Arc<EventCounters>,
+    ) -> Self {
+        let (jobs, inbox) = mpsc::channel(QUEUE_MAX);
+        let (received, datagrams) = mpsc::channel(QUEUE_MAX);
+        let servers = config.servers.iter().map(|server| server.address).collect();
+        let health =
+            Arc::new(Health { servers, down: Mutex::default(), answered: Mutex::default() });
+        let driver = Driver {
+            purpose,
+            engine: Engine::new(config.clone()),
+            sockets: Vec::new(),
+            waiting: BTreeMap::new(),
+            health: health.clone(),
+            untrusted: BTreeSet::new(),
+            counters,
+            nas,
+            received,
+        };
+        context::supervisor::spawn_vital(driver.run(config, inbox, datagrams));
+        Self { jobs, next_token: Arc::default(), health }
+    }
+
+    /// Sends a request. Dropping the future cancels it.
+    pub(super) async fn send(&self, request: Request) -> Outcome {
+        let token = Token(self.next_token.fetch_add(1, Ordering::Relaxed));
+        let (done, answer) = oneshot::channel();
+        let job = Job::Send { token, request: Box::new(request), done };
+        if self.jobs.send(job).await.is_err() {
+            return Err(GiveUp::NoServer);
+        }
+        let _guard = CancelGuard { token, jobs: self.jobs.clone() };
+        answer.await.unwrap_or(Err(GiveUp::NoAnswer))
+    }
+
+    pub(super) fn health(&self) -> &Health {
+        &self.health
+    }
+}
+
+/// The IPv4 and IPv6 sockets behind one of the engine's socket numbers.
+struct SocketPair {
+    v4: Option<Arc<UdpSocket>>,
+    v6: Option<Arc<UdpSocket>>,
+}
+
+type Datagram = (u8, SocketAddr, Vec<u8>);
+
+struct Driver {
+    purpose: Purpose,
+    engine: Engine,
+    sockets: Vec<SocketPair>,
+    waiting: BTreeMap<Token, oneshot::Sender<Outcome>>,
+    health: Arc<Health>,
+    /// Servers and reasons for which an invalid response was already logged.
+    untrusted: BTreeSet<(SocketAddr, &'static str)>,
+    counters: Arc<EventCounters>,
+    /// Set if IPv4 requests come from the NAS address.
+    nas: Option<NasRoute>,
+    received: mpsc::Sender<Datagram>,
+}
+
+impl Driver {
+    async fn run(
+        mut self,
+        config: Config,
+        mut jobs: mpsc::Receiver<Job>,
+        mut datagrams: mpsc::Receiver<Datagram>,
+    ) {
+        let mut readers = JoinSet::new();
+        let has_v4 = config.servers.iter().any(|server| server.address.is_ipv4());
+        let has_v6 = config.servers.iter().any(|server| server.address.is_ipv6());
+        for number in 0..config.sockets {
+            let v4 = self.open(has_v4, (Ipv4Addr::UNSPECIFIED, 0).into()).await;
+            let v6 = self.open(has_v6, (Ipv6Addr::UNSPECIFIED, 0).into()).await;
+            for socket in [&v4, &v6].into_iter().flatten() {
+                readers.spawn(read(number, socket.clone(), self.received.clone()));
+            }
+            self.sockets.push(SocketPair { v4, v6 });
+        }
+        loop {
+            tokio::select! {
+                job = jobs.recv() => match job {
+                    Some(Job::Send { token, request, done }) => {
+                        self.waiting.insert(token, done);
+                        let random = rand::random();
+                        self.step(Event::Submit { token, request: *request, random });
+                    }
+                    Some(Job::Cancel(token)) => {
+                        self.waiting.remove(&token);
+                        self.step(Event::Cancel(token));
+                    }
+                    None => return,
+                },
+                Some((socket, from, bytes)) = datagrams.recv() => {
+                    self.counters.tracer.on_radius(Direction::In, from, socket, &bytes);
+                    let event = Event::Datagram { socket, from, octets: &bytes };
+                    for action in self.engine.step(event, clock::now()) {
+                        if let Action::Drop(reason) = &action {
+                            self.log_untrusted(from, reason);
+                        } else if matches!(action, Action::Answered { .. } | Action::ServerUp(_)) {
+                            self.health.answered().insert(from);
+                        }
+                        self.execute(action);
+                    }
+                }
+                () = clock::until(self.engine.deadline()) => self.step(Event::Deadline),
+            }
+        }
+    }
+
+    async fn open(&self, is_needed: bool, addr: SocketAddr) -> Option<Arc<UdpSocket>> {
+        if !is_needed || platform::simulated().is_some() {
+            return None;
+        }
+        let socket = if self.nas.is_some() && addr.is_ipv4() {
+            NasRoute::bind()
+        } else {
+            UdpSocket::bind(addr).await
+        };
+        // Tokio rejects the first `try_send_to` unless the socket has been polled as writable.
+        let socket = match socket {
+            Ok(socket) => socket.writable().await.map(|()| socket),
+            Err(error) => Err(error),
+        };
+        match socket {
+            Ok(socket) => Some(Arc::new(socket)),
+            Err(error) => {
+                warn!(%error, %addr, purpose = self.purpose.label(), "cannot open a RADIUS socket");
+                None
+            }
+        }
+    }
+
+    fn step(&mut self, event: Event<'_>) {
+        for action in self.engine.step(event, clock::now()) {
+            self.execute(action);
+        }
+    }
+
+    fn execute(&mut self, action: Action) {
+        let purpose = self.purpose.label();
+        match action {
+            Action::Send { socket, to, payload } => {
+                self.counters.tracer.on_radius(Direction::Out, to, socket, &payload);
+                if let Some(response) = self.send_indirectly(to, &payload) {
+                    let received = self.received.clone();
+                    tokio::spawn(
+                        async move { received.try_send((socket, to, response.await?)).ok() },
+                    );
+                    return;
+                }
+                let pair = self.sockets.get(usize::from(socket));
+                let socket =
+                    pair.and_then(|p| if to.is_ipv4() { p.v4.as_ref() } else { p.v6.as_ref() });
+                // A failed send is retransmitted like a lost packet.
+                if let Some(Err(error)) = socket.map(|socket| socket.try_send_to(&payload, to)) {
+                    debug!(%error, %to, purpose, "cannot send a RADIUS request");
+                }
+            }
+            Action::Answered { token, answer } => self.finish(token, Ok(answer)),
+            Action::GaveUp { token, why } => self.finish(token, Err(why)),
+            Action::ServerDown(server) => {
+                self.health.down().insert(server);
+                warn!(event = "TANDEM-RADIUS-SERVER-DOWN", %server, purpose, "RADIUS server is not responding");
+            }
+            Action::ServerUp(server) => {
+                self.health.down().remove(&server);
+                self.untrusted.retain(|(logged, _)| *logged != server);
+                info!(event = "TANDEM-RADIUS-SERVER-UP", %server, purpose, "RADIUS server is responding again");
+            }
+            Action::Drop(reason) => {
+                debug!(%reason, purpose, "a RADIUS datagram was dropped");
+                self.counters.add(self.purpose.drops(), reason.label());
+            }
+        }
+    }
+
+    /// Sends a datagram through the node that has the NAS address, or through a simulated host. Returns `None` if this
+    /// node's own sockets send it.
+    fn send_indirectly(
+        &self,
+        to: SocketAddr,
+        payload: &[u8],
+    ) -> Option<BoxFuture<'static, Option<Vec<u8>>>> {
+        if let Some(host) = platform::simulated() {
+            return Some(host.send_radius(payload.to_vec()));
+        }
+        let nas = self.nas.as_ref().filter(|_| to.is_ipv4())?;
+        let (node, nas, payload) = (nas.relay_node()?, nas.clone(), payload.to_vec());
+        Some(Box::pin(async move { nas.relay(node, to, payload).await }))
+    }
+
+    /// Logs once why a server's responses fail authentication. Otherwise it would just appear to be down.
+    fn log_untrusted(&mut self, server: SocketAddr, reason: &DropReason) {
+        let is_untrusted = matches!(
+            reason,
+            DropReason::Forged
+                | DropReason::NoMessageAuthenticator
+                | DropReason::BadMessageAuthenticator
+        );
+        if is_untrusted && self.untrusted.insert((server, reason.label())) {
+            let purpose = self.purpose.label();
+            warn!(event = "TANDEM-RADIUS-UNTRUSTED", %server, purpose, %reason, "RADIUS responses fail authentication and are ignored");
+        }
+    }
+
+    fn finish(&mut self, token: Token, outcome: Outcome) {
+        if let Some(done) = self.waiting.remove(&token) {
+            let _ = done.send(outcome);
+        }
+    }
+}
+
+async fn read(number: u8, socket: Arc<UdpSocket>, to: mpsc::Sender<Datagram>) {
+    let mut bytes = vec![0; PACKET_OCTETS_MAX];
+    loop {
+        match socket.recv_from(&mut bytes).await {
+            // A full queue drops datagrams, as the network would.
+            Ok((len, from)) => match to.try_send((number, from, bytes[..len].to_vec())) {
+                Ok(()) | Err(mpsc::error::TrySendError::Full(_)) => {}
+                Err(mpsc::error::TrySendError::Closed(_)) => return,
+            },
+            Err(error) => {
+                debug!(%error, "cannot read RADIUS responses");
+                clock::until(Some(clock::now() + READ_RETRY_DELAY)).await;
+            }
+        }
+    }
+}

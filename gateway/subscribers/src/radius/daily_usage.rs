@@ -1,0 +1,71 @@
+//! Daily usage: records the counters of ongoing sessions at midnight, so that traffic is attributed to the right day.
+
+use super::{Radius, attributes};
+use config::zone::local_day;
+use context::settings::settings;
+use model::{Epoch, GroupId, Session, SessionId, Usage};
+use raft_store::{AccountingUpdate, Command, DayNote, LEVEL_CUSTOMERS, State};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tracing::debug;
+
+/// The day up to which each group and epoch has been recorded.
+pub(super) type Counted = BTreeMap<(GroupId, Epoch), u32>;
+
+impl Radius {
+    /// Records the end-of-day counters of this node's sessions, once per day and epoch.
+    pub(super) async fn close_day(
+        self: &Arc<Self>,
+        owned: &BTreeMap<GroupId, Epoch>,
+        counted: &mut Counted,
+    ) {
+        let state = self.context.store.state();
+        if state.level() < LEVEL_CUSTOMERS {
+            return;
+        }
+        let zone = settings(&state).system.timezone;
+        let today = local_day(&zone, self.context.store.now());
+        counted.retain(|(group, epoch), _| owned.get(group) == Some(epoch));
+        for (&group, &epoch) in owned {
+            if counted.get(&(group, epoch)) == Some(&today) {
+                continue;
+            }
+            let (this, state, zone) = (self.clone(), state.clone(), zone.clone());
+            let totals = platform::spawn_blocking(move || {
+                let is_due = |s: &&Arc<Session>| local_day(&zone, state.usage_mark(s).at) < today;
+                let total = |s: &Arc<Session>| (s.id, attributes::usage(this.traffic.known(s.id)));
+                state.sessions_of(group).filter(is_due).map(total).collect::<Vec<_>>()
+            });
+            let Ok(totals) = totals.await else { return };
+            if self.commit_day(today.saturating_sub(1), &totals).await {
+                counted.insert((group, epoch), today);
+            }
+        }
+    }
+
+    async fn commit_day(&self, day: u32, totals: &[(SessionId, Usage)]) -> bool {
+        for part in totals.chunks(AccountingUpdate::KEYS_MAX) {
+            let note = DayNote { day, totals: part.to_vec() };
+            if let Err(error) = self.context.store.propose(Command::NoteDay(note)).await {
+                debug!(%error, day, "cannot record daily usage; retrying");
+                return false;
+            }
+        }
+        true
+    }
+}
+
+/// Keeps the sessions that ended on the same day as the first one, and returns that day.
+pub(super) fn of_one_day<T: Copy>(
+    state: &State,
+    mut counted: Vec<(raft_store::AccountingKey, T)>,
+) -> (Vec<(raft_store::AccountingKey, T)>, Option<u32>) {
+    if state.level() < LEVEL_CUSTOMERS {
+        return (counted, None);
+    }
+    let zone = settings(state).system.timezone;
+    let day = counted.first().map(|(key, _)| local_day(&zone, key.at));
+    // The others are handled at the next poll.
+    counted.retain(|(key, _)| Some(local_day(&zone, key.at)) == day);
+    (counted, day)
+}

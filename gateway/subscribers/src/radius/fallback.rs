@@ -1,0 +1,165 @@
+//! Admits new DHCP clients while no RADIUS server responds, if `radius.on_timeout` says so.
+//!
+//! A server's last reply for a client lives on in the session that it authorised. Every data node remembers ended
+//! sessions from the change feed, so the replies survive a failover, but not a restart of all data nodes.
+
+use super::Radius;
+use crate::access::{Grant, LoginRequest};
+use config::OnTimeout;
+use context::peer::request::ForgetReply;
+use futures::future::join_all;
+use model::{
+    Attachment, Authorisation, DownReason, GroupService, Ipv6Request, LoginResult, Node, NodeRole,
+    Session, SessionId, SessionKind,
+};
+use raft_store::Change;
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::sync::{Arc, MutexGuard, PoisonError};
+use std::time::Duration;
+
+/// Maximum number of remembered sessions. The one that started first is dropped.
+const SESSIONS_MAX: usize = 131_072;
+/// How long a rejected login waits for another node to forget its last reply.
+const PEER_TIMEOUT: Duration = Duration::from_millis(200);
+
+/// An IPoE host. Those that log in at their first packet may share an attachment, and differ by address.
+type Host = (Attachment, Option<Ipv4Addr>);
+
+/// The last authorised session of each IPoE host.
+#[derive(Default)]
+pub(super) struct LastReplies {
+    by_host: BTreeMap<Host, Arc<Session>>,
+    by_age: BTreeMap<SessionId, Host>,
+}
+
+impl LastReplies {
+    fn remove(&mut self, host: &Host) {
+        self.by_host.remove(host).map(|old| self.by_age.remove(&old.id));
+    }
+
+    fn insert(&mut self, session: &Arc<Session>, reason: DownReason) {
+        let host = (session.attachment, session.is_first_packet_login().then_some(session.address));
+        self.remove(&host);
+        if !session.is_authorised_after(reason) {
+            return;
+        }
+        self.by_age.insert(session.id, host);
+        self.by_host.insert(host, session.clone());
+        if let Some(oldest) =
+            self.by_age.values().next().copied().filter(|_| self.by_age.len() > SESSIONS_MAX)
+        {
+            self.remove(&oldest);
+        }
+    }
+}
+
+/// Remembers ended IPoE sessions for the life of the daemon.
+pub(super) async fn remember(radius: Arc<Radius>) {
+    let (store, mut setup) = (&radius.context.store, radius.setup.subscribe());
+    let is_wanted = |setup: &Arc<super::Setup>| setup.config.on_timeout == OnTimeout::LastReply;
+    while setup.wait_for(is_wanted).await.is_ok() && store.status().has_changed().is_ok() {
+        let Ok(mut feed) = store.changes(store.state().applied()) else { continue };
+        while let Ok(batch) = feed.next().await {
+            if !is_wanted(&setup.borrow()) {
+                *radius.last_replies() = LastReplies::default();
+                break;
+            }
+            for change in &batch.changes {
+                if let Change::SessionDown { session, reason } = change
+                    && session.authorisation.is_some()
+                    && !matches!(session.kind, SessionKind::Ppp(_))
+                {
+                    radius.last_replies().insert(session, *reason);
+                }
+            }
+        }
+    }
+}
+
+impl Radius {
+    fn last_replies(&self) -> MutexGuard<'_, LastReplies> {
+        self.last_replies.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Forgets the last reply for a client on this node.
+    pub fn forget_reply(&self, host: &ForgetReply) {
+        self.last_replies().remove(&(host.attachment, host.address));
+    }
+
+    /// Makes all data nodes forget the last reply for a client that a server has now rejected.
+    pub(super) async fn on_reject(&self, login: &LoginRequest) {
+        let host = ForgetReply { attachment: login.attachment, address: login.address };
+        self.forget_reply(&host);
+        let is_remembered = self.setup.borrow().config.on_timeout == OnTimeout::LastReply;
+        if !is_remembered || login.service != GroupService::Dhcp {
+            return;
+        }
+        let is_peer = |node: &&Node| node.role == NodeRole::Data && node.id != self.context.me;
+        let peers: Vec<_> =
+            self.context.store.state().nodes().filter(is_peer).map(|node| node.id).collect();
+        let requests =
+            peers.into_iter().map(|peer| self.context.request(peer, &host, PEER_TIMEOUT));
+        for _ in join_all(requests).await.iter().filter(|result| result.is_err()) {
+            self.counters.add("radius_authentication", "reject_not_replicated");
+        }
+    }
+
+    /// Returns the provisional grant for a login that no server has answered. A client that has a session keeps that.
+    pub(super) fn fallback(&self, request: &LoginRequest) -> Option<Grant> {
+        let (setup, state) = (self.setup.borrow().clone(), self.context.store.state());
+        let has_session = state.groups().any(|group| {
+            state.sessions_by_attachment(group.id, &request.attachment).next().is_some()
+        });
+        if request.service != GroupService::Dhcp
+            || setup.config.on_timeout == OnTimeout::Refuse
+            || (has_session && request.address.is_none())
+        {
+            return None;
+        }
+        let kept = state
+            .kept_lease_of(request.group, request.attachment)
+            .filter(|_| request.address.is_none());
+        if kept.is_some_and(|kept| !kept.is_authorised()) {
+            return None;
+        }
+        let remembered =
+            || self.last_replies().by_host.get(&(request.attachment, request.address)).cloned();
+        let last = kept.map(|kept| kept.session.clone()).or_else(remembered);
+        let mut grant = match last.filter(|last| !last.agent_ids().is_other_line(&request.agent)) {
+            Some(last) => Grant {
+                address: Some(last.address)
+                    .filter(|address| state.session_by_address(*address).is_none()),
+                ..last_grant(&last, &request.names)
+            },
+            None => super::accept::timeout_grant(request, &state)?,
+        };
+        let terms = &mut grant.authorisation.terms;
+        terms.session_timeout_s = Some(setup.config.retry_s());
+        if terms.result == LoginResult::Accepted {
+            terms.result = LoginResult::Unanswered;
+        }
+        Some(grant)
+    }
+}
+
+/// Returns what a session was granted, apart from its IPv4 address, for a new one with the identifiers `names`.
+fn last_grant(last: &Session, names: &Authorisation) -> Grant {
+    let given = last.current_authorisation().unwrap_or_default();
+    Grant {
+        authorisation: Authorisation {
+            username: given.username.clone(),
+            ..names.with_answer_of(&given)
+        },
+        down_bps: last.policy.own_rate.map(|rate| rate.down_bps),
+        up_bps: last.policy.own_rate.map(|rate| rate.up_bps),
+        pool: Some(last.pool.clone()),
+        ipv6: last.ipv6.as_ref().map(|ipv6| Ipv6Request {
+            pool: Some(ipv6.pool.clone()),
+            link: ipv6.link,
+            address: ipv6.address,
+            delegated: ipv6.delegated,
+        }),
+        ..Grant::default()
+    }
+}

@@ -1,0 +1,378 @@
+//! Periodic session checks on the active node: checkpoints, interim accounting updates, idle timeouts and quotas.
+//!
+//! No state needs to survive a failover. The interim schedule derives from the session's start time, and the idle timer
+//! restarts on the next owner.
+
+use super::checkpoints::Checkpointed;
+use super::daily_usage::Counted;
+use super::{Radius, attributes};
+use ::radius::Request;
+use context::clock;
+use futures::StreamExt as _;
+use model::{
+    DownReason, Epoch, GroupId, Ipv6Net, ServiceAccount, Session, SessionId, Tick, UnixMs,
+};
+use raft_store::{AccountingKey, Command, LEVEL_CHECKPOINTS, SessionBatch, SessionOp, State};
+use std::collections::BTreeMap;
+use std::net::Ipv6Addr;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tracing::{debug, info};
+
+/// Time between checks.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// Interim updates whose counters are confirmed concurrently.
+const CONFIRM_CONCURRENCY: usize = 32;
+/// Maximum interim updates in flight. Further ones wait.
+const IN_FLIGHT_MAX: usize = 1024;
+/// How long an update may wait for a slot.
+const SLOT_TIMEOUT: Duration = Duration::from_secs(30);
+/// How often an in-flight update checks whether its session has ended.
+const SESSION_END_POLL: Duration = Duration::from_millis(200);
+/// How long an update is retransmitted before it is abandoned.
+pub(super) const INTERIM_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// For how long after its start a session's delegated prefix is assumed not to have been reported.
+const NEW_SESSION_S: u64 = 30;
+
+/// The assignments that a session can get after its Start record: an IPv6 address, a delegated prefix, a number of further port blocks, and the time of a new first one.
+type LateAssignments = (Option<Ipv6Addr>, Option<Ipv6Net>, usize, Option<UnixMs>);
+
+fn late_assignments(session: &Session) -> LateAssignments {
+    let ipv6 = session.ipv6.as_deref();
+    (
+        ipv6.and_then(|ipv6| ipv6.address),
+        ipv6.and_then(|ipv6| ipv6.delegated),
+        session.extra_blocks.len(),
+        session.nat_since,
+    )
+}
+
+/// A subscriber's upstream packet count and when it last changed.
+struct LastActivity {
+    packets: u64,
+    at: Tick,
+}
+
+/// The time between two checks.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Window {
+    /// The previous check, exclusive.
+    pub(super) after: UnixMs,
+    /// The current check, inclusive.
+    pub(super) until: UnixMs,
+}
+
+/// Checks the sessions of this node's groups for the life of the daemon.
+pub(super) async fn run(radius: Arc<Radius>) {
+    let slots = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
+    let (mut activity, mut assigned) = (BTreeMap::new(), BTreeMap::new());
+    let mut before = radius.context.store.now();
+    let (mut days, mut checkpointed) = (Counted::new(), Checkpointed::new());
+    while radius.context.store.status().has_changed().is_ok() {
+        clock::until(Some(clock::now() + CHECK_INTERVAL)).await;
+        let now = radius.context.store.now();
+        let window = Window { after: std::mem::replace(&mut before, now), until: now };
+        let owned = radius.context.lease.status().borrow().open.clone();
+        radius.close_day(&owned, &mut days).await;
+        let (this, store) = (radius.clone(), radius.context.store.clone());
+        // This takes tens of milliseconds for 100,000 sessions.
+        let checked = platform::spawn_blocking(move || {
+            let state = store.state();
+            let mut batches = this.idle(&state, &owned, &mut activity);
+            batches.extend(this.quotas(&state, &owned, now));
+            let (due, reported) = this.due(&state, &owned, window, &assigned);
+            (due, batches, (activity, assigned), reported, owned)
+        });
+        let Ok((due, batches, kept, reported, owned)) = checked.await else { return };
+        (activity, assigned) = kept;
+        // Without a quorum the entry could commit much later, when the subscriber is no longer idle.
+        for batch in batches.into_iter().filter(|_| radius.context.store.has_leader()) {
+            radius.propose_batch(batch).await;
+        }
+        let has_checkpoints = radius.context.store.state().level() >= LEVEL_CHECKPOINTS;
+        if has_checkpoints && !radius.checkpoint(&owned, &due, now, &mut checkpointed).await {
+            // The interim updates stay due until their counters are committed.
+            before = window.after;
+            continue;
+        }
+        assigned = reported;
+        if !due.is_empty() {
+            tokio::spawn(radius.clone().update(due, has_checkpoints, slots.clone()));
+        }
+    }
+}
+
+/// Returns whether a session started at `from` is due within `window`. A per-session offset spreads out sessions that
+/// started together, such as after a power cut.
+pub(super) fn is_due(id: SessionId, from: UnixMs, interval_s: u32, window: Window) -> bool {
+    let Window { after, until } = window;
+    let interval_ms = u64::from(interval_s) * 1000;
+    if interval_ms == 0 {
+        return false;
+    }
+    // 2^64 divided by the golden ratio.
+    let offset_ms = (id.0.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 16) % interval_ms;
+    let passed = |at: UnixMs| (at.0.saturating_sub(from.0) + offset_ms) / interval_ms;
+    until > from && passed(until) > passed(after.max(from))
+}
+
+/// Returns a group's sessions whose interim update is due. `default_s` applies to sessions without their own interval; 0
+/// disables it.
+pub(super) fn due(
+    state: &State,
+    group: GroupId,
+    default_s: u32,
+    window: Window,
+) -> impl Iterator<Item = &Arc<Session>> + '_ {
+    state.sessions_of(group).filter(move |session| {
+        let interval_s = session.term(|terms| terms.interim_s).unwrap_or(default_s);
+        session.is_accounted() && is_due(session.id, session.started_at, interval_s, window)
+    })
+}
+
+/// Builds an interim update for a session or one of its services, or `None` if that has ended or its Start is still queued.
+/// Updates are never queued, since the next one supersedes them.
+pub(super) fn interim(
+    state: &State,
+    (session, service): (&Session, Option<&ServiceAccount>),
+    usage: model::Usage,
+    now: UnixMs,
+) -> Option<Request> {
+    // An update is useless to a server that has not received the Start.
+    if !is_open(state, session.id, service)
+        || state.has_accounting(&AccountingKey::start(session, service))
+    {
+        return None;
+    }
+    Some(attributes::record(session, service, now, Some((usage, None)))?.request(now))
+}
+
+fn is_open(state: &State, id: SessionId, service: Option<&ServiceAccount>) -> bool {
+    state
+        .session(id)
+        .is_some_and(|s| service.is_none_or(|one| s.policy.service_accounts.contains(one)))
+}
+
+impl Radius {
+    /// Adds the session's counters to a new answer, which may end one service and start another.
+    pub(crate) fn add_usage(&self, op: &mut SessionOp) {
+        let SessionOp::Reauthorise { session, usage, .. } = op else { return };
+        let state = self.context.store.state();
+        if state
+            .session(*session)
+            .and_then(|s| s.authorisation.as_ref())
+            .is_some_and(|given| given.accounts_services)
+        {
+            *usage = Some(attributes::usage(self.traffic.known(*session)));
+        }
+    }
+
+    /// Returns the sessions whose interim update is due: by its interval, or because they have got a prefix, an address or
+    /// a port block since `reported`. Also returns the next value of `reported`.
+    fn due(
+        &self,
+        state: &State,
+        owned: &BTreeMap<GroupId, Epoch>,
+        window: Window,
+        reported: &BTreeMap<SessionId, LateAssignments>,
+    ) -> (Vec<Arc<Session>>, BTreeMap<SessionId, LateAssignments>) {
+        let setup = self.setup.borrow().clone();
+        if setup.accounting.is_none() {
+            return Default::default();
+        }
+        let default_s = setup.config.accounting.interim_s;
+        let periodic = owned.keys().flat_map(|group| due(state, *group, default_s, window));
+        let mut all: BTreeMap<SessionId, &Arc<Session>> =
+            periodic.map(|session| (session.id, session)).collect();
+        let mut next = BTreeMap::new();
+        for session in
+            owned.keys().flat_map(|group| state.sessions_of(*group)).filter(|s| s.is_accounted())
+        {
+            let start = AccountingKey::start(session, None);
+            let now = late_assignments(session);
+            // After a failover, the former node is assumed to have reported all but the newest sessions.
+            let is_new = window.after < session.started_at.plus_secs(NEW_SESSION_S);
+            let before = reported.get(&session.id).copied().unwrap_or(if is_new {
+                LateAssignments::default()
+            } else {
+                now
+            });
+            let can_send = !state.has_accounting(&start);
+            if before != now && can_send {
+                all.insert(session.id, session);
+            }
+            next.insert(session.id, if can_send { now } else { before });
+        }
+        (all.into_values().cloned().collect(), next)
+    }
+
+    /// Returns the batches for the sessions whose quota has run out or has begun again.
+    fn quotas(
+        &self,
+        state: &State,
+        owned: &BTreeMap<GroupId, Epoch>,
+        now: UnixMs,
+    ) -> Vec<SessionBatch> {
+        let running = context::settings::running(state);
+        let mut batches = Vec::new();
+        for (&group, &epoch) in owned {
+            let usage = |id| attributes::usage(self.traffic.known(id));
+            let ops = super::quota::check(state, group, &running.config, now, usage);
+            let batch = |ops: &[SessionOp]| SessionBatch {
+                group,
+                node: self.context.me,
+                epoch,
+                ops: ops.to_vec(),
+            };
+            batches.extend(ops.chunks(SessionBatch::OPS_MAX).map(batch));
+        }
+        batches
+    }
+
+    /// Returns the batches that end idle sessions, and DHCP sessions at a CoA's Session-Timeout. They carry the epoch, so a previous owner, which sees no traffic,
+    /// cannot end sessions.
+    fn idle(
+        &self,
+        state: &State,
+        owned: &BTreeMap<GroupId, Epoch>,
+        activity: &mut BTreeMap<SessionId, LastActivity>,
+    ) -> Vec<SessionBatch> {
+        let (now, wall) = (clock::now(), self.context.store.now());
+        let limit = |session: &Session| session.term(|terms| terms.idle_timeout_s);
+        activity.retain(|id, _| state.session(*id).is_some_and(|s| owned.contains_key(&s.group)));
+        let mut idle = Vec::new();
+        for (&group, &epoch) in owned {
+            let mut ops = Vec::new();
+            for session in state.sessions_of(group) {
+                if session.policy.times_out_at.is_some_and(|at| at <= wall) {
+                    ops.push(SessionOp::Down {
+                        session: session.id,
+                        reason: DownReason::SessionTimeout,
+                    });
+                    continue;
+                }
+                let Some(limit_s) = limit(session) else { continue };
+                let packets = self.traffic.known(session.id).packets_up;
+                let last = activity.entry(session.id).or_insert(LastActivity { packets, at: now });
+                if last.packets != packets {
+                    *last = LastActivity { packets, at: now };
+                } else if now.since(last.at) >= Duration::from_secs(limit_s.into()) {
+                    let (session, reason) = (session.id, DownReason::IdleTimeout);
+                    ops.push(SessionOp::Down { session, reason });
+                }
+            }
+            ops.truncate(SessionBatch::OPS_MAX);
+            if !ops.is_empty() {
+                idle.push(SessionBatch { group, node: self.context.me, epoch, ops });
+            }
+        }
+        idle
+    }
+
+    pub(super) async fn propose_batch(&self, batch: SessionBatch) {
+        let sessions = batch.ops.len();
+        match self.context.store.propose(Command::Sessions(batch)).await {
+            Ok(_) => info!(sessions, "idle timeouts or quotas applied"),
+            Err(error) => {
+                debug!(%error, sessions, "cannot apply idle timeouts or quotas; retrying")
+            }
+        }
+    }
+
+    /// Sends interim updates for the sessions in `due`. An update reports the session's checkpoint, so that no later
+    /// record reports less. Without checkpoints it reports what a quorum has in memory.
+    async fn update(
+        self: Arc<Self>,
+        due: Vec<Arc<Session>>,
+        has_checkpoints: bool,
+        slots: Arc<Semaphore>,
+    ) {
+        let until = tokio::time::Instant::now() + SLOT_TIMEOUT;
+        let each = futures::stream::iter(due);
+        each.for_each_concurrent(CONFIRM_CONCURRENCY, |session| {
+            let (this, slots) = (self.clone(), slots.clone());
+            async move {
+                let slot = tokio::time::timeout_at(until, slots.acquire_owned()).await;
+                let Ok(Ok(slot)) = slot else {
+                    return this.counters.add("radius_accounting", "interim_left_out");
+                };
+                if has_checkpoints {
+                    let usage = this.context.store.state().checkpoint(session.id);
+                    return this.send_interim(&session, usage, slot);
+                }
+                match this.traffic.confirmed(session.id).await {
+                    Ok(total) => this.send_interim(&session, attributes::usage(total), slot),
+                    Err(error) => debug!(%error, session = %session.id, "no interim update"),
+                }
+            }
+        })
+        .await;
+    }
+
+    fn send_interim(
+        self: &Arc<Self>,
+        session: &Session,
+        usage: model::Usage,
+        slot: OwnedSemaphorePermit,
+    ) {
+        let Some(client) = self.setup.borrow().accounting.clone() else { return };
+        let (state, now, slot) =
+            (self.context.store.state(), self.context.store.now(), Arc::new(slot));
+        for service in [None].into_iter().chain(session.policy.service_accounts.iter().map(Some)) {
+            let Some(request) = interim(&state, (session, service), usage, now) else { continue };
+            let (this, id, service, client, slot) =
+                (self.clone(), session.id, service.cloned(), client.clone(), slot.clone());
+            tokio::spawn(async move {
+                // A retransmission after the Stop would overwrite it.
+                let ended = async {
+                    while is_open(&this.context.store.state(), id, service.as_ref()) {
+                        clock::until(Some(clock::now() + SESSION_END_POLL)).await;
+                    }
+                };
+                let label = tokio::select! {
+                    biased;
+                    () = ended => "interim_over",
+                    response = tokio::time::timeout(INTERIM_TIMEOUT, client.send(request)) => match response {
+                        Ok(Ok(_)) => "interim_recorded",
+                        Ok(Err(_)) | Err(_) => "interim_unanswered",
+                    },
+                };
+                this.counters.add("radius_accounting", label);
+                drop(slot);
+            });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn update_is_due_once_per_interval_regardless_of_check_times() {
+        let from = UnixMs(10_000);
+        // Uneven check times, as with alternating owners.
+        let checks: Vec<u64> = (0..200).map(|n| 10_000 + n * 1_700 + n % 3 * 400).collect();
+        let is_due = |id, interval_s, window: &[u64]| {
+            is_due(
+                SessionId(id),
+                from,
+                interval_s,
+                Window { after: UnixMs(window[0]), until: UnixMs(window[1]) },
+            )
+        };
+        let mut firsts = std::collections::BTreeSet::new();
+        for id in 1..=20 {
+            let due =
+                checks.windows(2).filter(|window| is_due(id, 60, window)).map(|window| window[1]);
+            let due: Vec<u64> = due.collect();
+            assert!((5..=6).contains(&due.len()), "{due:?} in {} s", 200 * 1_700 / 1000);
+            assert!(due.windows(2).all(|two| two[1].abs_diff(two[0] + 60_000) <= 3_000), "{due:?}");
+            firsts.insert(due[0] / 10_000);
+        }
+        assert!(firsts.len() >= 5, "must be spread: {firsts:?}");
+        assert!(!is_due(1, 0, &[0, 1_000_000]), "no interval, no update");
+    }
+}
