@@ -2,65 +2,77 @@
 
 use crate::workspace::Crate;
 
-const PROTOCOLS: &str = "protocols/";
+/// The directories of the repository, from the bottom up. A crate may use the crates in its own and in lower ones.
+///
+/// The core is everything up to `gateway`, so it knows no HTTP type, client, importer, dialect or add-on.
+const LAYERS: [&str; 11] = [
+    "model",
+    "protocols",
+    "dataplane",
+    "raft-store",
+    "gateway",
+    "api",
+    "management",
+    "node",
+    "cli",
+    "chaos-tests",
+    "xtask",
+];
+
+/// The crates that may use less than their layer allows. `protocols` stands for all crates in that directory.
+const ONLY: &[(&str, &[&str])] = &[
+    ("protocols", &["model", "ether"]),
+    ("dataplane", &["model"]),
+    ("raft-store", &["model", "platform"]),
+    // Failover, subscriber access and the managed services do not know each other.
+    (
+        "failover",
+        &["model", "status", "platform", "quorum-lease", "dataplane", "raft-store", "context"],
+    ),
+    (
+        "services",
+        &["model", "config", "status", "platform", "agentx", "dataplane", "raft-store", "context"],
+    ),
+    (
+        "subscribers",
+        &[
+            "model",
+            "config",
+            "status",
+            "platform",
+            "protocols",
+            "dataplane",
+            "raft-store",
+            "context",
+        ],
+    ),
+    // These see a cluster only through its API.
+    ("api", &["model", "config", "status"]),
+    ("client", &["model", "api"]),
+    ("import", &["model", "api"]),
+    ("console", &["model", "api", "import"]),
+    ("cli", &["build-info", "api", "client"]),
+    ("generators", &["model", "protocols", "dataplane", "testbed", "api", "client"]),
+    // The labs run the daemon as a process.
+    (
+        "chaos-tests",
+        &[
+            "model",
+            "protocols",
+            "dataplane",
+            "testbed",
+            "raft-store",
+            "api",
+            "client",
+            "generators",
+        ],
+    ),
+    // It is compiled before every task.
+    ("xtask", &[]),
+];
+
 /// The tests of `cli` may depend on `node`, which they run against.
 const CLI_TEST_DEPENDENCY: (&str, &str) = ("cli", "node");
-
-/// Crates and their allowed dependencies. Any crate may also have `model` and `workspace-hack` as dev-dependencies.
-const ALLOWED: &[(&str, &[&str])] = &[
-    ("model", &[]),
-    ("build-info", &[]),
-    ("ether", &["model"]),
-    ("quorum-lease", &["model"]),
-    ("dataplane", &["model"]),
-    ("platform", &["model"]),
-    ("raft-store", &["model", "platform"]),
-    ("api", &["model"]),
-    ("cli", &["api", "build-info"]),
-    ("console", &["model", "api"]),
-    ("xtask", &[]),
-    ("workspace-hack", &["platform"]),
-];
-
-/// Upper-layer crates and their allowed dependencies. These may also use any protocol crate.
-const UPPER_LAYERS: &[(&str, &[&str])] = &[
-    ("testbed", &["model", "dataplane"]),
-    ("gateway", &["model", "platform", "dataplane", "raft-store", "api"]),
-    ("management", &["model", "dataplane", "raft-store", "api", "gateway"]),
-    ("server", &["model", "dataplane", "raft-store", "api", "gateway", "management"]),
-    (
-        "node",
-        &[
-            "model",
-            "dataplane",
-            "raft-store",
-            "api",
-            "gateway",
-            "management",
-            "server",
-            "console",
-            "testbed",
-            "build-info",
-        ],
-    ),
-    ("fuzz", &["model", "raft-store"]),
-    ("generators", &["model", "dataplane", "testbed", "api"]),
-    ("chaos-tests", &["model", "dataplane", "testbed", "raft-store", "api", "generators"]),
-    ("sim", &["model", "platform", "dataplane", "raft-store", "gateway", "chaos-tests"]),
-    (
-        "reference",
-        &[
-            "model",
-            "platform",
-            "dataplane",
-            "raft-store",
-            "api",
-            "gateway",
-            "management",
-            "chaos-tests",
-        ],
-    ),
-];
 
 /// Checks each crate's name, `publish` setting and dependencies.
 pub(crate) fn check(crates: &[Crate]) -> Vec<String> {
@@ -93,16 +105,25 @@ pub(crate) fn check(crates: &[Crate]) -> Vec<String> {
 }
 
 fn may_use(krate: &Crate, used: &str, crates: &[Crate]) -> bool {
-    if let Some((_, allowed)) = ALLOWED.iter().find(|(name, _)| *name == krate.name) {
-        return allowed.contains(&used);
+    let Some(used) = crates.iter().find(|other| other.name == used) else { return false };
+    let (Some(own_layer), Some(used_layer)) = (layer(krate), layer(used)) else { return false };
+    if used_layer > own_layer {
+        return false;
     }
-    if krate.folder.starts_with(PROTOCOLS) {
-        return ["model", "ether"].contains(&used);
+    match ONLY.iter().find(|(name, _)| is_named(krate, name)) {
+        Some((_, allowed)) => allowed.iter().any(|name| is_named(used, name)),
+        None => true,
     }
-    let is_protocol = crates.iter().any(|c| c.name == used && c.folder.starts_with(PROTOCOLS));
-    // A crate that is in neither table may depend on nothing until it is added to one.
-    let layer = UPPER_LAYERS.iter().find(|(name, _)| *name == krate.name);
-    layer.is_some_and(|(_, lower)| is_protocol || lower.contains(&used))
+}
+
+/// Returns the position of a crate's directory in [`LAYERS`].
+fn layer(krate: &Crate) -> Option<usize> {
+    let top = krate.folder.split('/').next()?;
+    LAYERS.iter().position(|layer| *layer == top)
+}
+
+fn is_named(krate: &Crate, name: &str) -> bool {
+    krate.name == name || (name == "protocols" && krate.folder.starts_with("protocols/"))
 }
 
 #[cfg(test)]
@@ -118,41 +139,42 @@ mod tests {
     #[test]
     fn only_allowed_dependencies_pass() {
         let rows: &[(&str, &str, bool, bool)] = &[
-            // directory, dependency, is a dev-dependency, is allowed
+            // directory, that of the dependency, is a dev-dependency, is allowed
             ("protocols/dhcp", "model", false, true),
-            ("protocols/pppoe", "ether", false, true),
-            ("protocols/pppoe", "dhcp", false, false),
-            ("protocols/quorum-lease", "ether", false, false),
-            ("model", "ether", false, false),
+            ("protocols/pppoe", "protocols/ether", false, true),
+            ("protocols/pppoe", "protocols/dhcp", false, false),
+            ("model", "protocols/ether", false, false),
+            ("model/config", "api", false, false),
             ("api", "raft-store", false, false),
-            ("node", "raft-store", false, true),
-            ("node", "dhcp", false, true),
-            ("node", "management", false, true),
-            ("node", "console", false, true),
-            ("console", "api", false, true),
-            ("console", "management", false, false),
+            ("gateway", "protocols/dhcp", false, true),
+            ("gateway", "gateway/failover", false, true),
+            ("gateway", "api", false, false),
+            ("gateway", "api/client", true, false),
+            ("gateway/context", "management/import", false, false),
+            ("gateway/failover", "gateway/subscribers", false, false),
+            ("gateway/subscribers", "gateway/failover", false, false),
+            ("gateway/subscribers", "protocols/dhcp", false, true),
             ("management", "gateway", false, true),
-            ("gateway", "management", false, false),
-            ("server", "management", false, true),
-            ("management", "server", false, false),
-            ("gateway", "dhcp", false, true),
-            ("cli", "management", true, false),
-            ("cli", "management", false, false),
+            ("management/console", "api", false, true),
+            ("management/console", "management", false, false),
+            ("node", "management/console", false, true),
             ("node", "chaos-tests", true, false),
-            ("cli", "api", false, true),
+            ("cli", "api/client", false, true),
+            ("cli", "management", true, false),
             ("cli", "model", false, false),
             ("cli", "model", true, true),
             ("cli", "node", true, true),
             ("chaos-tests", "dataplane", false, true),
             ("chaos-tests", "node", false, false),
             ("chaos-tests", "cli", true, false),
-            ("gateway", "workspace-hack", true, true),
-            ("gateway", "workspace-hack", false, false),
+            ("gateway", "xtask/workspace-hack", true, true),
+            ("gateway", "xtask/workspace-hack", false, false),
             ("xtask", "model", false, false),
             ("newcomer", "model", false, false),
         ];
         for (folder, used, is_dev, allowed) in rows {
-            let crates = [krate(folder, &[(used, *is_dev)]), krate("protocols/dhcp", &[])];
+            let dependency = krate(used, &[]);
+            let crates = [krate(folder, &[(&dependency.name, *is_dev)]), dependency];
             let findings = check(&crates);
             assert_eq!(findings.is_empty(), *allowed, "{folder} -> {used}: {findings:?}");
         }
