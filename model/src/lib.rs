@@ -8,6 +8,7 @@ mod authorisation;
 mod document;
 mod domain;
 pub mod firewall;
+pub mod fnv;
 mod host;
 mod id;
 mod ipv6;

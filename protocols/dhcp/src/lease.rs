@@ -41,9 +41,7 @@ impl ClientKey {
         let numbers = [at.port.0, at.vlans.outer, at.vlans.inner];
         let octets =
             numbers.into_iter().flat_map(u16::to_be_bytes).chain(at.mac.0).chain(key.client_id);
-        octets.fold(0xcbf2_9ce4_8422_2325, |hash, octet| {
-            (hash ^ u64::from(octet)).wrapping_mul(0x0000_0100_0000_01b3)
-        })
+        model::fnv::hash64(octets)
     }
 }
 

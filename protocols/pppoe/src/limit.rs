@@ -89,10 +89,7 @@ impl HostLimit {
 fn set_of(host: Attachment) -> usize {
     let (port, outer, inner) = (host.port.0, host.vlans.outer, host.vlans.inner);
     let tail = [port, outer, inner].into_iter().flat_map(u16::to_be_bytes);
-    let hash =
-        host.mac.0.into_iter().chain(tail).fold(0x811c_9dc5_u32, |hash, octet| {
-            (hash ^ u32::from(octet)).wrapping_mul(0x0100_0193)
-        });
+    let hash = model::fnv::hash32(host.mac.0.into_iter().chain(tail));
     let folded = hash ^ (hash >> 16);
     usize::try_from(folded).unwrap_or(0) % SETS
 }

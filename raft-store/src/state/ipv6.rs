@@ -65,9 +65,7 @@ fn parts_of(pool: &Pool) -> impl Iterator<Item = (Ipv6Use, Ipv6Subnets)> + '_ {
 /// Hashes a name with 64-bit FNV-1a, which is the same on every node and in every build.
 #[must_use]
 pub fn hash_name(name: &str) -> u64 {
-    name.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
-        (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3)
-    })
+    model::fnv::hash64(name.bytes())
 }
 
 impl State {

@@ -47,10 +47,7 @@ fn first_nas_port(group: GroupId, host: &Attachment, agent: &AgentIds, username:
     let numbers = [host.port.0, host.vlans.outer, host.vlans.inner].map(u16::to_be_bytes);
     let (group, numbers) = (group.0.to_be_bytes(), numbers.concat());
     let parts: [&[u8]; 4] = [&group, &numbers, &name, agent.circuit_id.as_bytes()];
-    parts
-        .concat()
-        .iter()
-        .fold(0x811c_9dc5, |hash: u32, octet| (hash ^ u32::from(*octet)).wrapping_mul(0x0100_0193))
+    model::fnv::hash32(parts.concat())
 }
 
 impl State {
