@@ -1,4 +1,6 @@
-//! Text that people type, search for or open in a spreadsheet.
+//! Text that people type, search for, put into a URL or open in a spreadsheet.
+
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 /// Trims a cell and removes the apostrophe that [`safe_cell`] puts before a formula.
 #[must_use]
@@ -48,6 +50,14 @@ pub fn title_key(title: &str) -> String {
     let mut key = fold_letters(title);
     key.retain(char::is_alphanumeric);
     key
+}
+
+/// Percent-encodes a path segment or query value: everything except the unreserved characters of RFC 3986 §2.3.
+#[must_use]
+pub fn url_encode(text: &str) -> String {
+    const RESERVED: &AsciiSet =
+        &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    utf8_percent_encode(text, RESERVED).to_string()
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Formatting of numbers, rates and durations, and URL encoding.
 
-use std::fmt::Write as _;
+pub(crate) use api::text::url_encode;
 
 /// Formats a number with a narrow space between thousands, such as `12 345`.
 pub(crate) fn count(n: u64) -> String {
@@ -18,20 +18,6 @@ pub(crate) fn count(n: u64) -> String {
 /// Formats a count with a noun, such as `1 session` or `8 412 sessions`.
 pub(crate) fn plural(n: u64, noun: &str) -> String {
     format!("{} {noun}{}", count(n), if n == 1 { "" } else { "s" })
-}
-
-/// Percent-encodes a path segment or query value.
-pub(crate) fn url_encode(text: &str) -> String {
-    let mut path = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            path.push(char::from(byte));
-        } else {
-            // Writing to a `String` cannot fail.
-            let _ = write!(path, "%{byte:02X}");
-        }
-    }
-    path
 }
 
 /// Scales a number to an SI prefix, with one decimal if the result is below ten.

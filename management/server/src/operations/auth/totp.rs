@@ -1,6 +1,7 @@
 //! 2FA with time-based one-time passwords (RFC 6238) and recovery codes.
 
 use api::ApiError;
+use api::text::url_encode;
 use context::clock;
 use management::errors::internal;
 use management::service::Api;
@@ -32,19 +33,6 @@ fn digest(code: &str) -> Secret {
     Secret::new(hex::encode(Sha256::digest(code.to_ascii_lowercase())))
 }
 
-/// Percent-encodes everything except unreserved characters (RFC 3986 §2.3).
-fn encode(text: &str) -> String {
-    let mut out = String::new();
-    for b in text.bytes() {
-        if b.is_ascii_alphanumeric() || b"-._~".contains(&b) {
-            out.push(char::from(b));
-        } else {
-            out.push_str(&format!("%{b:02X}"));
-        }
-    }
-    out
-}
-
 /// Creates an enrollment from 20 random bytes for the key (RFC 4226 §4) and 64 for the recovery codes.
 pub(super) fn new(username: &str, issuer: &str, key: [u8; 20], codes: [u8; 64]) -> Enrollment {
     let secret = match Key::Raw(key.to_vec()).to_encoded() {
@@ -53,7 +41,7 @@ pub(super) fn new(username: &str, issuer: &str, key: [u8; 20], codes: [u8; 64]) 
     };
     let codes = codes.as_chunks::<8>().0.iter().take(RECOVERY_CODES);
     let recovery_codes: Vec<_> = codes.map(|code| Secret::new(hex::encode(code))).collect();
-    let (issuer, username) = (encode(issuer), encode(username));
+    let (issuer, username) = (url_encode(issuer), url_encode(username));
     let uri = format!(
         "otpauth://totp/{issuer}:{username}?secret={}&issuer={issuer}&algorithm=SHA1&digits=6&period={STEP_S}",
         secret.expose()
