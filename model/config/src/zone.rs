@@ -1,26 +1,66 @@
 //! Time zone conversions.
+//!
+//! The rules come from the host's tzdata, which gets updates when a country changes its clocks. Hosts can therefore
+//! differ, so nothing that the state machine applies may use this module.
 
 use super::parse_timestamp;
-use chrono::{DateTime, Offset as _, TimeZone as _};
-use chrono_tz::Tz;
+use jiff::Timestamp;
+use jiff::fmt::{rfc2822, strtime};
+use jiff::tz::{TimeZone, TimeZoneDatabase};
 use model::UnixMs;
+use std::sync::LazyLock;
 
 /// Seconds per day.
 const DAY_S: u64 = 86_400;
+const HOST_RULES_DIR: &str = "/usr/share/zoneinfo";
+/// The names of zones in RFC 2822 §4.3. Others, such as IST, have several meanings.
+const MAIL_ZONES: [&str; 10] =
+    ["UT", "GMT", "EST", "EDT", "CST", "CDT", "MST", "MDT", "PST", "PDT"];
+
+static HOST_RULES: LazyLock<Option<TimeZoneDatabase>> =
+    LazyLock::new(|| TimeZoneDatabase::from_dir(HOST_RULES_DIR).ok());
+
+/// Returns the rules of the zone `name`.
+fn find(name: &str) -> Option<TimeZone> {
+    if name.is_empty() {
+        return Some(TimeZone::UTC);
+    }
+    // Without the built-in rules, schedules would run in UTC on a host without tzdata. Debian 13 also keeps older names,
+    // such as Europe/Kiev, in a package that is rarely installed.
+    let zone = of_host(name).or_else(|| TimeZoneDatabase::bundled().get(name).ok())?;
+    // The library has a placeholder by the name Etc/Unknown.
+    if zone.is_unknown() { None } else { Some(zone) }
+}
+
+fn of_host(name: &str) -> Option<TimeZone> {
+    HOST_RULES.as_ref()?.get(name).ok()
+}
+
+/// Returns whether this host had time zone data when the process first needed it. Otherwise the built-in rules apply.
+#[must_use]
+pub fn host_has_rules() -> bool {
+    HOST_RULES.is_some()
+}
 
 /// Returns whether `name` is a known time zone; empty means UTC.
 pub(crate) fn is_zone(name: &str) -> bool {
-    name.is_empty() || name.parse::<Tz>().is_ok()
+    find(name).is_some()
+}
+
+fn to_timestamp(at: UnixMs) -> Option<Timestamp> {
+    Timestamp::from_millisecond(i64::try_from(at.0).ok()?).ok()
+}
+
+fn to_unix(at: Timestamp) -> Option<UnixMs> {
+    u64::try_from(at.as_millisecond()).ok().map(UnixMs)
 }
 
 /// Shifts `at` by the zone's offset, so that it reads as local time when formatted as UTC. An unknown zone counts as
 /// UTC.
 #[must_use]
 pub fn local(zone: &str, at: UnixMs) -> UnixMs {
-    let utc = i64::try_from(at.0).ok().and_then(DateTime::from_timestamp_millis);
-    let offset_s = utc.zip(zone.parse::<Tz>().ok()).map_or(0, |(utc, zone)| {
-        zone.offset_from_utc_datetime(&utc.naive_utc()).fix().local_minus_utc()
-    });
+    let (Some(zone), Some(instant)) = (find(zone), to_timestamp(at)) else { return at };
+    let offset_s = zone.to_offset(instant).seconds();
     UnixMs(at.0.saturating_add_signed(i64::from(offset_s) * 1000))
 }
 
@@ -29,23 +69,39 @@ pub fn local(zone: &str, at: UnixMs) -> UnixMs {
 #[must_use]
 pub fn parse_time(text: &str) -> Option<UnixMs> {
     let text = text.trim();
-    // The parser of RFC 2822 takes a military zone, which is one letter, for UTC.
-    let has_zone = text.rsplit(' ').next().is_some_and(|zone| zone.len() > 1);
-    let of_mail = DateTime::parse_from_rfc2822(text).ok().filter(|_| has_zone);
-    let of_log = || DateTime::parse_from_str(text.trim_matches(['[', ']']), "%d/%b/%Y:%T %z").ok();
-    if let Some(at) = of_mail.or_else(of_log) {
-        return u64::try_from(at.timestamp_millis()).ok().map(UnixMs);
+    if let Some(at) = of_mail(text).or_else(|| of_web_log(text)) {
+        return to_unix(at);
     }
-    let (clock, last) = text.rsplit_once(' ').unwrap_or((text, ""));
+    let Some((clock, last)) = text.rsplit_once(' ') else { return parse_timestamp(text) };
     if last.starts_with(['+', '-']) {
         return parse_timestamp(&format!("{}{last}", clock.trim()));
     }
-    let Ok(zone) = last.parse::<Tz>() else { return parse_timestamp(text) };
-    let local_time = i64::try_from(parse_timestamp(clock)?.0).ok()?;
-    let local_time = DateTime::from_timestamp_millis(local_time)?.naive_utc();
-    // For an ambiguous time at the end of daylight saving, take the earlier one.
-    let at = zone.from_local_datetime(&local_time).earliest()?;
-    u64::try_from(at.timestamp_millis()).ok().map(UnixMs)
+    let Some(zone) = find(last) else { return parse_timestamp(text) };
+    let local_time = TimeZone::UTC.to_datetime(to_timestamp(parse_timestamp(clock)?)?);
+    // The end of daylight saving repeats an hour, of which the earlier is taken. Its start skips one, which is no time.
+    let at = zone.to_ambiguous_timestamp(local_time).earlier().ok()?;
+    if zone.to_datetime(at) != local_time {
+        return None;
+    }
+    to_unix(at)
+}
+
+fn of_mail(text: &str) -> Option<Timestamp> {
+    // The library takes every other name for UTC.
+    let before_comment = text.split('(').next()?;
+    let zone = before_comment.split_whitespace().next_back()?;
+    let is_named = MAIL_ZONES.iter().any(|known| zone.eq_ignore_ascii_case(known));
+    if !is_named && !zone.starts_with(['+', '-']) {
+        return None;
+    }
+    Some(rfc2822::parse(text).ok()?.timestamp())
+}
+
+fn of_web_log(text: &str) -> Option<Timestamp> {
+    let text = text.trim_matches(['[', ']']);
+    let parsed = strtime::parse("%d/%b/%Y:%T %z", text);
+    let parsed = parsed.or_else(|_| strtime::parse("%d/%b/%Y:%T %:z", text));
+    parsed.ok()?.to_timestamp().ok()
 }
 
 /// Returns the local day number, counted from 1970-01-01.
@@ -63,8 +119,9 @@ pub fn day_text(day: u32) -> String {
 /// Returns the first day of the month that contains `day`. Both are counted from 1970-01-01.
 #[must_use]
 pub fn first_of_month(day: u32) -> u32 {
-    let date = DateTime::from_timestamp(i64::from(day) * 86_400, 0);
-    day - date.map_or(0, |date| chrono::Datelike::day0(&date))
+    let Some(midnight) = to_timestamp(UnixMs(u64::from(day) * DAY_S * 1000)) else { return day };
+    let day_of_month = TimeZone::UTC.to_datetime(midnight).day();
+    day - u32::from(day_of_month.unsigned_abs() - 1)
 }
 
 #[cfg(test)]
@@ -82,6 +139,23 @@ mod tests {
         }
         for text in ["2 Nov 2026 14:05:00 IST", "2 Nov 2026 14:05:00 A", "02/Nov/2026:08:05:00"] {
             assert_eq!(parse_time(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_local_time_is_read_with_the_rules_of_its_zone() {
+        let rows = [
+            // Paraguay has kept its summer time since October 2024.
+            ("2026-07-01 12:00 America/Asuncion", Some("2026-07-01T15:00:00Z")),
+            ("2026-07-01 12:00 Europe/Kiev", Some("2026-07-01T09:00:00Z")),
+            // The hour that is repeated, and the one that is skipped.
+            ("2026-10-25 02:30 Europe/Berlin", Some("2026-10-25T00:30:00Z")),
+            ("2026-03-29 02:30 Europe/Berlin", None),
+            ("2026-07-01 12:00 ../../../etc/localtime", None),
+            ("2026-07-01 12:00 Etc/Unknown", None),
+        ];
+        for (text, want) in rows {
+            assert_eq!(parse_time(text), want.and_then(parse_timestamp), "{text}");
         }
     }
 

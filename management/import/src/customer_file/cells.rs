@@ -12,7 +12,8 @@ use api::text::title_key;
 use api::types::FieldError;
 use api::types::local_user::{LocalUserRequest, UserState};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use chrono::{Datelike as _, NaiveDate};
+use jiff::civil::Date;
+use jiff::fmt::strtime::BrokenDownTime;
 use model::{ParseRateError, Rate, Secret, parse_rate};
 use std::borrow::Cow;
 
@@ -24,12 +25,11 @@ const ROUTES_MAX: usize = 16;
 const OTHER_SERVICES: [&str; 5] = ["async", "l2tp", "ovpn", "pptp", "sstp"];
 const OUR_SERVICES: &str = "any pppoe ppp ipoe dhcp static internet";
 /// Date formats. Where day and month can be swapped, both readings must agree on whether the date has passed.
-const DATE_FORMATS: [&str; 9] = [
+const DATE_FORMATS: [&str; 12] = [
     "%Y-%m-%d", "%Y/%m/%d", "%d.%m.%Y", "%d/%m/%Y", "%m/%d/%Y", "%d-%m-%Y", "%d %B %Y", "%B %d %Y",
-    "%B/%d/%Y",
+    "%B/%d/%Y", "%d %b %Y", "%b %d %Y", "%b/%d/%Y",
 ];
-/// `NaiveDate::num_days_from_ce` of 1970-01-01.
-const EPOCH_DAYS: i64 = 719_163;
+const EPOCH: Date = jiff::civil::date(1970, 1, 1);
 
 /// Why a cell cannot be imported.
 #[derive(Debug, thiserror::Error)]
@@ -150,8 +150,10 @@ pub(super) fn has_burst(cell: &str) -> bool {
 pub(super) fn dates(cell: &str) -> Vec<i64> {
     let text = cell.replace(',', "");
     let readings = DATE_FORMATS.iter().filter_map(|format| {
-        let (date, _time) = NaiveDate::parse_and_remainder(&text, format).ok()?;
-        (date.year() >= 1970).then(|| i64::from(date.num_days_from_ce()) - EPOCH_DAYS)
+        // A time of day may follow.
+        let (parsed, _) = BrokenDownTime::parse_prefix(format, &text).ok()?;
+        let days = parsed.to_date().ok()?.duration_since(EPOCH).as_hours() / 24;
+        (days >= 0).then_some(days)
     });
     readings.collect()
 }

@@ -3,6 +3,7 @@
 use api::types::problem::{HealthCheck, Problem};
 use api::types::radius::RadiusServerStatus;
 use api::types::uplinks::GatewayState;
+use api::types::zone;
 use context::eligibility::Fault;
 use context::{NodeContext, clock};
 use failover::slowness::Cause;
@@ -32,6 +33,7 @@ pub(super) fn problems(member: &Member) -> Vec<Problem> {
     all.extend(neighbors(member));
     all.extend(uplinks(member));
     all.extend(services(member));
+    all.extend(missing_tzdata(context));
     let name = &context.config.name;
     for cause in Cause::ALL.into_iter().filter(|cause| member.slowness.has(*cause)) {
         let cause = format!("{name} is too slow for its timer profile ({})", cause.label());
@@ -230,4 +232,17 @@ fn services(member: &Member) -> Vec<Problem> {
             .warning(format!("The task \"{task}\" of {name} failed in the last hour"), next_step)
     });
     stopped.chain(panicked).collect()
+}
+
+/// A site that runs in UTC needs no time zone data.
+fn missing_tzdata(context: &NodeContext) -> Option<Problem> {
+    let running = context::settings::running(&context.store.state());
+    if running.config.system.timezone.is_empty() || zone::host_has_rules() {
+        return None;
+    }
+    let name = &context.config.name;
+    Some(HealthCheck::Clock.warning(
+        format!("{name} has no time zone data, and uses built-in rules that get no updates"),
+        "Install the package tzdata there, and restart bngd.",
+    ))
 }
