@@ -4,7 +4,7 @@ use crate::error::CliError;
 use crate::format::{bytes, or_dash, yes_no};
 use crate::global::Global;
 use crate::output;
-use api::types::config::{IpsecTunnelConfig, PeerConfig, TunnelConfig};
+use api::types::config::{IpsecTunnelConfig, Network, PeerConfig, TunnelConfig};
 use api::types::vpn::{IpsecTunnel, Peer, Tunnel, TunnelStatus};
 use clap::Subcommand;
 
@@ -25,7 +25,7 @@ pub(crate) enum VpnCommand {
         port: u16,
         /// Network that peers route through the tunnel; repeatable.
         #[arg(long, value_name = "NETWORK")]
-        route: Vec<String>,
+        route: Vec<Network>,
     },
     /// Show the node that terminates a tunnel and its connected peers.
     ///
@@ -83,10 +83,10 @@ pub(crate) enum VpnCommand {
         address: std::net::Ipv4Addr,
         /// Local network; repeatable.
         #[arg(long, value_name = "NETWORK")]
-        local: Vec<String>,
+        local: Vec<Network>,
         /// Remote network; repeatable.
         #[arg(long, value_name = "NETWORK")]
-        remote: Vec<String>,
+        remote: Vec<Network>,
     },
     /// Print the remote site's configuration file for strongSwan's swanctl.
     ///
@@ -104,7 +104,8 @@ pub(crate) async fn run(global: &Global, command: VpnCommand) -> Result<(), CliE
             output::answer(json, &client.tunnels().await?, |all| tunnels(&all.tunnels))
         }
         VpnCommand::Add { address, port, route } => {
-            let tunnel = TunnelConfig { split_routes: route, ..TunnelConfig::new(address, port) };
+            let tunnel =
+                TunnelConfig { split_routes: route, ..TunnelConfig::new(address.into(), port) };
             let created = client.create_tunnel(&tunnel).await?;
             output::answer(json, &created, |created| {
                 format!("tunnel {} has the key {}", created.id, created.public_key)
@@ -173,7 +174,7 @@ fn tunnels(all: &[Tunnel]) -> String {
         table.add_row([
             id.clone(),
             yes_no(tunnel.enabled).to_owned(),
-            tunnel.address.clone(),
+            tunnel.address.to_string(),
             tunnel.listen_port.to_string(),
             peer_count.to_string(),
             public_key.clone(),

@@ -1,6 +1,6 @@
 //! NTP in the AiFw dialect.
 
-use super::config::{TimeConfig, TimeSourceConfig};
+use super::config::{Network, TimeConfig, TimeSourceConfig};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -58,7 +58,8 @@ pub struct TimeSettings {
     pub ntp_rate_burst: Option<u8>,
     /// Additional client networks.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub allowed: Option<Vec<String>>,
+    #[schema(value_type = Option<Vec<String>>)]
+    pub allowed: Option<Vec<Network>>,
     /// Stratum at which to serve the local clock while no source is reachable. With 0, clients are served as
     /// unsynchronised.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -3,9 +3,7 @@
 use crate::error::CliError;
 use crate::{config, output};
 use api::model::{MacAddr, fold_name, parse_rate};
-use api::types::config::{
-    LimitConfig, NOT_A_NAME, is_plain_name, network, path, rate_text, username_key,
-};
+use api::types::config::{LimitConfig, NOT_A_NAME, Network, is_plain_name, path, username_key};
 use client::Client;
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -52,7 +50,7 @@ pub(crate) struct SetArgs {
 /// Returns the same text for all spellings of a MAC address, network or port.
 fn canonical(text: &str) -> String {
     let as_mac = || Some(text.parse::<MacAddr>().ok()?.to_string());
-    let as_network = network(text).map(|network| network.trunc().to_string());
+    let as_network = Network::from(text).get().map(|network| network.to_string());
     as_network.or_else(as_mac).unwrap_or_else(|| fold_name(text).into_owned())
 }
 
@@ -60,7 +58,7 @@ impl SetArgs {
     fn apply(self, limit: &mut LimitConfig) -> Result<(), CliError> {
         for (bps, rate) in [(self.down, &mut limit.rate_down), (self.up, &mut limit.rate_up)] {
             if let Some(bps) = bps {
-                *rate = (bps > 0).then(|| rate_text(bps));
+                *rate = (bps > 0).then(|| bps.into());
             }
         }
         if let Some(parent) = self.parent {
@@ -73,12 +71,13 @@ impl SetArgs {
                 *text = given;
             }
         }
+        let mut networks = Vec::from_iter(limit.networks.iter().map(Network::to_string));
         for (given, list, key) in [
             (self.port, &mut limit.ports, canonical as fn(&str) -> String),
             (self.circuit_id, &mut limit.circuit_ids, str::to_owned),
             (self.user, &mut limit.usernames, username_key),
             (self.mac, &mut limit.macs, canonical),
-            (self.network, &mut limit.networks, canonical),
+            (self.network, &mut networks, canonical),
         ] {
             let mut listed = BTreeSet::from_iter(list.iter().map(|member| key(member)));
             if !self.remove {
@@ -92,6 +91,7 @@ impl SetArgs {
                 list.retain(|member| listed.contains(&key(member)));
             }
         }
+        limit.networks = networks.into_iter().map(Network::from).collect();
         Ok(())
     }
 }

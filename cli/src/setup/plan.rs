@@ -9,8 +9,8 @@ use crate::error::CliError;
 use crate::{login, output};
 use api::model::{Ipv4Range, Secret};
 use api::types::config::{
-    CoaSenderConfig, DhcpLogin, GroupConfig, Ipv6Config, LoginOrder, NatConfig, PoolConfig,
-    RadiusConfig, RadiusServerConfig, RadiusSource, ServiceName,
+    Address, CoaSenderConfig, DhcpLogin, GroupConfig, Ipv6Config, LoginOrder, NatConfig,
+    PoolConfig, RadiusConfig, RadiusServerConfig, RadiusSource, ServiceName,
 };
 use api::types::local_user::host_mac;
 use api::types::{AdminInit, InitRequest};
@@ -350,10 +350,10 @@ fn radius(
         None => return Err(refused("--radius")("needs --radius-secret")),
     });
     (radius.login, radius.dhcp) = (LoginOrder::LocalThenRadius, DhcpLogin::Mac);
-    radius.nas_address = Some(core.to_string());
+    radius.nas_address = Some(IpAddr::from(core).into());
     radius.source = if is_own { RadiusSource::Node } else { RadiusSource::NasAddress };
     for (n, address) in (1..).zip(&args.gateway.radius) {
-        let (name, address) = (format!("radius{n}"), address.to_string());
+        let (name, address) = (format!("radius{n}"), Address::from(address.to_string()));
         let server =
             RadiusServerConfig { address: address.clone(), port: None, secret: secret.clone() };
         radius.authentication.servers.insert(name.clone(), server.clone());

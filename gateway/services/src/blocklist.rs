@@ -1,8 +1,11 @@
 //! DNS blocklists: parses the common list formats and generates Unbound's local zones.
 
-use config::{BlockAction, BlocklistConfig, BlocklistFormat, DnsConfig, DnsHostConfig, is_domain};
+use config::{
+    Address, BlockAction, BlocklistConfig, BlocklistFormat, DnsConfig, DnsHostConfig, is_domain,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 /// Local names found in every hosts file, which must not be blocked.
@@ -75,7 +78,7 @@ fn normalize(name: &str) -> String {
 
 /// Generates the blocking part of Unbound's configuration: one local zone per name, covering its subdomains.
 pub(super) fn zones(dns: &DnsConfig, lists: &BTreeMap<String, Arc<[u8]>>) -> String {
-    let mut all: BTreeMap<&str, (BlockAction, Option<&str>)> = BTreeMap::new();
+    let mut all: BTreeMap<&str, (BlockAction, Option<IpAddr>)> = BTreeMap::new();
     if !dns.blocklists_enabled {
         return String::new();
     }
@@ -83,6 +86,7 @@ pub(super) fn zones(dns: &DnsConfig, lists: &BTreeMap<String, Arc<[u8]>>) -> Str
     all.extend(custom.iter().map(|name| (name.as_str(), (BlockAction::Nxdomain, None))));
     let mut allowed: BTreeSet<String> = dns.whitelist.keys().map(|name| normalize(name)).collect();
     for (id, list) in dns.blocklists.iter().filter(|(_, list)| list.enabled) {
+        let redirect = list.redirect_ip.as_ref().and_then(Address::get);
         let names = lists.get(id).and_then(|names| std::str::from_utf8(names).ok());
         for name in names.into_iter().flat_map(str::lines) {
             match name.strip_prefix(EXCEPTION) {
@@ -90,7 +94,7 @@ pub(super) fn zones(dns: &DnsConfig, lists: &BTreeMap<String, Arc<[u8]>>) -> Str
                     allowed.extend((!custom.iter().any(|own| own == name)).then(|| name.to_owned()))
                 }
                 None => {
-                    all.entry(name).or_insert((list.action, list.redirect_ip.as_deref()));
+                    all.entry(name).or_insert((list.action, redirect));
                 }
             }
         }
@@ -116,7 +120,7 @@ pub(super) fn zones(dns: &DnsConfig, lists: &BTreeMap<String, Arc<[u8]>>) -> Str
         };
         let _ = writeln!(text, "local-zone: \"{name}.\" {kind}");
         if let Some(address) = address.filter(|_| action == BlockAction::Redirect) {
-            let record = if address.contains(':') { "AAAA" } else { "A" };
+            let record = if address.is_ipv6() { "AAAA" } else { "A" };
             let _ = writeln!(text, "local-data: \"{name}. 60 {record} {address}\"");
         }
     }

@@ -2,7 +2,7 @@
 
 use super::daemon::{Checker, ConfigSource, Daemon, Dirs, Plan};
 use super::site::Site;
-use config::{Configuration, TimeConfig, TimeSourceConfig, network};
+use config::{Configuration, Network, TimeConfig, TimeSourceConfig};
 use dataplane::Tool;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -77,7 +77,7 @@ fn text(time: &TimeConfig, site: &Site, dirs: &Dirs) -> String {
     if time.ntp_enabled {
         lines.extend(rate(time));
         lines.push(format!("clientloglimit {CLIENT_LOG_BYTES}"));
-        let others = time.allowed.iter().filter_map(|text| network(text));
+        let others = time.allowed.iter().filter_map(Network::get);
         let members = site.members.iter().map(|address| (*address).into());
         let all: BTreeSet<_> = site
             .subscribers

@@ -7,7 +7,7 @@ pub(super) use events::follow as follow_events;
 use super::daemon::{Checker, ConfigSource, Daemon, Dirs, Plan};
 use super::error::CheckError;
 use super::site::Site;
-use config::{Configuration, IdsAction, IdsConfig, IdsSuppressionEnd, network};
+use config::{Configuration, IdsAction, IdsConfig, IdsSuppressionEnd, Network};
 use dataplane::{Services, Tool};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -179,9 +179,9 @@ fn thresholds(ids: &IdsConfig) -> String {
         };
         let only = one
             .ip_cidr
-            .as_deref()
-            .and_then(network)
-            .map(|net| format!(", track by_{end}, ip {}", net.trunc()));
+            .as_ref()
+            .and_then(Network::get)
+            .map(|net| format!(", track by_{end}, ip {net}"));
         format!("suppress gen_id 1, sig_id {}{}\n", one.sid, only.unwrap_or_default())
     });
     silent.chain(suppressed).collect()

@@ -3,9 +3,7 @@
 use super::blocklist;
 use super::daemon::{Checker, ConfigSource, Daemon, Dirs, Plan};
 use super::site::Site;
-use config::{
-    Configuration, DnsAclAction, DnsConfig, DnsHostConfig, DnsRecordType, Upstream, network,
-};
+use config::{Configuration, DnsAclAction, DnsConfig, DnsHostConfig, DnsRecordType, Upstream};
 use dataplane::Tool;
 use ipnet::IpNet;
 use std::collections::{BTreeMap, BTreeSet};
@@ -177,7 +175,7 @@ fn allowed(dns: &DnsConfig, site: &Site) -> Vec<String> {
     let mut actions: BTreeMap<IpNet, DnsAclAction> =
         all.map(|net| (net, DnsAclAction::Allow)).collect();
     let acls = dns.acls.values();
-    actions.extend(acls.filter_map(|acl| Some((network(&acl.network)?.trunc(), acl.action))));
+    actions.extend(acls.filter_map(|acl| Some((acl.network.get()?, acl.action))));
     let line = |(net, action): (IpNet, DnsAclAction)| {
         format!("  access-control: {net} {}", action.as_str())
     };

@@ -6,7 +6,7 @@ use crate::addons::ids::alert_of;
 use crate::audit::{Actor, AuditEvent, Journal, Write};
 use crate::cluster::job::leader_turn;
 use api::types::Configuration;
-use api::types::config::{IdsAction, IdsConfig, network};
+use api::types::config::{IdsAction, IdsConfig, Network};
 use api::types::ids::IdsAlert;
 use context::NodeContext;
 use context::settings::{document, running};
@@ -49,7 +49,7 @@ fn offender(alert: &IdsAlert) -> Option<Ipv4Net> {
 }
 
 fn may_ban(config: &IdsConfig, source: Ipv4Net) -> bool {
-    let mut exempt = config.never_ban.iter().filter_map(|text| network(text));
+    let mut exempt = config.never_ban.iter().filter_map(Network::get);
     config.enabled && config.block && !exempt.any(|net| net.contains(&IpAddr::V4(source.address())))
 }
 

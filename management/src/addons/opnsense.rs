@@ -224,14 +224,18 @@ impl<'a> Importer<'a> {
         if self.pools.iter().flat_map(Pool::ip_networks).any(|pool| pool.contains(&network)) {
             return Err(ObjectError::RouteInsidePool);
         }
-        if self.config.routes.get(&network.to_string()).is_some_and(|ours| ours.gateway != gateway)
+        if self
+            .config
+            .routes
+            .get(&network.to_string())
+            .is_some_and(|ours| ours.gateway.as_str() != gateway)
         {
             return Err(ObjectError::DuplicateRoute(network));
         }
         Ok((
             network.to_string(),
             RouteConfig {
-                gateway,
+                gateway: gateway.into(),
                 interface: None,
                 metric: 0,
                 enabled: is_enabled(route),

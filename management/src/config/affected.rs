@@ -4,13 +4,14 @@ use super::commit::{Compiled, compiled};
 use super::simulation::pool_of;
 use super::tree::Tree;
 use crate::subscribers::assignments::deletion_warning;
-use api::types::config::{AttributeMeaning, RadiusSource, path};
+use api::types::config::{AttributeMeaning, BitRate, RadiusSource, host_bit_warnings, path};
 use api::types::firewall::{NatRuleConfig, NatType};
 use api::types::{Configuration, FieldError};
 use dataplane::Limit;
 use model::{Group, GroupService, Ipv4Range, Pool, Session};
 use raft_store::{Command, LEVEL_SOURCES, State};
-use std::collections::BTreeMap;
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Number of names that a warning lists.
@@ -53,12 +54,25 @@ pub(super) fn new_warnings(state: &State, compiled: &Compiled) -> Vec<FieldError
     let deletion = deletion_warning(&running.assignment_log, &config.assignment_log, state);
     let tunnels = super::l2tp::tunnel_warnings(state, after, &config.l2tp);
     let guarantees = super::limits::shortfalls(config, state, after, |_| true);
-    new.chain(deletion)
+    new.chain(compiled.widened.iter().cloned())
+        .chain(deletion)
         .chain(core_warnings(state, after))
         .chain(tunnels)
         .chain(guarantees)
         .chain(super::limits::departures(config, state))
         .collect()
+}
+
+/// Returns the warnings about host bits in `tree`, without those that an earlier commit has given.
+pub(super) fn newly_widened(tree: &Value, running: &Tree) -> Vec<FieldError> {
+    let mut warnings = host_bit_warnings(tree);
+    // Converting a large running tree takes time, and most configurations have no such network.
+    if !warnings.is_empty() {
+        let known = host_bit_warnings(&Value::from(running));
+        let known: BTreeSet<_> = known.iter().map(|old| (&old.path, &old.message)).collect();
+        warnings.retain(|new| !known.contains(&(&new.path, &new.message)));
+    }
+    warnings
 }
 
 fn core_of(group: &Group) -> Option<ipnet::Ipv4Net> {
@@ -148,7 +162,7 @@ pub(super) fn burst_warnings(config: &Configuration) -> Vec<FieldError> {
     let mut warnings = Vec::new();
     for (name, plan) in &config.plans {
         let Some(burst) = &plan.burst else { continue };
-        let bps = |rate: &Option<String>| model::parse_rate(rate.as_deref()?).ok();
+        let bps = |rate: &Option<BitRate>| rate.as_ref()?.get();
         let directions = [
             ("rate_down", &plan.rate_down, &burst.rate_down),
             ("rate_up", &plan.rate_up, &burst.rate_up),

@@ -1,5 +1,6 @@
 //! Commit: validates a tree, dry-runs it on every data node, then writes it in one Raft log entry.
 
+use super::affected::newly_widened;
 use super::archive::{self, Archived};
 use super::delta::Delta;
 use super::firewall::firewall_errors;
@@ -113,6 +114,8 @@ pub(super) struct Compiled {
     pub(super) commands: Vec<Command>,
     /// The state after those commands. Checks read the new groups and pools here.
     pub(super) after: State,
+    /// Warnings about the networks with host bits that the running configuration does not have.
+    pub(super) widened: Vec<FieldError>,
 }
 
 /// Validates a tree against the running configuration and compiles it.
@@ -120,7 +123,9 @@ pub(super) fn compiled(tree: &Tree, state: &State) -> Result<Compiled, Vec<Field
     // Settings that this build does not understand are not validated.
     let running = running_tree(state).unwrap_or_default();
     let delta = Delta::new(tree, &running, state);
-    let mut config = Configuration::check(&Value::from(&delta.tree))?;
+    let json = Value::from(&delta.tree);
+    let mut config = Configuration::check(&json)?;
+    let widened = newly_widened(&json, &running);
     let mut errors = level_errors(&delta.tree, &running, state);
     errors.extend(ipv6_errors(&config, state));
     errors.extend(unknown_nodes(&config, state));
@@ -145,7 +150,7 @@ pub(super) fn compiled(tree: &Tree, state: &State) -> Result<Compiled, Vec<Field
     let after = simulate(state, &commands);
     let errors = super::limits::guarantee_errors((tree, &config), state, &after);
     if errors.is_empty() {
-        Ok(Compiled { config, new_firewall, commands, after })
+        Ok(Compiled { config, new_firewall, commands, after, widened })
     } else {
         Err(errors)
     }

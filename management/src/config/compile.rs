@@ -1,6 +1,6 @@
 //! Conversion between the configuration tree and the replicated groups and pools.
 
-use api::types::config::{FirstPacket, GroupConfig, NatConfig, PoolConfig, ServiceName, rate_text};
+use api::types::config::{FirstPacket, GroupConfig, NatConfig, PoolConfig, ServiceName};
 use api::types::{Configuration, FieldError};
 use model::{Group, GroupId, GroupService, NatPool, Pool};
 use raft_store::{Command, State};
@@ -34,7 +34,7 @@ fn group_config(state: &State, group: &Group) -> GroupConfig {
 
 /// Returns a pool in configuration form, without its reservations.
 pub(super) fn pool_config(state: &State, pool: &Pool) -> PoolConfig {
-    let rate = |bps: u64| (bps > 0).then(|| rate_text(bps));
+    let rate = |bps: u64| (bps > 0).then(|| bps.into());
     PoolConfig {
         group: state
             .group(pool.group)

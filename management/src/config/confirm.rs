@@ -12,11 +12,10 @@ use crate::cluster::version::Subject;
 use crate::errors::unreadable;
 use api::ApiError;
 use api::types::Configuration;
-use api::types::config::path;
+use api::types::config::{InterfaceAddress, path};
 use api::types::problem::{HealthCheck, Problem};
 use context::settings::document;
 use context::{NodeContext, clock, settings};
-use ipnet::IpNet;
 use model::{Collection, UnixMs};
 use raft_store::{DocKey, DocumentOp, Expect, State};
 use serde_json::Value;
@@ -74,9 +73,8 @@ pub(super) fn for_current_members(tree: &Tree, state: &State) -> Result<Tree, Ap
     }
     config.nodes.retain(|name, _| is_member(name));
     for (name, node) in &mut config.nodes {
-        let is_free = |text: &String| {
-            let net = text.parse::<IpNet>();
-            net.is_ok_and(|net| owner(state, name, net.addr()).is_none())
+        let is_free = |address: &InterfaceAddress| {
+            address.get().is_some_and(|net| owner(state, name, net.addr()).is_none())
         };
         for interface in node.interfaces.values_mut() {
             interface.addresses.retain(is_free);

@@ -6,12 +6,12 @@
 use super::compile::{group_configs, pool_config};
 use super::tree::{Members, Tree, delete, set};
 use api::types::Configuration;
-use api::types::config::{GroupConfig, ReservationConfig, rate_text};
+use api::types::config::{BitRate, GroupConfig, ReservationConfig};
 use api::types::firewall::{ById, FirewallConfig};
 use context::settings::{self, Running};
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
-use model::{GroupId, Pool, parse_rate};
+use model::{GroupId, Pool};
 use raft_store::State;
 use serde_json::Result;
 use std::collections::BTreeMap;
@@ -50,8 +50,8 @@ pub(super) fn normalised(tree: Tree) -> Tree {
     };
     let pools = config.pools.values_mut();
     for rate in pools.flat_map(|pool| [&mut pool.rate_down, &mut pool.rate_up]) {
-        if let Some(Ok(bps)) = rate.as_deref().map(parse_rate) {
-            *rate = (bps > 0).then(|| rate_text(bps));
+        if let Some(bps) = rate.as_ref().and_then(BitRate::get) {
+            *rate = (bps > 0).then(|| bps.into());
         }
     }
     Tree::of(&config).unwrap_or(tree)

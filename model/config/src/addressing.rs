@@ -3,8 +3,9 @@
 mod overlaps;
 
 use super::{GroupConfig, NatConfig, PoolConfig};
+use crate::BitRate;
 use crate::validator::Validator;
-use model::{ExtraBlock, GroupId, GroupService, Ipv4Range, NatPool, Pool, Rate, parse_rate};
+use model::{ExtraBlock, GroupId, GroupService, Ipv4Range, NatPool, Pool, Rate};
 use overlaps::range_key;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -172,8 +173,8 @@ impl Validator {
             Some(nat) => Some(self.nat(&at("nat"), nat, group.map(|g| groups[g].1))?),
         };
         // An invalid rate is reported under its own path.
-        let bps = |text: &Option<String>| text.as_deref().and_then(|text| parse_rate(text).ok());
-        let [down_bps, up_bps] = [&p.rate_down, &p.rate_up].map(|text| bps(text).unwrap_or(0));
+        let bps = |rate: &Option<BitRate>| rate.as_ref().and_then(BitRate::get);
+        let [down_bps, up_bps] = [&p.rate_down, &p.rate_up].map(|rate| bps(rate).unwrap_or(0));
         let ipv6 = p.ipv6.as_ref().map(|ipv6| ipv6.plan().map(Box::new)).transpose();
         if let Err(error) = &ipv6 {
             self.reject(format!("{}.{}", at("ipv6"), error.path), error.message.clone());

@@ -1,9 +1,9 @@
 //! The log of address assignments.
 
 use super::is_default;
-use crate::FieldError;
+use crate::{Address, FieldError};
 use serde::{Deserialize, Serialize};
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use utoipa::ToSchema;
 
 /// The record of who had which address, prefix and port block. Every node keeps it on its own disk.
@@ -48,8 +48,8 @@ impl Default for AssignmentLogConfig {
 #[serde(deny_unknown_fields)]
 pub struct CollectorConfig {
     /// IP address.
-    #[schema(example = "192.0.2.20")]
-    pub address: String,
+    #[schema(value_type = String, example = "192.0.2.20")]
+    pub address: Address,
     /// Port.
     #[serde(default, skip_serializing_if = "is_default")]
     #[schema(minimum = 1, maximum = 65_535)]
@@ -73,12 +73,7 @@ impl CollectorConfig {
     /// Returns the socket address, with `port` as the default. `None` only in an unvalidated configuration.
     #[must_use]
     pub fn socket(&self, port: u16) -> Option<SocketAddr> {
-        let address = self
-            .address
-            .parse::<IpAddr>()
-            .ok()
-            .filter(|a| !a.is_unspecified() && !a.is_multicast())?;
-        Some(SocketAddr::new(address, self.port.unwrap_or(port)))
+        Some(SocketAddr::new(self.address.unicast()?, self.port.unwrap_or(port)))
     }
 }
 

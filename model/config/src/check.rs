@@ -3,11 +3,11 @@
 use super::addressing::GroupPlan;
 use super::reservation::address;
 use super::{Configuration, PoolConfig, ServiceName, schema_error};
-use crate::FieldError;
 use crate::validator::{self, ERRORS_MAX};
 use crate::zone::is_zone;
+use crate::{BitRate, FieldError};
 use jsonschema::Validator;
-use model::{GroupService, Pool, PoolOptions, VlanSet, parse_rate};
+use model::{GroupService, Pool, PoolOptions, VlanSet};
 use serde_json::{Value, json};
 use std::sync::LazyLock;
 use utoipa::openapi::{RefOr, Schema};
@@ -142,18 +142,6 @@ fn size_errors(Configuration { bgp, ospf, uplinks, vpn, .. }: &Configuration) ->
     let full = maps.into_iter().filter(|(_, count, max)| count > max);
     full.map(|(path, _, max)| FieldError::new(path, format!("must have at most {max} entries")))
         .collect()
-}
-
-/// Formats a rate as an operator would write it, such as `100mbit`.
-#[must_use]
-pub fn rate_text(bps: u64) -> String {
-    for (factor, unit) in [(1_000_000_000, "gbit"), (1_000_000, "mbit"), (1_000, "kbit")] {
-        if bps >= factor && bps.is_multiple_of(factor) {
-            return format!("{}{unit}", bps / factor);
-        }
-    }
-    // A small number without a unit would be parsed as megabits.
-    if (1..1_000).contains(&bps) { format!("{bps}bit") } else { bps.to_string() }
 }
 
 impl Configuration {
@@ -298,16 +286,14 @@ impl Configuration {
         errors.extend(self.pppoe.errors());
         for (name, pool) in &self.pools {
             for (field, rate) in [("rate_down", &pool.rate_down), ("rate_up", &pool.rate_up)] {
-                if let Some(Err(error)) = rate.as_deref().map(parse_rate) {
+                if let Some(error) = rate.as_ref().and_then(BitRate::error) {
                     let path = format!("pools.{name}.{field}");
                     errors.push(FieldError::new(path, error.to_string()));
                 }
             }
         }
         for (i, network) in self.api.purenas.allowed.iter().enumerate() {
-            if network.parse::<ipnet::IpNet>().is_err()
-                && network.parse::<std::net::IpAddr>().is_err()
-            {
+            if network.get().is_none() {
                 let path = format!("api.purenas.allowed[{i}]");
                 errors.push(FieldError::new(path, "is not an address or network"));
             }
@@ -533,20 +519,5 @@ mod tests {
         let tree = json!({"api": {"freeradius": {"token": "hunter2"}}});
         let errors = Configuration::check(&tree).expect_err("too short");
         assert!(!format!("{errors:?}").contains("hunter2"), "{errors:?}");
-    }
-
-    #[test]
-    fn rates_round_trip() {
-        for (text, bps) in [
-            ("0", 0),
-            ("1bit", 1),
-            ("100mbit", 100_000_000),
-            ("512kbit", 512_000),
-            ("1500kbit", 1_500_000),
-            ("1500001", 1_500_001),
-            ("1gbit", 1_000_000_000),
-        ] {
-            assert_eq!((rate_text(bps).as_str(), parse_rate(text)), (text, Ok(bps)));
-        }
     }
 }

@@ -1,7 +1,7 @@
 //! DNS resolver configuration.
 
-use super::ntp::{is_name, network};
-use crate::FieldError;
+use super::ntp::is_name;
+use crate::{Address, FieldError, Network};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -183,8 +183,8 @@ pub struct DnsDomainConfig {
 #[serde(deny_unknown_fields)]
 pub struct DnsAclConfig {
     /// Client network or address; the longest prefix match applies.
-    #[schema(example = "198.51.100.0/24")]
-    pub network: String,
+    #[schema(value_type = String, format = "network", example = "198.51.100.0/24")]
+    pub network: Network,
     /// Action for queries from this network: `allow`, `deny` (drop), `refuse` (respond with REFUSED) or `allow_snoop`
     /// (also allow cache inspection).
     pub action: DnsAclAction,
@@ -243,8 +243,8 @@ pub struct BlocklistConfig {
     pub action: BlockAction,
     /// Address returned by the action `redirect`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(example = "192.0.2.80")]
-    pub redirect_ip: Option<String>,
+    #[schema(value_type = Option<String>, example = "192.0.2.80")]
+    pub redirect_ip: Option<Address>,
     /// Whether the list is used.
     #[serde(default = "yes")]
     pub enabled: bool,
@@ -347,11 +347,11 @@ impl DnsHostConfig {
 
 impl BlocklistConfig {
     fn error(&self) -> Option<(&'static str, &'static str)> {
-        let address = self.redirect_ip.as_ref().map(|text| text.parse::<IpAddr>());
+        let address = self.redirect_ip.as_ref().map(Address::get);
         let is_web = ["http://", "https://"].iter().any(|scheme| self.url.starts_with(scheme));
         if !is_web || self.url.chars().any(|c| c.is_control() || c.is_whitespace()) {
             Some(("url", "is not a URL that starts with http:// or https://"))
-        } else if address.as_ref().is_some_and(Result::is_err) {
+        } else if address == Some(None) {
             Some(("redirect_ip", "is not an IP address"))
         } else if self.action == BlockAction::Redirect && address.is_none() {
             Some(("redirect_ip", "is required for the action redirect"))
@@ -397,7 +397,7 @@ impl DnsConfig {
                 "is not an address such as 192.0.2.53 or 192.0.2.53@5353",
             );
         }
-        for (id, _) in self.acls.iter().filter(|(_, acl)| network(&acl.network).is_none()) {
+        for (id, _) in self.acls.iter().filter(|(_, acl)| acl.network.get().is_none()) {
             report(&["acls", id, "network"], "is not an address or network");
         }
         for (id, list) in &self.blocklists {

@@ -2,10 +2,10 @@
 
 use super::problems::Problems;
 use super::{CollectorConfig, is_default};
-use crate::FieldError;
+use crate::{Address, FieldError};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use utoipa::ToSchema;
 
 /// Export of the subscribers' sampled flows by IPFIX or NetFlow v9. Each data node sends from its own address.
@@ -34,8 +34,8 @@ impl Default for FlowExportConfig {
 #[serde(deny_unknown_fields)]
 pub struct FlowCollectorConfig {
     /// IP address.
-    #[schema(example = "192.0.2.20")]
-    pub address: String,
+    #[schema(value_type = String, example = "192.0.2.20")]
+    pub address: Address,
     /// UDP port; default 4739 for IPFIX and 2055 for NetFlow.
     #[serde(default, skip_serializing_if = "is_default")]
     #[schema(minimum = 1, maximum = 65_535)]
@@ -87,7 +87,7 @@ impl FlowExportConfig {
             };
             require(collector.socket().is_some(), "address", "is not a unicast IP address");
             require(
-                !collector.address.parse().is_ok_and(|to: Ipv6Addr| to.is_unicast_link_local()),
+                !matches!(collector.address.get(), Some(IpAddr::V6(to)) if to.is_unicast_link_local()),
                 "address",
                 "is link-local: use another address of the collector",
             );

@@ -1,8 +1,7 @@
 //! Intrusion detection with Suricata.
 
-use super::network;
 use super::problems::{NOT_SECURE, Problems, is_secure_url};
-use crate::{FieldError, RuleHeader};
+use crate::{FieldError, Network, RuleHeader};
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,16 +14,16 @@ pub struct IdsConfig {
     /// Whether Suricata runs.
     pub enabled: bool,
     /// The subscriber networks to inspect, which are `$HOME_NET` in rules. Their sessions leave the fast path.
-    #[schema(max_items = 256)]
-    pub home_net: Vec<String>,
+    #[schema(value_type = Vec<String>, format = "network", max_items = 256)]
+    pub home_net: Vec<Network>,
     /// Ban the IPv4 source of a packet that matches a rule with the action `drop` or `reject`.
     pub block: bool,
     /// Duration of such a ban in seconds.
     #[schema(minimum = 1, maximum = 2_592_000)]
     pub ban_s: u32,
     /// Networks that are never banned.
-    #[schema(max_items = 256)]
-    pub never_ban: Vec<String>,
+    #[schema(value_type = Vec<String>, format = "network", max_items = 256)]
+    pub never_ban: Vec<Network>,
     /// Seconds for which an alert is kept.
     #[schema(minimum = 60, maximum = 31_622_400)]
     pub alert_retention_s: u32,
@@ -137,7 +136,8 @@ pub struct IdsSuppressionConfig {
     pub suppress_type: IdsSuppressionEnd,
     /// An address or network; all if absent.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub ip_cidr: Option<String>,
+    #[schema(value_type = Option<String>, format = "network")]
+    pub ip_cidr: Option<Network>,
 }
 
 /// An end of a packet.
@@ -157,7 +157,7 @@ impl IdsConfig {
     /// Returns the networks whose traffic is inspected; none while disabled.
     #[must_use]
     pub fn inspected(&self) -> BTreeSet<IpNet> {
-        let all = self.home_net.iter().filter(|_| self.enabled).filter_map(|text| network(text));
+        let all = self.home_net.iter().filter(|_| self.enabled).filter_map(Network::get);
         IpNet::aggregate(&all.collect()).into_iter().collect()
     }
 
@@ -172,8 +172,9 @@ impl IdsConfig {
         let why = "is empty: list the subscriber networks to inspect";
         problems.require(!self.enabled || !self.home_net.is_empty(), &["home_net"], why);
         for (key, list) in [("home_net", &self.home_net), ("never_ban", &self.never_ban)] {
-            for text in list {
-                let is_network = network(text).is_some_and(|net| net.prefix_len() > 0);
+            for network in list {
+                let is_network = network.get().is_some_and(|net| net.prefix_len() > 0);
+                let text = network.as_str();
                 problems.require(
                     is_network,
                     &[key],
@@ -203,7 +204,7 @@ impl IdsConfig {
         }
         for (name, one) in &self.suppressions {
             problems.require(is_sid(one.sid), &["suppressions", name, "sid"], "is missing");
-            let is_network = one.ip_cidr.as_ref().is_none_or(|text| network(text).is_some());
+            let is_network = one.ip_cidr.as_ref().is_none_or(|network| network.get().is_some());
             problems.require(
                 is_network,
                 &["suppressions", name, "ip_cidr"],

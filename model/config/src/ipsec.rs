@@ -1,7 +1,6 @@
 //! Site-to-site IPsec configuration: IKEv2 with a pre-shared key, ESP in tunnel mode.
 
-use super::network;
-use crate::FieldError;
+use crate::{FieldError, Network};
 use ipnet::{IpNet, Ipv4Net};
 use model::Secret;
 use serde::{Deserialize, Serialize};
@@ -47,11 +46,11 @@ pub struct IpsecTunnelConfig {
     #[schema(value_type = Option<String>, format = Password, max_length = 255)]
     pub preshared_key: Option<Secret>,
     /// Local IPv4 networks; only `vpn.address` if empty.
-    #[schema(max_items = 16, example = json!(["100.64.0.0/16"]))]
-    pub local_networks: Vec<String>,
+    #[schema(value_type = Vec<String>, format = "network", max_items = 16, example = json!(["100.64.0.0/16"]))]
+    pub local_networks: Vec<Network>,
     /// Remote IPv4 networks; only `remote_addr` if empty.
-    #[schema(max_items = 16, example = json!(["192.168.7.0/24"]))]
-    pub remote_networks: Vec<String>,
+    #[schema(value_type = Vec<String>, format = "network", max_items = 16, example = json!(["192.168.7.0/24"]))]
+    pub remote_networks: Vec<Network>,
     /// Whether the tunnel is enabled.
     pub enabled: bool,
 }
@@ -64,8 +63,8 @@ impl Default for IpsecTunnelConfig {
     }
 }
 
-fn ipv4_network(text: &str) -> Option<Ipv4Net> {
-    if let IpNet::V4(net) = network(text.trim())? { Some(net.trunc()) } else { None }
+fn ipv4_network(network: &Network) -> Option<Ipv4Net> {
+    if let IpNet::V4(net) = network.get()? { Some(net) } else { None }
 }
 
 impl IpsecTunnelConfig {
@@ -75,14 +74,15 @@ impl IpsecTunnelConfig {
         [(&self.local_networks, local), (&self.remote_networks, self.remote_addr)].map(
             |(all, end)| {
                 let end = all.is_empty().then(|| Ipv4Net::from(end));
-                all.iter().filter_map(|text| ipv4_network(text)).chain(end).collect()
+                all.iter().filter_map(ipv4_network).chain(end).collect()
             },
         )
     }
 
     fn error(&self, id: &str) -> Option<(&'static str, &'static str)> {
         const INVALID_NETWORKS: &str = "must contain only IPv4 addresses and networks";
-        let are_networks = |all: &[String]| all.iter().all(|text| ipv4_network(text).is_some());
+        let are_networks =
+            |all: &[Network]| all.iter().all(|network| ipv4_network(network).is_some());
         let is_id = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'_');
         let address = self.remote_addr;
         if id.is_empty() || id.len() > 63 || !id.bytes().all(is_id) {

@@ -4,8 +4,8 @@
 mod tests;
 
 use super::problems::Problems;
-use super::{Configuration, GroupConfig, ServiceName, network};
-use crate::FieldError;
+use super::{Configuration, GroupConfig, ServiceName};
+use crate::{FieldError, Network};
 use ipnet::{IpNet, Ipv4Net};
 use model::{Pool, Secret};
 use serde::{Deserialize, Serialize};
@@ -58,8 +58,8 @@ impl Default for L2tpConfig {
 #[serde(deny_unknown_fields)]
 pub struct LacConfig {
     /// IPv4 address or network that its tunnels come from. The longest matching prefix applies.
-    #[schema(max_length = 64, example = "198.51.100.0/28")]
-    pub address: String,
+    #[schema(value_type = String, format = "network", max_length = 64, example = "198.51.100.0/28")]
+    pub address: Network,
     /// Shared secret for tunnel authentication and hidden AVPs. Without it, only the address is checked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, format = Password, min_length = 1, max_length = 128)]
@@ -89,7 +89,13 @@ fn default_max_sessions() -> u16 {
 impl Default for LacConfig {
     fn default() -> Self {
         let (max_tunnels, max_sessions) = (default_max_tunnels(), default_max_sessions());
-        Self { address: String::new(), secret: None, max_tunnels, max_sessions, service_name: None }
+        Self {
+            address: Network::default(),
+            secret: None,
+            max_tunnels,
+            max_sessions,
+            service_name: None,
+        }
     }
 }
 
@@ -97,7 +103,7 @@ impl LacConfig {
     /// Parses `address`, and clears its host bits.
     #[must_use]
     pub fn network(&self) -> Option<IpNet> {
-        Some(network(self.address.trim())?.trunc()).filter(|network| network.addr().is_ipv4())
+        self.address.get().filter(|network| network.addr().is_ipv4())
     }
 }
 

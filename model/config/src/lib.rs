@@ -12,6 +12,7 @@ mod dns;
 mod field_error;
 pub mod firewall;
 mod flow_export;
+mod host_bits;
 mod ids;
 mod ids_rule;
 mod instant;
@@ -48,6 +49,7 @@ mod typed;
 mod updates;
 mod uplinks;
 pub mod validator;
+mod value;
 mod vpn;
 mod walled_garden;
 pub mod zone;
@@ -59,7 +61,6 @@ pub use acme::{
 pub use ai::{AiConfig, AiProviderConfig};
 pub use assignment_log::{AssignmentLogConfig, CollectorConfig, CollectorTransport, SyslogFraming};
 pub use bgp::{BgpConfig, BgpNeighborConfig};
-pub use check::rate_text;
 pub use dashboard::DashboardConfig;
 pub use ddns::{DdnsConfig, DdnsRecordConfig, DdnsSource, DdnsTypes, TsigAlgorithm, is_within};
 pub use dns::{
@@ -68,6 +69,7 @@ pub use dns::{
 };
 pub use field_error::FieldError;
 pub use flow_export::{FlowCollectorConfig, FlowExportConfig, FlowProtocol};
+pub use host_bits::host_bit_warnings;
 pub use ids::{
     IdsAction, IdsConfig, IdsOverrideConfig, IdsRulesetConfig, IdsSuppressionConfig,
     IdsSuppressionEnd,
@@ -81,7 +83,7 @@ pub use limits::{LimitConfig, LimitMatch, LimitNode, LimitTree, RateExemptConfig
 pub use mail::{MailConfig, MailEvent, MailTls};
 pub use names::{check_node_name, customer_name};
 pub use node::{InterfaceConfig, InterfaceLabel, NodeConfig, VlanConfig};
-pub use ntp::{TimeConfig, TimeSourceConfig, network};
+pub use ntp::{TimeConfig, TimeSourceConfig};
 pub use oauth::{OauthConfig, OauthProviderConfig, OauthProviderType, OauthRoleConfig};
 pub use operator_login::{OperatorLoginConfig, OperatorRoleConfig};
 pub use options::{DhcpConfig, OptionOctets, option_code, option_key, option_value, plain_option};
@@ -122,6 +124,7 @@ pub use uplinks::{
     Sticky, UplinkGatewayConfig, UplinkGroupConfig, UplinkMemberConfig, UplinkPolicyConfig,
     UplinkProtocol, UplinksConfig,
 };
+pub use value::{Address, BitRate, InterfaceAddress, Network, rate_text};
 pub use vpn::{PeerConfig, TunnelConfig, UsedNetwork, VpnConfig, wireguard_key};
 pub use walled_garden::WalledGardenConfig;
 
@@ -371,8 +374,8 @@ pub struct PurenasConfig {
     pub key: Option<Secret>,
     /// Allowed source networks; all if empty.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    #[schema(max_items = 64)]
-    pub allowed: Vec<String>,
+    #[schema(value_type = Vec<String>, format = "network", max_items = 64)]
+    pub allowed: Vec<Network>,
 }
 
 /// FreeRADIUS dialect. Disabled until a token is set.

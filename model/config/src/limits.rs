@@ -9,8 +9,8 @@ pub use members::LimitMatch;
 pub use members::username_key;
 pub use tree::{LimitNode, LimitTree};
 
-use super::{Configuration, is_default, network};
-use crate::FieldError;
+use super::{Configuration, is_default};
+use crate::{BitRate, FieldError, Network};
 use model::IpNet;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -35,12 +35,12 @@ pub struct LimitConfig {
     pub parent: Option<String>,
     /// Download rate of all members together; unlimited if absent or 0.
     #[serde(skip_serializing_if = "is_default")]
-    #[schema(example = "500M")]
-    pub rate_down: Option<String>,
+    #[schema(value_type = Option<String>, example = "500M")]
+    pub rate_down: Option<BitRate>,
     /// Upload rate of all members together; unlimited if absent or 0.
     #[serde(skip_serializing_if = "is_default")]
-    #[schema(example = "100M")]
-    pub rate_up: Option<String>,
+    #[schema(value_type = Option<String>, example = "100M")]
+    pub rate_up: Option<BitRate>,
     /// Members by access port, such as `port1`. With `vlans`, only those VLANs of these ports.
     #[serde(skip_serializing_if = "is_default")]
     #[schema(max_items = 64)]
@@ -60,7 +60,8 @@ pub struct LimitConfig {
     pub macs: Vec<String>,
     /// Members by IPv4 or IPv6 address or network. The longest match counts.
     #[serde(skip_serializing_if = "is_default")]
-    pub networks: Vec<String>,
+    #[schema(value_type = Vec<String>, format = "network")]
+    pub networks: Vec<Network>,
 }
 
 /// Traffic that no rate applies to.
@@ -70,15 +71,15 @@ pub struct RateExemptConfig {
     /// Remote IPv4 or IPv6 addresses and networks. Subscribers' traffic to and from them is exempt from their own rates
     /// and from shared limits. It still counts for accounting and quotas.
     #[serde(skip_serializing_if = "is_default")]
-    #[schema(max_items = 4096)]
-    pub networks: Vec<String>,
+    #[schema(value_type = Vec<String>, format = "network", max_items = 4096)]
+    pub networks: Vec<Network>,
 }
 
 impl RateExemptConfig {
     /// Returns the valid networks, sorted and each once.
     #[must_use]
     pub fn parsed(&self) -> Vec<IpNet> {
-        let all = self.networks.iter().filter_map(|text| Some(network(text)?.trunc()));
+        let all = self.networks.iter().filter_map(Network::get);
         BTreeSet::from_iter(all).into_iter().collect()
     }
 
@@ -100,8 +101,8 @@ impl Configuration {
     /// Validates `limits` and `rate_exempt`.
     pub(super) fn limit_errors(&self) -> Vec<FieldError> {
         let (_, mut errors) = LimitTree::compile(&self.limits);
-        for (i, text) in self.rate_exempt.networks.iter().enumerate() {
-            if network(text).is_none() {
+        for (i, network) in self.rate_exempt.networks.iter().enumerate() {
+            if network.get().is_none() {
                 errors.push(FieldError::new(format!("rate_exempt.networks[{i}]"), NOT_A_NETWORK));
             }
         }

@@ -2,7 +2,7 @@
 
 use super::Configuration;
 use super::route::{INVALID_NEXT_HOP, router};
-use crate::FieldError;
+use crate::{Address, FieldError, InterfaceAddress};
 use ipnet::IpNet;
 use model::{LinkSettings, Pool, StaticRoute, VlanLink};
 use serde::{Deserialize, Serialize};
@@ -37,12 +37,12 @@ pub struct NodeConfig {
 pub struct InterfaceConfig {
     /// IPv4 and IPv6 addresses with prefix length, in addition to those that the host configures.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    #[schema(max_items = 64, example = json!(["192.0.2.5/24", "2001:db8::5/64"]))]
-    pub addresses: Vec<String>,
+    #[schema(value_type = Vec<String>, max_items = 64, example = json!(["192.0.2.5/24", "2001:db8::5/64"]))]
+    pub addresses: Vec<InterfaceAddress>,
     /// IPv4 next hop of the node's default route.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(example = "192.0.2.1")]
-    pub gateway: Option<String>,
+    #[schema(value_type = Option<String>, example = "192.0.2.1")]
+    pub gateway: Option<Address>,
     /// MTU in bytes; IPv6 requires at least 1280 (RFC 8200 §5).
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1280, maximum = 65_535)]
@@ -124,7 +124,7 @@ impl InterfaceConfig {
             name: name.to_owned(),
             vlan: vlan.map(|vlan| VlanLink { parent: vlan.parent.clone(), id: vlan.id }),
             // The running configuration has been validated.
-            addresses: self.addresses.iter().filter_map(|text| text.parse().ok()).collect(),
+            addresses: self.addresses.iter().filter_map(InterfaceAddress::get).collect(),
             mtu: self.mtu,
             up: self.enabled.or_else(|| vlan.map(|_| true)),
         }
@@ -179,8 +179,8 @@ impl Configuration {
                 if !is_link_name(name) {
                     report("", INVALID_LINK_NAME.to_owned());
                 }
-                for (i, text) in interface.addresses.iter().enumerate() {
-                    let address = self.host_address(text, pools);
+                for (i, address) in interface.addresses.iter().enumerate() {
+                    let address = self.host_address(address, pools);
                     let address = address.and_then(|address| used.address(address));
                     if let Err(message) = address {
                         report(&format!(".addresses[{i}]"), message);
@@ -203,9 +203,9 @@ impl Configuration {
         errors
     }
 
-    /// Parses an interface address and checks that no group or pool uses it.
-    fn host_address(&self, text: &str, pools: &[Pool]) -> Result<IpNet, String> {
-        let net: IpNet = text.parse().map_err(|_| {
+    /// Checks that a host can have the address, and that no group or pool uses it.
+    fn host_address(&self, address: &InterfaceAddress, pools: &[Pool]) -> Result<IpNet, String> {
+        let net = address.get().ok_or_else(|| {
             "is not an address with prefix length, such as 192.0.2.5/24 or 2001:db8::5/64"
                 .to_owned()
         })?;

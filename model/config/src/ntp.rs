@@ -1,8 +1,7 @@
 //! NTP client and server configuration.
 
 use super::Configuration;
-use crate::FieldError;
-use ipnet::IpNet;
+use crate::{FieldError, Network};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -46,8 +45,8 @@ pub struct TimeConfig {
     pub ntp_rate_burst: u8,
     /// Additional client networks, served on the nodes' own addresses.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    #[schema(max_items = 64, example = json!(["192.0.2.0/24"]))]
-    pub allowed: Vec<String>,
+    #[schema(value_type = Vec<String>, format = "network", max_items = 64, example = json!(["192.0.2.0/24"]))]
+    pub allowed: Vec<Network>,
     /// Stratum at which to serve the local clock while no source is reachable. With 0, clients are served as
     /// unsynchronised.
     #[schema(maximum = 15)]
@@ -124,12 +123,6 @@ fn is_host(text: &str) -> bool {
     text.parse::<IpAddr>().is_ok() || is_name(text)
 }
 
-/// Parses a network or a single host address.
-#[must_use]
-pub fn network(text: &str) -> Option<IpNet> {
-    text.parse().ok().or_else(|| text.parse::<IpAddr>().ok().map(IpNet::from))
-}
-
 impl TimeSourceConfig {
     fn error(&self) -> Option<(&'static str, &'static str)> {
         if !is_host(&self.address) {
@@ -164,8 +157,8 @@ impl TimeConfig {
                 report(&["time", "sources", name, field], why.to_owned());
             }
         }
-        for (i, text) in self.allowed.iter().enumerate() {
-            if network(text).is_none() {
+        for (i, network) in self.allowed.iter().enumerate() {
+            if network.get().is_none() {
                 report(
                     &["time", &format!("allowed[{i}]")],
                     "is not an address or network".to_owned(),

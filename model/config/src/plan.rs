@@ -2,8 +2,8 @@
 
 use super::{Configuration, is_default, path};
 use crate::firewall::parse_schedule;
-use crate::{FieldError, zone};
-use model::{Burst, LineShare, Plan, PlanSet, Quota, Rate, UnixMs, parse_rate};
+use crate::{BitRate, FieldError, zone};
+use model::{Burst, LineShare, Plan, PlanSet, Quota, Rate, UnixMs};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
@@ -17,20 +17,20 @@ pub const PLANS_MAX: usize = 4096;
 pub struct PlanConfig {
     /// Download rate; 0 is unlimited, and the pool's rate applies if absent.
     #[serde(skip_serializing_if = "is_default")]
-    #[schema(example = "100M")]
-    pub rate_down: Option<String>,
+    #[schema(value_type = Option<String>, example = "100M")]
+    pub rate_down: Option<BitRate>,
     /// Upload rate; 0 is unlimited, and the pool's rate applies if absent.
     #[serde(skip_serializing_if = "is_default")]
-    #[schema(example = "20M")]
-    pub rate_up: Option<String>,
+    #[schema(value_type = Option<String>, example = "20M")]
+    pub rate_up: Option<BitRate>,
     /// Download rate that a full shared limit leaves each session; none if absent.
     #[serde(skip_serializing_if = "is_default")]
-    #[schema(example = "10M")]
-    pub guaranteed_down: Option<String>,
+    #[schema(value_type = Option<String>, example = "10M")]
+    pub guaranteed_down: Option<BitRate>,
     /// Upload rate that a full shared limit leaves each session; none if absent.
     #[serde(skip_serializing_if = "is_default")]
-    #[schema(example = "2M")]
-    pub guaranteed_up: Option<String>,
+    #[schema(value_type = Option<String>, example = "2M")]
+    pub guaranteed_up: Option<BitRate>,
     /// Higher rates for a short time after a pause.
     #[serde(skip_serializing_if = "is_default")]
     pub burst: Option<BurstConfig>,
@@ -107,11 +107,12 @@ pub enum ServiceParameter {
 pub struct BurstConfig {
     /// Peak download rate.
     #[serde(default, skip_serializing_if = "is_default")]
-    #[schema(example = "200M")]
-    pub rate_down: Option<String>,
+    #[schema(value_type = Option<String>, example = "200M")]
+    pub rate_down: Option<BitRate>,
     /// Peak upload rate.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub rate_up: Option<String>,
+    #[schema(value_type = Option<String>)]
+    pub rate_up: Option<BitRate>,
     /// Seconds for which a subscriber can stay at the peak.
     #[schema(minimum = 1, maximum = 60)]
     pub seconds: u8,
@@ -136,11 +137,12 @@ pub struct QuotaConfig {
     pub download_only: bool,
     /// Download rate once the volume is used up.
     #[serde(default, skip_serializing_if = "is_default")]
-    #[schema(example = "2M")]
-    pub rate_down: Option<String>,
+    #[schema(value_type = Option<String>, example = "2M")]
+    pub rate_down: Option<BitRate>,
     /// Upload rate once the volume is used up.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub rate_up: Option<String>,
+    #[schema(value_type = Option<String>)]
+    pub rate_up: Option<BitRate>,
 }
 
 /// The period after which a quota starts again.
@@ -167,10 +169,12 @@ pub struct RateScheduleConfig {
     pub days_of_week: String,
     /// Download rate.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub rate_down: Option<String>,
+    #[schema(value_type = Option<String>)]
+    pub rate_down: Option<BitRate>,
     /// Upload rate.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub rate_up: Option<String>,
+    #[schema(value_type = Option<String>)]
+    pub rate_up: Option<BitRate>,
 }
 
 /// Returns the factor of a unit of volume such as `GB` or `MiB`.
@@ -191,8 +195,8 @@ fn parse_volume(text: &str) -> Option<u64> {
     Some(hundredths.checked_mul(bytes_in(unit)?)? / 100).filter(|bytes| *bytes > 0)
 }
 
-fn bps(text: &Option<String>) -> Option<u64> {
-    parse_rate(text.as_deref()?).ok()
+fn bps(rate: &Option<BitRate>) -> Option<u64> {
+    rate.as_ref()?.get()
 }
 
 impl QuotaConfig {
@@ -248,18 +252,20 @@ impl PlanConfig {
             ("guaranteed_down", &self.guaranteed_down, &self.rate_down),
             ("guaranteed_up", &self.guaranteed_up, &self.rate_up),
         ];
-        let problems = directions.into_iter().filter_map(|(key, guaranteed, rate)| {
-            let why = match parse_rate(guaranteed.as_deref()?) {
-                Err(error) => error.to_string(),
-                Ok(_) if self.additive => "cannot be combined with additive".to_owned(),
-                Ok(guaranteed) if bps(rate).is_some_and(|rate| (1..guaranteed).contains(&rate)) => {
-                    "must not be above the plan's rate".to_owned()
-                }
-                Ok(_) => return None,
-            };
-            Some((vec![key], why))
-        });
-        problems.collect()
+        let mut problems = Vec::new();
+        for (key, guaranteed, rate) in directions {
+            let Some(guaranteed) = guaranteed else { continue };
+            // A rate of 0 is unlimited.
+            let rate = bps(rate).filter(|rate| *rate > 0);
+            if let Some(error) = guaranteed.error() {
+                problems.push((vec![key], error.to_string()));
+            } else if self.additive {
+                problems.push((vec![key], "cannot be combined with additive".to_owned()));
+            } else if rate.is_some() && guaranteed.get() > rate {
+                problems.push((vec![key], "must not be above the plan's rate".to_owned()));
+            }
+        }
+        problems
     }
 
     /// Returns each problem with its keys below the plan.
@@ -306,7 +312,7 @@ impl PlanConfig {
         }
         for (keys, pair) in rates {
             for (key, rate) in ["rate_down", "rate_up"].into_iter().zip(pair) {
-                let error = rate.as_deref().and_then(|rate| parse_rate(rate).err());
+                let error = rate.as_ref().and_then(BitRate::error);
                 problems
                     .extend(error.map(|error| ([&keys[..], &[key]].concat(), error.to_string())));
             }

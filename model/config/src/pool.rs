@@ -1,6 +1,7 @@
 //! Groups, and their address pools.
 
 use super::{Ipv6Config, LineRateConfig, RelayConfig, ReservationConfig, is_default};
+use crate::BitRate;
 use model::{GroupService, Ipv4Range, Placement};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -122,12 +123,12 @@ pub struct PoolConfig {
     pub nat: Option<NatConfig>,
     /// Default download rate for subscribers without their own, such as `100mbit`; unlimited if 0 or absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(example = "100mbit")]
-    pub rate_down: Option<String>,
+    #[schema(value_type = Option<String>, example = "100mbit")]
+    pub rate_down: Option<BitRate>,
     /// Default upload rate, such as `20mbit`; unlimited if 0 or absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(example = "20mbit")]
-    pub rate_up: Option<String>,
+    #[schema(value_type = Option<String>, example = "20mbit")]
+    pub rate_up: Option<BitRate>,
     /// DHCP reservations, by address. The address must be in the pool's network.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub reservations: BTreeMap<String, ReservationConfig>,

@@ -1,7 +1,7 @@
 //! RADIUS configuration: authentication, accounting and CoA.
 
 use super::{AttributeConfig, RadiusFormats};
-use crate::FieldError;
+use crate::{Address, FieldError};
 use model::{ClusterId, Secret};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -31,8 +31,8 @@ pub struct RadiusConfig {
     pub nas_identifier: String,
     /// NAS-IP-Address, normally a group's core address. It accepts CoA and answers pings on that group's active node.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(example = "192.0.2.1")]
-    pub nas_address: Option<String>,
+    #[schema(value_type = Option<String>, example = "192.0.2.1")]
+    pub nas_address: Option<Address>,
     /// Source address of requests: each `node`'s own, or the `nas-address`, for which servers need only one client entry.
     #[serde(skip_serializing_if = "super::is_default")]
     pub source: RadiusSource,
@@ -234,8 +234,8 @@ impl Default for AccountingConfig {
 #[serde(deny_unknown_fields)]
 pub struct RadiusServerConfig {
     /// IP address.
-    #[schema(example = "192.0.2.10")]
-    pub address: String,
+    #[schema(value_type = String, example = "192.0.2.10")]
+    pub address: Address,
     /// UDP port; default 1812, or 1813 for an accounting server.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1, maximum = 65_535)]
@@ -270,8 +270,8 @@ impl Default for CoaConfig {
 #[serde(deny_unknown_fields)]
 pub struct CoaSenderConfig {
     /// IP address.
-    #[schema(example = "192.0.2.10")]
-    pub address: String,
+    #[schema(value_type = String, example = "192.0.2.10")]
+    pub address: Address,
     /// Shared secret.
     #[schema(value_type = String, format = Password, min_length = 1, max_length = 128)]
     pub secret: Secret,
@@ -281,7 +281,7 @@ impl RadiusServerConfig {
     /// Returns the server's socket address, with `port` as the default. `None` only in an unvalidated configuration.
     #[must_use]
     pub fn socket(&self, port: u16) -> Option<SocketAddr> {
-        Some(SocketAddr::new(host(&self.address)?, self.port.unwrap_or(port)))
+        Some(SocketAddr::new(self.address.unicast()?, self.port.unwrap_or(port)))
     }
 }
 
@@ -289,21 +289,15 @@ impl CoaSenderConfig {
     /// Returns the client's source address. `None` only in an unvalidated configuration.
     #[must_use]
     pub fn host(&self) -> Option<IpAddr> {
-        host(&self.address)
+        self.address.unicast()
     }
-}
-
-/// Parses a unicast IP address.
-fn host(text: &str) -> Option<IpAddr> {
-    let address: IpAddr = text.parse().ok()?;
-    (!address.is_unspecified() && !address.is_multicast()).then_some(address)
 }
 
 impl RadiusConfig {
     /// Returns the NAS-IP-Address.
     #[must_use]
     pub fn nas_address(&self) -> Option<Ipv4Addr> {
-        match host(self.nas_address.as_deref()?)? {
+        match self.nas_address.as_ref()?.unicast()? {
             IpAddr::V4(address) => Some(address),
             IpAddr::V6(_) => None,
         }
@@ -313,7 +307,7 @@ impl RadiusConfig {
     pub fn hosts(&self) -> impl Iterator<Item = IpAddr> + '_ {
         let servers = self.authentication.servers.values().chain(self.accounting.servers.values());
         servers
-            .filter_map(|server| host(&server.address))
+            .filter_map(|server| server.address.unicast())
             .chain(self.coa.senders.values().filter_map(CoaSenderConfig::host))
     }
 
@@ -426,13 +420,13 @@ impl RadiusConfig {
         let accounting = self.accounting.servers.iter();
         let accounting = accounting.map(|(name, s)| ("accounting", name, &s.address));
         for (section, name, address) in authentication.chain(accounting) {
-            if host(address).is_none() {
+            if address.unicast().is_none() {
                 let keys = [section, "servers", name, "address"];
                 report(&keys, "is not a unicast IP address");
             }
         }
         for (name, server) in &self.accounting.servers {
-            if host(&server.address).is_some_and(|address| address.is_ipv6()) {
+            if server.address.unicast().is_some_and(|address| address.is_ipv6()) {
                 let keys = ["accounting", "servers", name, "address"];
                 report(&keys, "must be an IPv4 address, like radius.nas_address");
             }

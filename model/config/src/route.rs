@@ -2,7 +2,7 @@
 
 use super::Configuration;
 use super::node::{INVALID_LINK_NAME, is_link_name};
-use crate::FieldError;
+use crate::{Address, FieldError};
 use ipnet::IpNet;
 use model::{Pool, StaticRoute};
 use serde::{Deserialize, Serialize};
@@ -23,8 +23,8 @@ pub(super) const INVALID_NEXT_HOP: &str = "is not a valid IPv4 next hop";
 #[serde(deny_unknown_fields)]
 pub struct RouteConfig {
     /// Next hop, on a network directly connected to the data nodes. A link-local one needs `interface`.
-    #[schema(example = "10.254.0.254")]
-    pub gateway: String,
+    #[schema(value_type = String, example = "10.254.0.254")]
+    pub gateway: Address,
     /// Linux interface name, the same on every data node. Default: the interface that reaches the next hop.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(example = "eth2")]
@@ -119,7 +119,10 @@ fn route_of(
         IpNet::V6(_) => {
             let is_usable =
                 |a: &Ipv6Addr| !(a.is_unspecified() || a.is_loopback() || a.is_multicast());
-            let gateway = route.gateway.parse().ok().filter(is_usable);
+            let gateway = match route.gateway.get() {
+                Some(IpAddr::V6(gateway)) if is_usable(&gateway) => Some(gateway),
+                _ => None,
+            };
             let gateway = gateway.ok_or((Some("gateway"), "is not a valid IPv6 next hop"))?;
             if gateway.is_unicast_link_local() && route.interface.is_none() {
                 return Err((Some("interface"), "is required for a link-local next hop"));
@@ -134,9 +137,10 @@ fn route_of(
 }
 
 /// Parses the IPv4 address of a next hop.
-pub(super) fn router(text: &str) -> Option<Ipv4Addr> {
+pub(super) fn router(address: &Address) -> Option<Ipv4Addr> {
     let usable = |a: &Ipv4Addr| !(a.is_unspecified() || a.is_loopback() || a.octets()[0] >= 224);
-    text.parse().ok().filter(usable)
+    let IpAddr::V4(address) = address.get()? else { return None };
+    Some(address).filter(usable)
 }
 
 #[cfg(test)]

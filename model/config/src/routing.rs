@@ -184,7 +184,10 @@ impl Configuration {
         let neighbors =
             self.bgp.neighbors.iter().filter(|(_, one)| one.address.is_some_and(|a| a.is_ipv6()));
         let networks = self.bgp.networks.keys().filter(|network| network.contains(':'));
-        let routes = self.routes.iter().filter(|(_, route)| route.gateway.contains(':'));
+        let routes = self
+            .routes
+            .iter()
+            .filter(|(_, route)| matches!(route.gateway.get(), Some(IpAddr::V6(_))));
         (neighbors.map(|(id, _)| path(&["bgp", "neighbors", id, "address"])))
             .chain(networks.map(|network| path(&["bgp", "networks", network])))
             .chain(routes.map(|(key, _)| path(&["routes", key])))

@@ -1,8 +1,8 @@
 //! SNMP agent and traps.
 
+use super::is_default;
 use super::problems::Problems;
-use super::{CollectorConfig, is_default, network};
-use crate::FieldError;
+use crate::{Address, FieldError, Network};
 use ipnet::IpNet;
 use model::Secret;
 use serde::{Deserialize, Serialize};
@@ -23,8 +23,8 @@ pub struct SnmpConfig {
     /// Run the agent.
     pub enabled: bool,
     /// The addresses and networks that may send requests.
-    #[schema(max_items = 64, example = json!(["192.0.2.0/28"]))]
-    pub allowed: Vec<String>,
+    #[schema(value_type = Vec<String>, format = "network", max_items = 64, example = json!(["192.0.2.0/28"]))]
+    pub allowed: Vec<Network>,
     /// Community for SNMPv2c. Without one, only SNMPv3 is answered.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, format = Password, min_length = 1, max_length = 64)]
@@ -78,8 +78,8 @@ pub struct SnmpUserConfig {
 #[serde(deny_unknown_fields)]
 pub struct SnmpReceiverConfig {
     /// IP address.
-    #[schema(example = "192.0.2.5")]
-    pub address: String,
+    #[schema(value_type = String, example = "192.0.2.5")]
+    pub address: Address,
     /// UDP port; default 162.
     #[serde(default, skip_serializing_if = "is_default")]
     #[schema(minimum = 1, maximum = 65_535)]
@@ -97,8 +97,7 @@ impl SnmpReceiverConfig {
     /// Returns its socket address. `None` only in an unvalidated configuration.
     #[must_use]
     pub fn socket(&self) -> Option<SocketAddr> {
-        CollectorConfig { address: self.address.clone(), port: self.port, transport: None }
-            .socket(162)
+        Some(SocketAddr::new(self.address.unicast()?, self.port.unwrap_or(162)))
     }
 }
 
@@ -114,7 +113,7 @@ impl SnmpConfig {
     /// Returns the networks that may send requests.
     #[must_use]
     pub fn allowed_networks(&self) -> BTreeSet<IpNet> {
-        self.allowed.iter().filter_map(|text| network(text)).map(|net| net.trunc()).collect()
+        self.allowed.iter().filter_map(Network::get).collect()
     }
 
     pub(super) fn errors(&self) -> Vec<FieldError> {
@@ -130,9 +129,9 @@ impl SnmpConfig {
             &["allowed"],
             "must list the addresses that may send requests",
         );
-        for text in &self.allowed {
-            let why = format!("has {text:?}, which is not an IP address or network");
-            problems.require(network(text).is_some(), &["allowed"], &why);
+        for network in &self.allowed {
+            let why = format!("has {:?}, which is not an IP address or network", network.as_str());
+            problems.require(network.get().is_some(), &["allowed"], &why);
         }
         problems.require(self.community.iter().all(is_community), &["community"], NOT_A_COMMUNITY);
         for (key, text) in [("contact", &self.contact), ("location", &self.location)] {

@@ -18,7 +18,7 @@ pub struct Explanation {
 }
 
 /// Resolves `$ref` and unwraps nullable alternatives.
-fn resolve(schema: &'static Value) -> &'static Value {
+pub(crate) fn resolve(schema: &'static Value) -> &'static Value {
     if let Some(name) = schema.get("$ref").and_then(Value::as_str) {
         let name = name.rsplit('/').next().unwrap_or_default();
         return check::schema().pointer(&format!("/components/schemas/{name}")).unwrap_or(schema);
@@ -31,7 +31,7 @@ fn resolve(schema: &'static Value) -> &'static Value {
     }
 }
 
-fn child(schema: &'static Value, key: &str) -> Option<&'static Value> {
+pub(crate) fn child(schema: &'static Value, key: &str) -> Option<&'static Value> {
     let schema = resolve(schema);
     let named = schema.get("properties").and_then(|all| all.get(key));
     named.or_else(|| schema.get("additionalProperties").filter(|any| any.is_object()))

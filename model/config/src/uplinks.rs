@@ -2,6 +2,7 @@
 
 mod check;
 
+use crate::Address;
 use crate::firewall::IpVersion;
 use ipnet::IpNet;
 use model::firewall::PortRange;
@@ -58,8 +59,8 @@ pub struct UplinkGatewayConfig {
     #[schema(max_length = 63)]
     pub name: String,
     /// IPv4 or IPv6 next hop, on a network connected to the data nodes.
-    #[schema(max_length = 45, example = "10.254.0.253")]
-    pub next_hop: String,
+    #[schema(value_type = String, max_length = 45, example = "10.254.0.253")]
+    pub next_hop: Address,
     /// `core`, or the Linux name of another interface. CGNAT traffic can leave only through `core`.
     #[schema(max_length = 15)]
     pub interface: String,
@@ -122,7 +123,7 @@ impl Default for UplinkGatewayConfig {
     fn default() -> Self {
         Self {
             name: String::new(),
-            next_hop: String::new(),
+            next_hop: Address::default(),
             interface: Self::CORE.to_owned(),
             instance_id: DEFAULT_INSTANCE.to_owned(),
             monitor_kind: ProbeKind::Icmp,
@@ -259,10 +260,10 @@ pub struct UplinkPolicyConfig {
     #[schema(max_length = 15)]
     pub iface_in: Option<String>,
     /// Source: `any`, an address or a network. For CGNAT subscribers, use the private address.
-    #[schema(max_length = 63, example = "100.64.0.0/16")]
+    #[schema(format = "network", max_length = 63, example = "100.64.0.0/16")]
     pub src_addr: String,
     /// Destination: `any`, an address or a network.
-    #[schema(max_length = 63)]
+    #[schema(format = "network", max_length = 63)]
     pub dst_addr: String,
     /// IP protocol.
     pub protocol: UplinkProtocol,
@@ -356,7 +357,7 @@ pub struct LeakConfig {
     /// Instance whose routes the traffic uses.
     pub dst_instance_id: String,
     /// Destination address or network.
-    #[schema(max_length = 63, example = "192.0.2.0/24")]
+    #[schema(format = "network", max_length = 63, example = "192.0.2.0/24")]
     pub prefix: String,
     /// IP protocol.
     pub protocol: UplinkProtocol,

@@ -1,7 +1,7 @@
 //! VPN configuration: the shared endpoint address and WireGuard tunnels.
 
-use super::{Configuration, IpsecConfig, network};
-use crate::FieldError;
+use super::{Configuration, IpsecConfig};
+use crate::{FieldError, InterfaceAddress, Network};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ipnet::IpNet;
@@ -53,8 +53,8 @@ pub struct TunnelConfig {
     #[schema(minimum = 1, example = 51820)]
     pub listen_port: u16,
     /// The gateway's address inside the tunnel, with prefix length.
-    #[schema(max_length = 63, example = "10.10.0.1/24")]
-    pub address: String,
+    #[schema(value_type = String, max_length = 63, example = "10.10.0.1/24")]
+    pub address: InterfaceAddress,
     /// The gateway's private key. The API generates one for a tunnel created without it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, format = Password, max_length = 64)]
@@ -69,8 +69,8 @@ pub struct TunnelConfig {
     pub mtu: Option<u16>,
     /// Networks that split-tunnel peers route through the tunnel, in addition to the tunnel's own.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schema(max_items = 64)]
-    pub split_routes: Vec<String>,
+    #[schema(value_type = Vec<String>, format = "network", max_items = 64)]
+    pub split_routes: Vec<Network>,
     /// Whether the tunnel is enabled.
     #[serde(default = "yes")]
     pub enabled: bool,
@@ -108,8 +108,8 @@ pub struct PeerConfig {
     pub endpoint: Option<SocketAddr>,
     /// The peer's tunnel address, followed by the networks behind it. The API assigns the next free address to a peer
     /// created without one.
-    #[schema(max_items = 64, example = json!(["10.10.0.2/32"]))]
-    pub allowed_ips: Vec<String>,
+    #[schema(value_type = Vec<String>, format = "network", max_items = 64, example = json!(["10.10.0.2/32"]))]
+    pub allowed_ips: Vec<Network>,
     /// Persistent keepalive interval in seconds, to keep NAT mappings open; off if absent.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1)]
@@ -142,7 +142,7 @@ fn overlap(a: &IpNet, b: &IpNet) -> bool {
 impl PeerConfig {
     /// Parses `allowed_ips`.
     pub fn networks(&self) -> impl Iterator<Item = IpNet> + '_ {
-        self.allowed_ips.iter().filter_map(|text| Some(network(text.trim())?.trunc()))
+        self.allowed_ips.iter().filter_map(Network::get)
     }
 
     fn error(&self) -> Option<(&'static str, &'static str)> {
@@ -163,7 +163,7 @@ impl PeerConfig {
 impl TunnelConfig {
     /// Creates a tunnel without a key or peers.
     #[must_use]
-    pub fn new(address: String, listen_port: u16) -> Self {
+    pub fn new(address: InterfaceAddress, listen_port: u16) -> Self {
         Self {
             name: String::new(),
             listen_port,
@@ -177,10 +177,10 @@ impl TunnelConfig {
         }
     }
 
-    /// Parses the gateway's address and prefix length inside the tunnel.
+    /// Returns the gateway's address and prefix length inside the tunnel.
     #[must_use]
     pub fn interface_address(&self) -> Option<IpNet> {
-        self.address.trim().parse().ok()
+        self.address.get()
     }
 
     /// Returns the networks behind peers that are outside the tunnel's own network.
@@ -211,7 +211,7 @@ impl TunnelConfig {
             Some(("address", "is not an address with a prefix length, such as 10.10.0.1/24"))
         } else if !self.private_key.as_ref().is_some_and(is_key) {
             Some(("private_key", INVALID_KEY))
-        } else if self.split_routes.iter().any(|text| network(text.trim()).is_none()) {
+        } else if self.split_routes.iter().any(|route| route.get().is_none()) {
             Some(("split_routes", INVALID_NETWORKS))
         } else if self.peers.len() > PEERS_MAX {
             Some(("peers", "must have at most 1000 entries"))
@@ -277,7 +277,7 @@ impl Configuration {
             );
         }
         let core = |(name, group): (&String, &super::GroupConfig)| {
-            let network = network(&group.core_address)?.trunc();
+            let network = group.core_address.parse::<IpNet>().ok()?.trunc();
             Some(UsedNetwork { network, used_by: format!("the core of group {name}") })
         };
         all.extend(self.groups.iter().filter_map(core));

@@ -1,11 +1,10 @@
 //! The walled garden.
 
 use super::is_default;
-use crate::FieldError;
+use crate::{FieldError, Network};
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 use utoipa::ToSchema;
 
 /// The destinations that restricted subscribers can reach. Everything else is rejected.
@@ -22,25 +21,16 @@ pub struct WalledGardenConfig {
     pub api_url: String,
     /// Addresses and networks that stay reachable.
     #[serde(skip_serializing_if = "is_default")]
-    #[schema(max_items = 4096)]
-    pub allowed: Vec<String>,
+    #[schema(value_type = Vec<String>, format = "network", max_items = 4096)]
+    pub allowed: Vec<Network>,
     /// The DNS servers that stay reachable, and answer the queries for all others. If empty, port 53 of every host is reachable.
     #[serde(skip_serializing_if = "is_default")]
-    #[schema(max_items = 64)]
-    pub dns_servers: Vec<String>,
+    #[schema(value_type = Vec<String>, format = "network", max_items = 64)]
+    pub dns_servers: Vec<Network>,
     /// Filter names, as in Filter-Id or Mikrotik-Address-List, that restrict a session.
     #[serde(skip_serializing_if = "is_default")]
     #[schema(max_items = 64)]
     pub filters: Vec<String>,
-}
-
-fn network(text: &str) -> Option<IpNet> {
-    let text = text.trim();
-    text.parse::<IpAddr>()
-        .map(IpNet::from)
-        .or_else(|_| text.parse())
-        .ok()
-        .filter(|net| net.trunc() == *net)
 }
 
 impl WalledGardenConfig {
@@ -48,7 +38,7 @@ impl WalledGardenConfig {
     #[must_use]
     pub fn networks(&self) -> [BTreeSet<IpNet>; 2] {
         [&self.allowed, &self.dns_servers]
-            .map(|list| list.iter().filter_map(|text| network(text)).collect())
+            .map(|list| list.iter().filter_map(Network::exact).collect())
     }
 
     pub(super) fn errors(&self) -> Vec<FieldError> {
@@ -66,7 +56,7 @@ impl WalledGardenConfig {
             }
         }
         for (key, list) in [("allowed", &self.allowed), ("dns_servers", &self.dns_servers)] {
-            for (i, _) in list.iter().enumerate().filter(|(_, text)| network(text).is_none()) {
+            for (i, _) in list.iter().enumerate().filter(|(_, network)| network.exact().is_none()) {
                 report(
                     format!("{key}[{i}]"),
                     "is not an address or a network with zero host bits; host names are not resolved",

@@ -2,7 +2,7 @@
 
 use super::{GroupInit, PoolInit, RateInit};
 use crate::types::config::addressing::{GroupPlan, PORTS_PER_BLOCK};
-use crate::types::config::{GroupConfig, NatConfig, PoolConfig, ServiceName, rate_text};
+use crate::types::config::{GroupConfig, NatConfig, PoolConfig, ServiceName};
 use config::validator::Validator;
 use model::{Pool, RATE_BPS_MAX, Rate};
 use std::ops::RangeInclusive;
@@ -88,8 +88,8 @@ fn listed_pool(check: &mut Validator, i: usize, pool: &PoolInit) -> PoolConfig {
         dns: pool.dns.clone(),
         lease_s: pool.lease_s,
         nat,
-        rate_down: rate.map(|rate| rate_text(rate.down_bps)),
-        rate_up: rate.map(|rate| rate_text(rate.up_bps)),
+        rate_down: rate.map(|rate| rate.down_bps.into()),
+        rate_up: rate.map(|rate| rate.up_bps.into()),
         ipv6: pool.ipv6.clone(),
         ..PoolConfig::new(pool.group.clone(), service, range, prefix_len, gateway)
     }

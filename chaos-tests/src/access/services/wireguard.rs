@@ -42,10 +42,10 @@ impl Site {
     pub(super) async fn check_tunnel(&self, checks: &mut Checks) -> Result<Peer> {
         self.set("vpn.address", json!(VPN_ADDRESS)).await?;
         let subscriber = self.address_of(&self.client).await?.to_string();
-        let split_routes = vec![subscriber.clone()];
+        let split_routes = vec![subscriber.as_str().into()];
         let tunnel = TunnelConfig {
             split_routes,
-            ..TunnelConfig::new(format!("{TUNNEL_GATEWAY}/24"), 51820)
+            ..TunnelConfig::new(format!("{TUNNEL_GATEWAY}/24").into(), 51820)
         };
         let tunnel = self.cluster.request(async |c| c.create_tunnel(&tunnel).await).await?.id;
         let peer = PeerConfig { name: "laptop".into(), ..PeerConfig::default() };

@@ -2,8 +2,8 @@
 
 use super::site::{Origin, Reason, Site};
 use api::types::Configuration;
-use api::types::config::GroupConfig;
 use api::types::config::radius::SERVERS_MAX;
+use api::types::config::{Address, GroupConfig};
 use serde_json::json;
 use std::net::IpAddr;
 
@@ -89,7 +89,7 @@ pub(super) fn add(site: &mut Site, group: &GroupConfig, candidate: &Configuratio
         senders.iter().map(|sender| (&sender.origin, sender.address, None, &*sender.secret));
     add_list(site, ["coa", "senders"], hosts);
     let core_address = group.core_address.split('/').next().unwrap_or_default();
-    let nas_address = candidate.radius.nas_address.as_deref().unwrap_or(core_address);
+    let nas_address = candidate.radius.nas_address.as_ref().map_or(core_address, Address::as_str);
     if !servers.is_empty() {
         site.require(&["radius", "nas_address"], nas_address);
         site.note(format!(

@@ -53,7 +53,7 @@ fn to_info(key: &str, route: &RouteConfig, existing: Option<&BTreeSet<String>>) 
     StaticRouteInfo {
         id: key.replace('/', "-"),
         destination: destination.to_owned(),
-        gateway: route.gateway.clone(),
+        gateway: route.gateway.to_string(),
         interface: route.interface.clone(),
         fib: table.parse().unwrap_or_default(),
         metric: route.metric,
@@ -82,7 +82,7 @@ async fn put(
 ) -> ApiResult<StaticRouteInfo> {
     let key = key_for_destination(&request.destination, request.fib)?;
     let route = RouteConfig {
-        gateway: request.gateway.to_string(),
+        gateway: request.gateway.into(),
         interface: request.interface,
         metric: request.metric,
         enabled: request.enabled,

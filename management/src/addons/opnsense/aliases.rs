@@ -2,7 +2,7 @@
 
 use super::error::{FileError, ObjectError};
 use super::{Element, Importer, is_enabled, label};
-use api::types::config::{network, path};
+use api::types::config::{Network, path};
 use api::types::firewall::{AliasConfig, AliasType, FirewallConfig};
 use ipnet::Ipv4Subnets;
 use serde_json::json;
@@ -46,8 +46,8 @@ fn networks(text: &str) -> Option<Vec<String>> {
                 .map(|net| net.to_string())
                 .collect(),
         ),
-        None if text.contains('/') => Some(vec![network(text)?.trunc().to_string()]),
-        None => Some(vec![network(text)?.addr().to_string()]),
+        None if text.contains('/') => Some(vec![Network::from(text).get()?.to_string()]),
+        None => Some(vec![Network::from(text).get()?.addr().to_string()]),
     }
 }
 

@@ -162,7 +162,7 @@ mod tests {
         const FLOWS: u16 = 1000;
         let collector = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         let config = FlowCollectorConfig {
-            address: "127.0.0.1".to_owned(),
+            address: "127.0.0.1".into(),
             port: Some(collector.local_addr().unwrap().port()),
             ..FlowCollectorConfig::default()
         };

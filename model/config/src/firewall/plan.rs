@@ -6,6 +6,7 @@ use super::{
     NatType, RuleAction, RuleConfig, RuleDirection, RuleProtocol, ScheduleConfig,
 };
 use crate::FieldError;
+use crate::value::parse_network;
 use ipnet::IpNet;
 use model::firewall::{
     Addresses, Country, DAYS, Direction, Endpoint, Family, FilterRule, Firewall, Interface,
@@ -430,8 +431,9 @@ fn interface(text: &str) -> Result<Interface, ValueError> {
 }
 
 fn network(text: &str) -> Result<IpNet, ValueError> {
-    let net = text.parse::<IpAddr>().map(IpNet::from).or_else(|_| text.parse::<IpNet>());
-    net.ok().filter(|net| net.trunc() == *net).ok_or_else(|| ValueError::Network(text.to_owned()))
+    parse_network(text)
+        .filter(|net| net.trunc() == *net)
+        .ok_or_else(|| ValueError::Network(text.to_owned()))
 }
 
 pub(crate) fn port_range(text: &str) -> Result<PortRange, ValueError> {

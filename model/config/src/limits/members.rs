@@ -1,7 +1,7 @@
 //! The index from what identifies a session to the position of its limit.
 
 use super::{LimitConfig, LimitNode};
-use crate::{FieldError, customer_name, network, path};
+use crate::{FieldError, Network, customer_name, path};
 use model::{IpNet, Line, MacAddr, PortId, Session, Subscriber, VlanSet, Vlans, fold_name};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -66,10 +66,9 @@ impl Members {
             true => |members, text, position| claim(&mut members.ports, port(text)?, position),
             false => |_, text, _| port(text).map(drop),
         };
-        let lists: [(&str, &[String], Add); 5] = [
+        let lists: [(&str, &[String], Add); 4] = [
             ("usernames", &config.usernames, Self::add_username),
             ("macs", &config.macs, Self::add_mac),
-            ("networks", &config.networks, Self::add_network),
             ("circuit_ids", &config.circuit_ids, Self::add_circuit_id),
             ("ports", &config.ports, add_port),
         ];
@@ -90,6 +89,11 @@ impl Members {
                 }
             }
         }
+        for (i, network) in config.networks.iter().enumerate() {
+            if let Err(fault) = self.add_network(network, limit.position) {
+                report(&format!("networks[{i}]"), network.as_str(), fault);
+            }
+        }
         if let Err(fault) = self.add_vlans(config, limit.position) {
             report("vlans", &config.vlans, fault);
         }
@@ -105,10 +109,10 @@ impl Members {
         claim(&mut self.macs, mac, position)
     }
 
-    fn add_network(&mut self, text: &str, position: usize) -> Result<(), Fault> {
-        let net = network(text).ok_or_else(|| Fault::Invalid(super::NOT_A_NETWORK.to_owned()))?;
+    fn add_network(&mut self, network: &Network, position: usize) -> Result<(), Fault> {
+        let net = network.get().ok_or_else(|| Fault::Invalid(super::NOT_A_NETWORK.to_owned()))?;
         self.network_lens.insert(net.prefix_len());
-        claim(&mut self.networks, net.trunc(), position)
+        claim(&mut self.networks, net, position)
     }
 
     fn add_circuit_id(&mut self, text: &str, position: usize) -> Result<(), Fault> {

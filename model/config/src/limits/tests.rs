@@ -194,7 +194,7 @@ fn a_guaranteed_rate_is_at_most_the_plans_rate() {
 fn the_largest_tree_finds_each_of_its_members() {
     let address = |n: usize| std::net::Ipv4Addr::from(0x6440_0000 + u32::try_from(n).unwrap());
     let limit = |n: usize| {
-        let networks = Vec::from_iter((4 * n..4 * n + 4).map(|n| address(n).to_string()));
+        let networks = Vec::from_iter((4 * n..4 * n + 4).map(|n| address(n).to_string().into()));
         (format!("l{n}"), LimitConfig { networks, ..LimitConfig::default() })
     };
     let mut limits = BTreeMap::from_iter((0..LIMITS_MAX).map(limit));
@@ -213,7 +213,7 @@ fn only_a_very_large_exempt_network_is_warned_about() {
     for (network, count) in
         [("0.0.0.0/0", 1), ("2000::/3", 1), ("10.0.0.0/8", 0), ("2001:db8::/32", 0)]
     {
-        let exempt = RateExemptConfig { networks: vec![network.to_owned()] };
+        let exempt = RateExemptConfig { networks: vec![network.into()] };
         assert_eq!(exempt.warnings().len(), count, "{network}");
     }
 }

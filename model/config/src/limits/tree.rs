@@ -3,8 +3,8 @@
 use super::LimitConfig;
 use super::members::Members;
 use crate::problems::Problems;
-use crate::{FieldError, LimitMatch, NOT_A_NAME, is_plain_name};
-use model::{LIMIT_DEPTH_MAX, LIMITS_MAX, Rate, Session, Subscriber, parse_rate};
+use crate::{BitRate, FieldError, LimitMatch, NOT_A_NAME, is_plain_name};
+use model::{LIMIT_DEPTH_MAX, LIMITS_MAX, Rate, Session, Subscriber};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -59,7 +59,7 @@ impl LimitTree {
                 problems.require(false, &[name, "parent"], &why);
             }
             for (key, rate) in [("rate_down", &config.rate_down), ("rate_up", &config.rate_up)] {
-                if let Some(Err(error)) = rate.as_deref().map(parse_rate) {
+                if let Some(error) = rate.as_ref().and_then(BitRate::error) {
                     problems.require(false, &[name, key], &error.to_string());
                 }
             }
@@ -86,7 +86,7 @@ impl LimitTree {
         for name in names.into_iter().filter(|_| depth < LIMIT_DEPTH_MAX) {
             let (position, config) = (self.limits.len(), &configs[name]);
             let [down_bps, up_bps] = [&config.rate_down, &config.rate_up]
-                .map(|rate| rate.as_deref().and_then(|rate| parse_rate(rate).ok()).unwrap_or(0));
+                .map(|rate| rate.as_ref().and_then(BitRate::get).unwrap_or(0));
             let (name, rate) = (name.to_owned(), Rate { down_bps, up_bps });
             self.by_name.insert(name.clone(), position);
             self.limits.push(LimitNode { name, rate, position, parent, depth, end: position });

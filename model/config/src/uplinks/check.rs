@@ -6,8 +6,7 @@ use super::{
 };
 use crate::firewall::{IpVersion, port_range};
 use crate::node::{INVALID_LINK_NAME, is_link_name};
-use crate::ntp::network;
-use crate::{FieldError, path};
+use crate::{FieldError, Network, path};
 use ipnet::IpNet;
 use model::firewall::PortRange;
 use std::net::IpAddr;
@@ -23,8 +22,9 @@ fn addresses(key: &'static str, text: &str) -> Result<Option<IpNet>, KeyError> {
     if text == "any" {
         return Ok(None);
     }
-    let net = network(text.trim()).ok_or((key, "is not an address, a network or `any`".into()))?;
-    Ok(Some(net.trunc()))
+    let net =
+        Network::from(text).get().ok_or((key, "is not an address, a network or `any`".into()))?;
+    Ok(Some(net))
 }
 
 /// Parses a comma-separated list of ports and ranges; `None` matches any port.
@@ -66,10 +66,10 @@ impl UplinkGatewayConfig {
     /// Alias for each node's core interface.
     pub const CORE: &str = "core";
 
-    /// Parses `next_hop`.
+    /// Returns `next_hop`, if a router can have that address.
     #[must_use]
     pub fn address(&self) -> Option<IpAddr> {
-        let address: IpAddr = self.next_hop.trim().parse().ok()?;
+        let address = self.next_hop.get()?;
         (!(address.is_unspecified() || address.is_loopback() || address.is_multicast()))
             .then_some(address)
     }

@@ -16,7 +16,7 @@ impl Site {
         let tunnel = IpsecTunnelConfig {
             remote_addr: SITE_GATEWAY,
             local_networks: vec!["100.65.0.0/16".into()],
-            remote_networks: vec![format!("{SITE_HOST}/24")],
+            remote_networks: vec![format!("{SITE_HOST}/24").into()],
             ..IpsecTunnelConfig::default()
         };
         let id = self.cluster.request(async |c| c.create_ipsec_tunnel(&tunnel).await).await?.id;

@@ -8,7 +8,7 @@ use crate::table::{Row, Table};
 use api::ApiError;
 use api::text::title_key;
 use api::types::Configuration;
-use api::types::config::{network, rate_text};
+use api::types::config::Network;
 use ipnet::IpNet;
 use model::{MacAddr, Rate};
 use std::collections::{BTreeMap, BTreeSet};
@@ -54,7 +54,7 @@ enum Member {
 
 impl Member {
     fn network(text: &str) -> Option<Self> {
-        Some(Self::Network(network(text)?.trunc()))
+        Some(Self::Network(Network::from(text).get()?))
     }
 
     fn is_large(self) -> bool {
@@ -248,9 +248,12 @@ impl Reader<'_> {
         };
         for (name, old) in &self.limits.candidate.limits {
             let mut limit = old.clone();
-            [limit.networks, limit.macs] = lists.remove(name.as_str()).unwrap_or_else(|| {
-                [remaining(&old.networks, Member::network), remaining(&old.macs, Member::mac)]
+            let [networks, macs] = lists.remove(name.as_str()).unwrap_or_else(|| {
+                let networks = Vec::from_iter(old.networks.iter().map(Network::to_string));
+                [remaining(&networks, Member::network), remaining(&old.macs, Member::mac)]
             });
+            limit.networks = networks.into_iter().map(Network::from).collect();
+            limit.macs = macs;
             if limit != *old {
                 self.site.require(&["limits", name], limit);
             }
@@ -262,7 +265,7 @@ impl Reader<'_> {
             let name = guarantee_plan(Rate { down_bps, up_bps });
             let mut plan = self.limits.candidate.plans.get(&name).cloned().unwrap_or_default();
             [plan.guaranteed_down, plan.guaranteed_up] =
-                [down_bps, up_bps].map(|bps| (bps > 0).then(|| rate_text(bps)));
+                [down_bps, up_bps].map(|bps| (bps > 0).then(|| bps.into()));
             self.site.require(&["plans", &name], plan);
         }
         if !self.guarantees.is_empty() {

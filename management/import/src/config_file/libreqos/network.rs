@@ -8,7 +8,7 @@ use crate::syntax::{file_error, invalid_line};
 use api::ApiError;
 use api::text::title_key;
 use api::types::Configuration;
-use api::types::config::{LimitConfig, rate_text};
+use api::types::config::LimitConfig;
 use model::{LIMIT_DEPTH_MAX, LIMITS_MAX};
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -212,8 +212,7 @@ impl Writer<'_> {
     fn write(&mut self, name: &str, node: &Node, rates: Rates, parent: Option<&String>) {
         let mut limit = self.candidate.limits.get(name).cloned().unwrap_or_default();
         limit.parent = parent.cloned();
-        [limit.rate_down, limit.rate_up] =
-            rates.map(|bps| (bps != UNLIMITED).then(|| rate_text(bps)));
+        [limit.rate_down, limit.rate_up] = rates.map(|bps| (bps != UNLIMITED).then(|| bps.into()));
         if let Some(description) = description(name, &node.name, node.id.as_deref()) {
             limit.description = description;
         }

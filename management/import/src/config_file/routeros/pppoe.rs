@@ -6,7 +6,7 @@ use super::super::site::{INVALID, Origin, PORT, Reason, Site, TUNNEL, parse};
 use super::{Entry, Router, make_default, servers};
 use crate::syntax::routeros::{DEFAULT_PROFILE, PPPOE_SERVERS, PROFILES};
 use api::types::config::plan::PLANS_MAX;
-use api::types::config::{BurstConfig, PlanConfig, ServiceName, rate_text};
+use api::types::config::{BitRate, BurstConfig, PlanConfig, ServiceName};
 use ipnet::Ipv4Net;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -31,17 +31,17 @@ fn rates(text: &str) -> Result<PlanConfig, Reason> {
             .then(|| (peak, threshold.min(peak).saturating_mul(time_s.into()).div_ceil(peak)));
         let guaranteed = field(5, is_download).map_or(Ok(0), bps)?;
         let guaranteed = if rate > 0 { guaranteed.min(rate) } else { guaranteed };
-        Ok::<_, Reason>((rate, burst, (guaranteed > 0).then(|| rate_text(guaranteed))))
+        Ok::<_, Reason>((rate, burst, (guaranteed > 0).then(|| BitRate::from(guaranteed))))
     };
     let (down, down_burst, guaranteed_down) = direction(true)?;
     let (up, up_burst, guaranteed_up) = direction(false)?;
     let seconds =
         down_burst.or(up_burst).map(|(_, seconds)| u8::try_from(seconds.min(60)).unwrap_or(60));
     let [rate_down, rate_up] =
-        [down_burst, up_burst].map(|burst| burst.map(|(peak, _)| rate_text(peak)));
+        [down_burst, up_burst].map(|burst| burst.map(|(peak, _)| BitRate::from(peak)));
     Ok(PlanConfig {
-        rate_down: Some(rate_text(down)),
-        rate_up: Some(rate_text(up)),
+        rate_down: Some(BitRate::from(down)),
+        rate_up: Some(BitRate::from(up)),
         guaranteed_down,
         guaranteed_up,
         burst: seconds.map(|seconds| BurstConfig { rate_down, rate_up, seconds }),

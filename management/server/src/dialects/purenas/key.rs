@@ -3,12 +3,11 @@
 use super::DialectError;
 use crate::http::extract::{dialect_caller, peer};
 use crate::http::router::{App, QueryCredential};
-use api::types::config::PurenasConfig;
+use api::types::config::{Network, PurenasConfig};
 use axum::extract::FromRequestParts;
 use axum::http::Method;
 use axum::http::request::Parts;
 use context::settings::running;
-use ipnet::IpNet;
 use management::auth::caller::Caller;
 use management::auth::secret::same_secret;
 use model::Secret;
@@ -48,9 +47,8 @@ fn check(config: &PurenasConfig, given: &Secret, from: Option<IpAddr>) -> Result
     if !same_secret(given.expose(), key.expose()) {
         return Err(WRONG_KEY);
     }
-    let matches_source = |network: &String| {
-        let address = network.parse::<IpAddr>().is_ok_and(|one| Some(one) == from);
-        address || network.parse::<IpNet>().is_ok_and(|net| from.is_some_and(|f| net.contains(&f)))
+    let matches_source = |network: &Network| {
+        network.get().zip(from).is_some_and(|(network, from)| network.contains(&from))
     };
     let open = allowed.is_empty() || allowed.iter().any(matches_source);
     if open { Ok(()) } else { Err(UNAUTHORIZED) }
@@ -79,7 +77,7 @@ mod tests {
     fn only_the_listed_networks_have_access() {
         let key = Secret::new("0123456789abcdef");
         let anywhere = PurenasConfig { key: Some(key.clone()), allowed: Vec::new() };
-        let allowed = vec!["10.0.0.0/8".to_owned(), "192.0.2.7".to_owned()];
+        let allowed = vec!["10.0.0.0/8".into(), "192.0.2.7".into()];
         let listed = PurenasConfig { key: Some(key.clone()), allowed };
         let rows = [
             (Some("10.1.2.3"), true),

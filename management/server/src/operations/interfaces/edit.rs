@@ -2,14 +2,13 @@
 
 use api::ApiError;
 use api::types::Configuration;
-use api::types::config::InterfaceConfig;
+use api::types::config::{InterfaceAddress, InterfaceConfig};
 use api::types::interface::{InterfaceRequest, InterfaceSettings};
-use ipnet::IpNet;
 use management::config::Amendment;
 
 /// Returns the first configured address of a family.
 pub(crate) fn first(config: &InterfaceConfig, is_ipv6: bool) -> Option<String> {
-    config.addresses.iter().find(|address| address.contains(':') == is_ipv6).cloned()
+    config.addresses.iter().find(|address| is_of_family(address, is_ipv6)).map(ToString::to_string)
 }
 
 /// Overlays the configured values on the host's.
@@ -19,10 +18,14 @@ pub(crate) fn overlay(settings: &mut InterfaceSettings, config: &InterfaceConfig
         "static".clone_into(&mut settings.ipv4_mode);
     }
     settings.ipv6_address = first(config, true).or(settings.ipv6_address.take());
-    settings.gateway = config.gateway.clone().or(settings.gateway.take());
+    settings.gateway = config.gateway.clone().map(String::from).or(settings.gateway.take());
     settings.mtu = config.mtu.unwrap_or(settings.mtu);
     settings.enabled = config.enabled.unwrap_or(settings.enabled);
     settings.description.clone_from(&config.description);
+}
+
+fn is_of_family(address: &InterfaceAddress, is_ipv6: bool) -> bool {
+    address.get().is_some_and(|net| net.addr().is_ipv6() == is_ipv6)
 }
 
 /// Replaces or removes the first address of a family.
@@ -32,14 +35,15 @@ fn set_address(
     address: Option<String>,
 ) -> Result<(), ApiError> {
     let field = if is_ipv6 { "ipv6_address" } else { "ipv4_address" };
-    if let Some(text) = &address
-        && text.parse::<IpNet>().map(|net| net.addr().is_ipv6()) != Ok(is_ipv6)
+    let address = address.map(InterfaceAddress::from);
+    if let Some(address) = &address
+        && !is_of_family(address, is_ipv6)
     {
         let example = if is_ipv6 { "2001:db8::5/64" } else { "192.0.2.5/24" };
         let message = format!("must be an address with a prefix length, such as {example}");
         return Err(ApiError::invalid(field, message));
     }
-    let at = config.addresses.iter().position(|existing| existing.contains(':') == is_ipv6);
+    let at = config.addresses.iter().position(|existing| is_of_family(existing, is_ipv6));
     match (at, address) {
         (Some(at), Some(address)) => config.addresses[at] = address,
         (Some(at), None) => drop(config.addresses.remove(at)),
@@ -93,7 +97,7 @@ pub(crate) fn edited(
         if current.gateway.is_some() && config.gateway.is_none() {
             return Err(host_conflict("default route via", &current.gateway));
         }
-        config.gateway = gateway;
+        config.gateway = gateway.map(Into::into);
     }
     config.mtu = request.mtu.filter(|mtu| *mtu != current.mtu).or(config.mtu);
     config.enabled = request.enabled.filter(|on| *on != current.enabled).or(config.enabled);

@@ -7,7 +7,7 @@ use crate::operations::config::WriteErrors;
 use crate::operations::dhcp::caught_up;
 use crate::operations::items::new_id;
 use api::ApiError;
-use api::types::config::{PeerConfig, TunnelConfig, network};
+use api::types::config::{Network, PeerConfig, TunnelConfig};
 use api::types::vpn::{FreeAddress, Peer, PeerFiles, PeerList};
 use api::types::{Deleted, Envelope, ErrorBody};
 use axum::extract::State;
@@ -124,7 +124,7 @@ pub async fn create_peer(
     let edit = |tunnel: &mut TunnelConfig| {
         let mut new = new.clone();
         if new.allowed_ips.is_empty() {
-            new.allowed_ips.push(IpNet::from(free(tunnel)?).to_string());
+            new.allowed_ips.push(IpNet::from(free(tunnel)?).into());
         }
         tunnel.peers.insert(peer.clone(), new);
         Ok(())
@@ -250,7 +250,7 @@ pub async fn peer_files(
     let unset =
         || ApiError::conflict("vpn.address is not set: it is the endpoint that peers connect to");
     let endpoint = running(&state).config.vpn.address.ok_or_else(unset)?;
-    let routes = tunnel.split_routes.iter().filter_map(|text| network(text.trim()));
+    let routes = tunnel.split_routes.iter().filter_map(Network::get);
     let split: Vec<_> =
         tunnel.interface_address().into_iter().chain(routes).map(|net| net.trunc()).collect();
     let all = [IpNet::V4(ipnet::Ipv4Net::default()), IpNet::V6(ipnet::Ipv6Net::default())];
