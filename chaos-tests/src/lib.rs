@@ -1,4 +1,4 @@
-//! System tests: network namespace labs, subscriber simulator, fault injection, benchmarks and simulations.
+//! System tests: network namespace labs, fault injection, benchmarks and simulations of single protocols.
 
 pub mod aaa;
 pub mod access;

@@ -1,4 +1,4 @@
-//! Management plane: configuration store, audit log, events and webhooks, dynamic DNS, host management and telemetry.
+//! What the API's operations do: configuration, authentication, cluster tasks, customers, monitoring and add-ons.
 //! The `server` crate exposes it over HTTP.
 
 pub mod addons;

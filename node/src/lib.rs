@@ -1,7 +1,7 @@
 //! The `bngd` process: data directory, certificates, API listener, cluster bootstrap and shutdown.
 //!
-//! It starts `management` (the operator-facing services) and `gateway` (which applies the Raft log and forwards
-//! packets).
+//! It starts `management` (the operator-facing services) and `gateway` (which serves subscribers and programs
+//! the kernel).
 
 pub mod daemon;
 pub mod dev;

@@ -1,4 +1,7 @@
 //! Cluster-wide configuration: one tree, with a running and a candidate copy.
+//!
+//! Start at [`Configuration`]. Each section has a file with its settings and their checks, which `check` runs. `value` has
+//! the types of addresses, networks and rates. `model/README.md` lists what else a new setting needs.
 
 mod acme;
 pub mod addressing;

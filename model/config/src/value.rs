@@ -1,4 +1,5 @@
-//! Addresses, networks and rates in the configuration. Each has one parser and one formatter here.
+//! Addresses, networks and rates in the configuration. The addresses of groups, pools and firewall rules are
+//! converted to domain types instead, and so are the keys of routes and the block list of a plugin.
 //!
 //! A value keeps the text that the operator wrote, so that it is stored and shown unchanged. Reading JSON accepts any
 //! text. The section's check then reports all invalid values at once, each with its path.
