@@ -124,7 +124,7 @@ pub(crate) fn config(
         // A member whose disk was reverted gets the lost entries again. Otherwise it would never catch up.
         allow_log_reversion: Some(!platform::Bug::RevertedLogIgnored.is_planted()),
         // Keep the backoff short so that a restored link is used at once. Connecting has its own timeout.
-        backoff: "20ms 40ms 80ms ...100ms".to_owned(),
+        backoff: Some("20ms 40ms 80ms ...100ms".to_owned()),
         ..openraft::Config::default()
     }
     .validate()

@@ -224,9 +224,9 @@ impl Store {
             Err(RaftError::APIError(RaftInitializeError::NotAllowed(_))) => {
                 Err(InitializeError::AlreadyInitialized)
             }
-            Err(RaftError::APIError(RaftInitializeError::NotInMembers(_))) => {
-                Err(InitializeError::NotAMember)
-            }
+            Err(RaftError::APIError(
+                RaftInitializeError::NotInMembers(_) | RaftInitializeError::InvalidMembership(_),
+            )) => Err(InitializeError::NotAMember),
             Err(RaftError::Fatal(_)) => Err(InitializeError::Stopped),
         }
     }

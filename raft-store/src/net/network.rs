@@ -6,7 +6,7 @@ use super::snapshot::send;
 use crate::metrics::Counters;
 use crate::raft::machine::Published;
 use crate::raft::snapshot::SnapshotHandle;
-use crate::raft::wire::{WireError, append_result, proto};
+use crate::raft::wire::{AppendResult, WireError, append_result, proto};
 use crate::raft::{Snapshot, TypeConfig, Vote};
 use crate::store::Clock;
 use futures::stream::{BoxStream, Stream, StreamExt as _};
@@ -15,8 +15,8 @@ use openraft::base::BoxFuture;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::RPCOption;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{BasicNode, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use std::collections::VecDeque;
@@ -32,7 +32,7 @@ use tonic::{Status, Streaming};
 const APPENDS_IN_FLIGHT_MAX: usize = 32;
 
 type RpcError = RPCError<TypeConfig>;
-type AppendItem = Result<StreamAppendResult<TypeConfig>, RpcError>;
+type AppendItem = Result<AppendResult, RpcError>;
 
 /// Creates the per-peer clients for openraft.
 pub(crate) struct Factory {
@@ -127,7 +127,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
+    ) -> AppendItem {
         let mut client = self.client(self.lane)?;
         let mut request = proto::AppendRequest::from(rpc);
         request.time_ms = self.published.time_ms(&self.clock);
@@ -138,7 +138,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         let reply = within(option.hard_ttl(), call).await;
         self.peers.record_heartbeat(self.target, reply.as_ref().err());
         let reply = reply.map_err(|s| self.refused(&s))?;
-        Ok(append_result(reply).map_err(|e| malformed(&e))?.into())
+        append_result(reply).map_err(|e| malformed(&e))
     }
 
     fn stream_append<'s, S>(

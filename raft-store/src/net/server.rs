@@ -13,9 +13,8 @@ use crate::raft::{Snapshot, TypeConfig, Vote};
 use crate::store::Inner;
 use futures::stream::{BoxStream, StreamExt as _};
 use model::{ClusterId, NodeId, UnixMs};
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest,
-};
+use openraft::async_runtime::watch::WatchReceiver as _;
+use openraft::raft::{AppendEntriesRequest, AppendError, TransferLeaderRequest, VoteRequest};
 use platform::Listener;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -198,7 +197,8 @@ impl Service {
         request: Request<proto::VoteRequest>,
     ) -> Result<VoteRequest<TypeConfig>, Status> {
         let from = self.peer(&request)?;
-        let request = VoteRequest::try_from(request.into_inner()).map_err(invalid)?;
+        let own = self.inner.raft().metrics().borrow_watched().vote;
+        let request = request.into_inner().into_request(own).map_err(invalid)?;
         check_vote_sender(&request.vote, from)?;
         if self.inner.published.acknowledged.is_reverted(from, request.last_log_id) {
             return Err(refusal(KEY_REVERTED, format!("node {from} has lost entries")));
@@ -249,10 +249,8 @@ impl RaftApi for Service {
         let received = Instant::now();
         let (time_ms, acknowledged) = (request.time_ms, std::mem::take(&mut request.acknowledged));
         let request = append_request(request, from, &self.inner)?;
-        let prev = request.prev_log_id;
-        let last = request.entries.last().map(|e| e.log_id).or(prev);
         let reply = self.inner.raft().append_entries(request).await.map_err(stopped)?;
-        if !matches!(reply, AppendEntriesResponse::HigherVote(_)) {
+        if !matches!(reply, Err(AppendError::HigherVote(_))) {
             self.inner.record_leader_heartbeat();
             self.inner
                 .published
@@ -262,10 +260,7 @@ impl RaftApi for Service {
                 self.inner.published.clock.follow(UnixMs(time_ms), received);
             }
         }
-        if reply.is_conflict() && prev.is_none() {
-            return Err(Status::internal("a conflict before the first entry"));
-        }
-        Ok(Response::new(append_reply(reply.into_stream_result(prev, last))))
+        Ok(Response::new(append_reply(reply)))
     }
 
     async fn append(

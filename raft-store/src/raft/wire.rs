@@ -3,7 +3,7 @@
 use super::{
     CommittedLeaderId, LogEntry, LogId, LogPayload, Membership, Payload, StoredMembership, Vote,
 };
-use openraft::raft::{AppendEntriesRequest, StreamAppendError, VoteRequest, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, AppendError, VoteRequest, VoteResponse};
 use openraft::vote::RaftLeaderId as _;
 use openraft::{BasicNode, EntryPayload};
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,7 +21,7 @@ pub(crate) mod proto {
     include!("../../proto/generated/tandem.raft.v1.rs");
 }
 
-type StreamResult = Result<Option<LogId>, StreamAppendError<super::TypeConfig>>;
+pub(crate) type AppendResult = openraft::raft::AppendResult<super::TypeConfig>;
 
 /// A message is incomplete or inconsistent.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -169,22 +169,23 @@ impl TryFrom<proto::AppendRequest> for AppendEntriesRequest<super::TypeConfig> {
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "passed to map")]
-pub(crate) fn append_reply(result: StreamResult) -> proto::AppendReply {
+pub(crate) fn append_reply(result: AppendResult) -> proto::AppendReply {
     use proto::append_reply::Result as R;
     let result = match result {
         Ok(id) => R::Matched(proto::Matched { id: id.map(Into::into) }),
-        Err(StreamAppendError::Conflict(id)) => R::Conflict(id.into()),
-        Err(StreamAppendError::HigherVote(vote)) => R::HigherVote(vote.into()),
+        // Without the hint, the leader finds the matching entry by a binary search.
+        Err(AppendError::Conflict { log_id, hint: _ }) => R::Conflict(log_id.into()),
+        Err(AppendError::HigherVote(vote)) => R::HigherVote(vote.into()),
     };
     proto::AppendReply { result: Some(result) }
 }
 
-pub(crate) fn append_result(reply: proto::AppendReply) -> Result<StreamResult, WireError> {
+pub(crate) fn append_result(reply: proto::AppendReply) -> Result<AppendResult, WireError> {
     use proto::append_reply::Result as R;
     Ok(match reply.result.ok_or(WireError::Missing("result"))? {
         R::Matched(m) => Ok(m.id.map(Into::into)),
-        R::Conflict(id) => Err(StreamAppendError::Conflict(id.into())),
-        R::HigherVote(vote) => Err(StreamAppendError::HigherVote(vote.into())),
+        R::Conflict(id) => Err(AppendError::Conflict { log_id: id.into(), hint: None }),
+        R::HigherVote(vote) => Err(AppendError::HigherVote(vote.into())),
     })
 }
 
@@ -193,19 +194,27 @@ impl From<VoteRequest<super::TypeConfig>> for proto::VoteRequest {
         Self {
             vote: Some(request.vote.into()),
             last: request.last_log_id.map(Into::into),
-            leadership_transfer: request.leadership_transfer,
+            leadership_transfer: request.leadership_transfer_from.is_some(),
         }
     }
 }
 
-impl TryFrom<proto::VoteRequest> for VoteRequest<super::TypeConfig> {
-    type Error = WireError;
-
-    fn try_from(request: proto::VoteRequest) -> Result<Self, WireError> {
-        let vote = need_vote(request.vote)?;
-        let mut out = Self::new(vote, request.last.map(Into::into));
-        out.leadership_transfer = request.leadership_transfer;
-        Ok(out)
+impl proto::VoteRequest {
+    /// Converts the request for a voter whose current vote is `own`.
+    ///
+    /// A voter ignores its leader's lease only for an election that this very leader has asked for. The wire does not
+    /// name that leader, but it led the term before the candidate's, and a term has only one leader.
+    pub(crate) fn into_request(
+        self,
+        own: Vote,
+    ) -> Result<VoteRequest<super::TypeConfig>, WireError> {
+        let vote = need_vote(self.vote)?;
+        let mut request = VoteRequest::new(vote, self.last.map(Into::into));
+        let follows_own_term = vote.leader_id.term.checked_sub(1) == Some(own.leader_id.term);
+        if self.leadership_transfer && follows_own_term {
+            request.leadership_transfer_from = Some(own);
+        }
+        Ok(request)
     }
 }
 
@@ -232,6 +241,22 @@ impl TryFrom<proto::VoteReply> for VoteResponse<super::TypeConfig> {
 mod tests {
     use super::*;
     use prost::Message as _;
+
+    #[test]
+    fn a_transfer_overrides_only_the_lease_of_the_leader_that_asked_for_it() {
+        let leader = Vote::new_committed(3, 1);
+        let ordinary = VoteRequest::new(Vote::new(4, 2), None);
+        let transfer = VoteRequest { leadership_transfer_from: Some(leader), ..ordinary.clone() };
+        let received = |sent: &VoteRequest<_>, own| {
+            proto::VoteRequest::from(sent.clone()).into_request(own).unwrap()
+        };
+        assert_eq!(received(&transfer, leader), transfer);
+        assert_eq!(received(&ordinary, leader), ordinary);
+        // The request was delayed, or this voter has missed a term.
+        for other_leader in [Vote::new_committed(4, 3), Vote::new_committed(2, 3)] {
+            assert_eq!(received(&transfer, other_leader), ordinary);
+        }
+    }
 
     #[test]
     fn an_append_request_round_trips() {

@@ -12,7 +12,7 @@ use futures::StreamExt as _;
 use model::{NodeId, Revision};
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, Fatal};
-use openraft::raft::WriteResult;
+use openraft::raft::{WriteOption, WriteResult};
 use platform::Bug;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -406,7 +406,7 @@ async fn write_batch(inner: &Inner, batch: Vec<Pending>, slot: OwnedSemaphorePer
     if entries.is_empty() {
         return;
     }
-    match inner.raft().client_write_many(entries).await {
+    match inner.raft().client_write_many(entries, WriteOption::default()).await {
         Ok(results) => {
             // The stream ends early if Raft stops, and must not be polled again for the remaining proposals.
             let mut results = results.fuse();

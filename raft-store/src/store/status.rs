@@ -48,7 +48,7 @@ pub(super) fn status(metrics: &RaftMetrics<TypeConfig>) -> RaftStatus {
                 .iter()
                 .map(|set| set.iter().copied().map(NodeId).collect())
                 .collect(),
-            learners: membership.learner_ids().map(NodeId).collect(),
+            learners: membership.non_write_voter_ids().map(NodeId).collect(),
             addresses: membership
                 .nodes()
                 .map(|(id, node)| (NodeId(*id), node.addr.clone()))

@@ -79,7 +79,7 @@ fn put(name: &str) -> Command {
 async fn append_garbage(store: &Store) {
     let valid = Entry { at: UnixMs(0), client: None, trace: None, command: put("after") };
     let entries = [vec![0xff; 3], valid.encode()].map(|bytes| Payload(bytes.into()));
-    drop(store.inner.raft().client_write_many(entries).await.unwrap());
+    drop(store.inner.raft().client_write_many(entries, Default::default()).await.unwrap());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
