@@ -11,8 +11,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut archive = zip::ZipArchive::new(Cursor::new(SWAGGER_UI_VENDORED))?;
     for name in ["swagger-ui.css", "swagger-ui-bundle.js"] {
         let suffix = format!("/dist/{name}");
-        let path = archive.file_names().find(|path| path.ends_with(&suffix));
-        let path = path.ok_or_else(|| format!("Swagger UI has no {name}"))?.to_owned();
+        let path = archive.file_names().flatten().find(|path| path.ends_with(&suffix));
+        let path = path.ok_or_else(|| format!("Swagger UI has no {name}"))?.into_owned();
         std::io::copy(&mut archive.by_name(&path)?, &mut std::fs::File::create(out.join(name))?)?;
     }
     Ok(())

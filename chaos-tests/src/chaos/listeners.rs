@@ -15,7 +15,7 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::routing::post;
 use client::{Client, ClientConfig, TlsTrust};
-use hmac::{Hmac, Mac as _};
+use hmac::{Hmac, KeyInit as _, Mac as _};
 use model::{Secret, SessionId};
 use sha2::Sha256;
 use std::net::Ipv4Addr;

@@ -2,8 +2,7 @@
 
 use crate::errors::internal;
 use api::ApiError;
-use argon2::password_hash::{PasswordHash, PasswordHasher as _, PasswordVerifier as _, SaltString};
-use argon2::{Algorithm, Argon2, Params};
+use argon2::{Algorithm, Argon2, Params, PasswordHash, PasswordHasher as _, PasswordVerifier as _};
 use model::{ApiRole, ApiUser, Secret};
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -24,8 +23,7 @@ const ARGON2_PASSES_MAX: u32 = 10;
 const ARGON2_LANES_MAX: u32 = 4;
 
 fn argon2id(password: &str) -> Result<Secret, ApiError> {
-    let salt = SaltString::encode_b64(&rand::random::<[u8; 16]>()).map_err(internal)?;
-    let hash = Argon2::default().hash_password(password.as_bytes(), &salt).map_err(internal)?;
+    let hash = Argon2::default().hash_password(password.as_bytes()).map_err(internal)?;
     Ok(Secret::new(hash.to_string()))
 }
 
@@ -163,7 +161,7 @@ mod tests {
     #[test]
     fn malformed_and_expensive_hashes_are_rejected() {
         let good = bcrypt::hash("changeme", 4).unwrap();
-        let expensive = argon2::password_hash::PasswordHashString::new(
+        let expensive = PasswordHash::new(
             "$argon2id$v=19$m=1048576,t=9,p=1$c29tZXNhbHQ$RdescudvJCsgt3ub+b27fCg8dNkH9dg7M6IKu4nAX1E",
         );
         let rows = [

@@ -1,6 +1,6 @@
 //! Comparison and derivation of secrets.
 
-use hmac::{Hmac, Mac as _};
+use hmac::{Hmac, KeyInit as _, Mac as _};
 use model::Secret;
 use raft_store::State;
 use sha2::{Digest as _, Sha256};

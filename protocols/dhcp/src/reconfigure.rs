@@ -5,7 +5,7 @@
 
 use crate::v6;
 use crate::wire::{Message, MessageType, OPTIONS_AT, Op, code};
-use hmac::{Hmac, Mac as _};
+use hmac::{Hmac, KeyInit as _, Mac as _};
 use md5::Md5;
 use model::MacAddr;
 use std::fmt;

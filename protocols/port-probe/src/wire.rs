@@ -7,7 +7,7 @@
 //! The HMAC is the first half of HMAC-SHA-256 over the frame's source address and the other fields.
 
 use crate::error::WireError;
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit as _, Mac};
 use model::{GroupId, MacAddr, NodeId, PortId};
 use sha2::Sha256;
 

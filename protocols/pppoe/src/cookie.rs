@@ -1,7 +1,7 @@
 //! Stateless AC-Cookies: a timestamp and an HMAC over the host's attachment.
 
 use crate::ServerConfig;
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit as _, Mac};
 use model::{Attachment, UnixMs};
 use sha2::Sha256;
 use std::time::Duration;

@@ -14,7 +14,7 @@ use crate::dictionary::attr;
 use crate::error::{DropReason, EncodeError};
 use crate::wire::{Authenticator, Code, HEADER_OCTETS, Packet, split_attribute, trim};
 use hmac::digest::CtOutput;
-use hmac::{Hmac, Mac as _};
+use hmac::{Hmac, KeyInit as _, Mac as _};
 use md5::{Digest as _, Md5};
 use model::{Secret, SecretOctets};
 

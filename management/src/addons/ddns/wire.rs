@@ -1,7 +1,7 @@
 //! Codec for DNS UPDATE (RFC 2136) with TSIG signatures (RFC 8945).
 
 use api::types::config::TsigAlgorithm;
-use hmac::{Hmac, Mac as _};
+use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha2::{Sha256, Sha512};
 use std::net::IpAddr;
 

@@ -3,7 +3,7 @@
 use super::error::ProviderApiError;
 use super::{Change, RecordSet};
 use crate::outbound::{call, element};
-use hmac::{Hmac, Mac as _};
+use hmac::{Hmac, KeyInit as _, Mac as _};
 use model::UnixMs;
 use reqwest::{Method, Url};
 use sha2::{Digest as _, Sha256};

@@ -4,6 +4,7 @@ mod hs256;
 
 use crate::auth::caller::{FirstStep, Session};
 use crate::auth::radius;
+use crate::errors::internal;
 use api::ApiError;
 use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation};
 use model::{ApiRole, ClusterId, Secret, UnixMs};
@@ -77,9 +78,9 @@ fn challenge_issuer(iss: &ClusterId) -> String {
 
 fn encode<C: Serialize>(claims: &C, key: &Secret) -> Result<Secret, ApiError> {
     hs256::install();
-    let key = EncodingKey::from_secret(key.expose().as_bytes());
-    let token = jsonwebtoken::encode(&Header::new(Algorithm::HS256), claims, &key)
-        .map_err(|e| ApiError::internal(e.to_string()))?;
+    let key = EncodingKey::from_secret(key.expose().as_bytes()).map_err(internal)?;
+    let header = Header::new(Algorithm::HS256);
+    let token = jsonwebtoken::encode(&header, claims, &key).map_err(internal)?;
     Ok(Secret::new(token))
 }
 
@@ -93,7 +94,7 @@ fn decode<C: DeserializeOwned>(token: &str, iss: &str, key: &Secret) -> Result<C
     // The library would use the system clock; callers check expiry against the cluster time.
     validation.validate_exp = false;
     hs256::install();
-    let key = DecodingKey::from_secret(key.expose().as_bytes());
+    let key = DecodingKey::from_secret(key.expose().as_bytes()).map_err(internal)?;
     let data = jsonwebtoken::decode::<C>(token, &key, &validation);
     data.map(|data| data.claims).map_err(|_| ApiError::Unauthorized)
 }

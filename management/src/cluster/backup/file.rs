@@ -8,7 +8,7 @@ use md5::Md5;
 use model::Secret;
 use raft_store::{BackupError, State};
 use sha2::{Digest as _, Sha256};
-use std::io::{Seek as _, Write};
+use std::io::{Read as _, Seek as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -67,9 +67,18 @@ pub async fn write(dir: &Path, state: Arc<State>, key: Secret) -> Result<Backup,
 }
 
 /// Adds a file to a digest and rewinds it. Returns its size.
-fn add_file(digest: &mut impl Write, file: &mut std::fs::File) -> std::io::Result<u64> {
-    let bytes = std::io::copy(file, digest)?;
-    file.rewind().map(|()| bytes)
+fn add_file(digest: &mut impl sha2::Digest, file: &mut std::fs::File) -> std::io::Result<u64> {
+    let mut chunk = vec![0; CHUNK_BYTES];
+    let mut bytes = 0;
+    loop {
+        let length = file.read(&mut chunk)?;
+        if length == 0 {
+            file.rewind()?;
+            return Ok(bytes);
+        }
+        digest.update(&chunk[..length]);
+        bytes += length as u64;
+    }
 }
 
 /// Reads a backup, with a temporary file in `dir`.

@@ -5,7 +5,7 @@ use super::store::Hook;
 use crate::outbound::web_client;
 use crate::subscribers::events::Reader;
 use api::types::event::{EventId, Resync, SubscriberEvent};
-use hmac::{Hmac, Mac as _};
+use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha2::Sha256;
 use std::time::Duration;
 

@@ -4,7 +4,7 @@ use model::UnixMs;
 
 /// Returns the code for the time `now` (RFC 6238).
 pub(crate) fn code_at(secret: &str, now: UnixMs) -> String {
-    let secret = totp_rs::Secret::Encoded(secret.to_owned()).to_bytes().unwrap();
-    let app = totp_rs::TOTP::new_unchecked(totp_rs::Algorithm::SHA1, 6, 1, 30, secret);
-    app.generate(now.as_secs())
+    let secret = totp_rs::Secret::try_from_base32(secret).unwrap();
+    let app = totp_rs::Builder::new().with_secret(secret).build().unwrap();
+    app.generate(now.as_secs()).to_string()
 }

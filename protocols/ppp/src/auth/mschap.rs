@@ -4,8 +4,7 @@
 
 use super::is_equal;
 use des::Des;
-use des::cipher::generic_array::GenericArray;
-use des::cipher::{BlockEncrypt, KeyInit};
+use des::cipher::{BlockCipherEncrypt, KeyInit};
 use md4::Md4;
 use sha1::{Digest, Sha1};
 use std::fmt::Write as _;
@@ -86,8 +85,8 @@ impl Exchange<'_> {
         let (blocks, _) = response.as_chunks_mut::<8>();
         let (keys, _) = keys.as_chunks::<7>();
         for (block, key) in blocks.iter_mut().zip(keys) {
-            let mut data = GenericArray::from(challenge);
-            Des::new(&GenericArray::from(des_key(*key))).encrypt_block(&mut data);
+            let mut data = challenge.into();
+            Des::new(&des_key(*key).into()).encrypt_block(&mut data);
             block.copy_from_slice(&data);
         }
         response

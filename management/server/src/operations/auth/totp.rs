@@ -7,7 +7,7 @@ use management::errors::internal;
 use management::service::Api;
 use model::{Secret, Totp, UnixMs};
 use sha2::{Digest as _, Sha256};
-use totp_rs::{Algorithm, Secret as Key, TOTP};
+use totp_rs::{Algorithm, Builder, Secret as Key};
 
 /// TOTP time step.
 const STEP_S: u64 = 30;
@@ -24,9 +24,16 @@ pub(super) struct Enrollment {
     pub(super) recovery_codes: Vec<Secret>,
 }
 
-fn engine(secret: &Secret) -> Result<TOTP, ApiError> {
-    let key = Key::Encoded(secret.expose().to_owned()).to_bytes().map_err(internal)?;
-    TOTP::new(Algorithm::SHA1, 6, 0, STEP_S, key).map_err(internal)
+/// Returns the code of a time step.
+fn code_of(secret: &Secret, step: u64) -> Result<String, ApiError> {
+    let key = Key::try_from_base32(secret.expose()).map_err(internal)?;
+    let builder = Builder::new()
+        .with_algorithm(Algorithm::SHA1)
+        .with_digits(6)
+        .with_step_duration(STEP_S)
+        .with_secret(key);
+    let engine = builder.build().map_err(internal)?;
+    Ok(engine.generate(step * STEP_S).to_string())
 }
 
 fn digest(code: &str) -> Secret {
@@ -35,10 +42,7 @@ fn digest(code: &str) -> Secret {
 
 /// Creates an enrollment from 20 random bytes for the key (RFC 4226 §4) and 64 for the recovery codes.
 pub(super) fn new(username: &str, issuer: &str, key: [u8; 20], codes: [u8; 64]) -> Enrollment {
-    let secret = match Key::Raw(key.to_vec()).to_encoded() {
-        Key::Encoded(text) => Secret::new(text),
-        Key::Raw(_) => Secret::new(""),
-    };
+    let secret = Secret::new(Key::new_stack(key).to_base32());
     let codes = codes.as_chunks::<8>().0.iter().take(RECOVERY_CODES);
     let recovery_codes: Vec<_> = codes.map(|code| Secret::new(hex::encode(code))).collect();
     let (issuer, username) = (url_encode(issuer), url_encode(username));
@@ -66,18 +70,16 @@ pub(super) fn clocks(api: &Api) -> [UnixMs; 2] {
 pub(super) fn accept(totp: &Totp, code: &str, clocks: &[UnixMs]) -> Result<Totp, ApiError> {
     let code = code.trim();
     if code.len() == 6 {
-        let engine = engine(&totp.secret)?;
-        let around = |now: &UnixMs| {
-            let step = now.as_secs() / STEP_S;
-            step.saturating_sub(SKEW_STEPS)..=step.saturating_add(SKEW_STEPS)
-        };
-        let found = clocks
-            .iter()
-            .flat_map(around)
-            .filter(|step| *step > totp.last_step)
-            .find(|step| digest(&engine.generate(step * STEP_S)) == digest(code));
-        let last_step = found.ok_or(ApiError::BadCode)?;
-        return Ok(Totp { last_step, ..totp.clone() });
+        for now in clocks {
+            let current = now.as_secs() / STEP_S;
+            for step in current.saturating_sub(SKEW_STEPS)..=current.saturating_add(SKEW_STEPS) {
+                // Comparing digests does not reveal by its timing how many digits are right.
+                if step > totp.last_step && digest(&code_of(&totp.secret, step)?) == digest(code) {
+                    return Ok(Totp { last_step: step, ..totp.clone() });
+                }
+            }
+        }
+        return Err(ApiError::BadCode);
     }
     let code = digest(code);
     if !totp.active || !totp.recovery.contains(&code) {
@@ -89,7 +91,7 @@ pub(super) fn accept(totp: &Totp, code: &str, clocks: &[UnixMs]) -> Result<Totp,
 
 #[cfg(test)]
 pub(super) fn code_at(secret: &str, now: UnixMs) -> String {
-    engine(&Secret::new(secret)).unwrap().generate(now.as_secs())
+    code_of(&Secret::new(secret), now.as_secs() / STEP_S).unwrap()
 }
 
 #[cfg(test)]

@@ -1,15 +1,15 @@
 //! HS256-only crypto provider for `jsonwebtoken`. Its built-in providers would link RSA and elliptic curves, which are never used.
 
-use hmac::{Hmac, Mac as _};
-use jsonwebtoken::crypto::{CryptoProvider, JwkUtils, JwtSigner, JwtVerifier};
+use hmac::{Hmac, KeyInit as _, Mac as _};
+use jsonwebtoken::crypto::{CryptoProvider, JwtSigner, JwtVerifier, KeyUtils};
 use jsonwebtoken::errors::{ErrorKind, Result};
 use jsonwebtoken::{Algorithm, signature};
 use sha2::Sha256;
 
 static PROVIDER: CryptoProvider = CryptoProvider {
-    signer_factory: |algorithm, key| Ok(Hs256::new(*algorithm, key.try_get_hmac_secret()?)?),
-    verifier_factory: |algorithm, key| Ok(Hs256::new(*algorithm, key.try_get_hmac_secret()?)?),
-    jwk_utils: JwkUtils::new_unimplemented(),
+    signer_factory: |algorithm, key| Ok(Hs256::new(*algorithm, key.as_bytes())?),
+    verifier_factory: |algorithm, key| Ok(Hs256::new(*algorithm, key.try_get_as_bytes()?)?),
+    key_utils: KeyUtils::new_unimplemented(),
 };
 
 /// Makes this the provider of the process. Must precede every use of `jsonwebtoken`.
