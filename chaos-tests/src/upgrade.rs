@@ -12,7 +12,7 @@ use crate::lab::subscribers::Plan;
 use crate::lab::topology::{WORK_DIR, mgmt};
 use crate::scenario::{DATA_NODES, Lab};
 use anyhow::{Context as _, Result, ensure};
-use api::types::{ClusterStatus, InitRequest};
+use api::types::ClusterStatus;
 use dataplane::boottime_now;
 use nix::sys::signal::Signal;
 use raft_store::LEVEL_SUPPORTED;
@@ -30,12 +30,6 @@ const LEASE_S: u32 = 30;
 const WITNESS: NodeName = NodeName(DATA_NODES);
 /// Timeout for each awaited condition.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// The level of release 0.1.0, which reads only a sled log and does not replicate NAT mappings.
-const LEVEL_0_1_0: u32 = 7;
-/// The level of release 0.3.0, the first with traces and captures.
-const LEVEL_0_3_0: u32 = 9;
-/// The setting that keeps the log readable for that release.
-const KEEP_SLED: &str = "\n[storage]\nengine = \"sled\"\n";
 
 /// Command-line options of the scenario.
 #[derive(Clone, Debug, clap::Args)]
@@ -121,21 +115,13 @@ async fn scenario(checks: &mut Checks, args: &UpgradeArgs) -> Result<()> {
         }
         if site.upgraded.contains(&node) && node != WITNESS {
             note(
-                "a trace and a capture name a data node that lacks them",
+                "both builds take part in a trace and a capture",
                 site.check_troubleshooting(node),
             );
         }
     }
     checks.note("run", "one node at a time is active on the wire", site.check_wire());
     Ok(())
-}
-
-/// Adds CGNAT and IPv6, without the settings that a former release lacks.
-fn adjust(request: &mut InitRequest) {
-    access::adjust(request);
-    for nat in request.pools.iter_mut().filter_map(|pool| pool.nat.as_mut()) {
-        nat.extra_blocks = 0;
-    }
 }
 
 /// Returns the cluster level that a node reports.
@@ -158,7 +144,7 @@ impl Site {
         };
         let settings = Settings {
             bngd: old_bngd.clone(),
-            adjust,
+            adjust: access::adjust,
             ..Settings::plain(PPPOE, LEASE_S, "policer")?
         };
         let lab = Lab::start_connected(plan, settings, args.json).await?;
@@ -191,10 +177,6 @@ impl Site {
             Build::New => sibling("bngd")?,
         };
         let config = self.lab.cluster.topology().data_dir(node.0).join("bngd.toml");
-        if self.old_level == LEVEL_0_1_0 {
-            let text = std::fs::read_to_string(&config)?.replace(KEEP_SLED, "");
-            std::fs::write(&config, text + if build == Build::New { KEEP_SLED } else { "" })?;
-        }
         netns::run(
             &bngd.to_string_lossy(),
             &["--config", &config.to_string_lossy(), "check-config"],
@@ -258,10 +240,8 @@ impl Site {
         Ok(format!("{want}, with the {leader} build leading"))
     }
 
-    /// Runs a trace and a capture through an upgraded data node. They must name a data node that cannot take part.
+    /// Runs a trace and a capture through an upgraded data node.
     fn check_troubleshooting(&self, through: NodeName) -> Result<String> {
-        let old = (0..DATA_NODES).map(NodeName).find(|node| !self.upgraded.contains(node));
-        let old = old.filter(|_| self.old_level < LEVEL_0_3_0);
         let (url, user) = (format!("https://{}:8443", mgmt(through.0)), user_name(0));
         let run = |args: &[&str]| {
             let (global, limit) =
@@ -273,11 +253,9 @@ impl Site {
         for output in
             [run(&["trace"])?, String::from_utf8_lossy(&std::fs::read(file)?).into_owned()]
         {
-            let named = output.split_once(": it runs an older release").map(|(before, _)| before);
-            let named = named.and_then(|before| before.rsplit(' ').next());
-            ensure!(named == old.map(|node| node.to_string()).as_deref(), "it names {named:?}");
+            ensure!(!output.contains("it runs an older release"), "a node takes no part: {output}");
         }
-        Ok(old.map_or_else(|| "there is none".to_owned(), |node| node.to_string()))
+        Ok(String::new())
     }
 
     fn check_wire(&self) -> Result<String> {

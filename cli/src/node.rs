@@ -13,7 +13,7 @@ use std::time::Duration;
 
 /// Polling interval while a node drains.
 const POLL: Duration = Duration::from_millis(200);
-/// Limits the wait after a drain, since both members of an older release keep their votes.
+/// Limits the wait after a drain, during which the vote of a pair moves.
 const SETTLE_MAX: Duration = Duration::from_secs(8);
 
 #[derive(Subcommand)]

@@ -404,7 +404,6 @@ async fn start_lease(
         me: identity.node,
         timing,
         previous_lease: duration_file::replace(&config.data_dir, timing.lease).await,
-        reports_terms: lease::reports_terms(&store.state()),
         continues: config.hold.without_quorum == WithoutQuorum::Continue,
         listen: config.lease_addr,
         identity: identity.clone(),

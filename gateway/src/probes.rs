@@ -18,7 +18,7 @@ use dataplane::PacketSocket;
 use model::{NodeId, NodeRole, PortId, Tick};
 use port::Port;
 use port_probe::{Evidence, ROUND, Standing};
-use raft_store::{LEVEL_PORT_RANKING, State};
+use raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -133,8 +133,7 @@ impl Probes {
             Some(continuation) => continuation.standing(context, is_active),
             None => Standing { may_take_over: true, ..Standing::default() },
         };
-        // An older release would not reply.
-        let is_probing = state.level() >= LEVEL_PORT_RANKING && sought(&state, context.me) > 0;
+        let is_probing = sought(&state, context.me) > 0;
         let towards = |node| Standing {
             is_requester_removed: context.store.is_removed(node),
             is_active,

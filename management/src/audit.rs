@@ -299,7 +299,7 @@ impl Journal {
 
     /// Returns the operation that appends an audit record.
     fn append(&self, actor: &Actor, audit: AuditEvent, outcome: &str) -> DocumentOp {
-        AuditDoc::new(actor, &self.node(), audit, outcome).append(self.store.state().level())
+        AuditDoc::new(actor, &self.node(), audit, outcome).append()
     }
 
     /// Writes documents for a background task, without an audit record.

@@ -124,30 +124,6 @@ pub enum LoginResult {
 }
 
 impl Authorisation {
-    /// Returns it without the attributes that release 0.2.0 cannot store.
-    #[must_use]
-    pub fn without_level_9(&self) -> Self {
-        Self { terms: self.terms.without_level_9(), station_ids: None, dhcp: None, ..self.clone() }
-    }
-
-    /// Whether it has an attribute that release 0.2.0 cannot store.
-    #[must_use]
-    pub fn needs_level_9(&self) -> bool {
-        self.terms.needs_level_9() || self.station_ids.is_some() || self.dhcp.is_some()
-    }
-
-    /// Whether it has an attribute that release 0.3.0 cannot store.
-    #[must_use]
-    pub fn needs_level_11(&self) -> bool {
-        self.terms.needs_level_11()
-            || self.accounts_services
-            || self.has_line_kbps
-            || !self.login.is_empty()
-            || !self.routes_v6.is_empty()
-            || self.early_id.is_some()
-            || self.rechallenge.is_some()
-    }
-
     /// Returns it with what the server has said in `other`. Its identity in accounting stays.
     #[must_use]
     pub fn with_answer_of(&self, other: &Self) -> Self {
@@ -231,39 +207,9 @@ impl Terms {
     /// The name with which a CoA withdraws a shared limit. No limit can have it.
     pub const NO_LIMIT: &str = "-";
 
-    /// Returns them without the attributes that release 0.2.0 cannot store.
+    /// Whether they name a shared limit, or a guarantee within one.
     #[must_use]
-    pub fn without_level_9(&self) -> Self {
-        Self { plan: None, quota: None, burst: None, result: LoginResult::Accepted, ..self.clone() }
-    }
-
-    /// Whether they have an attribute that release 0.2.0 cannot store.
-    #[must_use]
-    pub fn needs_level_9(&self) -> bool {
-        self.plan.is_some()
-            || self.quota.is_some()
-            || self.burst.is_some()
-            || self.result != LoginResult::Accepted
-    }
-
-    /// Whether they have an attribute that release 0.3.0 cannot store.
-    #[must_use]
-    pub fn needs_level_11(&self) -> bool {
-        self.has_rate()
-            || self.clears_filters
-            || self.pool.is_some()
-            || !self.unusable.is_empty()
-            || self.result == LoginResult::Unusable
-            || self.upload_plan.is_some()
-            || self.clears_plan
-            || self.sets_services()
-            || !self.deactivated.is_empty()
-            || !self.rate_filters.is_empty()
-    }
-
-    /// Whether they have an attribute of shared limits, which nodes below cluster level 13 cannot store.
-    #[must_use]
-    pub fn needs_level_13(&self) -> bool {
+    pub fn has_shared_limit(&self) -> bool {
         self.limit.is_some() || self.guaranteed.is_some()
     }
 

@@ -146,13 +146,6 @@ pub struct Pool {
 }
 
 impl Pool {
-    /// Whether it has a setting that nodes below cluster level 11 do not know.
-    #[must_use]
-    pub fn needs_level_11(&self) -> bool {
-        self.options.needs_level_11()
-            || self.nat.as_ref().is_some_and(|nat| nat.last_port.is_some())
-    }
-
     /// Whether two pools are equal, ignoring reservations.
     #[must_use]
     pub fn has_settings_of(&self, other: &Self) -> bool {

@@ -40,12 +40,6 @@ impl Placement {
             Arrival::ByHand => false,
         }
     }
-
-    /// Whether the settings are the defaults, which the first level of the Raft log format can represent.
-    #[must_use]
-    pub fn is_plain(&self) -> bool {
-        !self.preempt && self.hold_down_s == Self::HOLD_DOWN_S && self.awaited.is_empty()
-    }
 }
 
 impl Default for Placement {

@@ -144,12 +144,6 @@ pub struct PoolSelection<'a> {
 }
 
 impl PoolOptions {
-    /// Whether they have a setting that release 0.3.0 cannot store.
-    #[must_use]
-    pub fn needs_level_11(&self) -> bool {
-        self.has_first_packet_login || self.line_share.is_some() || self.order > 0 || self.has_pppoe
-    }
-
     /// Whether the pool is limited to certain VLANs, service names or realms.
     #[must_use]
     pub fn has_selector(&self) -> bool {

@@ -1,5 +1,8 @@
 //! `bngd`: one node of a Tandem cluster.
 
+// The futures from the daemon down to a Raft proposal are nested more deeply than the default allows.
+#![recursion_limit = "256"]
+
 use clap::builder::FalseyValueParser;
 use clap::{CommandFactory as _, Parser, Subcommand};
 use context::node_config::{Config, ConfigError};

@@ -29,9 +29,9 @@ mod session_start;
 pub(crate) mod tests;
 
 use model::{
-    ApiUser, BanScope, ClusterId, DownReason, Epoch, Group, GroupId, Ipv4Net, MoveReason, Node,
-    NodeId, NodeRole, PlanSet, Pool, PoolOptions, Rate, Revision, Secret, SessionId, Subscriber,
-    UnixMs,
+    ApiUser, BanScope, ClusterId, Collection, DownReason, Epoch, Group, GroupId, Ipv4Net,
+    MoveReason, Node, NodeId, NodeRole, PlanSet, Pool, Rate, Revision, Secret, SessionId,
+    Subscriber, UnixMs,
 };
 use prost::Message as _;
 use std::fmt;
@@ -99,7 +99,7 @@ pub enum Command {
     Bootstrap(Box<Bootstrap>),
     /// Adds or replaces a member's record.
     PutNode(Node),
-    /// Removes a member. Its id is never reused. Below [`LEVEL_LOST_OWNERS`], refused while the member owns a group.
+    /// Removes a member. Its id is never reused. Its groups are left without an owner.
     RemoveNode(NodeId),
     /// Adds or changes a group; owner, epoch and revision are ignored.
     PutGroup(Group),
@@ -316,89 +316,33 @@ impl Command {
         }
     }
 
-    /// Returns the minimum cluster level for this command. The leader refuses it below that level, because a member
-    /// that cannot decode an entry stops.
-    #[must_use]
-    #[expect(clippy::too_many_lines, reason = "a table of commands and levels")]
-    pub fn level(&self) -> u32 {
-        match self {
-            Self::Bootstrap(_)
-            | Self::PutNode(_)
-            | Self::RemoveNode(_)
-            | Self::RemoveGroup(_)
-            | Self::RemovePool(_)
-            | Self::RemoveSubscriber(_)
-            | Self::RemoveApiUser(_)
-            | Self::Acquire { .. }
-            | Self::SetRate { .. }
-            | Self::Disconnect { .. }
-            | Self::Expire
-            | Self::PutJoinToken { .. }
-            | Self::UseJoinToken { .. }
-            | Self::RaiseLevel { .. } => 0,
-            Self::Place { .. } => LEVEL_PREFERRED,
-            Self::NoteGap(_) => LEVEL_HISTORY,
-            Self::Hold(_) | Self::EndHold(_) => LEVEL_HOLDS,
-            Self::EndTunnel(_) => LEVEL_L2TP,
-            Self::PutGroup(group) if group.placement.is_plain() => 0,
-            Self::PutGroup(_) => LEVEL_PREFERRED,
-            Self::PutPlans(set) if set.has_guarantees() => LEVEL_SHARED_LIMITS,
-            Self::ChangeTerms(change) if change.terms.needs_level_13() => LEVEL_SHARED_LIMITS,
-            Self::PutPlans(set) if set.plans.iter().any(|plan| plan.line_share.is_some()) => {
-                LEVEL_SOURCES
-            }
-            Self::PutPool(pool) if pool.needs_level_11() => LEVEL_SOURCES,
-            Self::EditPool { pool, .. } if pool.needs_level_11() => LEVEL_SOURCES,
-            Self::PutPlans(_) => LEVEL_PLANS,
-            Self::PutPool(pool) if pool.options != PoolOptions::default() => LEVEL_PLANS,
-            Self::EditPool { pool, .. } if pool.options != PoolOptions::default() => LEVEL_PLANS,
-            Self::PutSubscriber(user) if convert::is_level_9_subscriber(user) => LEVEL_PLANS,
-            Self::PutSubscribers(all) if all.iter().any(convert::is_level_9_subscriber) => {
-                LEVEL_PLANS
-            }
-            Self::ChangeTerms(change) if change.terms.needs_level_11() => LEVEL_SOURCES,
-            Self::ChangeTerms(change) if change.terms.needs_level_9() => LEVEL_PLANS,
-            Self::AddPortBlock(_) => LEVEL_EXTRA_BLOCKS,
-            Self::PutPool(pool) if pool.nat.as_ref().is_some_and(|nat| nat.extra_blocks > 0) => {
-                LEVEL_EXTRA_BLOCKS
-            }
-            Self::PutPool(pool) if pool.is_routed() && pool.ipv6.is_some() => LEVEL_RELAYED_IPV6,
-            Self::EditPool { pool, .. } if pool.is_routed() && pool.ipv6.is_some() => {
-                LEVEL_RELAYED_IPV6
-            }
-            Self::PutPool(pool) if pool.is_routed() => LEVEL_ROUTED,
-            Self::PutPool(pool) if pool.ipv6.is_some() => LEVEL_ACCESS,
-            Self::PutPool(pool) if pool.reservations.is_empty() => 0,
-            Self::PutPool(_) => LEVEL_RESERVATIONS,
-            Self::EditPool { .. } => LEVEL_PARTS,
-            Self::PutApiUser(user) if convert::is_level_1_api_user(user) => 0,
-            Self::PutApiUser(_) | Self::ChangeApiUser { .. } => LEVEL_API_USERS,
-            Self::Sessions(batch) => batch.level(),
-            Self::Documents(batch) => {
-                let also = batch.also.iter().map(Self::level_in_document_batch).max();
-                also.unwrap_or(0).max(batch.level())
-            }
-            Self::DrainNode { .. } | Self::EditStatic { edit: StaticEdit::Line(_), .. } => {
-                LEVEL_OPERATIONS
-            }
-            Self::PutSubscriber(user) if convert::is_level_1_subscriber(user) => 0,
-            Self::PutSubscriber(_) | Self::PutSubscribers(_) | Self::NoteDay(_) => LEVEL_CUSTOMERS,
-            Self::Account(update) if !update.checkpoints.is_empty() => LEVEL_CHECKPOINTS,
-            Self::Account(update) if update.day.is_some() => LEVEL_CUSTOMERS,
-            Self::Account(_) | Self::ChangeTerms(_) => LEVEL_ACCESS,
-            Self::CheckSession { .. } => LEVEL_VERSIONS,
-            Self::EditLease { .. } => LEVEL_LEASE_POLICY,
-            Self::PutStatic(_)
-            | Self::RemoveStatic(_)
-            | Self::EditStatic { .. }
-            | Self::PutBan { .. }
-            | Self::RemoveBan { .. } => LEVEL_POLICY,
+    /// Returns whether this command needs [`LEVEL_SUPPORTED`]. Nobody appends it before the cluster has that level,
+    /// because a member that cannot decode an entry stops.
+    ///
+    /// Only the newest level matters, since this build proposes nothing below [`LEVEL_OLDEST`].
+    fn is_of_newest_level(&self) -> bool {
+        if let Self::PutPlans(set) = self {
+            return set.has_guarantees();
         }
+        if let Self::ChangeTerms(change) = self {
+            return change.terms.has_shared_limit();
+        }
+        if let Self::Sessions(batch) = self {
+            let mut given = batch.ops.iter().filter_map(SessionOp::authorisation);
+            return given.any(|given| given.terms.has_shared_limit());
+        }
+        if let Self::Documents(batch) = self {
+            let has_congestion =
+                batch.ops.iter().any(|op| op.collection() == Collection::Congestion);
+            return has_congestion || batch.also.iter().any(Self::is_of_newest_level);
+        }
+        false
     }
 
-    /// Returns the minimum level for a command in [`DocumentBatch::also`], where older builds refuse a join.
-    fn level_in_document_batch(&self) -> u32 {
-        if matches!(self, Self::UseJoinToken { .. }) { LEVEL_OPERATIONS } else { self.level() }
+    /// Returns whether every member of a cluster at `level` can apply this command.
+    #[must_use]
+    pub fn fits_level(&self, level: u32) -> bool {
+        level >= LEVEL_SUPPORTED || !self.is_of_newest_level()
     }
 
     /// Encodes the command for the Raft log.

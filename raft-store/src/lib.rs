@@ -23,13 +23,7 @@ pub use change::{Change, ChangeBatch};
 pub use command::{
     AccountingUpdate, Bootstrap, ChangeTerms, Command, CommandError, DayNote, DocKey, DocumentBase,
     DocumentBatch, DocumentOp, EndTunnel, Entry, Expect, GapNote, HoldEnd, HoldRequest, HostUp,
-    LEVEL_ACCESS, LEVEL_API_USERS, LEVEL_AUDIT_KINDS, LEVEL_CHECKPOINTS, LEVEL_CUSTOMERS,
-    LEVEL_DNS_V6, LEVEL_DOCUMENTS, LEVEL_ENDS_LAST, LEVEL_HOLDS, LEVEL_HOSTS, LEVEL_IPV6_ROUTING,
-    LEVEL_KEPT_PASSWORDS, LEVEL_KEPT_SECTIONS, LEVEL_L2TP, LEVEL_LEASE_LIMITS, LEVEL_LEASE_POLICY,
-    LEVEL_LEASE_TERMS, LEVEL_LOCAL_CA, LEVEL_LOST_OWNERS, LEVEL_OPERATIONS, LEVEL_PARTS,
-    LEVEL_PLANS, LEVEL_POLICY, LEVEL_PORT_RANKING, LEVEL_PREFERRED, LEVEL_RENUMBERING,
-    LEVEL_RESERVATIONS, LEVEL_ROUTED, LEVEL_SHARED_LIMITS, LEVEL_SOURCES, LEVEL_SPREAD_BLOCKS,
-    LEVEL_SUPPORTED, LEVEL_VERSIONS, LeaseEdit, LeaseGrant, LeaseIpv6, OpReply, Part, PppoeUp,
+    LEVEL_OLDEST, LEVEL_SUPPORTED, LeaseEdit, LeaseGrant, LeaseIpv6, OpReply, Part, PppoeUp,
     PutStatic, Refusal, Reply, RequestId, SessionBatch, SessionLimits, SessionOp, StaticEdit,
     TunnelChange,
 };

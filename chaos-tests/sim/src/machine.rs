@@ -4,7 +4,7 @@ use crate::daemon::Process;
 use crate::disk::SimulatedDisk;
 use crate::lock;
 use crate::network::{Network, Segment};
-use crate::site::{DATA_DIR, Node, OLDER_LEVEL, Site};
+use crate::site::{DATA_DIR, Node, Site};
 use anyhow::Result;
 use chaos_tests::sim::clock::{DriftingClock, TrueNs};
 use context::node_config::{Config, Profile};
@@ -203,7 +203,7 @@ impl Host for ProcessView {
     }
 
     fn older_release(&self) -> Option<u32> {
-        self.is_older_release.then_some(OLDER_LEVEL)
+        self.is_older_release.then_some(raft_store::LEVEL_OLDEST)
     }
 
     fn bug(&self) -> Option<Bug> {

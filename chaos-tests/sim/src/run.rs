@@ -13,7 +13,7 @@ use anyhow::{Context as _, Result, ensure};
 use context::settings::RUNNING;
 use model::{Collection, Revision, UnixMs};
 use platform::Bug;
-use raft_store::{Command, DocKey, DocumentOp, Expect, LEVEL_CUSTOMERS, State};
+use raft_store::{Command, DocKey, DocumentOp, Expect, State};
 use rand_pcg::Pcg64;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
@@ -271,8 +271,7 @@ impl Run {
         if self.is_loaded && every(availability::INTERVAL_MS) {
             reference.check(cluster, subscribers, writes)?;
         }
-        // Below that level, the cluster keeps no usage of ended sessions.
-        if self.is_loaded && every(100) && cluster.state.level() >= LEVEL_CUSTOMERS {
+        if self.is_loaded && every(100) {
             subscribers.churn(cluster, rng)?;
         }
         if self.is_loaded && every(70) && cluster.site.has_lac {

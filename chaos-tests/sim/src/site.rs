@@ -8,7 +8,7 @@ use model::{
     ApiRole, ApiUser, ClusterId, Epoch, Group, GroupId, GroupService, NatPool, NodeId, NodeRole,
     Placement, Pool, PoolIpv6, PortId, Rate, Revision, Secret, Subscriber,
 };
-use raft_store::{Bootstrap, Identity, LEVEL_CUSTOMERS, LEVEL_SUPPORTED};
+use raft_store::{Bootstrap, Identity, LEVEL_OLDEST, LEVEL_SUPPORTED};
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, PKCS_ED25519,
 };
@@ -21,8 +21,6 @@ pub(crate) const DATA_DIR: &str = "/simulated/bngd";
 /// Subscribers behind the access switches, and behind the LAC.
 pub(crate) const SUBSCRIBERS: usize = 50;
 const TUNNELLED: usize = 14;
-/// The level of a simulated older release.
-pub(crate) const OLDER_LEVEL: u32 = LEVEL_CUSTOMERS - 1;
 pub(crate) const LAC: SocketAddr =
     SocketAddr::new(IpAddr::V4(Ipv4Addr::new(203, 0, 113, 1)), 40_000);
 const CLUSTER: &str = "sim";
@@ -159,7 +157,7 @@ impl Site {
             ..Subscriber::default()
         };
         Ok(Bootstrap {
-            level: if self.has_older_witness { OLDER_LEVEL } else { LEVEL_SUPPORTED },
+            level: if self.has_older_witness { LEVEL_OLDEST } else { LEVEL_SUPPORTED },
             cluster_id: ClusterId(CLUSTER.to_owned()),
             nodes: self.founders().map(|node| self.record(node)).collect::<Result<_>>()?,
             groups: (1..=self.groups).map(|n| group(n, &services)).collect(),

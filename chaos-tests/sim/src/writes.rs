@@ -4,7 +4,7 @@ use crate::cluster::Cluster;
 use crate::lock;
 use crate::site::Node;
 use anyhow::{Result, bail, ensure};
-use model::{Revision, Secret, Subscriber};
+use model::{Plan, PlanSet, Rate, Revision, Secret, Subscriber};
 use raft_store::{Command, RequestId, State, Store};
 use rand::Rng as _;
 use rand_pcg::Pcg64;
@@ -17,7 +17,7 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 struct Ledger {
-    acknowledged: Vec<(Revision, Subscriber)>,
+    acknowledged: Vec<(Revision, Written)>,
     /// When the newest of the acknowledged writes was sent.
     newest_sent: Duration,
     /// The number of acknowledged writes that were sent to each node.
@@ -31,11 +31,38 @@ pub(crate) struct Writes {
     count: u64,
 }
 
-fn check_one(state: &State, node: Node, revision: Revision, written: &Subscriber) -> Result<()> {
-    let found = state.subscriber(&written.username);
+/// What one write stores.
+#[derive(Clone, Debug)]
+enum Written {
+    Customer(Box<Subscriber>),
+    /// A plan with a guarantee, which the previous cluster level cannot store.
+    Guarantee,
+}
+
+impl Written {
+    fn command(&self) -> Command {
+        match self {
+            Self::Customer(customer) => Command::PutSubscriber(Subscriber::clone(customer)),
+            Self::Guarantee => {
+                let guaranteed = Some(Rate { down_bps: 1_000_000, up_bps: 0 });
+                let plan = Plan { name: "written".to_owned(), guaranteed, ..Plan::default() };
+                Command::PutPlans(PlanSet { plans: vec![plan], ..PlanSet::default() })
+            }
+        }
+    }
+
+    fn is_in(&self, state: &State) -> bool {
+        match self {
+            Self::Customer(customer) => state.subscriber(&customer.username) == Some(customer),
+            Self::Guarantee => state.plans().has_guarantees(),
+        }
+    }
+}
+
+fn check_one(state: &State, node: Node, revision: Revision, written: &Written) -> Result<()> {
     ensure!(
-        found == Some(written),
-        "{node} at revision {} lacks the write acknowledged at {revision}: {written:?}, found {found:?}",
+        written.is_in(state),
+        "{node} at revision {} lacks the write acknowledged at {revision}: {written:?}",
         state.applied()
     );
     Ok(())
@@ -47,24 +74,30 @@ impl Writes {
         self.count += 1;
         let (count, sent) = (self.count, cluster.now);
         let node = Node(rng.random_range(0..cluster.site.witnesses + cluster.site.data_nodes));
-        // An older release cannot store a note, so the first request to it would have none.
-        let has_note = rng.random::<bool>() && !cluster.machine(node).state().is_older_release;
-        let user = Subscriber {
-            username: format!("written{count}"),
-            password: Secret::new(format!("password{count}")),
-            note: if has_note { format!("note {count}") } else { String::new() },
-            ..Subscriber::default()
+        // The API of an older release would refuse a guarantee itself.
+        let tests_the_level =
+            cluster.site.has_older_witness && !cluster.machine(node).state().is_older_release;
+        let written = if rng.random::<bool>() && tests_the_level {
+            Written::Guarantee
+        } else {
+            Written::Customer(Box::new(Subscriber {
+                username: format!("written{count}"),
+                password: Secret::new(format!("password{count}")),
+                note: format!("note {count}"),
+                ..Subscriber::default()
+            }))
         };
         let (ledger, has_id) = (Arc::clone(&self.ledger), rng.random());
         cluster.spawn(node, |member| async move {
-            let (store, command) = (&member.context.store, Command::PutSubscriber(user.clone()));
+            let store = &member.context.store;
+            let command = written.command();
             let result = match has_id {
                 true => store.propose_as(command, RequestId::new(count, 1), None, TIMEOUT).await,
                 false => store.propose(command).await,
             };
             if let Some(committed) = result.ok().and_then(|committed| committed.accepted().ok()) {
                 let mut ledger = lock(&ledger);
-                ledger.acknowledged.push((committed.revision, user));
+                ledger.acknowledged.push((committed.revision, written));
                 *ledger.by_node.entry(node).or_default() += 1;
                 ledger.newest_sent = ledger.newest_sent.max(sent);
             }

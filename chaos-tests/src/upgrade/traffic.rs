@@ -1,7 +1,7 @@
 //! Checks from the subscribers' side: sessions, traffic, logins, a ban and a firewall rule.
 
 use super::writes::Commit;
-use super::{DHCP, LEVEL_0_1_0, PPPOE, Site, TIMEOUT, WITNESS};
+use super::{DHCP, PPPOE, Site, TIMEOUT, WITNESS};
 use crate::access::checks::{Checks, until};
 use crate::lab::cluster::{DATA_NODES, eventually};
 use crate::lab::subscribers::{Addresses, Mark, SubscriberState};
@@ -181,7 +181,7 @@ impl Site {
                 "wrong NAT for {i}"
             );
             ensure!(
-                seen.outside() == outside || self.old_level == LEVEL_0_1_0,
+                seen.outside() == outside,
                 "{i} came from {outside:?} and now comes from {:?}",
                 seen.outside()
             );

@@ -18,24 +18,8 @@ use tokio::task::JoinSet;
 
 /// Pause between two writes through one node.
 const WRITE_INTERVAL: Duration = Duration::from_millis(300);
-/// Keys of each level after the first release, with valid values.
+/// Keys of the newest level, with valid values.
 const NEW_SETTINGS: &[(u32, &str, &str)] = &[
-    (8, "system.timezone", "Europe/Berlin"),
-    (9, "acme.http_port", "8081"),
-    (9, "ai.active_provider", "local"),
-    (9, "api.tls.min_version", "tls13"),
-    (9, "dashboard.history_s", "120"),
-    (9, "ids.ban_s", "60"),
-    (9, "mail.port", "2525"),
-    (9, "plugins.logging.enabled", "true"),
-    (9, "policing.per_host", "25"),
-    (9, "proxy.log_level", "WARN"),
-    (9, "s3_backup.keep", "7"),
-    (11, "assignment_log.syslog_framing", "lines"),
-    (11, "dhcp.routed_ipv6_only", "true"),
-    (11, "pppoe.mtu", "1480"),
-    (11, "radius.on_unusable", "restrict"),
-    (12, "l2tp.mtu", "1400"),
     (13, "flow_export.sampling", "500"),
     (13, "limits.tower.description", "north"),
     (13, "operator_login.require_service_type", "false"),

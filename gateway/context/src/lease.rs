@@ -14,9 +14,3 @@ pub fn membership(raft: &raft_store::Membership) -> quorum_lease::Membership {
     let voters = raft.voters.iter().map(|set| set.iter().copied().collect()).collect();
     quorum_lease::Membership { log_index: raft.log_index, voters }
 }
-
-/// Returns whether voters report their timers.
-#[must_use]
-pub fn reports_terms(state: &raft_store::State) -> bool {
-    state.level() >= raft_store::LEVEL_LEASE_TERMS
-}

@@ -10,7 +10,7 @@ use crate::{clock, lease};
 use dataplane::Dataplane;
 use model::{Group, GroupId, Node, NodeId, Revision, UnixMs};
 use platform::Bug;
-use raft_store::{LEVEL_PORT_RANKING, State, Store};
+use raft_store::{State, Store};
 use status::problem::Problem;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -179,9 +179,8 @@ impl NodeContext {
         let reach = state.group(group).map(|group| self.reach(group)).unwrap_or_default();
         let has_no_port =
             reach.working.is_empty() || (Bug::PortStopsNode.is_planted() && !reach.down.is_empty());
-        // An older leader would not compare the ports, and move the group back and forth.
-        let is_unranked = state.level() < LEVEL_PORT_RANKING || has_no_port;
-        let carrier_loss = || reach.carrier_loss().filter(|_| is_unranked);
+        // A node with some working ports stays eligible. The leader compares the nodes' ports.
+        let carrier_loss = || if has_no_port { reach.carrier_loss() } else { None };
         let missing_votes = self.missing_votes();
         let foreign = state.group(group).and_then(|group| self.tie(group, self.me, &state));
         if let Some(why) = foreign.filter(|_| self.has_kernel()) {

@@ -14,7 +14,7 @@ use context::peer::request::{ExtendHold, ReleaseHold};
 use context::{NodeContext, clock};
 use model::{Epoch, GroupId, NodeId, Revision, Tick, UnixMs};
 use quorum_lease::{HoldGrant, Membership, Timing};
-use raft_store::{Command, Hold, HoldEnd, HoldRequest, LEVEL_HOLDS, State};
+use raft_store::{Command, Hold, HoldEnd, HoldRequest, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::sync::watch;
@@ -102,7 +102,7 @@ impl Holds {
                 self.leader_since.is_some_and(|at| now >= at + 2 * Timing::WAN.quarantine());
             return end_forced(&self.context, lease, is_overdue).await;
         }
-        if !has_quorum || state.level() < LEVEL_HOLDS {
+        if !has_quorum {
             return;
         }
         let is_wanted = self.is_wanted(&state, lease, now);

@@ -32,8 +32,6 @@ pub struct Settings {
     pub timing: Timing,
     /// The longest lease for which a previous process of this node may have promised.
     pub previous_lease: Duration,
-    /// Whether [`Handle::report_terms`] applies from the start.
-    pub reports_terms: bool,
     /// Whether [`Handle::on_probe_round`] keeps fences open without a quorum. They then open only if it is called.
     pub continues: bool,
     /// Listen address for lease datagrams.

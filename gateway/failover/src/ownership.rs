@@ -90,19 +90,6 @@ pub enum SwitchError {
     AllPeersFailed(Vec<String>),
 }
 
-/// Builds the command that assigns a group to a node. Omits the reason while older builds, which cannot decode it, are
-/// members.
-fn assignment(
-    state: &State,
-    group: GroupId,
-    node: NodeId,
-    epoch: Epoch,
-    reason: MoveReason,
-) -> Command {
-    let place = Command::Place { group, node, epoch, reason };
-    if state.level() >= place.level() { place } else { Command::Acquire { group, node, epoch } }
-}
-
 /// Returns the timeout for committing a new owner. It allows for an election, because the leadership often moves during
 /// a switchover, and the command then waits for the new leader.
 fn commit_timeout(profile: Profile) -> Duration {
@@ -295,7 +282,7 @@ impl Manager {
                 target
             }
         };
-        self.commit(assignment(&state, group, target, epoch, reason)).await?;
+        self.commit(Command::Place { group, node: target, epoch, reason }).await?;
         Ok((target, epoch))
     }
 
@@ -425,7 +412,7 @@ impl Manager {
         let seen =
             self.context.lease.status().borrow().seen.get(&group).copied().unwrap_or_default();
         let epoch = record.epoch.max(seen).next();
-        self.commit(assignment(&state, group, target, epoch, reason)).await?;
+        self.commit(Command::Place { group, node: target, epoch, reason }).await?;
         info!(event = "TANDEM-OWNER-SWITCHED", %group, from = ?record.owner, to = %target, %epoch, "planned switch");
         drop(guard);
         Ok(peer::Failover { from: record.owner, to: target, epoch })

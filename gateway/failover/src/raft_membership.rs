@@ -10,9 +10,7 @@ use crate::voters::VoterWatch;
 use context::{NodeContext, clock};
 use model::{Node, NodeId, Tick};
 use quorum_lease::Timing;
-use raft_store::{
-    LEVEL_PORT_RANKING, LEVEL_RENUMBERING, MemberError, Membership, RaftStatus, State,
-};
+use raft_store::{MemberError, Membership, RaftStatus, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -127,10 +125,10 @@ async fn fit_learners(
     up.into_keys().collect()
 }
 
-/// Returns whether the cluster is a pair, in which only one member votes. An older release would promote the other.
+/// Returns whether the cluster is a pair, in which only one member votes.
 #[must_use]
 pub fn has_one_voter(state: &State) -> bool {
-    state.nodes().count() == 2 && state.level() >= LEVEL_PORT_RANKING
+    state.nodes().count() == 2
 }
 
 /// Returns whether this node is in a pair whose other node has all groups. It has no vote then, or is about to lose it.
@@ -182,12 +180,12 @@ fn moved_member(state: &State, status: &RaftStatus) -> Option<Step> {
     let is_moved = |node: &&Node| {
         addresses.get(&node.id).is_some_and(|used| *used != node.raft_addr.to_string())
     };
-    let can_change = voters.len() == 1 && state.level() >= LEVEL_RENUMBERING;
-    state
-        .nodes()
-        .filter(|_| can_change)
-        .find(is_moved)
-        .map(|node| Step::SetAddress(node.id, node.raft_addr))
+    if voters.len() != 1 {
+        // Another change of the voters is under way.
+        return None;
+    }
+    let node = state.nodes().find(is_moved)?;
+    Some(Step::SetAddress(node.id, node.raft_addr))
 }
 
 /// Returns the next change. `only_voter` is the node that should vote in a pair.

@@ -16,7 +16,7 @@ use context::settings::document;
 use context::{NodeContext, clock};
 use model::{Collection, DownReason, NodeId, Revision, Session, SessionId, SessionKind, UnixMs};
 use pause::ExpiryPause;
-use raft_store::{Command, DocumentBatch, Expect, LEVEL_SOURCES, ProposeError, State};
+use raft_store::{Command, DocumentBatch, Expect, ProposeError, State};
 use serde::{Deserialize, Serialize};
 use status::clock::ClockInfo;
 use std::collections::{BTreeMap, BTreeSet};
@@ -307,10 +307,8 @@ impl Timekeeper {
             std::mem::replace(&mut self.last_offset, Some(offset).filter(|_| !plan.requested));
         let were_set = !plan.requested
             && last.is_some_and(|last| last.abs_diff(offset) > AGREE_MS.unsigned_abs());
-        if state.level() >= LEVEL_SOURCES
-            && ((were_set && offsets.revise(offset))
-                || offsets.record(offset, now, self.verified_at.unwrap_or(now)))
-        {
+        let is_revised = were_set && offsets.revise(offset);
+        if is_revised || offsets.record(offset, now, self.verified_at.unwrap_or(now)) {
             self.context.store.propose(Command::Documents(vec![offsets.op()].into())).await?;
         }
         self.log_member_clocks(&state, &clocks, offset);

@@ -8,7 +8,7 @@ use api::types::config::{BlocklistConfig, BlocklistFormat, DnsConfig};
 use context::settings::{document, running};
 use context::{NodeContext, clock};
 use model::Collection;
-use raft_store::{DocKey, DocumentOp, Expect, LEVEL_IPV6_ROUTING, State};
+use raft_store::{DocKey, DocumentOp, Expect, State};
 use serde::{Deserialize, Serialize};
 use services::{EXCEPTION, is_used, names_key, names_of};
 use sha2::{Digest as _, Sha256};
@@ -127,8 +127,7 @@ pub async fn refresh(
 ) -> Result<ListState, ApiError> {
     let status = ListState { from: source(list), ..state_of(&context.store.state(), id) };
     let now = context.store.now().as_secs();
-    let (new, names) = match fetch(list, context.store.state().level() >= LEVEL_IPV6_ROUTING).await
-    {
+    let (new, names) = match fetch(list).await {
         Ok((names, octets)) => {
             let sha256 = hex::encode(Sha256::digest(&names));
             let is_new = sha256 != status.sha256;
@@ -183,17 +182,13 @@ enum DownloadError {
 }
 
 /// Downloads a list; returns its names, one per line, and the file size.
-async fn fetch(
-    list: &BlocklistConfig,
-    with_exceptions: bool,
-) -> Result<(String, usize), DownloadError> {
+async fn fetch(list: &BlocklistConfig) -> Result<(String, usize), DownloadError> {
     let client = web_client(FETCH_TIMEOUT, CONNECT_TIMEOUT).map_err(DownloadError::Client)?;
     let file = outbound::fetch(client.get(&list.url), FILE_BYTES_MAX).await?;
     let (octets, format) = (file.len(), list.format);
     let names = move || names_of(&String::from_utf8_lossy(&file), format);
     let names = scan(names).await?;
-    let names = names.into_iter().filter(|name| with_exceptions || !name.starts_with(EXCEPTION));
-    let names = names.collect::<Vec<_>>().join("\n");
+    let names = Vec::from_iter(names).join("\n");
     if names.is_empty() {
         return Err(DownloadError::NoNames);
     }

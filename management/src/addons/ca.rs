@@ -15,7 +15,7 @@ use api::types::ca::{
 use api::{ApiError, ReadLevel};
 use context::settings::document;
 use model::{Collection, Revision, Secret, UnixMs};
-use raft_store::{DocumentOp, Expect, LEVEL_LOCAL_CA, State, fingerprint};
+use raft_store::{DocumentOp, Expect, State, fingerprint};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::sync::Arc;
@@ -126,11 +126,6 @@ impl LocalCa {
     pub async fn create(api: &Api, caller: &Caller, request: &CaRequest) -> Result<Self, ApiError> {
         ApiError::check(request.errors())?;
         let (state, now) = (api.read(ReadLevel::Linearizable).await?, api.now().as_secs());
-        if state.level() < LEVEL_LOCAL_CA {
-            return Err(ApiError::conflict(format!(
-                "the local CA needs cluster level {LEVEL_LOCAL_CA}: upgrade all nodes first"
-            )));
-        }
         let serial = x509::serial(api.secret_for(caller, "local ca")?);
         let expect = match Self::of(api, Arc::clone(&state)) {
             // A retry with the same idempotency key.

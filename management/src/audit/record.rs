@@ -5,7 +5,7 @@ use api::types::{AuditEntry, AuditKind};
 use api::url_mask::{mask_url, mask_urls_in};
 use context::settings::document;
 use model::Collection;
-use raft_store::{DocKey, Document, DocumentOp, Expect, LEVEL_AUDIT_KINDS, State};
+use raft_store::{DocKey, Document, DocumentOp, Expect, State};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
@@ -116,21 +116,13 @@ impl AuditDoc {
         }
     }
 
-    /// Returns the collection for a new record at this cluster level.
-    fn collection(&self, level: u32) -> Collection {
-        if level < LEVEL_AUDIT_KINDS { Collection::Audit } else { collection(self.kind()) }
-    }
-
     /// Returns the operation that stores this as a new record.
-    pub(super) fn append(self, level: u32) -> DocumentOp {
-        let collection = self.collection(level);
+    pub(super) fn append(self) -> DocumentOp {
+        let collection = collection(self.kind());
         self.put(collection, DocKey::FromRevision, Expect::Any)
     }
 
-    pub(super) fn put(mut self, collection: Collection, key: DocKey, expect: Expect) -> DocumentOp {
-        if collection == Collection::Audit {
-            self.source.clear();
-        }
+    pub(super) fn put(self, collection: Collection, key: DocKey, expect: Expect) -> DocumentOp {
         document::put_at(collection, key, &self, expect)
     }
 
@@ -294,8 +286,7 @@ mod tests {
         for (action, outcome, want) in rows {
             let record =
                 AuditDoc::new(&Actor::system(), "n1", AuditEvent::new(action, ""), outcome);
-            assert_eq!(record.collection(LEVEL_AUDIT_KINDS), want, "{action}");
-            assert_eq!(record.collection(LEVEL_AUDIT_KINDS - 1), Collection::Audit, "{action}");
+            assert_eq!(collection(record.kind()), want, "{action}");
         }
     }
 }

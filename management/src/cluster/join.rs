@@ -8,7 +8,7 @@ use api::{ApiError, JoinTicket};
 use context::peer::request::ChangeAddresses;
 use gateway::member::Member;
 use model::{Group, Node, NodeId, NodeRole, Revision, Secret};
-use raft_store::{Command, LEVEL_RENUMBERING, State};
+use raft_store::{Command, State};
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 
@@ -111,9 +111,6 @@ pub(crate) async fn change_addresses(
     let state = member.context.store.state();
     let old = state.node(node).ok_or("this node is not a cluster member")?;
     let new = Node { raft_addr: to.raft, lease_addr: to.lease, api_addr: to.api, ..old.clone() };
-    if state.level() < LEVEL_RENUMBERING {
-        return Err("some members run an older release; finish the upgrade first".to_owned());
-    }
     if let Some(other) = state.nodes().find(|other| other.id != node && other.raft_addr == to.raft)
     {
         return Err(format!("{} is the address of {}", to.raft, other.name));

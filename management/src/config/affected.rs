@@ -9,7 +9,7 @@ use api::types::firewall::{NatRuleConfig, NatType};
 use api::types::{Configuration, FieldError};
 use dataplane::Limit;
 use model::{Group, GroupService, Ipv4Range, Pool, Session};
-use raft_store::{Command, LEVEL_SOURCES, State};
+use raft_store::{Command, State};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -51,7 +51,7 @@ pub(super) fn new_warnings(state: &State, compiled: &Compiled) -> Vec<FieldError
     let running = &context::settings::running(state).config;
     let known = all(state, running);
     let new = all(after, config).into_iter().filter(|warning| !known.contains(warning));
-    let deletion = deletion_warning(&running.assignment_log, &config.assignment_log, state);
+    let deletion = deletion_warning(&running.assignment_log, &config.assignment_log);
     let tunnels = super::l2tp::tunnel_warnings(state, after, &config.l2tp);
     let guarantees = super::limits::shortfalls(config, state, after, |_| true);
     new.chain(compiled.widened.iter().cloned())
@@ -303,9 +303,6 @@ fn pool_warnings(state: &State, old: &Pool, new: &Pool) -> Vec<FieldError> {
     if outside > 0 {
         let text = "keep an address outside the new range";
         warn("range", format!("{} {text}", sessions_will(outside)));
-    }
-    if old.rate != new.rate && state.level() < LEVEL_SOURCES {
-        warn("rate_down", format!("{} keep the old rate until the next login", sessions_will(all)));
     }
     // PPP negotiates these at login; DHCP clients renew after half of the lease time.
     let until = match old.service {

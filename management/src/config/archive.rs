@@ -13,7 +13,7 @@ use api::types::config::{ArchiveEntry, ArchiveList, ConfigView};
 use context::settings::document::{self, revision_of};
 use context::settings::parsed;
 use model::{Collection, Revision};
-use raft_store::{DocKey, Document, DocumentOp, Expect, LEVEL_PARTS, Part, State};
+use raft_store::{DocKey, Document, DocumentOp, Expect, Part, State};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 use std::sync::Arc;
@@ -132,9 +132,8 @@ pub(super) fn add(
     let mut ops = vec![put_newest(state, new)?];
     let keys: Vec<&str> = state.documents(archive).map(|(key, _)| key).collect();
     let excess = (keys.len() + 1).saturating_sub(keep);
-    let supports_deltas = state.level() >= LEVEL_PARTS;
     let previous = match state.documents_rev(archive, None, 1).next() {
-        Some(_) if excess >= keys.len() || !supports_deltas => None,
+        Some(_) if excess >= keys.len() => None,
         Some((key, document)) => {
             let expect = Expect::Revision(document.modified);
             let at = document.at.as_secs();
@@ -144,7 +143,7 @@ pub(super) fn add(
         }
         None => {
             let first = Archived::new(before, "bootstrap", "initial configuration")?;
-            let delta = if supports_deltas { first.delta_against(new) } else { None };
+            let delta = first.delta_against(new);
             Some((FIRST, Expect::Absent, delta.unwrap_or(first)))
         }
     };

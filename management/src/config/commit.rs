@@ -5,7 +5,7 @@ use super::archive::{self, Archived};
 use super::delta::Delta;
 use super::firewall::firewall_errors;
 use super::interfaces::{address_conflicts, address_errors, interface_errors, unknown_nodes};
-use super::levels::{ipv6_errors, level_errors};
+use super::levels::level_errors;
 use super::services::{missing_daemons, service_errors};
 use super::simulation::{check_commands, check_member_reachability, simulate};
 use super::store::{self, ConfigStore};
@@ -26,7 +26,7 @@ use context::settings::{self, RUNNING, Running, document};
 use context::{NodeContext, clock};
 use futures::future::join_all;
 use model::{Collection, Node, NodeId, NodeRole, Revision};
-use raft_store::{Command, DocKey, DocumentBatch, DocumentOp, Expect, LEVEL_PARTS, State};
+use raft_store::{Command, DocKey, DocumentBatch, DocumentOp, Expect, State};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
@@ -126,8 +126,7 @@ pub(super) fn compiled(tree: &Tree, state: &State) -> Result<Compiled, Vec<Field
     let json = Value::from(&delta.tree);
     let mut config = Configuration::check(&json)?;
     let widened = newly_widened(&json, &running);
-    let mut errors = level_errors(&delta.tree, &running, state);
-    errors.extend(ipv6_errors(&config, state));
+    let mut errors = level_errors(&delta.tree, state);
     errors.extend(unknown_nodes(&config, state));
     errors.extend(address_conflicts(&config, state));
     errors.extend(super::l2tp::address_error(&config, state));
@@ -234,7 +233,7 @@ impl ConfigStore {
                         author: actor.username().to_owned(),
                         description: request.comment.clone(),
                         window: false,
-                        kept: permissions::kept_sections(actor, &state),
+                        kept: permissions::kept_sections(actor),
                     },
                 };
                 let key = DocKey::Named(CONFIRM.to_owned());
@@ -387,18 +386,12 @@ impl ConfigStore {
     ) -> Result<Vec<FieldError>, String> {
         let state = self.context.store.state();
         let revision = state.applied();
-        // At this feature level every member accepts a list of changes.
-        if state.level() >= LEVEL_PARTS {
-            let request = request::TryChanges { changes: json!(changes), version, revision };
-            let response = self
-                .context
-                .request(node, &request, DRY_RUN_TIMEOUT)
-                .await
-                .map_err(|e| e.to_string())?;
-            if let Some(errors) = response {
-                return Ok(errors);
-            }
+        let request = request::TryChanges { changes: json!(changes), version, revision };
+        let response = self.context.request(node, &request, DRY_RUN_TIMEOUT).await;
+        if let Some(errors) = response.map_err(|e| e.to_string())? {
+            return Ok(errors);
         }
+        // The node runs another version of the configuration, so it needs the whole tree.
         let request = request::DryRun { tree: tree.into(), revision };
         self.context.request(node, &request, DRY_RUN_TIMEOUT).await.map_err(|e| e.to_string())
     }
@@ -434,7 +427,7 @@ fn postponed(
     let running = running_tree(state)?;
     permissions::check_confirm(actor, &running, pending)?;
     let previous = permissions::rollback_tree(pending, &running);
-    let mut kept = permissions::kept_sections(actor, state);
+    let mut kept = permissions::kept_sections(actor);
     kept.retain(|section| pending.kept.contains(section));
     let author = actor.username().to_owned();
     Ok(Confirm { deadline_ms, previous, author, kept, ..pending.clone() })

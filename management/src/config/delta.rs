@@ -5,7 +5,7 @@ use super::compile::RemovedReservations;
 use super::tree::{Members, Tree, set};
 use api::types::firewall::{ById, FirewallConfig, RuleConfig};
 use imbl::ordmap::DiffItem;
-use raft_store::{LEVEL_PARTS, State};
+use raft_store::State;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -30,16 +30,12 @@ impl Delta {
         if aliases(tree) == aliases(running) && rules <= FirewallConfig::ITEMS_MAX {
             delta.removed_rules = delta.strip_unchanged(running, &RULES);
         }
-        // Below this feature level, the Raft log accepts only whole pools.
-        if state.level() >= LEVEL_PARTS {
-            for pool in state.pools() {
-                if let Some(removed) =
-                    delta.strip_unchanged(running, &["pools", &pool.name, "reservations"])
-                {
-                    let removed =
-                        removed.iter().filter_map(|address| address.parse().ok()).collect();
-                    delta.removed_reservations.insert(pool.name.clone(), removed);
-                }
+        for pool in state.pools() {
+            if let Some(removed) =
+                delta.strip_unchanged(running, &["pools", &pool.name, "reservations"])
+            {
+                let removed = removed.iter().filter_map(|address| address.parse().ok()).collect();
+                delta.removed_reservations.insert(pool.name.clone(), removed);
             }
         }
         delta

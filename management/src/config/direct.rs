@@ -263,7 +263,7 @@ impl ConfigStore {
             author: actor.username().to_owned(),
             description,
             window: true,
-            kept: permissions::kept_sections(actor, &state),
+            kept: permissions::kept_sections(actor),
         });
         let key = DocKey::Named(CONFIRM.to_owned());
 

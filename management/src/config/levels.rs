@@ -2,105 +2,17 @@
 //!
 //! An older node cannot read a key that it does not know, and any node may be rolled back until the level is raised.
 
-use super::stored::{self, CONFIRM, Confirm};
 use super::tree::Tree;
+use api::types::FieldError;
 use api::types::config::path;
-use api::types::{Configuration, FieldError};
-use model::Collection;
-use raft_store::{LEVEL_IPV6_ROUTING, State};
+use raft_store::{LEVEL_OLDEST, State};
 use serde_json::Value;
 
-/// The level that introduced each key, with everything below it. Keys of level 7 and earlier have no row.
+/// The level that introduced each key, with everything below it. Only the newest level matters.
 ///
 /// `*` stands for any name or list item, and a last segment `=word` for a new choice of an existing key. A new key must
 /// not be serialized while it has its default, or it would be part of every commit.
 pub(super) const KEY_LEVELS: &[(&str, u32)] = &[
-    ("api.aifw", 8),
-    ("bgp", 8),
-    ("ddns", 8),
-    ("dhcp.first_lease_s", 8),
-    ("dhcp.stopped", 8),
-    ("dns", 8),
-    ("firewall.countries_file", 8),
-    ("firewall.max_states", 8),
-    ("groups.*.hold_down_s", 8),
-    ("groups.*.preempt", 8),
-    ("radius.authentication.unsigned_answers", 8),
-    ("system.timezone", 8),
-    ("time", 8),
-    ("updates", 8),
-    ("uplinks", 8),
-    ("vpn", 8),
-    ("dhcp.leases", 9),
-    ("firewall.isolate_nat", 9),
-    ("policing", 9),
-    ("pools.*.nat.extra_blocks", 9),
-    ("assignment_log", 9),
-    ("plans", 9),
-    ("pools.*.extra_ranges", 9),
-    ("pools.*.next", 9),
-    ("pools.*.on_request", 9),
-    ("pools.*.plan", 9),
-    ("pools.*.realms", 9),
-    ("pools.*.restricted", 9),
-    ("pools.*.service_names", 9),
-    ("pools.*.vlans", 9),
-    ("radius.attributes", 9),
-    ("radius.formats", 9),
-    ("radius.on_quota", 9),
-    ("radius.on_reject", 9),
-    ("radius.on_timeout", 9),
-    ("radius.reject_plan", 9),
-    ("radius.retry_s", 9),
-    ("radius.source", 9),
-    ("radius.timeout_plan", 9),
-    ("walled_garden", 9),
-    ("bfd", 9),
-    ("bgp.custom", 9),
-    ("bgp.neighbors.*.bfd", 9),
-    ("bgp.neighbors.*.communities", 9),
-    ("bgp.neighbors.*.families", 9),
-    ("bgp.neighbors.*.hold_s", 9),
-    ("bgp.neighbors.*.interface", 9),
-    ("bgp.neighbors.*.local_preference", 9),
-    ("bgp.neighbors.*.max_prefixes", 9),
-    ("bgp.neighbors.*.multihop", 9),
-    ("bgp.neighbors.*.node", 9),
-    ("bgp.neighbors.*.source", 9),
-    ("dns.rebind_exceptions", 9),
-    ("nodes.*.router_id", 9),
-    ("ospf", 9),
-    ("vpn.open_ports", 9),
-    ("mail", 9),
-    ("s3_backup", 9),
-    ("acme", 9),
-    ("ai", 9),
-    ("api.tls", 9),
-    ("dashboard", 9),
-    ("ddns.records.*.provider", 9),
-    ("ids", 9),
-    ("oauth", 9),
-    ("plugins", 9),
-    ("proxy", 9),
-    ("assignment_log.syslog_framing", 11),
-    ("dhcp.customers_only", 11),
-    ("dhcp.managed_flag", 11),
-    ("dhcp.routed_ipv6_only", 11),
-    ("plans.*.additive", 11),
-    ("plans.*.line_rate", 11),
-    ("plans.*.parameters", 11),
-    ("plans.*.quota.start_day", 11),
-    ("pools.*.first_packet", 11),
-    ("pools.*.line_rate", 11),
-    ("pools.*.nat.last_port", 11),
-    ("pools.*.pppoe", 11),
-    ("pppoe.mtu", 11),
-    ("radius.accounting.services", 11),
-    ("radius.formats.first_packet_username", 11),
-    ("radius.formats.line_rate_kbit", 11),
-    ("radius.formats.session_id_in_request", 11),
-    ("radius.on_unusable", 11),
-    ("l2tp", 12),
     ("limits", 13),
     ("plans.*.guaranteed_down", 13),
     ("plans.*.guaranteed_up", 13),
@@ -111,42 +23,24 @@ pub(super) const KEY_LEVELS: &[(&str, u32)] = &[
     ("snmp", 13),
 ];
 
-/// Returns an error for each key that `tree` adds although the cluster is below the key's level. The tree is stored as
-/// it is, so a key counts even if it has its default value.
-///
-/// Builds without this check may have committed such keys. Those in the `running` tree, or in the one that an
-/// unconfirmed commit returns to, are accepted: they would otherwise block every commit and the automatic rollback.
-pub(super) fn level_errors(tree: &Tree, running: &Tree, state: &State) -> Vec<FieldError> {
-    let current = state.level();
+/// Returns an error for each key of `tree` that is above the cluster level. The tree is stored as it is, so a key counts
+/// even if it has its default value.
+pub(super) fn level_errors(tree: &Tree, state: &State) -> Vec<FieldError> {
+    // An older store is raised before anything is written to it.
+    let current = state.level().max(LEVEL_OLDEST);
     let mut errors = Vec::new();
-    for &(pattern, level) in KEY_LEVELS.iter().filter(|(_, level)| *level > current) {
-        let mut added = find(tree, pattern);
-        if added.is_empty() {
+    for &(pattern, level) in KEY_LEVELS {
+        if level <= current {
             continue;
         }
-        let mut committed = find(running, pattern);
-        if let Ok(Some((pending, _))) = stored::load::<Confirm>(state, Collection::Config, CONFIRM)
-        {
-            committed.extend(find(&pending.previous, pattern));
+        let message = format!(
+            "needs cluster level {level}, and the cluster is at level {current}: finish the upgrade of all nodes first"
+        );
+        for place in find(tree, pattern) {
+            errors.push(FieldError::new(place, &message));
         }
-        added.retain(|place| !committed.contains(place));
-        errors.extend(added.into_iter().map(|place| too_early(place, level, current)));
     }
     errors
-}
-
-/// Like [`level_errors`], for IPv6 in keys that older nodes read as IPv4.
-pub(super) fn ipv6_errors(config: &Configuration, state: &State) -> Vec<FieldError> {
-    let places =
-        config.ipv6_routing_paths().into_iter().filter(|_| state.level() < LEVEL_IPV6_ROUTING);
-    places.map(|place| too_early(place, LEVEL_IPV6_ROUTING, state.level())).collect()
-}
-
-fn too_early(place: String, level: u32, current: u32) -> FieldError {
-    let message = format!(
-        "needs cluster level {level}, and the cluster is at level {current}: finish the upgrade of all nodes first"
-    );
-    FieldError::new(place, message)
 }
 
 /// Returns the paths in `tree` that match a pattern of [`KEY_LEVELS`].

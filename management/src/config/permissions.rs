@@ -9,7 +9,6 @@ use super::tree::{self, Tree};
 use crate::audit::Actor;
 use api::types::Configuration;
 use api::{ApiError, Permission as P};
-use raft_store::{LEVEL_KEPT_SECTIONS, State};
 use serde_json::{Value, json};
 
 /// Every section, with the permissions that a change needs in addition to that of the operation.
@@ -162,10 +161,7 @@ pub(super) fn check_confirm(
 
 /// Returns the sections that a rollback scheduled by this actor must not change. It could otherwise undo the later
 /// change of another user, such as the replacement of a key.
-pub(super) fn kept_sections(actor: &Actor, state: &State) -> Vec<String> {
-    if state.level() < LEVEL_KEPT_SECTIONS {
-        return Vec::new();
-    }
+pub(super) fn kept_sections(actor: &Actor) -> Vec<String> {
     forbidden(actor).map(|(section, _)| section.to_owned()).collect()
 }
 

@@ -2,7 +2,7 @@
 
 use context::settings::document;
 use model::{Collection, Ipv4Range, Pool};
-use raft_store::{Command, DocumentOp, Expect, LEVEL_SOURCES, State};
+use raft_store::{Command, DocumentOp, Expect, State};
 use serde::{Deserialize, Serialize};
 
 /// Key of the deleted pools in [`Collection::Config`].
@@ -33,8 +33,6 @@ pub(super) fn with_order(mut pool: Pool, state: &State) -> Pool {
 pub(super) fn of(pool: &Pool, state: &State) -> u32 {
     if let Some(old) = state.pool(&pool.name) {
         return old.options.order;
-    } else if state.level() < LEVEL_SOURCES {
-        return 0;
     }
     let deleted = deleted(state);
     let restored = deleted.iter().find(|old| old.name == pool.name && old.range == pool.range);
@@ -47,7 +45,7 @@ pub(super) fn of(pool: &Pool, state: &State) -> u32 {
 pub(super) fn remember(commands: &[Command], state: &State) -> Option<DocumentOp> {
     let removed = commands.iter().filter_map(|command| {
         let Command::RemovePool(name) = command else { return None };
-        let pool = state.pool(name).filter(|_| state.level() >= LEVEL_SOURCES)?;
+        let pool = state.pool(name)?;
         Some(Deleted { name: name.clone(), range: pool.range, order: pool.options.order })
     });
     let mut removed = removed.peekable();

@@ -6,7 +6,7 @@ use crate::errors::unreadable;
 use api::ApiError;
 use context::settings::{RUNNING, document, parsed, running};
 use model::{Collection, Revision};
-use raft_store::{DocKey, Document, DocumentBase, DocumentOp, Expect, LEVEL_PARTS, Part, State};
+use raft_store::{DocKey, Document, DocumentBase, DocumentOp, Expect, Part, State};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::any::Any;
@@ -132,9 +132,7 @@ pub(super) fn put<T: Any + Send + Sync>(
         return Err(ApiError::Oversized { message });
     }
     parsed::remember(Arc::from(&*value), Arc::clone(document));
-    if let Some((of, base, document)) = base(state, collection, &key)
-        && state.level() >= LEVEL_PARTS
-    {
+    if let Some((of, base, document)) = base(state, collection, &key) {
         let parts = Part::between(&document.value, &value);
         if Part::cost(&parts) < value.len() / 2 {
             let base =

@@ -7,7 +7,7 @@ use crate::cluster::job::leads;
 use context::NodeContext;
 use context::settings::{RUNNING, running, version};
 use model::Collection;
-use raft_store::{Command, DocumentBatch, DocumentOp, Expect, LEVEL_PLANS};
+use raft_store::{Command, DocumentBatch, DocumentOp, Expect};
 use std::time::Duration;
 use tracing::debug;
 
@@ -18,12 +18,11 @@ pub(crate) async fn run(context: NodeContext) {
     let (store, status) = (&context.store, context.store.status());
     while status.has_changed().is_ok() {
         tokio::time::sleep(CHECK_INTERVAL).await;
-        let is_leader = leads(&context);
-        let state = store.state();
-        let Some(version) = version(&state).filter(|_| is_leader && state.level() >= LEVEL_PLANS)
-        else {
+        if !leads(&context) {
             continue;
-        };
+        }
+        let state = store.state();
+        let Some(version) = version(&state) else { continue };
         let running = running(&state);
         let plans = running.config.plans_at(store.now());
         if plans == *state.plans() || running.unsupported().is_some() {

@@ -178,22 +178,6 @@ impl Configuration {
         all.filter_map(|(network, group)| Some((network.parse().ok()?, group.as_str())))
     }
 
-    /// Returns the paths of IPv6 values in keys that took only IPv4 before cluster level 9.
-    #[must_use]
-    pub fn ipv6_routing_paths(&self) -> Vec<String> {
-        let neighbors =
-            self.bgp.neighbors.iter().filter(|(_, one)| one.address.is_some_and(|a| a.is_ipv6()));
-        let networks = self.bgp.networks.keys().filter(|network| network.contains(':'));
-        let routes = self
-            .routes
-            .iter()
-            .filter(|(_, route)| matches!(route.gateway.get(), Some(IpAddr::V6(_))));
-        (neighbors.map(|(id, _)| path(&["bgp", "neighbors", id, "address"])))
-            .chain(networks.map(|network| path(&["bgp", "networks", network])))
-            .chain(routes.map(|(key, _)| path(&["routes", key])))
-            .collect()
-    }
-
     /// Validates the section `ospf`.
     pub(super) fn ospf_errors(&self) -> Vec<FieldError> {
         let ospf = &self.ospf;

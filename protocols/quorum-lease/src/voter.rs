@@ -48,7 +48,6 @@ pub struct Voter {
     started_at: Tick,
     quarantined_until: Tick,
     membership_index: u64,
-    reports_terms: bool,
     slots: BTreeMap<GroupId, Slot>,
 }
 
@@ -61,7 +60,6 @@ impl Voter {
             started_at: now,
             quarantined_until: now + timing.quarantine(),
             membership_index: 0,
-            reports_terms: false,
             slots: BTreeMap::new(),
         }
     }
@@ -70,11 +68,6 @@ impl Voter {
     pub fn extend_quarantine(&mut self, lease: Duration) {
         let until = self.started_at + self.timing.with_drift(lease);
         self.quarantined_until = self.quarantined_until.max(until);
-    }
-
-    /// Adds this voter's terms to all further acknowledgements. Every holder must be able to decode them.
-    pub fn report_terms(&mut self) {
-        self.reports_terms = true;
     }
 
     /// Sets the index of the newest membership in this node's Raft log, committed or not.
@@ -105,7 +98,7 @@ impl Voter {
                 };
                 let results = grants.iter().filter_map(answer).collect();
                 let membership_index = self.membership_index;
-                let terms = self.reports_terms.then(|| self.timing.terms());
+                let terms = Some(self.timing.terms());
                 Some(Message::RenewAck { seq: *seq, membership_index, results, terms })
             }
             Message::Seal { seq, group, epoch } => {

@@ -104,24 +104,6 @@ impl TryFrom<proto::Group> for Group {
 
 nested_message!(Group = Group);
 
-/// Returns whether the subscriber uses only fields that exist at level 1.
-pub(super) fn is_level_1_subscriber(user: &Subscriber) -> bool {
-    !user.is_suspended && user.plan.is_empty() && user.note.is_empty()
-}
-
-/// Returns whether the subscriber uses a field that level 9 added.
-pub(super) fn is_level_9_subscriber(user: &Subscriber) -> bool {
-    let has_contact = !user.full_name.is_empty() || !user.phone.is_empty();
-    user.is_restricted || user.prefix.is_some() || !user.routes.is_empty() || has_contact
-}
-
-/// Returns whether the API user uses only fields and roles that exist at level 1.
-pub(super) fn is_level_1_api_user(user: &ApiUser) -> bool {
-    let is_builtin_role = [ApiRole::ADMIN, ApiRole::OPERATOR].contains(&user.role.as_str());
-    let first = ApiUser::new(&*user.username, user.password_hash.clone(), user.role.clone());
-    is_builtin_role && *user == first
-}
-
 impl From<&ApiUser> for proto::ApiUser {
     fn from(user: &ApiUser) -> Self {
         // The two built-in roles keep their level 1 encoding.

@@ -2,10 +2,7 @@
 
 use super::field::{Field, required};
 use super::proto::{self, document_op, expect};
-use super::{
-    Command, CommandError, LEVEL_AUDIT_KINDS, LEVEL_DOCUMENTS, LEVEL_PARTS, LEVEL_SHARED_LIMITS,
-    Part,
-};
+use super::{Command, CommandError, Part};
 use model::{Collection, Revision};
 use std::fmt;
 
@@ -27,29 +24,6 @@ impl DocumentBatch {
     pub const ALSO_MAX: usize = 1024;
     /// Maximum total size of the values in a batch, because an entry must fit in one network message.
     pub const BYTES_MAX: usize = 8 << 20;
-}
-
-impl DocumentBatch {
-    /// Returns the minimum cluster level for the operations.
-    pub(super) fn level(&self) -> u32 {
-        let level = |op: &DocumentOp| {
-            let target = collection_level(op.collection());
-            let DocumentOp::Patch { base, .. } = op else { return target };
-            target.max(LEVEL_PARTS).max(collection_level(base.collection))
-        };
-        self.ops.iter().map(level).fold(LEVEL_DOCUMENTS, u32::max)
-    }
-}
-
-/// Returns the level that adds a collection. A node of a lower level cannot decode its number.
-fn collection_level(collection: Collection) -> u32 {
-    if collection <= Collection::Ticket {
-        LEVEL_DOCUMENTS
-    } else if collection <= Collection::IdsAlert {
-        LEVEL_AUDIT_KINDS
-    } else {
-        LEVEL_SHARED_LIMITS
-    }
 }
 
 impl From<Vec<DocumentOp>> for DocumentBatch {

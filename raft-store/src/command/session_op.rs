@@ -1,10 +1,7 @@
 //! The operations that a group's owner proposes for its sessions.
 
-use super::level::*;
-use super::{HostUp, LeaseGrant, LeaseIpv6, PppoeUp, SessionLimits, TunnelChange};
-use model::{
-    AgentIds, Attachment, Authorisation, DownReason, Epoch, GroupId, NodeId, Rate, SessionId,
-};
+use super::{HostUp, LeaseGrant, LeaseIpv6, PppoeUp, TunnelChange};
+use model::{Attachment, Authorisation, DownReason, Epoch, GroupId, NodeId, Rate, SessionId};
 use std::net::Ipv4Addr;
 
 /// Session operations of one owner, applied in order.
@@ -23,93 +20,6 @@ pub struct SessionBatch {
 impl SessionBatch {
     /// Maximum operations per batch. Session ids are derived from the position in the batch.
     pub const OPS_MAX: usize = 1024;
-
-    /// Returns the minimum cluster level for this batch. Operations that need a level are only created once the cluster
-    /// has reached it, so they never hold up the rest of a batch.
-    #[expect(clippy::too_many_lines, reason = "a table of operations and levels")]
-    pub(super) fn level(&self) -> u32 {
-        let op_level = |op: &SessionOp| match op {
-            SessionOp::PppoeUp(PppoeUp { authorisation: Some(auth), .. })
-            | SessionOp::LeaseGrant(LeaseGrant { authorisation: Some(auth), .. })
-            | SessionOp::HostUp(HostUp { authorisation: Some(auth), .. })
-            | SessionOp::Reauthorise { authorisation: auth, .. }
-            | SessionOp::SourceUp { authorisation: auth, .. }
-                if auth.terms.needs_level_13() =>
-            {
-                super::LEVEL_SHARED_LIMITS
-            }
-            SessionOp::Tunnel(_)
-            | SessionOp::PppoeUp(PppoeUp { agent: AgentIds { tunnel: Some(_), .. }, .. }) => {
-                LEVEL_L2TP
-            }
-            SessionOp::PppoeUp(PppoeUp { authorisation: Some(auth), .. })
-            | SessionOp::LeaseGrant(LeaseGrant { authorisation: Some(auth), .. })
-            | SessionOp::HostUp(HostUp { authorisation: Some(auth), .. })
-            | SessionOp::Reauthorise { authorisation: auth, .. }
-                if auth.needs_level_11() =>
-            {
-                LEVEL_SOURCES
-            }
-            SessionOp::Reauthorise { usage: Some(_), .. } => LEVEL_SOURCES,
-            SessionOp::PppoeUp(up) if !up.agent.line.is_empty() => LEVEL_SOURCES,
-            SessionOp::HostUp(host) if !host.relay_info.is_empty() || host.router.is_some() => {
-                LEVEL_SOURCES
-            }
-            SessionOp::SourceUp { .. }
-            | SessionOp::SetRelayInfo { .. }
-            | SessionOp::MarkRejected { .. } => LEVEL_SOURCES,
-            SessionOp::PppoeUp(PppoeUp { authorisation: Some(auth), .. })
-            | SessionOp::LeaseGrant(LeaseGrant { authorisation: Some(auth), .. })
-            | SessionOp::HostUp(HostUp { authorisation: Some(auth), .. })
-                if auth.needs_level_9() =>
-            {
-                LEVEL_PLANS
-            }
-            SessionOp::PppoeUp(up) if !up.service_name.is_empty() => LEVEL_PLANS,
-            SessionOp::MarkQuota { .. }
-            | SessionOp::Reauthorise { .. }
-            | SessionOp::Down { reason: DownReason::QuotaUsedUp, .. } => LEVEL_PLANS,
-            SessionOp::PppoeUp(PppoeUp { authorisation: Some(auth), .. })
-            | SessionOp::LeaseGrant(LeaseGrant { authorisation: Some(auth), .. })
-            | SessionOp::HostUp(HostUp { authorisation: Some(auth), .. })
-                if auth.nas_port.is_some() =>
-            {
-                LEVEL_CUSTOMERS
-            }
-            SessionOp::PppoeUp(PppoeUp { authorisation: Some(auth), .. })
-            | SessionOp::LeaseGrant(LeaseGrant { authorisation: Some(auth), .. })
-                if !auth.dns_v6.is_empty() =>
-            {
-                LEVEL_DNS_V6
-            }
-            SessionOp::PppoeUp(PppoeUp { agent, limits, .. })
-                if *agent != AgentIds::default() || *limits != SessionLimits::default() =>
-            {
-                LEVEL_ACCESS
-            }
-            SessionOp::LeaseGrant(LeaseGrant { router: Some(_), .. }) => LEVEL_ROUTED,
-            SessionOp::PppoeUp(PppoeUp { authorisation: Some(_), .. })
-            | SessionOp::PppoeUp(PppoeUp { ipv6: Some(_), .. })
-            | SessionOp::LeaseGrant(LeaseGrant { authorisation: Some(_), .. })
-            | SessionOp::LeaseGrant(LeaseGrant { rate: Some(_), .. })
-            | SessionOp::LeaseGrant(LeaseGrant { ipv6: Some(_), .. })
-            | SessionOp::Ipv6Link { .. }
-            | SessionOp::Ipv6Lease(_)
-            | SessionOp::Ipv6Decline { .. }
-            | SessionOp::Down {
-                reason: DownReason::SessionTimeout | DownReason::IdleTimeout,
-                ..
-            } => LEVEL_ACCESS,
-            SessionOp::PppoeUp(_)
-            | SessionOp::LeaseGrant(_)
-            | SessionOp::LeaseRenew { .. }
-            | SessionOp::Down { .. }
-            | SessionOp::Decline { .. } => 0,
-            SessionOp::StaticSeen { .. } => LEVEL_POLICY,
-            SessionOp::HostUp(_) => LEVEL_HOSTS,
-        };
-        self.ops.iter().map(op_level).max().unwrap_or(0)
-    }
 }
 
 /// An operation on one session.
@@ -209,6 +119,29 @@ pub enum SessionOp {
 }
 
 impl SessionOp {
+    /// Returns what a RADIUS server has granted, if the operation carries it.
+    pub(super) fn authorisation(&self) -> Option<&Authorisation> {
+        match self {
+            Self::PppoeUp(PppoeUp { authorisation, .. })
+            | Self::LeaseGrant(LeaseGrant { authorisation, .. })
+            | Self::HostUp(HostUp { authorisation, .. }) => authorisation.as_deref(),
+            Self::Reauthorise { authorisation, .. } | Self::SourceUp { authorisation, .. } => {
+                Some(authorisation)
+            }
+            Self::LeaseRenew { .. }
+            | Self::Down { .. }
+            | Self::Decline { .. }
+            | Self::StaticSeen { .. }
+            | Self::Ipv6Link { .. }
+            | Self::Ipv6Lease(_)
+            | Self::Ipv6Decline { .. }
+            | Self::MarkQuota { .. }
+            | Self::MarkRejected { .. }
+            | Self::SetRelayInfo { .. }
+            | Self::Tunnel(_) => None,
+        }
+    }
+
     /// Returns the stable name used in metrics and traces.
     #[must_use]
     pub fn label(&self) -> &'static str {

@@ -524,7 +524,6 @@ fn group_placement_encoding_is_frozen() {
         awaited: vec!["bng2".to_owned()],
     };
     let placed = Command::PutGroup(Group { placement, ..group() });
-    assert_eq!((Command::PutGroup(group()).level(), placed.level()), (0, LEVEL_PREFERRED));
     let samples = vec![("command.put_group.placed".to_owned(), placed)];
     assert_frozen(samples, Command::encode, Command::decode);
 }

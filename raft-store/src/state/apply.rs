@@ -103,7 +103,7 @@ impl State {
         if self.cluster.is_none() {
             return Err(Refusal::NotBootstrapped);
         }
-        if command.level() > self.level {
+        if !command.fits_level(self.level) {
             return Err(Refusal::LevelTooLow);
         }
         match command {

@@ -1,7 +1,8 @@
 //! Derives the state of a recovered cluster whose other members are permanently lost.
 
+use super::apply::Effects;
 use super::{Cluster, State};
-use crate::command::LEVEL_PORT_RANKING;
+use crate::command::{LEVEL_OLDEST, LEVEL_SUPPORTED};
 use model::{ClusterId, Epoch, Node, NodeId, Revision};
 use std::sync::Arc;
 
@@ -13,10 +14,14 @@ impl State {
     /// Converts this state into the initial state of a cluster with `node` as its only member.
     ///
     /// Sessions, users and settings are kept. Groups lose their owner, all other members are retired, and join tokens
-    /// are revoked. A group's preferred nodes are awaited by name; below level 10, only a preference for `node` is kept.
+    /// are revoked. A group's preferred nodes are awaited by name.
     #[must_use]
     pub fn into_recovered(mut self, cluster: ClusterId, node: &Node) -> Self {
         self.applied = Revision(self.applied.0 + Self::RECOVERY_OFFSET);
+        if self.level < LEVEL_OLDEST {
+            // No other member is left that could need the old level.
+            self.raise_level(LEVEL_SUPPORTED, &mut Effects::new(self.applied));
+        }
         let bump = |epoch: Epoch| Epoch(epoch.0 + Self::RECOVERY_OFFSET);
         let same_name: Vec<NodeId> =
             self.nodes.values().filter(|n| n.name == node.name).map(|n| n.id).collect();
@@ -25,7 +30,7 @@ impl State {
             if let Some(group) = self.groups.get_mut(&id) {
                 group.owner = None;
                 group.epoch = bump(group.epoch);
-                if self.level >= LEVEL_PORT_RANKING && group.placement.awaited.is_empty() {
+                if group.placement.awaited.is_empty() {
                     let preferred = group.preferred.iter().filter_map(|id| self.nodes.get(id));
                     let names: Vec<String> = preferred.map(|n| n.name.clone()).collect();
                     if names.iter().any(|name| *name != node.name) {
@@ -39,7 +44,7 @@ impl State {
         self.removed_groups =
             self.removed_groups.iter().map(|(id, epoch)| (*id, bump(*epoch))).collect();
         self.retired.extend(self.nodes.keys().copied().filter(|id| *id != node.id));
-        if self.level >= LEVEL_PORT_RANKING && self.cluster_id() == Some(&cluster) {
+        if self.cluster_id() == Some(&cluster) {
             self.lost_members = self.lost_members.clone().union(self.nodes.without(&node.id));
         } else {
             self.lost_members.clear();

@@ -29,3 +29,6 @@ mod sources;
 mod takeovers;
 mod tunnels;
 mod usage;
+
+/// The level of release 0.1.0, whose logs `apply` must still replay as it did.
+const LEVEL_OF_FIRST_RELEASE: u32 = 7;

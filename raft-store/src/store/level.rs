@@ -1,10 +1,11 @@
 //! Raises the cluster level once every member supports a higher one, and refuses newer commands until then.
 
 use super::{Committed, Inner, ProposeError};
-use crate::command::{Command, CommandError, LEVEL_CUSTOMERS, LEVEL_SUPPORTED, Refusal, Reply};
+use crate::command::{Command, CommandError, LEVEL_OLDEST, LEVEL_SUPPORTED, Refusal, Reply};
 use crate::net::{Lane, within};
 use crate::raft::wire::proto;
-use model::{NodeId, Revision, Subscriber};
+use model::{NodeId, Revision};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
@@ -27,13 +28,10 @@ pub(super) fn level_too_low() -> Committed {
 /// Decodes a forwarded command. Returns `None` if it does not encode to the same bytes again: protobuf skips unknown
 /// fields, so the log entry would differ from what the newer sender proposed.
 pub(super) fn decode_exactly(bytes: &[u8]) -> Result<Option<Command>, CommandError> {
-    let command = Command::decode(bytes)?;
-    if let Command::PutSubscriber(user) = &command
-        && supported() < LEVEL_CUSTOMERS
-    {
-        // Simulates a release that does not know these fields.
-        let user = Subscriber { plan: String::new(), note: String::new(), ..user.clone() };
-        return Ok(Some(Command::PutSubscriber(user)));
+    let mut command = Command::decode(bytes)?;
+    if supported() < LEVEL_SUPPORTED {
+        forget_newest_fields(&mut command);
+        return Ok(Some(command));
     }
     if command.encode() == bytes {
         return Ok(Some(command));
@@ -45,20 +43,50 @@ pub(super) fn decode_exactly(bytes: &[u8]) -> Result<Option<Command>, CommandErr
     Ok(None)
 }
 
+/// Does what the decoder of the previous release would do. Only the simulation has such a node.
+fn forget_newest_fields(command: &mut Command) {
+    if let Command::PutPlans(set) = command {
+        for plan in &mut set.plans {
+            plan.guaranteed = None;
+        }
+    }
+}
+
 impl Inner {
-    /// Returns whether the cluster has reached `level`. This node may lag behind the entry that raised the level, so it
-    /// catches up with the leader before it returns false.
-    pub(super) async fn has_level(
+    /// Returns the cluster level as far as this node has applied the log. It is 0 before the first entry.
+    pub(super) fn level(&self) -> u32 {
+        self.published.state.load().level()
+    }
+
+    /// Waits until the store of an old release has been raised to a level that this build can write.
+    pub(super) async fn wait_for_oldest_level(
         &self,
-        level: u32,
+        deadline: Instant,
+    ) -> Result<(), ProposeError> {
+        let is_too_old = || (1..LEVEL_OLDEST).contains(&self.level());
+        if !is_too_old() {
+            return Ok(());
+        }
+        let mut applied = self.published.applied.subscribe();
+        match timeout_at(deadline, applied.wait_for(|_| !is_too_old())).await {
+            Ok(Ok(_)) => Ok(()),
+            // Nothing was proposed, whereas a timeout would mean that the outcome is unknown.
+            Ok(Err(_)) | Err(_) => Err(self.no_leader()),
+        }
+    }
+
+    /// Returns whether the cluster has the level that `command` needs. This node may lag behind the entry that raised
+    /// the level, so it catches up with the leader before it returns false.
+    pub(super) async fn has_level_for(
+        &self,
+        command: &Command,
         deadline: Instant,
     ) -> Result<bool, ProposeError> {
-        let is_reached = || self.published.state.load().level() >= level;
-        if is_reached() {
+        if command.fits_level(self.level()) {
             return Ok(true);
         }
         match timeout_at(deadline, self.read_index()).await {
-            Ok(Ok(_)) => Ok(is_reached()),
+            Ok(Ok(_)) => Ok(command.fits_level(self.level())),
             // Nothing was proposed, whereas a timeout would mean that the outcome is unknown.
             Ok(Err(ProposeError::Timeout)) | Err(_) => Err(self.no_leader()),
             Ok(Err(error)) => Err(error),
@@ -72,14 +100,56 @@ impl Inner {
         response.ok().map(|reply| reply.level)
     }
 
-    /// Returns the highest level that all members support, or `None` if one does not respond.
-    ///
-    /// An older build that joins later stops, like a member that missed the upgrade.
-    async fn common_level(&self) -> Option<u32> {
-        let responses = self.others().into_iter().map(|node| self.level_of(node, Lane::Forward));
-        let responses = futures::future::join_all(responses).await;
-        responses.into_iter().try_fold(supported(), |least, level| Some(least.min(level?)))
+    /// Asks the other members for the highest level that each supports. A member that does not answer has `None`.
+    async fn member_levels(&self) -> BTreeMap<NodeId, Option<u32>> {
+        let ask = async |node| (node, self.level_of(node, Lane::Forward).await);
+        let answers = futures::future::join_all(self.others().into_iter().map(ask)).await;
+        answers.into_iter().collect()
     }
+
+    async fn raise_level(&self, from: u32, to: u32) {
+        let command = Command::RaiseLevel { level: to };
+        match self.propose(command, None, None, super::PROPOSE_TIMEOUT).await {
+            Ok(committed) if committed.reply == Reply::Done => tracing::info!(
+                event = "TANDEM-LEVEL-RAISED",
+                from,
+                to,
+                "the members are upgraded; raised the cluster level"
+            ),
+            Ok(committed) => {
+                tracing::warn!(reply = ?committed.reply, "raising the cluster level was refused")
+            }
+            Err(error) => tracing::debug!(%error, "cannot raise the cluster level yet"),
+        }
+    }
+}
+
+/// What the members' answers mean for the cluster level.
+#[derive(Debug, PartialEq, Eq)]
+enum Verdict {
+    Keep,
+    Raise(u32),
+    /// This build cannot work with the release of that member.
+    TooOld(NodeId),
+}
+
+/// Decides by the cluster `level`, the level that this node supports, and those of the other members.
+fn verdict(level: u32, own: u32, members: &BTreeMap<NodeId, Option<u32>>) -> Verdict {
+    let mut common = own;
+    let mut have_all_answered = true;
+    for (node, answer) in members {
+        match *answer {
+            Some(theirs) if theirs < LEVEL_OLDEST && level < LEVEL_OLDEST => {
+                return Verdict::TooOld(*node);
+            }
+            Some(theirs) => common = common.min(theirs),
+            None => have_all_answered = false,
+        }
+    }
+    // A silent member may still need the present level, so a cluster that can serve waits for it. One that cannot serve
+    // must go on, because it could not even remove that member. An old build stops by itself when it returns.
+    let may_raise = have_all_answered || level < LEVEL_OLDEST;
+    if may_raise && common > level { Verdict::Raise(common) } else { Verdict::Keep }
 }
 
 /// Runs until the cluster reaches this build's level or the store stops.
@@ -89,33 +159,24 @@ pub(super) async fn run(inner: Arc<Inner>) {
             () = inner.stop.cancelled() => return,
             () = tokio::time::sleep(CHECK_EVERY) => {}
         }
-        let level = inner.published.state.load().level();
+        let level = inner.level();
         if level >= LEVEL_SUPPORTED {
             return;
         }
-        if level == 0 || !inner.leads() {
+        // A follower asks only to learn whether it has been installed beside members that are too old.
+        if level == 0 || (level >= LEVEL_OLDEST && !inner.leads()) {
             continue;
         }
-        let Some(common) = inner.common_level().await.filter(|common| *common > level) else {
-            continue;
-        };
-        let raised = inner.propose(
-            Command::RaiseLevel { level: common },
-            None,
-            None,
-            super::PROPOSE_TIMEOUT,
-        );
-        match raised.await {
-            Ok(committed) if committed.reply == Reply::Done => tracing::info!(
-                event = "TANDEM-LEVEL-RAISED",
-                from = level,
-                to = common,
-                "all members are upgraded; raised the cluster level"
-            ),
-            Ok(committed) => {
-                tracing::warn!(reply = ?committed.reply, "raising the cluster level was refused")
+        match verdict(level, supported(), &inner.member_levels().await) {
+            Verdict::Raise(to) if inner.leads() => inner.raise_level(level, to).await,
+            Verdict::Raise(_) | Verdict::Keep => {}
+            Verdict::TooOld(node) => {
+                let name = inner.published.state.load().node_name(node);
+                return inner.fail(format!(
+                    "{name} runs a release that is too old for this one, and the cluster is at level {level}. Install \
+                     the release before this one on all nodes first, or stop them all and upgrade them together"
+                ));
             }
-            Err(error) => tracing::debug!(%error, "cannot raise the cluster level yet"),
         }
     }
 }
@@ -143,6 +204,26 @@ mod tests {
         let mut bytes = Vec::new();
         prost::encoding::bytes::encode(number, &body.to_vec(), &mut bytes);
         bytes
+    }
+
+    #[test]
+    fn a_silent_member_holds_the_level_only_while_the_cluster_can_serve() {
+        const ANCIENT: u32 = 9;
+        let rows = [
+            (LEVEL_OLDEST, Some(LEVEL_SUPPORTED), Verdict::Raise(LEVEL_SUPPORTED)),
+            (LEVEL_OLDEST, Some(LEVEL_OLDEST), Verdict::Keep),
+            (LEVEL_OLDEST, None, Verdict::Keep),
+            // It stops by itself, and must not take this node with it.
+            (LEVEL_OLDEST, Some(ANCIENT), Verdict::Keep),
+            (ANCIENT, Some(LEVEL_SUPPORTED), Verdict::Raise(LEVEL_SUPPORTED)),
+            (ANCIENT, Some(LEVEL_OLDEST), Verdict::Raise(LEVEL_OLDEST)),
+            (ANCIENT, None, Verdict::Raise(LEVEL_SUPPORTED)),
+            (ANCIENT, Some(ANCIENT), Verdict::TooOld(NodeId(3))),
+        ];
+        for (level, third, want) in rows {
+            let members = BTreeMap::from([(NodeId(2), Some(LEVEL_SUPPORTED)), (NodeId(3), third)]);
+            assert_eq!(verdict(level, LEVEL_SUPPORTED, &members), want, "{level}, {third:?}");
+        }
     }
 
     #[test]

@@ -120,8 +120,11 @@ impl Inner {
         let span = span_under!(trace.as_deref(), "raft.propose", node, command = command.label());
         let trace = crate::trace::parent_of(&span).or(trace);
         let _slot = self.slot(deadline).await?;
+        if !matches!(command, Command::RaiseLevel { .. }) {
+            self.wait_for_oldest_level(deadline).await?;
+        }
         // An older leader would drop the fields that it does not know, and report success.
-        if !self.has_level(command.level(), deadline).await? && !Bug::LevelUnchecked.is_planted() {
+        if !self.has_level_for(&command, deadline).await? && !Bug::LevelUnchecked.is_planted() {
             return Ok(level_too_low());
         }
         let mut give_up = deadline.min(start + self.leader_wait());
@@ -361,7 +364,7 @@ fn reject_undecodable(inner: &Inner, command: &Command) -> Option<Outcome> {
     {
         return Some(Outcome::Invalid("document batches cannot be nested".to_owned()));
     }
-    if command.level() <= inner.published.state.load().level() {
+    if command.fits_level(inner.level()) {
         return None;
     }
     let metrics = inner.raft().metrics();

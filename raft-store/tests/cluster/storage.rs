@@ -1,10 +1,10 @@
 //! Encryption at rest, documents, size limits and cluster level upgrades.
 
 use crate::support::{Cluster, TIMEOUT, has, put, until};
-use model::{Collection, NodeId, Revision, Secret, Subscriber};
+use model::{Collection, NodeId, Plan, PlanSet, Rate, Revision, Secret, Subscriber};
 use raft_store::{
-    Bootstrap, Change, Command, DocKey, DocumentBatch, DocumentOp, Expect, LEVEL_SUPPORTED,
-    OpenError, Refusal, Reply,
+    Bootstrap, Change, Command, DocKey, DocumentBatch, DocumentOp, Expect, LEVEL_OLDEST,
+    LEVEL_SUPPORTED, OpenError, Refusal, Reply,
 };
 use std::path::{Path, PathBuf};
 use tokio::time::timeout;
@@ -205,21 +205,17 @@ async fn the_level_is_raised_once_every_member_confirms_support() {
     cluster.store(1).initialize(cluster.addresses.clone()).await.unwrap();
     cluster.leader().await;
     let Command::Bootstrap(bootstrap) = cluster.bootstrap() else { panic!("no bootstrap") };
-    let old = Command::Bootstrap(Box::new(Bootstrap { level: 1, ..*bootstrap }));
+    let old = Command::Bootstrap(Box::new(Bootstrap { level: LEVEL_OLDEST, ..*bootstrap }));
     assert_eq!(cluster.store(1).propose(old).await.unwrap().reply, Reply::Done);
     // Node 3's build is unknown, so nothing may be appended that it might not decode.
-    let refused = cluster.store(1).propose(setting("dns", "1", Expect::Any)).await.unwrap();
+    let refused = cluster.store(1).propose(of_newest_level()).await.unwrap();
     assert_eq!(refused.reply, Reply::Refused(Refusal::LevelTooLow));
     assert_eq!(refused.revision, Revision(0), "no entry written");
     // A follower does not rely on the leader, which may be an older build that drops what it does not know.
     let follower = &cluster.stores[&cluster.followers().await[0]];
     let forwarded = follower.metrics().forwarded;
-    let suspended =
-        Subscriber { username: "alice".into(), is_suspended: true, ..Subscriber::default() };
-    for command in [setting("dns", "1", Expect::Any), Command::PutSubscriber(suspended)] {
-        let refused = follower.propose(command).await.unwrap();
-        assert_eq!(refused.reply, Reply::Refused(Refusal::LevelTooLow));
-    }
+    let refused = follower.propose(of_newest_level()).await.unwrap();
+    assert_eq!(refused.reply, Reply::Refused(Refusal::LevelTooLow));
     assert_eq!(follower.metrics().forwarded, forwarded, "nothing is sent to the leader");
 
     cluster.start(NodeId(3)).await;
@@ -229,6 +225,32 @@ async fn the_level_is_raised_once_every_member_confirms_support() {
         let raised = applied.wait_for(|_| store.state().level() == LEVEL_SUPPORTED);
         timeout(TIMEOUT, raised).await.expect("the level is raised").unwrap();
     }
-    let done = cluster.store(3).propose(setting("dns", "1", Expect::Any)).await.unwrap();
+    let done = cluster.store(3).propose(of_newest_level()).await.unwrap();
+    assert_eq!(done.reply, Reply::Done);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn an_old_store_is_raised_before_its_first_write_although_a_member_is_lost() {
+    const FIRST_RELEASE: u32 = 7;
+    let mut cluster = Cluster::planned(3);
+    for n in [1, 2] {
+        cluster.start(NodeId(n)).await;
+    }
+    cluster.store(1).initialize(cluster.addresses.clone()).await.unwrap();
+    cluster.leader().await;
+    let Command::Bootstrap(bootstrap) = cluster.bootstrap() else { panic!("no bootstrap") };
+    let old = Command::Bootstrap(Box::new(Bootstrap { level: FIRST_RELEASE, ..*bootstrap }));
+    assert_eq!(cluster.store(1).propose(old).await.unwrap().reply, Reply::Done);
+    assert_eq!(cluster.store(1).state().level(), FIRST_RELEASE);
+
+    let done = cluster.store(1).propose(setting("dns", "1", Expect::Any)).await.unwrap();
     assert!(matches!(done.reply, Reply::Documents { .. }), "{done:?}");
+    assert_eq!(cluster.store(1).state().level(), LEVEL_SUPPORTED);
+}
+
+/// Returns a command that the level before [`LEVEL_SUPPORTED`] does not have.
+fn of_newest_level() -> Command {
+    let guaranteed = Some(Rate { down_bps: 1_000_000, up_bps: 0 });
+    let plan = Plan { name: "gold".to_owned(), guaranteed, ..Plan::default() };
+    Command::PutPlans(PlanSet { plans: vec![plan], ..PlanSet::default() })
 }

@@ -88,7 +88,6 @@ fn assert_records(state: &State) {
 
 /// Checks the sessions, customers and plan of the `daemon` fixture.
 fn assert_daemon(state: &State) {
-    assert_eq!(state.level(), 9);
     let names: Vec<_> = state.sessions().map(|session| &*session.username).collect();
     assert_eq!(names, ["user0@dev", "02:00:00:00:00:01", "02:00:00:00:00:03"]);
     let first = state.session_by_nat(Ipv4Addr::new(198, 51, 100, 2), 25_600).unwrap();
@@ -101,7 +100,6 @@ fn assert_daemon(state: &State) {
 
 /// Checks the sessions, customers and webhook of the `daemon-0.4` fixture.
 fn assert_daemon_0_4(state: &State) {
-    assert_eq!(state.level(), 13);
     let names: Vec<_> = state.sessions().map(|session| &*session.username).collect();
     assert_eq!(names, ["user0@dev", "02:00:00:00:00:01", "02:00:00:00:00:03"]);
     let first = state.sessions().next().unwrap();
@@ -126,7 +124,9 @@ async fn assert_opens(name: &str, id: &str, node: NodeId, assert_contents: fn(&S
         assert_eq!(state.check_invariants(), Ok(()));
         assert_contents(&state);
         assert_eq!(has(store, "new"), is_restart);
-        if !is_restart {
+        if is_restart {
+            assert_eq!(state.level(), raft_store::LEVEL_SUPPORTED, "raised before the write");
+        } else {
             assert_eq!(
                 records_sha256(&state),
                 written.trim(),

@@ -22,7 +22,6 @@ pub enum Command {
     Peers(Peers),
     Membership { newest_index: u64, committed: Membership },
     Groups(BTreeSet<GroupId>),
-    ReportTerms,
     Acquire { group: GroupId, epoch: Epoch },
     Release { group: GroupId },
     Hold(HoldGrant),
@@ -125,11 +124,6 @@ impl Handle {
     /// Sets the groups whose promises are reported in the status.
     pub fn set_groups(&self, groups: BTreeSet<GroupId>) {
         self.send(Command::Groups(groups));
-    }
-
-    /// Makes the voter report its timers. Call once every member can decode them.
-    pub fn report_terms(&self) {
-        self.send(Command::ReportTerms);
     }
 
     /// Starts renewing. Call after applying the entry that makes this node the owner.

@@ -49,9 +49,6 @@ impl Actor {
         let empty = Membership::default();
         let mut voter = Voter::new(clock::now(), settings.timing);
         voter.extend_quarantine(settings.previous_lease);
-        if settings.reports_terms {
-            voter.report_terms();
-        }
         let mut holder = Holder::new(settings.me, settings.timing, empty.clone());
         if settings.continues {
             holder.enable_continuation();
@@ -110,7 +107,6 @@ impl Actor {
                 self.gaps.retain(&groups);
                 self.groups = groups;
             }
-            Command::ReportTerms => self.voter.report_terms(),
             Command::Acquire { group, epoch } => {
                 if !self.holder.acquire(group, epoch, now) {
                     debug!(%group, %epoch, "this epoch was already released");

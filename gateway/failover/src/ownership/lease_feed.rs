@@ -62,20 +62,11 @@ pub async fn feed_lease(context: NodeContext) {
             committed = context::lease::membership(newest);
         }
         // This runs for every log entry, and few entries change these values.
-        let current = (
-            groups,
-            peers,
-            newest.log_index,
-            committed.clone(),
-            context::lease::reports_terms(&state),
-        );
+        let current = (groups, peers, newest.log_index, committed.clone());
         if published.as_ref() != Some(&current) {
             context.lease.set_groups(current.0.clone());
             context.lease.set_peers(current.1.clone());
             context.lease.set_membership(current.2, current.3.clone());
-            if current.4 {
-                context.lease.report_terms();
-            }
             published = Some(current);
         }
         tokio::select! {

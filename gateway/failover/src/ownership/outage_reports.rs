@@ -26,10 +26,7 @@ pub async fn report_gaps(context: NodeContext) {
         clock::until(Some(clock::now() + REPORT_DELAY)).await;
         for (group, (epoch, gap)) in unreported {
             let note = Command::NoteGap(GapNote { group, epoch, gap });
-            // Below this feature level there is no takeover record to complete.
-            if context.store.state().level() >= note.level()
-                && let Err(error) = context.store.propose(note).await
-            {
+            if let Err(error) = context.store.propose(note).await {
                 debug!(%group, %epoch, %error, "cannot record the takeover duration; retrying");
                 continue;
             }

@@ -14,7 +14,7 @@ use model::{
     SessionId, SessionKind, Tick,
 };
 use ppp::Credentials;
-use raft_store::{LEVEL_SOURCES, SessionOp, State};
+use raft_store::{SessionOp, State};
 use status::refusal::UNKNOWN_USER;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -393,9 +393,8 @@ impl HostLogins {
                     .sessions_by_attachment(wire.group, &host)
                     .find(|s| matches!(s.kind, SessionKind::Dhcp(_)));
                 if let Some(session) = lease.or_else(kept)
-                    && (restricted.is_none()
-                        && !session.policy.is_rejected
-                        && state.level() >= LEVEL_SOURCES)
+                    && restricted.is_none()
+                    && !session.policy.is_rejected
                 {
                     wire.propose(
                         Pending::Nothing,

@@ -312,7 +312,9 @@ impl Ipv6Access {
         }
         let mut cfg = self.link_config(Some(incoming.session), pool, state);
         let relayed = Relayed::decode(udp.payload).ok();
-        relayed.iter().for_each(|relayed| record_line(wire, incoming.session, relayed, state));
+        if let Some(relayed) = &relayed {
+            record_line(wire, incoming.session, relayed);
+        }
         if relayed.is_some_and(|all| all.message.kind == MessageType::Confirm) {
             // Only the session's own address is valid on this link.
             let own = incoming.session.ipv6.as_deref().and_then(|ipv6| ipv6.address);

@@ -11,7 +11,7 @@ use model::{
     Ipv6Use, LoginResult, Pool, Rate, Session, StationIds, Terms,
 };
 use ppp::{AuthOutcome, Credentials, Event, LinkParameters};
-use raft_store::{LEVEL_CUSTOMERS, LEVEL_SOURCES, PppoeUp, SessionLimits, SessionOp, State};
+use raft_store::{PppoeUp, SessionLimits, SessionOp, State};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use tracing::warn;
@@ -138,8 +138,7 @@ impl Grant {
         let is_own = |pool: &Pool| {
             pool.contains(session.address) || pool.reservations.contains_key(&session.address)
         };
-        state.level() >= LEVEL_SOURCES
-            && self.address.is_none()
+        self.address.is_none()
             && self.authorisation.terms.result == LoginResult::Accepted
             && state.pool(&session.pool).is_some_and(|pool| !is_own(pool))
             && state.reserved_for(session.address).is_none()
@@ -220,8 +219,7 @@ impl Login {
         state: &State,
     ) -> SessionOp {
         let granted = self.take_grant().unwrap_or_default();
-        let LineLimits { mut agent, limits } = line;
-        agent.line.retain(|_| state.level() >= LEVEL_SOURCES);
+        let LineLimits { agent, limits } = line;
         self.wish = granted.ipv6.clone();
         self.user = Some(link.username.clone());
         self.address = granted.address;
@@ -348,9 +346,9 @@ impl LoginChecker {
         let station_ids = Some(StationIds { port_id, calling, called })
             .filter(|ids| *ids != StationIds::default());
         let nas_port =
-            || state.free_nas_port(self.group, host, agent, username, self.replaces_session);
+            state.free_nas_port(self.group, host, agent, username, self.replaces_session);
         Authorisation {
-            nas_port: (state.level() >= LEVEL_CUSTOMERS).then(nas_port),
+            nas_port: Some(nas_port),
             username: username.to_owned(),
             nas_address: self.cfg.nas_address(),
             nas_identifier: self.cfg.nas_identifier(state.cluster_id()),

@@ -14,7 +14,7 @@ use model::{
 };
 use platform::Bug;
 use ppp::Credentials;
-use raft_store::{LEVEL_PLANS, LEVEL_SHARED_LIMITS, LEVEL_SOURCES, State};
+use raft_store::State;
 
 /// Maximum number of attributes that a session lists as not honoured.
 const UNUSABLE_MAX: usize = 4;
@@ -48,7 +48,7 @@ pub fn outcome(
     state: &State,
 ) -> (LoginOutcome, Vec<Problem>) {
     let mut problems = std::mem::take(&mut accept.problems);
-    let rechallenge = rechallenge(accept.next_state.take(), login, state)
+    let rechallenge = rechallenge(accept.next_state.take(), login)
         .map_err(|problem| problems.push(problem))
         .unwrap_or_default();
     accept.limits.deactivated.clear();
@@ -66,40 +66,33 @@ pub fn outcome(
     let mut grant = grant(accept, login.names.clone());
     grant.authorisation.rechallenge = rechallenge;
     grant.authorisation.dhcp.take_if(|_| login.service != GroupService::Dhcp);
-    if state.level() < LEVEL_PLANS {
-        grant.authorisation = grant.authorisation.without_level_9();
+    if login.service == GroupService::Dhcp && grant.authorisation.username != login.names.username {
+        grant.authorisation.login.clone_from(&login.names.username);
     }
-    if state.level() >= LEVEL_SOURCES {
-        if login.service == GroupService::Dhcp
-            && grant.authorisation.username != login.names.username
-        {
-            grant.authorisation.login.clone_from(&login.names.username);
+    let (config, terms) = (&running(state).config.radius, &mut grant.authorisation.terms);
+    if !Bug::OneWayRate.is_planted() {
+        (terms.down_bps, terms.up_bps) = (grant.down_bps.take(), grant.up_bps.take());
+    }
+    (terms.pool, terms.rate_filters) = (grant.pool.clone(), rate_filters);
+    match config.on_unusable.zip(unusable.first()) {
+        None => {}
+        Some((OnUnusable::Reject, problem)) => {
+            return (LoginOutcome::Rejected { message: problem.clone() }, problems);
         }
-        let (config, terms) = (&running(state).config.radius, &mut grant.authorisation.terms);
-        if !Bug::OneWayRate.is_planted() {
-            (terms.down_bps, terms.up_bps) = (grant.down_bps.take(), grant.up_bps.take());
-        }
-        (terms.pool, terms.rate_filters) = (grant.pool.clone(), rate_filters);
-        match config.on_unusable.zip(unusable.first()) {
-            None => {}
-            Some((OnUnusable::Reject, problem)) => {
-                return (LoginOutcome::Rejected { message: problem.clone() }, problems);
-            }
-            Some((treatment, _)) => {
-                grant.pool.take_if(|_| {
-                    problems.iter().any(|one| {
-                        one.attribute == attr::FRAMED_POOL && one.why == BadValue::NoPool
-                    })
-                });
-                if treatment == OnUnusable::Restrict {
-                    terms.result = LoginResult::Unusable;
-                    terms.session_timeout_s =
-                        terms.session_timeout_s.into_iter().chain([config.retry_s()]).min();
-                }
+        Some((treatment, _)) => {
+            grant.pool.take_if(|_| {
+                problems
+                    .iter()
+                    .any(|one| one.attribute == attr::FRAMED_POOL && one.why == BadValue::NoPool)
+            });
+            if treatment == OnUnusable::Restrict {
+                terms.result = LoginResult::Unusable;
+                terms.session_timeout_s =
+                    terms.session_timeout_s.into_iter().chain([config.retry_s()]).min();
             }
         }
-        terms.unusable = unusable;
     }
+    terms.unusable = unusable;
     (LoginOutcome::Accepted(Box::new(grant)), problems)
 }
 
@@ -120,12 +113,11 @@ pub(crate) fn timeout_grant(login: &LoginRequest, state: &State) -> Option<Grant
 fn rechallenge(
     next_state: Option<Vec<u8>>,
     login: &LoginRequest,
-    state: &State,
 ) -> Result<Option<Box<Rechallenge>>, Problem> {
     let Some(next_state) = next_state.filter(|_| login.service == GroupService::Pppoe) else {
         return Ok(None);
     };
-    if matches!(login.credentials, Credentials::Pap { .. }) || state.level() < LEVEL_SOURCES {
+    if matches!(login.credentials, Credentials::Pap { .. }) {
         let value = "RADIUS-Request".to_owned();
         return Err(Problem {
             attribute: attr::TERMINATION_ACTION,
@@ -176,14 +168,12 @@ fn remove_unroutable(accept: &mut Accept, login: &LoginRequest, state: &State) -
     let own = [accept.delegated_prefixes.first(), accept.link_prefixes.first()];
     accept.routes_v6.retain(|net| !own.iter().flatten().any(|own| own.covers(*net)));
     let account = accept.username.as_ref().unwrap_or(&login.names.username);
-    let why = if state.level() < LEVEL_SOURCES { BadValue::NoEffect } else { BadValue::Unroutable };
     let problem = |net: Ipv6Net| Problem {
         attribute: attr::FRAMED_IPV6_ROUTE,
         value: net.to_string(),
-        why: why.clone(),
+        why: BadValue::Unroutable,
     };
-    let is_refused =
-        |net: &mut Ipv6Net| state.level() < LEVEL_SOURCES || !state.can_route_ipv6(*net, account);
+    let is_refused = |net: &mut Ipv6Net| !state.can_route_ipv6(*net, account);
     accept.routes_v6.extract_if(.., is_refused).map(problem).collect()
 }
 
@@ -234,18 +224,12 @@ pub(super) fn resolve_names(limits: &mut Limits, state: &State) -> Vec<Problem> 
         let (value, why) = (format!("{:?}", service.text), BadValue::MissingParameter(at + 1));
         Some(Problem { attribute: *attribute, value, why })
     }));
-    if state.level() < LEVEL_SOURCES {
-        (limits.services, limits.upload_plan) = Default::default();
-    }
     if let Some((attribute, name)) = &limits.shared_limit
         && name != Terms::NO_LIMIT
         && !config.limits.contains_key(name)
     {
         let (attribute, value) = (*attribute, format!("{name:?}"));
         problems.push(Problem { attribute, value, why: BadValue::NoLimit });
-    }
-    if state.level() < LEVEL_SHARED_LIMITS {
-        (limits.shared_limit, limits.guaranteed) = (None, None);
     }
     problems
 }

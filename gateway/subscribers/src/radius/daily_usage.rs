@@ -4,7 +4,7 @@ use super::{Radius, attributes};
 use config::zone::local_day;
 use context::settings::settings;
 use model::{Epoch, GroupId, Session, SessionId, Usage};
-use raft_store::{AccountingUpdate, Command, DayNote, LEVEL_CUSTOMERS, State};
+use raft_store::{AccountingUpdate, Command, DayNote, State};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tracing::debug;
@@ -20,9 +20,6 @@ impl Radius {
         counted: &mut Counted,
     ) {
         let state = self.context.store.state();
-        if state.level() < LEVEL_CUSTOMERS {
-            return;
-        }
         let zone = settings(&state).system.timezone;
         let today = local_day(&zone, self.context.store.now());
         counted.retain(|(group, epoch), _| owned.get(group) == Some(epoch));
@@ -60,9 +57,6 @@ pub(super) fn of_one_day<T: Copy>(
     state: &State,
     mut counted: Vec<(raft_store::AccountingKey, T)>,
 ) -> (Vec<(raft_store::AccountingKey, T)>, Option<u32>) {
-    if state.level() < LEVEL_CUSTOMERS {
-        return (counted, None);
-    }
     let zone = settings(state).system.timezone;
     let day = counted.first().map(|(key, _)| local_day(&zone, key.at));
     // The others are handled at the next poll.

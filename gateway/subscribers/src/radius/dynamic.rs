@@ -4,13 +4,9 @@ use super::{accept, attributes};
 use ::radius::coa::{Config, ErrorCause, Selector, Sender};
 use ::radius::{BadValue, Limits, Nas, Problem, RateLimit, attr};
 use config::{CoaSenderConfig, RadiusConfig};
-use model::{
-    Authorisation, DhcpSettings, DownReason, Rate, Session, SessionKind, Terms, UnixMs, Usage,
-};
+use model::{Authorisation, DhcpSettings, DownReason, Session, SessionKind, Terms, UnixMs, Usage};
 use platform::Bug;
-use raft_store::{
-    ChangeTerms, Command as Change, DocumentBatch, LEVEL_PLANS, LEVEL_SOURCES, State,
-};
+use raft_store::{ChangeTerms, Command as Change, DocumentBatch, State};
 use std::sync::Arc;
 
 /// Returns the settings of the CoA server.
@@ -40,13 +36,9 @@ pub fn command(
     state: &State,
 ) -> (Result<Change, ErrorCause>, Vec<Problem>) {
     let has_filter_id = !limits.filters.is_empty() && !Bug::FilterIdKeepsBlock.is_planted();
-    if !limits.deactivated.is_empty() && state.level() < LEVEL_SOURCES {
-        return (Err(ErrorCause::UnsupportedAttribute), Vec::new());
-    }
-    let only_policy = matches!(&limits.plans[..], [only] if limits.is_policy(only))
-        && state.level() >= LEVEL_SOURCES;
-    let has_unknown_service = state.level() >= LEVEL_SOURCES
-        && limits.services.iter().any(|(_, service)| state.plans().get(service.name()).is_none());
+    let only_policy = matches!(&limits.plans[..], [only] if limits.is_policy(only));
+    let has_unknown_service =
+        limits.services.iter().any(|(_, service)| state.plans().get(service.name()).is_none());
     let unknown = accept::resolve_names(&mut limits, state);
     if has_unknown_service {
         return (Err(ErrorCause::InvalidAttributeValue), unknown);
@@ -64,14 +56,12 @@ pub fn command(
     let rate = limits.rate;
     let mut terms = attributes::terms(limits);
     // A Filter-Id replaces the filters, whatever it means.
-    terms.clears_filters = has_filter_id
-        && terms.filters.is_empty()
-        && session.authorisation.is_some()
-        && state.level() >= LEVEL_SOURCES;
+    terms.clears_filters =
+        has_filter_id && terms.filters.is_empty() && session.authorisation.is_some();
     let usage =
         session.authorisation.as_ref().filter(|given| given.accounts_services).map(|_| usage);
     convert_timeouts(&mut terms, session, now, state);
-    (change(session, rate, (terms, usage), state), unknown)
+    (change(session, rate, terms, usage), unknown)
 }
 
 fn check(
@@ -138,27 +128,18 @@ fn convert_timeouts(terms: &mut Terms, session: &Session, now: UnixMs, state: &S
 fn change(
     session: &Session,
     rate: RateLimit,
-    (mut terms, usage): (Terms, Option<Usage>),
-    state: &State,
+    mut terms: Terms,
+    usage: Option<Usage>,
 ) -> Result<Change, ErrorCause> {
-    let RateLimit { down_bps, up_bps } = rate;
-    // A session without an authorisation cannot store a burst, nor can an older cluster. The rates still apply.
-    terms.burst.take_if(|_| session.authorisation.is_none() || state.level() < LEVEL_PLANS);
-    match &session.authorisation {
-        // An older build takes the result from the CoA.
-        Some(given) if state.level() < LEVEL_SOURCES => terms.result = given.terms.result,
-        Some(_) => {}
-        // Such a session has only its rates and its shared limit.
-        None if (Terms { limit: None, guaranteed: None, ..terms.clone() }) != Terms::default() => {
+    if session.authorisation.is_none() {
+        // Such a session stores only its rates and its shared limit. A burst is dropped, since its rates still apply.
+        terms.burst = None;
+        let others = Terms { limit: None, guaranteed: None, ..terms.clone() };
+        if others != Terms::default() {
             return Err(ErrorCause::InvalidRequest);
         }
-        None if state.level() < LEVEL_SOURCES => {
-            let Rate { down_bps: down, up_bps: up } = session.rate;
-            let rate = Rate { down_bps: down_bps.unwrap_or(down), up_bps: up_bps.unwrap_or(up) };
-            return Ok(Change::SetRate { session: session.id, rate });
-        }
-        None => {}
     }
+    let RateLimit { down_bps, up_bps } = rate;
     Ok(Change::ChangeTerms(ChangeTerms { session: session.id, down_bps, up_bps, terms, usage }))
 }
 

@@ -8,11 +8,10 @@ use super::daily_usage::Counted;
 use super::{Radius, attributes};
 use ::radius::Request;
 use context::clock;
-use futures::StreamExt as _;
 use model::{
     DownReason, Epoch, GroupId, Ipv6Net, ServiceAccount, Session, SessionId, Tick, UnixMs,
 };
-use raft_store::{AccountingKey, Command, LEVEL_CHECKPOINTS, SessionBatch, SessionOp, State};
+use raft_store::{AccountingKey, Command, SessionBatch, SessionOp, State};
 use std::collections::BTreeMap;
 use std::net::Ipv6Addr;
 use std::sync::Arc;
@@ -22,8 +21,6 @@ use tracing::{debug, info};
 
 /// Time between checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// Interim updates whose counters are confirmed concurrently.
-const CONFIRM_CONCURRENCY: usize = 32;
 /// Maximum interim updates in flight. Further ones wait.
 const IN_FLIGHT_MAX: usize = 1024;
 /// How long an update may wait for a slot.
@@ -91,15 +88,14 @@ pub(super) async fn run(radius: Arc<Radius>) {
         for batch in batches.into_iter().filter(|_| radius.context.store.has_leader()) {
             radius.propose_batch(batch).await;
         }
-        let has_checkpoints = radius.context.store.state().level() >= LEVEL_CHECKPOINTS;
-        if has_checkpoints && !radius.checkpoint(&owned, &due, now, &mut checkpointed).await {
+        if !radius.checkpoint(&owned, &due, now, &mut checkpointed).await {
             // The interim updates stay due until their counters are committed.
             before = window.after;
             continue;
         }
         assigned = reported;
         if !due.is_empty() {
-            tokio::spawn(radius.clone().update(due, has_checkpoints, slots.clone()));
+            tokio::spawn(radius.clone().update(due, slots.clone()));
         }
     }
 }
@@ -282,33 +278,18 @@ impl Radius {
     }
 
     /// Sends interim updates for the sessions in `due`. An update reports the session's checkpoint, so that no later
-    /// record reports less. Without checkpoints it reports what a quorum has in memory.
-    async fn update(
-        self: Arc<Self>,
-        due: Vec<Arc<Session>>,
-        has_checkpoints: bool,
-        slots: Arc<Semaphore>,
-    ) {
+    /// record reports less.
+    async fn update(self: Arc<Self>, due: Vec<Arc<Session>>, slots: Arc<Semaphore>) {
         let until = tokio::time::Instant::now() + SLOT_TIMEOUT;
-        let each = futures::stream::iter(due);
-        each.for_each_concurrent(CONFIRM_CONCURRENCY, |session| {
-            let (this, slots) = (self.clone(), slots.clone());
-            async move {
-                let slot = tokio::time::timeout_at(until, slots.acquire_owned()).await;
-                let Ok(Ok(slot)) = slot else {
-                    return this.counters.add("radius_accounting", "interim_left_out");
-                };
-                if has_checkpoints {
-                    let usage = this.context.store.state().checkpoint(session.id);
-                    return this.send_interim(&session, usage, slot);
-                }
-                match this.traffic.confirmed(session.id).await {
-                    Ok(total) => this.send_interim(&session, attributes::usage(total), slot),
-                    Err(error) => debug!(%error, session = %session.id, "no interim update"),
-                }
-            }
-        })
-        .await;
+        for session in due {
+            let slot = tokio::time::timeout_at(until, slots.clone().acquire_owned()).await;
+            let Ok(Ok(slot)) = slot else {
+                self.counters.add("radius_accounting", "interim_left_out");
+                continue;
+            };
+            let usage = self.context.store.state().checkpoint(session.id);
+            self.send_interim(&session, usage, slot);
+        }
     }
 
     fn send_interim(

@@ -218,7 +218,7 @@ pub async fn put_local_user(
     let audit = AuditEvent::new("local_user.put", format!("local_user/{username}"))
         .before(record(&state, &username))
         .after(after);
-    let committed = api.commit(&(&caller).into(), change.write(&state)?, audit).await?;
+    let committed = api.commit(&(&caller).into(), change.write(), audit).await?;
     if is_newly_suspended {
         disconnect_suspended(&api, [username].into()).await?;
     }

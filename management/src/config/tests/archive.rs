@@ -3,10 +3,9 @@
 use super::*;
 use crate::config::archive::{self, Archived};
 use api::ApiError;
-use raft_store::LEVEL_PARTS;
 use std::sync::Arc;
 
-/// Documents in the format of builds before [`LEVEL_PARTS`].
+/// Documents in the format of release 0.1.0.
 const OLD: [(&str, &str); 2] = [
     (
         "00000000000000000000-0000",
@@ -45,7 +44,7 @@ fn archived(state: &State, version: u64) -> Result<Value, ApiError> {
 
 #[test]
 fn versions_of_all_builds_stay_readable_and_are_stored_as_deltas() {
-    let mut state = cluster_at(LEVEL_PARTS - 1);
+    let mut state = cluster();
     for (key, value) in OLD {
         let op = DocumentOp::Put {
             collection: Collection::ConfigArchive,
@@ -60,15 +59,12 @@ fn versions_of_all_builds_stay_readable_and_are_stored_as_deltas() {
     want.push((1, json!({"system": {"name": "v1"}})));
     let keep = 8;
     for n in 2..20 {
-        let has_parts = n > 5;
-        if n == 6 {
-            run(&mut state, Command::RaiseLevel { level: LEVEL_PARTS });
-        }
         let tree = tree_of(n);
         let before = want.last().unwrap().1.clone();
         let (bytes, version) = add(&mut state, &before, &tree, keep);
         let whole = tree.to_string().len();
-        assert_eq!(bytes < 2000, has_parts, "version {n} took {bytes} of {whole}");
+        // The first large tree has nothing to be a patch of.
+        assert_eq!(bytes < 2000, n > 2, "version {n} took {bytes} of {whole}");
         want.push((version, tree));
         let from = want.len().saturating_sub(keep);
         want.drain(..from);
@@ -84,13 +80,13 @@ fn versions_of_all_builds_stay_readable_and_are_stored_as_deltas() {
 
 #[test]
 fn the_first_commit_archives_the_initial_configuration() {
-    for (level, keep) in [(LEVEL_PARTS - 1, 50), (LEVEL_PARTS, 50), (LEVEL_PARTS, 1)] {
-        let mut state = cluster_at(level);
+    for keep in [50, 1] {
+        let mut state = cluster();
         let (_, version) = add(&mut state, &tree_of(1), &tree_of(2), keep);
-        assert_eq!(archived(&state, 0), Ok(tree_of(1)), "{level}");
-        assert_eq!(archived(&state, version), Ok(tree_of(2)), "{level}");
+        assert_eq!(archived(&state, 0), Ok(tree_of(1)), "{keep}");
+        assert_eq!(archived(&state, version), Ok(tree_of(2)), "{keep}");
         let (_, last) = add(&mut state, &tree_of(2), &tree_of(3), keep);
-        assert_eq!(archived(&state, last), Ok(tree_of(3)), "{level}");
-        assert_eq!(archived(&state, version).is_ok(), keep > 1, "{level}");
+        assert_eq!(archived(&state, last), Ok(tree_of(3)), "{keep}");
+        assert_eq!(archived(&state, version).is_ok(), keep > 1, "{keep}");
     }
 }

@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::config::levels::{KEY_LEVELS, find};
-use crate::config::stored::CONFIRM;
 use crate::config::tree::set;
+use raft_store::LEVEL_OLDEST;
 use std::collections::BTreeSet;
 
 /// One `level key` line for each key and choice of the released versions. Add a level's keys when it is released.
@@ -54,7 +54,9 @@ fn every_key_has_the_level_that_introduced_it() {
     for (level, key) in RELEASED.lines().map(|line| line.split_once(' ').unwrap()) {
         let level: u32 = level.parse().unwrap();
         assert!(keys.remove(key), "{key} is released and must stay");
-        assert_eq!(level_of(key), level, "{key}");
+        if level > LEVEL_OLDEST {
+            assert_eq!(level_of(key), level, "{key}");
+        }
         last_released = last_released.max(level);
     }
     keys.retain(|key| level_of(key) <= last_released);
@@ -67,22 +69,13 @@ fn every_key_has_the_level_that_introduced_it() {
 #[test]
 fn a_new_key_is_refused_until_the_cluster_has_its_level() {
     let rows = [
-        (8, "system.timezone", json!("Europe/Berlin")),
-        (8, "groups.south.preempt", json!(true)),
-        (8, "firewall.max_states", json!(10_000)),
-        (8, "radius.authentication.unsigned_answers", json!(true)),
-        (9, "policing", json!({"per_host": 25})),
-        (9, "dhcp.leases", json!({"per_vlan": 4})),
         // An older build does not know these keys, whatever their value.
-        (12, "l2tp", json!({"mtu": 1460})),
         (13, "limits", json!({"pon": {}})),
         (13, "plans.gold.guaranteed_up", json!("1M")),
         (13, "rate_exempt", json!({"networks": ["192.0.2.0/24"]})),
         (13, "flow_export", json!({"sampling": 1000})),
         (13, "operator_login", json!({"timeout_s": 4})),
         (13, "snmp", json!({"enabled": false})),
-        (8, "dhcp.stopped", json!(false)),
-        (8, "time", json!({})),
     ];
     for (level, path, value) in rows {
         let (tree, before) = (with(tree().into(), path, value), level - 1);
@@ -114,7 +107,7 @@ fn editing_old_settings_adds_no_new_keys() {
         "routes": {"198.51.100.0/24": {"gateway": "192.0.2.9"}},
         "nodes": {"bng1": {"interfaces": {"eth3": {"addresses": ["192.0.2.5/24"]}}}},
     });
-    let mut state = cluster_at(FIRST_LEVEL);
+    let mut state = cluster_at(LEVEL_OLDEST);
     commit(&mut state, &tree());
     write(&mut state, &settings);
     // Every edit starts from this tree.
@@ -122,23 +115,6 @@ fn editing_old_settings_adds_no_new_keys() {
     for (row, _) in KEY_LEVELS {
         assert_eq!(find(&running, row), [""; 0], "skip {row} while it has its default");
     }
-}
-
-#[test]
-fn a_key_that_an_older_build_committed_too_early_blocks_no_commit_and_no_rollback() {
-    let mut state = cluster_at(7);
-    let early = json!({"system": {"timezone": "Europe/Berlin"}});
-    write(&mut state, &early);
-    let renamed = with(early.clone().into(), "system.name", json!("south"));
-    assert_eq!(commit::dry_run(&renamed, &state), Ok(()));
-
-    write(&mut state, &json!({}));
-    assert_eq!(dry_run(&early, &state).unwrap_err()[0].path, "system.timezone");
-    let pending =
-        json!({"deadline_ms": 0, "previous": early, "previous_version": 1, "author": "a"});
-    let op = context::settings::document::put(Collection::Config, CONFIRM, &pending, Expect::Any);
-    run(&mut state, Command::Documents(vec![op].into()));
-    assert_eq!(dry_run(&early, &state), Ok(()));
 }
 
 #[test]
@@ -159,12 +135,4 @@ fn patterns_match_names_list_items_and_choices() {
     for (pattern, want) in rows {
         assert_eq!(find(&tree, pattern), want, "{pattern}");
     }
-}
-
-#[test]
-fn an_ipv6_route_waits_for_its_level() {
-    let tree = json!({ "routes": { "::/0": { "gateway": "2001:db8::1" } } });
-    let config = Configuration::check(&tree).unwrap();
-    let refused = |level| crate::config::levels::ipv6_errors(&config, &cluster_at(level)).len();
-    assert_eq!((refused(8), refused(9)), (1, 0));
 }

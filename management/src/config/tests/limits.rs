@@ -1,4 +1,4 @@
-//! Tests of shared limits against the customers, the groups and the cluster level.
+//! Tests of shared limits against the customers and the groups.
 
 use super::*;
 use crate::config::stored::CONFIRM;
@@ -9,7 +9,7 @@ use model::{
 };
 use radius::coa::ErrorCause;
 use radius::{Accept, Attributes, attr};
-use raft_store::{LEVEL_SHARED_LIMITS, PppoeUp, SessionBatch, SessionOp};
+use raft_store::{PppoeUp, SessionBatch, SessionOp};
 use std::sync::Arc;
 use subscribers::radius::dynamic;
 
@@ -110,25 +110,22 @@ fn the_health_check_names_unknown_split_and_overbooked_limits() {
 }
 
 #[test]
-fn below_their_level_radius_sets_the_rates_without_a_guarantee_or_a_limit() {
-    for level in [LEVEL_SHARED_LIMITS - 1, LEVEL_SHARED_LIMITS] {
-        let mut state = cluster_at(level);
-        install(&mut state, &tree());
-        let session = connect(&mut state, ("south", 1), "ann", Terms::default());
-        let coa = |limit: &str, state: &State| {
-            let mut attributes = Attributes::default();
-            attributes.push(attr::MIKROTIK_RATE_LIMIT, &"5M/20M 0/0 0/0 0/0 8 9M/4M".to_owned());
-            attributes.push(attr::TANDEM_LIMIT, &limit.to_owned());
-            let limits = Accept::read(&attributes).limits;
-            dynamic::command(&session, limits, (Usage::default(), UnixMs(0)), state).0
-        };
-        assert_eq!(coa("tower", &state), Err(ErrorCause::InvalidAttributeValue), "level {level}");
-        let command = coa(Terms::NO_LIMIT, &state).unwrap();
-        assert!(command.level() <= level, "level {level}");
-        done(&mut state, command);
-        let session = state.session(session.id).unwrap();
-        assert_eq!(session.rate, Rate { down_bps: 20_000_000, up_bps: 5_000_000 });
-        let guaranteed = Rate { down_bps: 4_000_000, up_bps: 5_000_000 };
-        assert_eq!(session.policy.guaranteed, (level == LEVEL_SHARED_LIMITS).then_some(guaranteed));
-    }
+fn a_coa_sets_a_guarantee_and_cannot_name_an_unknown_limit() {
+    let mut state = cluster();
+    install(&mut state, &tree());
+    let session = connect(&mut state, ("south", 1), "ann", Terms::default());
+    let coa = |limit: &str, state: &State| {
+        let mut attributes = Attributes::default();
+        attributes.push(attr::MIKROTIK_RATE_LIMIT, &"5M/20M 0/0 0/0 0/0 8 9M/4M".to_owned());
+        attributes.push(attr::TANDEM_LIMIT, &limit.to_owned());
+        let limits = Accept::read(&attributes).limits;
+        dynamic::command(&session, limits, (Usage::default(), UnixMs(0)), state).0
+    };
+    assert_eq!(coa("tower", &state), Err(ErrorCause::InvalidAttributeValue));
+    let command = coa(Terms::NO_LIMIT, &state).unwrap();
+    done(&mut state, command);
+    let session = state.session(session.id).unwrap();
+    assert_eq!(session.rate, Rate { down_bps: 20_000_000, up_bps: 5_000_000 });
+    let guaranteed = Rate { down_bps: 4_000_000, up_bps: 5_000_000 };
+    assert_eq!(session.policy.guaranteed, Some(guaranteed));
 }

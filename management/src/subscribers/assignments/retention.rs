@@ -12,7 +12,7 @@ use api::types::{FieldError, timestamp};
 use context::settings::{document, running};
 use context::{NodeContext, clock};
 use model::{Collection, UnixMs};
-use raft_store::{Command, Expect, LEVEL_SOURCES, State};
+use raft_store::{Command, Expect, State};
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::path::Path;
@@ -51,9 +51,6 @@ impl Limits {
     /// Returns the limits in effect; `None` until the leader has stored them.
     pub(super) fn in_effect(state: &State) -> Option<Self> {
         let configured = Self::of(&running(state).config.assignment_log);
-        if state.level() < LEVEL_SOURCES {
-            return Some(configured);
-        }
         Some(Retention::of(state)?.applied.widen(configured))
     }
 
@@ -112,14 +109,10 @@ impl Retention {
 pub(crate) fn deletion_warning(
     old: &AssignmentLogConfig,
     new: &AssignmentLogConfig,
-    state: &State,
 ) -> Option<FieldError> {
-    let when = if state.level() < LEVEL_SOURCES {
-        "at once".to_owned()
-    } else {
-        format!("in {GRACE_DAYS} days, unless it is raised again")
-    };
-    let text = format!("records beyond the new limit are deleted on all nodes {when}");
+    let text = format!(
+        "records beyond the new limit are deleted on all nodes in {GRACE_DAYS} days, unless it is raised again"
+    );
     (Limits::of(old).widen(Limits::of(new)) != Limits::of(new))
         .then(|| FieldError::new("assignment_log", text))
 }
@@ -149,7 +142,7 @@ async fn count(context: &NodeContext, state: &State, hours: u32) {
     let stored = Retention::of(state);
     let next =
         stored.map_or_else(|| Retention::new(configured), |old| old.after(configured, hours));
-    if state.level() >= LEVEL_SOURCES && Some(next) != stored {
+    if Some(next) != stored {
         let op = document::put(Collection::Config, KEY, &next, Expect::Any);
         // A failure is retried, or makes the grace period longer.
         let _ = context.store.propose(Command::Documents(vec![op].into())).await;

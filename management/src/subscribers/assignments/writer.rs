@@ -13,7 +13,7 @@ use context::settings::{RUNNING, running, version};
 use failover::time::Offsets;
 use futures::FutureExt as _;
 use model::{Revision, Session, SessionId, UnixMs};
-use raft_store::{Change, ChangeBatch, LEVEL_SOURCES, State};
+use raft_store::{Change, ChangeBatch, State};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs::File;
@@ -136,9 +136,7 @@ impl Ledger {
     pub(super) fn observe(&mut self, state: &State) {
         self.offset_ms = Offsets::of(state).at(self.at);
         let version = version(state);
-        // Release 0.3.0 cannot export a file with a line that it does not know.
-        if state.level() < LEVEL_SOURCES || version > Some(self.revision) || self.version == version
-        {
+        if version > Some(self.revision) || self.version == version {
             return;
         }
         let at = if self.version.is_some() { self.committed_at } else { self.at };

@@ -5,7 +5,7 @@ use api::ApiError;
 use api::types::local_user::UserState;
 use context::settings::{document, users};
 use model::{Collection, Secret, Subscriber};
-use raft_store::{Command, DocumentBatch, DocumentOp, Expect, LEVEL_CUSTOMERS, State};
+use raft_store::{Command, DocumentBatch, DocumentOp, Expect, State};
 
 /// Logins that one write can change. The audit record takes one operation.
 const LOGINS_MAX: usize = DocumentBatch::OPS_MAX - 1;
@@ -68,17 +68,8 @@ impl Change {
     }
 
     /// Returns the write for this change alone.
-    ///
-    /// # Errors
-    /// [`ApiError::Conflict`] for a batch user while a node runs release 0.1.0, which knows no record for one.
-    pub fn write(self, state: &State) -> Result<Write, ApiError> {
-        let name = &self.record.username;
-        if state.level() < LEVEL_CUSTOMERS && users::find(state, name).is_some() {
-            return Err(ApiError::conflict(format!(
-                "{name} is a RADIUS batch user: upgrade all nodes first"
-            )));
-        }
-        Ok(Write { ops: Vec::from_iter(self.login), ..Command::PutSubscriber(self.record).into() })
+    pub fn write(self) -> Write {
+        Write { ops: Vec::from_iter(self.login), ..Command::PutSubscriber(self.record).into() }
     }
 
     /// Like [`Self::write`], but leaves no empty record. That existed only to suspend a customer who logs in elsewhere,

@@ -11,7 +11,7 @@ use import::customer_file::{
 };
 use import::libreqos::{guarantee_plan, is_guarantee_plan};
 use model::{Rate, Subscriber};
-use raft_store::{LEVEL_PLANS, State};
+use raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
@@ -91,10 +91,7 @@ fn differences(state: &State, old: &Subscriber, new: &Subscriber) -> String {
 
 impl ImportPlan {
     /// Plans an import. `on_progress` gets the number of rows checked so far, and of all rows.
-    pub fn new(state: &State, mut file: CustomerFile, on_progress: impl Fn(usize, usize)) -> Self {
-        if state.level() < LEVEL_PLANS {
-            drop_contacts(&mut file);
-        }
+    pub fn new(state: &State, file: CustomerFile, on_progress: impl Fn(usize, usize)) -> Self {
         let CustomerFile {
             rows,
             errors,
@@ -295,16 +292,5 @@ impl ImportPlan {
                 if state == UserState::Active { &mut report.let_in } else { &mut report.suspended };
             list.push(|| name.clone());
         }
-    }
-}
-
-/// Leaves out names and phone numbers, which nodes of an earlier release cannot store.
-fn drop_contacts(file: &mut CustomerFile) {
-    let contacts = [Field::FullName, Field::Phone].map(|field| Some(field.name().to_owned()));
-    for column in file.columns.iter_mut().filter(|column| contacts.contains(&column.field)) {
-        column.field = Some(Field::Skip.name().to_owned());
-    }
-    for row in &mut file.rows {
-        (row.request.full_name, row.request.phone) = (None, None);
     }
 }

@@ -199,7 +199,12 @@ fn an_acknowledgement_names_the_newest_membership() {
         let results = vec![(G, Epoch(1), Answer::Promised)];
         assert_eq!(
             ack,
-            Some(Message::RenewAck { seq: 1, membership_index: index, results, terms: None })
+            Some(Message::RenewAck {
+                seq: 1,
+                membership_index: index,
+                results,
+                terms: Some(Timing::DEFAULT.terms())
+            })
         );
     }
 }

@@ -92,7 +92,6 @@ fn authorisation_encoding_is_frozen_for_pppoe_and_dhcp() {
             | SessionOp::StaticSeen { .. } => continue,
         }
         let command = batch(op);
-        assert_eq!(command.level(), LEVEL_ACCESS, "{name}");
         samples.push((name, command));
     }
     assert_eq!(samples.len(), 2);
@@ -100,7 +99,7 @@ fn authorisation_encoding_is_frozen_for_pppoe_and_dhcp() {
 }
 
 #[test]
-fn ipv6_dns_servers_need_their_level_and_are_frozen() {
+fn ipv6_dns_servers_are_frozen() {
     let dns_v6 = vec!["2001:db8::53".parse().unwrap()];
     let mut op = ops().remove(0);
     if let SessionOp::PppoeUp(PppoeUp { authorisation, .. }) = &mut op {
@@ -108,13 +107,12 @@ fn ipv6_dns_servers_need_their_level_and_are_frozen() {
     }
     let (group, node, epoch) = (GroupId(1), NodeId(7), Epoch(4));
     let command = Command::Sessions(SessionBatch { group, node, epoch, ops: vec![op] });
-    assert_eq!(command.level(), LEVEL_DNS_V6);
     let sample = vec![("with_login.pppoe_up.dns_v6".to_owned(), command)];
     assert_frozen(sample, Command::encode, Command::decode);
 }
 
 #[test]
-fn nas_port_and_usage_day_need_their_level_and_are_frozen() {
+fn nas_port_and_usage_day_are_frozen() {
     let with_port = Authorisation { nas_port: Some(0x8000_0001), ..sample_authorisation() };
     let mut op = ops().remove(0);
     if let SessionOp::PppoeUp(PppoeUp { authorisation, .. }) = &mut op {
@@ -123,17 +121,15 @@ fn nas_port_and_usage_day_need_their_level_and_are_frozen() {
     let (group, node, epoch) = (GroupId(1), NodeId(7), Epoch(4));
     let pppoe_up = Command::Sessions(SessionBatch { group, node, epoch, ops: vec![op] });
     let day = Command::Account(AccountingUpdate { day: Some(20_000), ..update() });
-    assert_eq!([pppoe_up.level(), day.level()], [LEVEL_CUSTOMERS; 2]);
     let samples = [("with_login.pppoe_up.nas_port", pppoe_up), ("account.day", day)];
     let samples = samples.map(|(name, command)| (name.to_owned(), command));
     assert_frozen(samples.into(), Command::encode, Command::decode);
 }
 
 #[test]
-fn checkpoints_need_their_level_and_are_frozen() {
+fn checkpoints_are_frozen() {
     let checkpoints = note().totals;
     let command = Command::Account(AccountingUpdate { checkpoints, ..AccountingUpdate::default() });
-    assert_eq!(command.level(), crate::LEVEL_CHECKPOINTS);
     let sample = vec![("account.checkpoints".to_owned(), command)];
     assert_frozen(sample, Command::encode, Command::decode);
 }

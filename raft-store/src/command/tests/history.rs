@@ -17,8 +17,7 @@ pub(super) fn commands() -> [Command; 2] {
 }
 
 #[test]
-fn takeover_commands_need_their_level_and_are_frozen() {
-    assert_eq!(commands().map(|command| command.level()), [LEVEL_HISTORY; 2]);
+fn takeover_commands_are_frozen() {
     let samples = vec![("command.place.owner_lost".to_owned(), place(MoveReason::OwnerLost))];
     assert_frozen(samples, Command::encode, Command::decode);
 }

@@ -46,9 +46,6 @@ fn the_bytes_of_a_pool_with_ipv6_are_frozen() {
     let put = |ipv6| Command::PutPool(Pool { ipv6: Some(Box::new(ipv6)), ..pool() });
     let samples =
         vec![("put_pool.ipv6".to_owned(), put(ipv6)), ("put_pool.links".to_owned(), put(bare))];
-    for (_, command) in &samples {
-        assert_eq!(command.level(), LEVEL_ACCESS);
-    }
     assert_frozen(samples, Command::encode, Command::decode);
 }
 
@@ -71,7 +68,6 @@ fn the_bytes_of_requested_prefixes_are_frozen() {
         let name = format!("wish.{}", op.label());
         let (group, node, epoch) = (GroupId(1), NodeId(7), Epoch(4));
         let command = Command::Sessions(SessionBatch { group, node, epoch, ops: vec![op] });
-        assert_eq!(command.level(), LEVEL_ACCESS);
         (name, command)
     };
     let samples = ops.into_iter().map(with_request).collect();

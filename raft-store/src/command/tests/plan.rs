@@ -2,8 +2,8 @@
 
 use super::*;
 use model::{
-    Authorisation, Burst, DhcpSettings, LoginResult, Plan, Quota, Restriction, SessionPolicy,
-    StationIds, Terms,
+    Authorisation, Burst, DhcpSettings, LoginResult, Plan, PoolOptions, Quota, Restriction,
+    SessionPolicy, StationIds, Terms,
 };
 
 const RATE: Rate = Rate { down_bps: 5, up_bps: 6 };
@@ -123,10 +123,6 @@ fn the_new_fields_of_pools_subscribers_and_sessions_are_frozen() {
         ..Subscriber::default()
     };
     let commands = [Command::PutPool(Pool { options, ..pool() }), Command::PutSubscriber(user)];
-    assert!(commands.iter().all(|command| command.level() == LEVEL_PLANS));
-    let levels = self::commands().map(|command| command.level());
-    assert_eq!(levels[..3], [LEVEL_PLANS; 3]);
-    assert_eq!(levels[3..], [crate::LEVEL_SOURCES; 3]);
     assert_frozen(
         commands.map(|command| (format!("with_plans.{}", command.label()), command)).into(),
         Command::encode,
@@ -179,7 +175,9 @@ fn the_fields_of_shared_limits_are_frozen_and_wait_for_their_level() {
             vec![DocumentOp::Delete { collection, key, expect: Expect::Any }].into(),
         ),
     ];
-    assert_eq!(commands.each_ref().map(Command::level), [LEVEL_SHARED_LIMITS; 4]);
+    for command in &commands {
+        assert!(command.fits_level(LEVEL_SUPPORTED) && !command.fits_level(LEVEL_OLDEST));
+    }
     assert_frozen(
         commands.map(|command| (format!("with_limits.{}", command.label()), command)).into(),
         Command::encode,

@@ -55,7 +55,6 @@ fn the_bytes_of_lease_policy_commands_are_frozen() {
     ];
     let sample = |(name, edit)| {
         let command = Command::EditLease { address, edit };
-        assert_eq!(command.level(), LEVEL_LEASE_POLICY);
         (format!("edit_lease.{name}"), command)
     };
     assert_frozen(edits.map(sample).into(), Command::encode, Command::decode);

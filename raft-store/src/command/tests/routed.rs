@@ -19,9 +19,6 @@ fn the_bytes_of_a_routed_pool_and_lease_are_frozen() {
     let grant = Command::Sessions(SessionBatch { group, node, epoch, ops: vec![lease] });
     let samples =
         vec![("routed.put_pool".to_owned(), put), ("routed.lease_grant".to_owned(), grant)];
-    for (name, command) in &samples {
-        assert_eq!(command.level(), LEVEL_ROUTED, "{name}");
-    }
     assert_frozen(samples, Command::encode, Command::decode);
 
     let session = session(SessionKind::Dhcp(DhcpSession {

@@ -32,7 +32,6 @@ fn the_bytes_of_pppoe_up_with_circuit_id_and_limits_are_frozen() {
         *limits = SessionLimits { per_host: 2, per_line: 8, per_user: 300, deny: true };
     }
     let batch = SessionBatch { group: GroupId(1), node: NodeId(7), epoch: Epoch(4), ops: vec![op] };
-    assert_eq!(Command::Sessions(batch.clone()).level(), LEVEL_ACCESS);
     let sample = vec![("command.sessions.pppoe_up.line".to_owned(), Command::Sessions(batch))];
     assert_frozen(sample, Command::encode, Command::decode);
     let session = session(SessionKind::Ppp(PppSession {

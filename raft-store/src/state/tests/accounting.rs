@@ -1,10 +1,11 @@
 //! Accounting queue: each accounted session gets one Start and one Stop, however it ends.
 
+use super::LEVEL_OF_FIRST_RELEASE;
 use super::fixture::*;
 use super::snapshots::read_damaged;
 use crate::command::{
-    AccountingUpdate, ChangeTerms, Command, HostUp, LEVEL_ACCESS, LEVEL_ENDS_LAST, LeaseGrant,
-    OpReply, PppoeUp, Refusal, SessionOp,
+    AccountingUpdate, ChangeTerms, Command, HostUp, LEVEL_ENDS_LAST, LeaseGrant, OpReply, PppoeUp,
+    Refusal, SessionOp,
 };
 use crate::state::accounting::Accounting;
 use crate::{AccountingKey, AccountingRecord, SessionEnd, State};
@@ -16,7 +17,7 @@ const USAGE: Usage = Usage { octets_up: 1, packets_up: 2, octets_down: 3, packet
 /// Returns a cluster at the level that adds accounting.
 fn cluster() -> Cluster {
     let mut cluster = Cluster::new();
-    cluster.done(Command::RaiseLevel { level: LEVEL_ACCESS });
+    cluster.done(Command::RaiseLevel { level: LEVEL_OF_FIRST_RELEASE });
     cluster
 }
 
@@ -155,14 +156,6 @@ fn sessions_without_accounting_leave_no_record() {
 }
 
 #[test]
-fn authorisation_is_refused_below_its_level() {
-    let mut cluster = Cluster::new();
-    let op = accounted(pppoe(1, 1, "u"), Terms::default());
-    let batch = crate::SessionBatch { group: EAST, node: A, epoch: Epoch(1), ops: vec![op] };
-    assert_eq!(cluster.refused(Command::Sessions(batch)), Refusal::LevelTooLow);
-}
-
-#[test]
 fn a_coa_changes_a_running_session() {
     let mut cluster = cluster();
     let class = vec![vec![7]];
@@ -216,7 +209,7 @@ fn a_full_queue_drops_the_oldest_starts_before_stops() {
     let (reason, usage, counted_by) = (DownReason::UserRequest, None, None);
     let end = Some(SessionEnd { reason, usage, counted_by });
     // Timestamps of the oldest remaining records. Below `LEVEL_ENDS_LAST`, eviction is by age only.
-    for (level, left) in [(LEVEL_ACCESS, [4, 5, 6]), (LEVEL_ENDS_LAST, [0, 2, 4])] {
+    for (level, left) in [(LEVEL_ENDS_LAST - 1, [4, 5, 6]), (LEVEL_ENDS_LAST, [0, 2, 4])] {
         let mut accounting = Accounting::default();
         let total = u64::try_from(AccountingRecord::KEPT).unwrap() + 4;
         for at in 0..total {

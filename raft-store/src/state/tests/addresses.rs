@@ -1,5 +1,5 @@
 use super::fixture::*;
-use crate::command::Command;
+use crate::command::{Command, LEVEL_BLOCK_REUSE, LEVEL_RENUMBERING, LEVEL_SUPPORTED};
 use model::{GroupService, Pool};
 use std::cell::Cell;
 use std::net::Ipv4Addr;
@@ -125,7 +125,7 @@ fn a_public_address_and_port_resolve_to_their_session() {
 #[test]
 fn a_released_port_block_rests_while_others_are_free() {
     let mut cluster = Cluster::new();
-    cluster.state.level = crate::command::LEVEL_BLOCK_REUSE;
+    cluster.state.level = LEVEL_BLOCK_REUSE;
     let mut reconnect = |after_s| {
         cluster.now_s += after_s;
         let session = cluster.up(pppoe(1, 1, "u"));
@@ -149,8 +149,7 @@ fn extra_blocks_are_on_the_same_address_and_on_record_from_their_own_start() {
         pool.nat.as_mut().unwrap().extra_blocks = extra_blocks;
         Command::PutPool(pool)
     };
-    assert_eq!(with_extra(1).level(), crate::command::LEVEL_EXTRA_BLOCKS);
-    cluster.state.level = crate::command::LEVEL_EXTRA_BLOCKS;
+    cluster.state.level = LEVEL_SUPPORTED;
     let session = cluster.up(pppoe(1, 1, "u"));
     let (add, public) = (Command::AddPortBlock(session.id), session.nat.unwrap().public);
     let exhausted = crate::Refusal::NatExhausted { pool: "ppp".to_owned() };
@@ -193,7 +192,7 @@ fn sessions_follow_their_pool_to_other_public_addresses() {
         Command::PutPool(pool)
     };
     let sessions = [1, 2, 3, 4].map(|n| cluster.up(pppoe(n, n.into(), &format!("u{n}"))));
-    cluster.state.level = crate::command::LEVEL_RENUMBERING - 1;
+    cluster.state.level = LEVEL_RENUMBERING - 1;
     assert!(matches!(cluster.refused(on("203.0.113.1-203.0.113.2")), crate::Refusal::InUse(_)));
     cluster.state.level += 1;
     // One address has three blocks.
@@ -229,7 +228,7 @@ fn sessions_follow_their_pool_to_other_public_addresses() {
 #[test]
 fn pools_that_share_public_addresses_are_enlarged_together() {
     let mut cluster = Cluster::new();
-    cluster.state.level = crate::command::LEVEL_RENUMBERING;
+    cluster.state.level = LEVEL_RENUMBERING;
     let on = |name: &str, public: &str, state: &crate::State| {
         let mut pool = state.pool(name).unwrap().clone();
         pool.nat.as_mut().unwrap().public = public.parse().unwrap();

@@ -3,8 +3,7 @@
 use super::fixture::*;
 use crate::change::Change;
 use crate::command::{
-    Command, DocKey, DocumentBatch, DocumentOp, Expect, LEVEL_AUDIT_KINDS, Refusal, Reply,
-    RequestId,
+    Command, DocKey, DocumentBatch, DocumentOp, Expect, LEVEL_SUPPORTED, Refusal, Reply, RequestId,
 };
 use crate::{Section, State};
 use model::{ApiRole, Collection, DownReason, Rate, Revision, SessionId};
@@ -59,15 +58,6 @@ fn deleted(collection: Collection, key: &str) -> Change {
 
 fn keys(state: &State, collection: Collection) -> Vec<&str> {
     state.documents(collection).map(|(key, _)| key).collect()
-}
-
-#[test]
-fn documents_are_refused_below_their_level() {
-    let mut cluster = Cluster::new();
-    let op = || vec![put(Collection::Setting, "dns", b"{}", Expect::Any)];
-    assert_eq!(cluster.refused(batch(op())), Refusal::LevelTooLow);
-    cluster.done(Command::RaiseLevel { level: 2 });
-    run(&mut cluster, op());
 }
 
 #[test]
@@ -338,22 +328,8 @@ fn count_of(state: &State, source: u8) -> usize {
 
 fn cluster_with_audit_kinds() -> Cluster {
     let mut cluster = cluster();
-    cluster.done(Command::RaiseLevel { level: LEVEL_AUDIT_KINDS });
+    cluster.done(Command::RaiseLevel { level: LEVEL_SUPPORTED });
     cluster
-}
-
-#[test]
-fn collections_of_audit_kinds_are_refused_below_their_level() {
-    let mut cluster = cluster();
-    cluster.done(Command::RaiseLevel { level: LEVEL_AUDIT_KINDS - 1 });
-    for collection in Collection::ALL {
-        let command = batch(vec![log(collection, b"{}")]);
-        if collection.number() <= 16 {
-            assert!(matches!(cluster.run(command), Reply::Documents { .. }), "{collection}");
-        } else {
-            assert_eq!(cluster.refused(command), Refusal::LevelTooLow, "{collection}");
-        }
-    }
 }
 
 #[test]

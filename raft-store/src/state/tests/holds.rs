@@ -2,7 +2,7 @@
 
 use super::fixture::*;
 use crate::State;
-use crate::command::{Command, HoldEnd, HoldRequest, LEVEL_HOLDS, Refusal, Reply};
+use crate::command::{Command, HoldEnd, HoldRequest, LEVEL_SUPPORTED, Refusal, Reply};
 use model::{ClusterId, Epoch, NodeId, NodeRole, Revision};
 
 fn hold(node: NodeId, epoch: u64, duration_s: u32) -> Command {
@@ -19,7 +19,7 @@ fn acquire() -> Command {
 
 fn on_hold() -> Cluster {
     let mut cluster = Cluster::new();
-    cluster.done(Command::RaiseLevel { level: LEVEL_HOLDS });
+    cluster.done(Command::RaiseLevel { level: LEVEL_SUPPORTED });
     cluster.done(hold(A, 1, 600));
     cluster
 }

@@ -1,9 +1,10 @@
 //! IPv6 prefix allocation and lifetime.
 
+use super::LEVEL_OF_FIRST_RELEASE;
 use super::fixture::*;
+use crate::State;
 use crate::change::Change;
 use crate::command::{Command, HostUp, LeaseGrant, LeaseIpv6, PppoeUp, Refusal, SessionOp};
-use crate::{LEVEL_ACCESS, LEVEL_HOSTS, State};
 use model::{
     DownReason, Ipv6Binding, Ipv6Net, Ipv6Request, Ipv6Use, Pool, PoolIpv6, Session, SessionId,
     SessionIpv6, SessionKind, UnixMs,
@@ -77,7 +78,7 @@ pub(super) fn host(n: u8) -> SessionOp {
 /// Returns a cluster with IPv6 for PPPoE.
 fn cluster() -> Cluster {
     let mut cluster = Cluster::new();
-    cluster.done(Command::RaiseLevel { level: LEVEL_ACCESS });
+    cluster.done(Command::RaiseLevel { level: LEVEL_OF_FIRST_RELEASE });
     cluster.done(Command::PutPool(ipv6_pool(0)));
     cluster
 }
@@ -251,7 +252,7 @@ fn an_ipoe_session_lasts_as_long_as_the_longer_of_its_leases() {
 /// Returns a cluster with IPv6 for both PPPoE and IPoE.
 fn cluster_of_hosts() -> Cluster {
     let mut cluster = cluster();
-    cluster.done(Command::RaiseLevel { level: LEVEL_HOSTS });
+    cluster.done(Command::RaiseLevel { level: LEVEL_OF_FIRST_RELEASE });
     cluster.done(Command::PutPool(Pool { ipv6: networks(1), ..dhcp_pool() }));
     cluster
 }
@@ -305,7 +306,7 @@ fn a_pppoe_session_replaces_the_hosts_ipv6_only_session() {
 #[test]
 fn a_host_gets_no_session_from_a_pool_without_ipv6() {
     let mut cluster = cluster();
-    cluster.done(Command::RaiseLevel { level: LEVEL_HOSTS });
+    cluster.done(Command::RaiseLevel { level: LEVEL_OF_FIRST_RELEASE });
     assert_eq!(cluster.op_refused(host(1)), Refusal::UnknownPool);
 }
 
@@ -340,20 +341,4 @@ fn a_snapshot_keeps_prefix_assignments() {
     assert_eq!(copy.digest(), cluster.state.digest());
     assert_eq!(copy.ipv6_usage("ppp"), cluster.state.ipv6_usage("ppp"));
     super::snapshots::read_damaged(&sections);
-}
-
-#[test]
-fn ipv6_is_refused_below_its_level() {
-    let mut cluster = Cluster::new();
-    let command = Command::PutPool(ipv6_pool(0));
-    assert_eq!(command.level(), LEVEL_ACCESS);
-    assert_eq!(cluster.refused(command), Refusal::LevelTooLow);
-    let session = cluster.up(pppoe(1, 1, "u")).id;
-    let reason = DownReason::UserRequest;
-    let down = SessionOp::Down { session, reason };
-    for (op, level) in [(host(1), LEVEL_HOSTS), (ipv6_op(session, 1), LEVEL_ACCESS), (down, 0)] {
-        let batch =
-            crate::SessionBatch { group: EAST, node: A, epoch: model::Epoch(1), ops: vec![op] };
-        assert_eq!(Command::Sessions(batch).level(), level);
-    }
 }

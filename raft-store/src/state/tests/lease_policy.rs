@@ -3,14 +3,14 @@
 use super::fixture::*;
 use super::reservations::{by_mac, reserved};
 use crate::change::Change;
-use crate::command::{Command, LeaseEdit, Refusal, SessionOp};
-use crate::{LEVEL_ACCESS, LEVEL_LEASE_POLICY, Section, SnapshotError, State};
+use crate::command::{Command, LEVEL_SUPPORTED, LeaseEdit, Refusal, SessionOp};
+use crate::{Section, SnapshotError, State};
 use model::{DownReason, Rate};
 use std::net::Ipv4Addr;
 
 fn cluster() -> Cluster {
     let mut cluster = Cluster::new();
-    cluster.done(Command::RaiseLevel { level: LEVEL_LEASE_POLICY });
+    cluster.done(Command::RaiseLevel { level: LEVEL_SUPPORTED });
     cluster
 }
 
@@ -111,9 +111,7 @@ fn only_dhcp_addresses_accept_a_policy() {
     let mut cluster = Cluster::new();
     let leased = cluster.up(lease(1, b"", None)).address;
     let ppp = cluster.up(pppoe(2, 2, "u")).address;
-    cluster.done(Command::RaiseLevel { level: LEVEL_ACCESS });
-    assert_eq!(cluster.refused(allow(leased, false)), Refusal::LevelTooLow);
-    cluster.done(Command::RaiseLevel { level: LEVEL_LEASE_POLICY });
+    cluster.done(Command::RaiseLevel { level: LEVEL_SUPPORTED });
     for address in [ppp, ip("10.0.1.9"), ip("192.0.2.1")] {
         for edit in
             [LeaseEdit::Allow(true), LeaseEdit::Allow(false), LeaseEdit::Rate(Rate::default())]

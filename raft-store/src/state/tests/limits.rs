@@ -1,6 +1,6 @@
 use super::fixture::*;
 use crate::command::{
-    Command, Entry, LEVEL_ACCESS, LEVEL_SESSION_LIMIT, OpReply, PppoeUp, Refusal, Reply,
+    Command, Entry, LEVEL_SESSION_LIMIT, LEVEL_SUPPORTED, OpReply, PppoeUp, Refusal, Reply,
     SessionBatch, SessionLimits, SessionOp,
 };
 use model::{Epoch, Revision, SessionId};
@@ -21,7 +21,7 @@ fn limits(per_host: u16, per_line: u16, per_user: u16) -> SessionLimits {
 /// Returns a cluster at the level that adds session limits.
 fn cluster() -> Cluster {
     let mut cluster = Cluster::new();
-    cluster.done(Command::RaiseLevel { level: LEVEL_ACCESS });
+    cluster.done(Command::RaiseLevel { level: LEVEL_SUPPORTED });
     cluster
 }
 

@@ -10,8 +10,8 @@ use super::routed::{routed, through};
 use crate::State;
 use crate::command::{
     AccountingUpdate, ChangeTerms, Command, DocumentBatch, Entry, Expect, GapNote, HostUp,
-    LEVEL_CUSTOMERS, LEVEL_SUPPORTED, LeaseEdit, LeaseGrant, PppoeUp, PutStatic, RequestId,
-    SessionBatch, SessionOp, StaticEdit,
+    LEVEL_CHECKPOINTS, LEVEL_CUSTOMERS, LEVEL_SUPPORTED, LeaseEdit, LeaseGrant, PppoeUp, PutStatic,
+    RequestId, SessionBatch, SessionOp, StaticEdit,
 };
 use model::{
     ApiRole, ApiUser, BanScope, Collection, DownReason, Epoch, FenceGap, GroupService, MoveReason,
@@ -72,7 +72,7 @@ fn accounting(state: &State, n: u8, m: u8) -> AccountingUpdate {
         counted: some(m).map(|record| (record.key(), usage)).collect(),
         day: (state.level() >= LEVEL_CUSTOMERS).then(|| u32::from(n % 3)),
         checkpoints: (state.sessions().take(usize::from(m % 4)))
-            .filter(|_| state.level() >= crate::LEVEL_CHECKPOINTS)
+            .filter(|_| state.level() >= LEVEL_CHECKPOINTS)
             .map(|session| (session.id, usage))
             .collect(),
     }

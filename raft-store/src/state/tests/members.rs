@@ -1,6 +1,8 @@
 use super::fixture::*;
 use crate::change::Change;
-use crate::command::{Bootstrap, Command, Expect, LEVEL_LOST_OWNERS, OpReply, Refusal, Reply};
+use crate::command::{
+    Bootstrap, Command, Expect, LEVEL_LOST_OWNERS, LEVEL_SUPPORTED, OpReply, Refusal, Reply,
+};
 use model::{ApiRole, ApiUser, Epoch, GroupId, Node, NodeId, NodeRole, Revision, Secret, UnixMs};
 
 fn acquire(node: NodeId, epoch: u64) -> Command {
@@ -204,15 +206,7 @@ fn an_api_user_changes_only_if_the_precondition_holds() {
         expect,
     };
     let eve = || api_user("eve", ApiRole::new("noc"));
-    let early = [change(eve(), Expect::Absent), Command::PutApiUser(eve())];
-    for command in early {
-        assert_eq!(
-            cluster.refused(command),
-            Refusal::LevelTooLow,
-            "older members cannot decode it"
-        );
-    }
-    cluster.done(Command::RaiseLevel { level: crate::LEVEL_API_USERS });
+    cluster.done(Command::RaiseLevel { level: LEVEL_SUPPORTED });
     assert_eq!(cluster.refused(change(eve(), Expect::Present)), Refusal::UnknownApiUser);
     cluster.now_s += 7;
     cluster.done(change(eve(), Expect::Absent));

@@ -3,8 +3,10 @@
 use super::documents::put;
 use super::fixture::*;
 use super::reservations::by_mac;
-use crate::command::{Command, DocKey, DocumentBase, DocumentOp, Expect, Part, Refusal, Reply};
-use crate::{LEVEL_PARTS, State};
+use crate::State;
+use crate::command::{
+    Command, DocKey, DocumentBase, DocumentOp, Expect, LEVEL_SUPPORTED, Part, Refusal, Reply,
+};
 use model::{Collection, Pool, Reservation, Revision};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
@@ -23,7 +25,7 @@ pub(super) fn self_patch(
 
 fn cluster() -> Cluster {
     let mut cluster = Cluster::new();
-    cluster.done(Command::RaiseLevel { level: LEVEL_PARTS });
+    cluster.done(Command::RaiseLevel { level: LEVEL_SUPPORTED });
     cluster
 }
 
@@ -92,16 +94,6 @@ fn a_patch_cannot_exceed_the_size_limits() {
         assert!(matches!(reply, Reply::Refused(Refusal::Invalid(_))), "{what}: {reply:?}");
     }
     assert!(matches!(run(&mut cluster, vec![times(4), times(4)]), Reply::Documents { .. }));
-}
-
-#[test]
-fn patches_are_refused_below_their_level() {
-    let mut cluster = Cluster::new();
-    cluster.done(Command::RaiseLevel { level: LEVEL_PARTS - 1 });
-    let edit = Command::EditPool { pool: Box::new(dhcp_pool()), removed: vec![] };
-    assert_eq!(cluster.refused(edit), Refusal::LevelTooLow);
-    let op = patch("running", 1, DocKey::FromRevision, vec![]);
-    assert_eq!(cluster.refused(Command::Documents(vec![op].into())), Refusal::LevelTooLow);
 }
 
 /// Reservations to add (last address byte to client), addresses to remove, and whether the lease time changes.

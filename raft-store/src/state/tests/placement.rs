@@ -1,7 +1,7 @@
 //! Group placement: how a group got its owner, and preferred nodes that join later.
 
 use super::fixture::*;
-use crate::command::{Command, LEVEL_PREFERRED, Reply};
+use crate::command::{Command, LEVEL_PREFERRED, LEVEL_SUPPORTED, Reply};
 use model::{Arrival, Epoch, MoveReason, Node, NodeId, NodeRole, Placement};
 
 fn bootstrapped(level: u32, awaited: &[&str]) -> Cluster {
@@ -57,7 +57,7 @@ fn preferred_nodes_take_effect_in_configured_order_as_they_join() {
 #[test]
 fn a_forced_recovery_keeps_the_preferred_nodes_for_their_return() {
     let here = node(A.0, NodeRole::Data);
-    let mut cluster = bootstrapped(crate::LEVEL_PORT_RANKING, &["other", &here.name]);
+    let mut cluster = bootstrapped(LEVEL_SUPPORTED, &["other", &here.name]);
     cluster.done(Command::PutNode(Node { name: "other".into(), ..node(70, NodeRole::Data) }));
     let id = cluster.state.cluster_id().unwrap().clone();
     let recovered = cluster.state.clone().into_recovered(id, &here);

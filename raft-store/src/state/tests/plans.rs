@@ -1,8 +1,10 @@
 //! Plans, and the policy that sessions derive from them.
 
 use super::fixture::*;
-use crate::command::{ChangeTerms, Command, PppoeUp, SessionOp};
-use crate::{LEVEL_CUSTOMERS, LEVEL_PLANS, LEVEL_SOURCES, State};
+use crate::State;
+use crate::command::{
+    ChangeTerms, Command, LEVEL_CUSTOMERS, LEVEL_PLANS, LEVEL_SOURCES, PppoeUp, SessionOp,
+};
 use model::{
     Authorisation, EarlyId, Plan, PlanSet, Pool, PoolOptions, Rate, Restriction, SessionId,
     Subscriber, Terms,

@@ -2,10 +2,10 @@ use super::fixture::*;
 use super::snapshots::read_damaged;
 use crate::change::Change;
 use crate::command::{
-    Command, DocKey, DocumentBatch, DocumentOp, Expect, OpReply, PutStatic, Refusal, Reply,
-    SessionBatch, SessionOp, StaticEdit,
+    Command, DocKey, DocumentBatch, DocumentOp, Expect, LEVEL_SUPPORTED, OpReply, PutStatic,
+    Refusal, Reply, SessionOp, StaticEdit,
 };
-use crate::{LEVEL_DOCUMENTS, LEVEL_POLICY, Section, SnapshotError, State};
+use crate::{Section, SnapshotError, State};
 use model::{
     Attachment, BanScope, Collection, DownReason, Epoch, GroupId, MacAddr, NodeRole, PortId, Rate,
     Session, SessionKind, StaticSession, Vlans,
@@ -41,7 +41,7 @@ fn unban(network: &str, scope: BanScope) -> Command {
 /// Returns a cluster at the level that adds static subscribers and bans.
 fn cluster() -> Cluster {
     let mut cluster = Cluster::new();
-    cluster.done(Command::RaiseLevel { level: LEVEL_POLICY });
+    cluster.done(Command::RaiseLevel { level: LEVEL_SUPPORTED });
     cluster
 }
 
@@ -52,32 +52,6 @@ fn subscriber_of(cluster: &mut Cluster, command: Command) -> Arc<Session> {
     let Reply::Sessions(replies) = &reply else { panic!("{reply:?}") };
     let [OpReply::Session(session)] = replies.as_slice() else { panic!("{replies:?}") };
     Arc::clone(session)
-}
-
-#[test]
-fn policy_commands_are_refused_below_their_level() {
-    let mut cluster = Cluster::new();
-    cluster.done(Command::RaiseLevel { level: LEVEL_DOCUMENTS });
-    let network = "198.51.100.0/24";
-    let observed = SessionOp::StaticSeen { address: ip("10.0.1.2"), attachment: at(1) };
-    let batch =
-        |ops| Command::Sessions(SessionBatch { group: EAST, node: A, epoch: Epoch(1), ops });
-    for command in [
-        put("10.0.1.2", FREE, None),
-        edit("10.0.1.2", StaticEdit::Allow(false)),
-        Command::RemoveStatic(ip("10.0.1.2")),
-        ban(network, BanScope::All),
-        unban(network, BanScope::All),
-        batch(vec![lease(1, b"", None), observed]),
-    ] {
-        assert_eq!(command.level(), LEVEL_POLICY, "{command:?}");
-        assert_eq!(cluster.refused(command), Refusal::LevelTooLow);
-    }
-    assert_eq!(cluster.state.sessions().len(), 0);
-    assert_eq!(batch(vec![lease(1, b"", None)]).level(), 0, "plain leases need no level");
-    cluster.done(Command::RaiseLevel { level: LEVEL_POLICY });
-    cluster.done(ban(network, BanScope::All));
-    subscriber_of(&mut cluster, put("10.0.1.2", FREE, None));
 }
 
 #[test]

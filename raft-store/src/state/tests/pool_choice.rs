@@ -3,8 +3,8 @@
 use super::fixture::*;
 use super::ipv6::ipv6_pool;
 use super::plans::{cluster_at, customer, plan, put};
-use crate::command::{Command, PppoeUp, Refusal, SessionOp};
-use crate::{LEVEL_CUSTOMERS, LEVEL_PLANS, State};
+use crate::State;
+use crate::command::{Command, LEVEL_CUSTOMERS, LEVEL_PLANS, PppoeUp, Refusal, SessionOp};
 use model::{GroupService, Ipv6Net, Ipv6Request, Ipv6Use, Plan, Pool, PoolOptions, Subscriber};
 
 /// Returns a PPPoE pool with one address, in 10.`n`.0.0/24.

@@ -1,8 +1,8 @@
 //! DHCP reservations.
 
 use super::fixture::*;
-use crate::command::{Command, LeaseGrant, Refusal, SessionOp};
-use crate::{LEVEL_RESERVATIONS, Section, State};
+use crate::command::{Command, LEVEL_SUPPORTED, LeaseGrant, Refusal, SessionOp};
+use crate::{Section, State};
 use model::{DhcpClient, DownReason, Pool, Reservation, ReservationKey};
 use std::net::Ipv4Addr;
 
@@ -35,7 +35,7 @@ fn from_line(n: u8, id: &[u8]) -> SessionOp {
 /// Returns a cluster at the level that adds reservations.
 fn cluster() -> Cluster {
     let mut cluster = Cluster::new();
-    cluster.done(Command::RaiseLevel { level: LEVEL_RESERVATIONS });
+    cluster.done(Command::RaiseLevel { level: LEVEL_SUPPORTED });
     cluster
 }
 
@@ -159,15 +159,6 @@ fn an_invalid_reservation_is_refused() {
 
     cluster.done(Command::PutPool(reserved(&[("10.0.1.7", by_mac(1))])));
     cluster.refused(Command::PutSubscriber(subscriber("late", Some("10.0.1.7"))));
-}
-
-#[test]
-fn reservations_are_refused_below_their_level() {
-    let mut cluster = Cluster::new();
-    let command = Command::PutPool(reserved(&[("10.0.1.7", by_mac(1))]));
-    assert_eq!(command.level(), LEVEL_RESERVATIONS);
-    assert_eq!(cluster.refused(command), Refusal::LevelTooLow);
-    assert_eq!(Command::PutPool(dhcp_pool()).level(), 0);
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! Routed subscribers behind DHCP relay agents.
 
 use super::fixture::*;
-use crate::command::{Command, LeaseGrant, OpReply, Refusal, SessionOp};
-use crate::{LEVEL_ACCESS, LEVEL_ROUTED, State};
+use crate::State;
+use crate::command::{Command, LEVEL_SUPPORTED, LeaseGrant, OpReply, Refusal, SessionOp};
 use model::{Attachment, Pool, Relay, SessionKind, Vlans};
 
 /// Returns the DHCP pool with these routers as relay agents, each bound to its MAC address.
@@ -24,7 +24,7 @@ pub(super) fn through(mut op: SessionOp, n: u8) -> SessionOp {
 
 fn cluster(routers: &[u8]) -> Cluster {
     let mut cluster = Cluster::new();
-    cluster.done(Command::RaiseLevel { level: LEVEL_ROUTED });
+    cluster.done(Command::RaiseLevel { level: LEVEL_SUPPORTED });
     cluster.done(Command::PutPool(routed(routers)));
     cluster
 }
@@ -67,17 +67,9 @@ fn a_routed_subscriber_moves_only_between_its_pools_routers() {
 }
 
 #[test]
-fn a_routed_pool_needs_its_level_and_dhcp_without_link_prefixes() {
+fn a_routed_pool_needs_dhcp_without_link_prefixes() {
     let mut cluster = Cluster::new();
-    cluster.done(Command::RaiseLevel { level: LEVEL_ACCESS });
-    assert_eq!(cluster.refused(Command::PutPool(routed(&[40]))), Refusal::LevelTooLow);
-    let batch = |op| {
-        let (group, node, epoch) = (EAST, A, model::Epoch(1));
-        Command::Sessions(crate::SessionBatch { group, node, epoch, ops: vec![op] })
-    };
-    let leased = cluster.refused(batch(through(lease(1, b"", None), 40)));
-    assert_eq!(leased, Refusal::LevelTooLow);
-    cluster.done(Command::RaiseLevel { level: LEVEL_ROUTED });
+    cluster.done(Command::RaiseLevel { level: LEVEL_SUPPORTED });
     let relays = routed(&[40]).relays;
     let ipv6 = super::ipv6::ipv6_pool(0).ipv6;
     let multicast_mac = model::MacAddr([1, 0, 0, 0, 0, 9]);
@@ -95,8 +87,6 @@ fn a_routed_pool_needs_its_level_and_dhcp_without_link_prefixes() {
     let with_links = Command::PutPool(Pool { ipv6: ipv6.clone(), ..routed(&[40]) });
     let ipv6 = ipv6.map(|ipv6| Box::new(model::PoolIpv6 { links: None, ..*ipv6 }));
     let without = Command::PutPool(Pool { ipv6, ..routed(&[40]) });
-    assert_eq!(cluster.refused(without.clone()), Refusal::LevelTooLow);
-    cluster.done(Command::RaiseLevel { level: crate::LEVEL_SUPPORTED });
     assert!(matches!(cluster.refused(with_links), Refusal::Invalid(_)));
     cluster.done(without);
 }

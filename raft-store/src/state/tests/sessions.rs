@@ -2,7 +2,7 @@ use super::documents::log;
 use super::fixture::*;
 use crate::change::Change;
 use crate::command::{
-    Command, DocumentBatch, LEVEL_VERSIONS, LeaseGrant, OpReply, PppoeUp, Refusal, Reply,
+    Command, DocumentBatch, LEVEL_SUPPORTED, LeaseGrant, OpReply, PppoeUp, Refusal, Reply,
     SessionBatch, SessionOp,
 };
 use model::{
@@ -71,9 +71,7 @@ fn a_conditional_change_needs_the_expected_revision() {
         let also = vec![check, Command::SetRate { session: session.id, rate }];
         Command::Documents(DocumentBatch { ops: vec![log(Collection::Audit, b"{}")], also })
     };
-    cluster.done(Command::RaiseLevel { level: LEVEL_VERSIONS - 1 });
-    assert_eq!(cluster.refused(to(session.modified, 5)), Refusal::LevelTooLow);
-    cluster.done(Command::RaiseLevel { level: LEVEL_VERSIONS });
+    cluster.done(Command::RaiseLevel { level: LEVEL_SUPPORTED });
     assert!(matches!(cluster.run(to(session.modified, 5)), Reply::Documents { .. }));
     let now = cluster.state.session(session.id).unwrap().modified;
     assert_eq!(

@@ -2,8 +2,11 @@
 
 use super::fixture::*;
 use super::plans::{cluster_at, customer, plan, put};
-use crate::command::{ChangeTerms, Command, LeaseEdit, LeaseGrant, PppoeUp, Refusal, SessionOp};
-use crate::{LEVEL_PLANS, LEVEL_SOURCES, State};
+use crate::State;
+use crate::command::{
+    ChangeTerms, Command, LEVEL_PLANS, LEVEL_SOURCES, LeaseEdit, LeaseGrant, PppoeUp, Refusal,
+    SessionOp,
+};
 use model::{
     Authorisation, DownReason, GroupService, Ipv4Net, NatPool, Plan, Pool, Quota, Rate,
     Restriction, Service, Session, SessionId, Subscriber, Terms, Usage,

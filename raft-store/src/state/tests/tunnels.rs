@@ -1,8 +1,9 @@
 //! L2TP tunnels and their sessions.
 
 use super::fixture::*;
+use crate::command::LEVEL_SUPPORTED;
 use crate::command::tests::l2tp::{change, line};
-use crate::{Command, LEVEL_L2TP, OpReply, PppoeUp, Refusal, SessionOp, State, TunnelChange};
+use crate::{Command, OpReply, PppoeUp, Refusal, SessionOp, State, TunnelChange};
 use model::l2tp::{CallId, Update};
 
 fn login(session: u16) -> SessionOp {
@@ -13,7 +14,7 @@ fn login(session: u16) -> SessionOp {
 /// Returns a cluster whose tunnel has version 10 and 20 calls.
 fn with_tunnel() -> Cluster {
     let mut cluster = Cluster::new();
-    cluster.done(Command::RaiseLevel { level: LEVEL_L2TP });
+    cluster.done(Command::RaiseLevel { level: LEVEL_SUPPORTED });
     assert_eq!(cluster.op(SessionOp::Tunnel(change(0, 10, 20, &[]))), OpReply::Done);
     cluster
 }

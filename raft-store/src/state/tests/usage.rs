@@ -77,7 +77,6 @@ fn checkpoint(session: SessionId, usage: Usage) -> Command {
 fn a_checkpoint_never_decreases_books_nothing_and_ends_with_its_session() {
     let mut cluster = cluster();
     let session = cluster.up(pppoe(1, 1, "ann")).id;
-    assert_eq!(cluster.refused(checkpoint(session, counters(1, 1))), Refusal::LevelTooLow);
     cluster.done(note(DAY, session, counters(5, 500)));
     assert_eq!(cluster.state.checkpoint(session), counters(5, 500), "the mark, at any level");
 

@@ -15,7 +15,7 @@ fn state() -> State {
         api_users: vec![],
         jwt_secret: Secret::new("secret"),
         cookie_key: [0; 32],
-        level: 1,
+        level: raft_store::LEVEL_SUPPORTED,
     }));
     let acquire = Command::Acquire { group: GroupId(2), node: NodeId(1), epoch: Epoch(1) };
     let mut state = State::new();

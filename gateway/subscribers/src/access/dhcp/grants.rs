@@ -10,7 +10,7 @@ use model::{
     SessionKind, fold_name,
 };
 use platform::Bug;
-use raft_store::{LEVEL_SOURCES, LeaseGrant, SessionOp, State};
+use raft_store::{LeaseGrant, SessionOp, State};
 use std::net::Ipv4Addr;
 
 /// A smaller change of a line's rate is not worth an entry in the Raft log.
@@ -41,14 +41,10 @@ pub(super) fn ops(
                 address: Some(address),
                 lease_s,
                 pool: Some(pool.name.clone()),
-                rate: grant.and_then(|grant| grant.rate(pool.group, pool.service, state)).or_else(
-                    || {
-                        // Other rates are derived again.
-                        let Session { policy, rate, .. } = login?;
-                        let is_fixed = policy.plan.is_none() && state.level() < LEVEL_SOURCES;
-                        policy.own_rate.or(is_fixed.then_some(*rate))
-                    },
-                ),
+                // A rate that is not the session's own is derived again.
+                rate: grant
+                    .and_then(|grant| grant.rate(pool.group, pool.service, state))
+                    .or_else(|| login?.policy.own_rate),
                 authorisation: grant
                     .map(|grant| Box::new(grant.authorisation.clone()))
                     .or_else(|| login?.current_authorisation()),
@@ -95,7 +91,7 @@ pub(super) fn needs_new_session(
 ) -> bool {
     // A DHCPv6 Interface-Id need not equal the line's circuit ID.
     (!session.waits_for_dhcp() && has_moved(session, payload))
-        || is_renamed(session, grant, state)
+        || is_renamed(session, grant)
         || grant.withdraws_address(session, state)
         || super::pool_choice::needs_other_pool(session, grant, state)
 }
@@ -154,9 +150,9 @@ pub(super) fn address_problem(
 }
 
 /// Returns whether the server has named another customer than that of a client's session.
-fn is_renamed(session: &Session, grant: &Grant, state: &State) -> bool {
+fn is_renamed(session: &Session, grant: &Grant) -> bool {
     let is_other = fold_name(session.account()) != fold_name(&grant.authorisation.username);
-    state.level() >= LEVEL_SOURCES && grant.is_named && is_other && session.authorisation.is_some()
+    grant.is_named && is_other && session.authorisation.is_some()
 }
 
 /// Returns the operation that stores the server's answer for a running session, if it differs from the last.
@@ -166,8 +162,7 @@ pub(super) fn reauthorisation(
     state: &State,
 ) -> Option<SessionOp> {
     let (old, new) = (session.authorisation.as_deref()?, &grant.authorisation);
-    // An older build would lose the changes by CoA.
-    let has_changed = if state.level() < LEVEL_SOURCES || Bug::RenewalIgnoresReply.is_planted() {
+    let has_changed = if Bug::RenewalIgnoresReply.is_planted() {
         old.terms.result != new.terms.result
     } else {
         old.with_answer_of(new) != *old || session.policy.is_rejected
@@ -182,7 +177,7 @@ pub(super) fn reauthorisation(
 
 /// Returns the operation that stores a message's option 82, if its line or that line's rates differ from the session's.
 pub(super) fn line_change(session: &Session, payload: &[u8], state: &State) -> Option<SessionOp> {
-    let message = Message::decode(payload).ok().filter(|_| state.level() >= LEVEL_SOURCES)?;
+    let message = Message::decode(payload).ok()?;
     let relay_info = message.options.get(code::RELAY_INFO)?;
     let (old, new) = (session.agent_ids(), AgentIds::of_relay_info(relay_info));
     let differs = |(old, new): (Option<u64>, Option<u64>)| {

@@ -19,7 +19,7 @@ use model::{
     AgentIds, Attachment, DhcpClient, DownReason, GroupId, GroupService, Ipv6Net, Pool, Session,
     Tick,
 };
-use raft_store::{HostUp, LEVEL_SOURCES, OpReply, SessionOp, State};
+use raft_store::{HostUp, OpReply, SessionOp, State};
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
@@ -111,7 +111,7 @@ fn host_up(
         rate: grant.and_then(|grant| grant.rate(pool.group, pool.service, state)),
         authorisation: grant.map(|grant| Box::new(grant.authorisation.clone())),
         ipv6: grant.and_then(|grant| grant.ipv6.clone()).or_else(kept_ipv6).map(Box::new),
-        relay_info: if state.level() < LEVEL_SOURCES { Vec::new() } else { agent.to_relay_info() },
+        relay_info: agent.to_relay_info(),
         router: None,
     }
 }
@@ -149,7 +149,7 @@ impl DhcpAccess {
         state: &State,
         now: Tick,
     ) {
-        if !session.has_timeout() || state.level() < LEVEL_SOURCES || wire.quorum.is_lost() {
+        if !session.has_timeout() || wire.quorum.is_lost() {
             return extend(wire, session, None, state);
         }
         let from = session.attachment;

@@ -15,7 +15,7 @@ use model::{
     AgentIds, Attachment, DhcpClient, GroupId, GroupService, Line, MacAddr, Pool, Session,
     SessionId, SessionKind, Tick, Vlans,
 };
-use raft_store::{Change, LEVEL_LEASE_LIMITS, State};
+use raft_store::{Change, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -194,7 +194,7 @@ impl LeaseLimiter {
         let proposed = self.proposed.len() - usize::from(self.proposed.contains_key(&host));
         let left = u64::saturating_sub(free, u64::try_from(proposed).unwrap_or(u64::MAX));
         // A full pool is reported as such.
-        state.level() >= LEVEL_LEASE_LIMITS && reserve > 0 && free > 0 && left <= reserve
+        reserve > 0 && free > 0 && left <= reserve
     }
 
     /// Returns whether a line in service could use the reserve. A site with only shared VLANs keeps all its addresses.

@@ -8,7 +8,7 @@ use model::{
     Subscriber,
 };
 use platform::Bug;
-use raft_store::{LEVEL_SOURCES, State};
+use raft_store::State;
 use std::net::Ipv4Addr;
 
 /// A client's line, RADIUS reply, session and customer record, which together select its pool.
@@ -55,11 +55,7 @@ pub(super) fn needs_other_pool(session: &Session, grant: &Grant, state: &State) 
     let has_changed = (old.result, &old.pool, &old.plan) != (new.result, &new.pool, &new.plan);
     let is_fixed = grant.address.or(user.and_then(|user| user.address)).is_some()
         || state.reserved_for(session.address).is_some();
-    if state.level() < LEVEL_SOURCES
-        || !has_changed
-        || is_fixed
-        || new.result != LoginResult::Accepted
-    {
+    if !has_changed || is_fixed || new.result != LoginResult::Accepted {
         return false;
     }
     let own = state.pool(&session.pool).map(|pool| &pool.options);
@@ -82,7 +78,7 @@ pub(super) fn is_moved_by_record(previous: &Session, grant: Option<&Grant>, stat
         || state
             .pool(&previous.pool)
             .is_none_or(|own| own.is_routed() || own.reservations.contains_key(&previous.address));
-    if is_assigned || state.level() < LEVEL_SOURCES {
+    if is_assigned {
         return false;
     }
     if let Some(address) = user.address {

@@ -17,7 +17,7 @@ use model::{
     SessionKind, Tick,
 };
 use platform::Bug;
-use raft_store::{CustomerNames, KeptLease, LEVEL_SOURCES, LeaseGrant, Refusal, SessionOp, State};
+use raft_store::{CustomerNames, KeptLease, LeaseGrant, Refusal, SessionOp, State};
 use std::collections::{BTreeSet, VecDeque};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -121,8 +121,7 @@ impl DhcpAccess {
         {
             self.reconnects.delayed.remove(&session.id);
             // The client or an operator may have ended the lease meanwhile.
-            let is_kept =
-                state.level() < LEVEL_SOURCES || state.kept_lease(session.address).is_some();
+            let is_kept = state.kept_lease(session.address).is_some();
             if is_due && is_kept && has_lease(&session, state) {
                 self.host_logins.forget(wire, session.attachment);
                 self.reauthorise(wire, &session, state, now);

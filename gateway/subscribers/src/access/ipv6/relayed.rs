@@ -10,7 +10,7 @@ use dhcp::v6::Relayed;
 use dhcp::v6::wire::{MessageType, SERVER_PORT};
 use ether::{Frame, Udp6, ethertype};
 use model::{AgentIds, Attachment, GroupService, Session, Tick};
-use raft_store::{LEVEL_SOURCES, SessionOp, State};
+use raft_store::{SessionOp, State};
 use std::net::Ipv6Addr;
 
 /// Length of the enterprise number that precedes a Remote-Id. RFC 4649 §3.
@@ -37,10 +37,10 @@ pub(in crate::access) fn dhcpv6_line(relayed: &Relayed) -> Option<AgentIds> {
 }
 
 /// Stores the line IDs of an IPv6-only session that has none, because a router solicitation has started it.
-pub(super) fn record_line(wire: &mut Wire, session: &Session, relayed: &Relayed, state: &State) {
+pub(super) fn record_line(wire: &mut Wire, session: &Session, relayed: &Relayed) {
     let is_unknown = session.waits_for_dhcp() && session.agent_ids() == AgentIds::default();
     let relay_info = dhcpv6_line(relayed).unwrap_or_default().to_relay_info();
-    if is_unknown && !relay_info.is_empty() && state.level() >= LEVEL_SOURCES {
+    if is_unknown && !relay_info.is_empty() {
         wire.propose(Pending::Nothing, SessionOp::SetRelayInfo { session: session.id, relay_info });
     }
 }

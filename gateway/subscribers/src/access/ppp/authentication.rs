@@ -7,7 +7,7 @@ use crate::access::engine::{Output, Pending, Wire};
 use crate::access::login::{Grant, HostLine, LoginId, LoginOutcome, Step};
 use model::{AgentIds, Attachment, DownReason, GroupService, Session, SessionId, Tick, fold_name};
 use ppp::{AuthOutcome, AuthProtocol, Credentials, Event, Seed};
-use raft_store::{LEVEL_SOURCES, SessionOp, State};
+use raft_store::{SessionOp, State};
 use rand::Rng as _;
 use std::sync::Arc;
 use std::time::Duration;
@@ -197,9 +197,8 @@ fn reauthorise(
     // Some routers stop retrying after an authentication failure.
     let end = Event::Close(DownReason::SessionTimeout);
     let is_accepted = matches!(event, Event::Auth(AuthOutcome::Accepted { .. }));
-    match grant.filter(|_| {
-        is_accepted && session.authorisation.is_some() && state.level() >= LEVEL_SOURCES
-    }) {
+    let grant = if is_accepted && session.authorisation.is_some() { grant } else { None };
+    match grant {
         Some(grant) if needs_new_session(session, &grant, state) => end,
         Some(grant) => {
             let authorisation = Box::new(grant.authorisation);
