@@ -23,6 +23,7 @@ mod policy;
 mod rate;
 mod relay;
 mod reservation;
+mod routeros_rate;
 mod secret;
 mod services;
 mod takeover;
@@ -59,6 +60,7 @@ pub use policy::{Ban, BanScope, Ipv4Net, Line, ParseLineError, ParseNetError, St
 pub use rate::{LIMIT_DEPTH_MAX, LIMITS_MAX, ParseRateError, RATE_BPS_MAX, parse_rate};
 pub use relay::Relay;
 pub use reservation::{DhcpClient, Reservation, ReservationKey, relay_sub_option};
+pub use routeros_rate::{DownAndUp, RouterOsRateLimit};
 pub use secret::{Secret, SecretOctets};
 pub use services::{Service, ServiceAccount};
 pub use takeover::{FenceGap, MoveReason};

@@ -3,7 +3,7 @@
 use crate::attributes::{AttributeId, Reader};
 use crate::dictionary::attr;
 use crate::error::BadValue;
-use model::{Burst, Rate, parse_rate};
+use model::{Burst, DownAndUp, Rate, RouterOsRateLimit, parse_rate};
 
 /// Minimum plausible rate. A smaller value was probably meant in kilobits or megabits.
 const BPS_MIN: u64 = 1000;
@@ -115,62 +115,49 @@ pub(crate) fn plausible(bps: u64) -> Result<u64, BadValue> {
     if (1..BPS_MIN).contains(&bps) { Err(BadValue::Slow(bps)) } else { Ok(bps) }
 }
 
-/// Splits a Mikrotik-Rate-Limit into its fields: rates, burst rates, burst thresholds, burst times, priority and
-/// guaranteed rates.
-pub(crate) fn mikrotik_fields(text: &str) -> Vec<String> {
-    let mut fields: Vec<String> = Vec::new();
-    for word in text.split_whitespace() {
-        // Allow spaces before units and around the slash. A word that starts with a digit begins the next field.
-        let continues = word.starts_with(|c: char| c == '/' || c.is_ascii_alphabetic());
-        match fields.last_mut().filter(|last| continues || last.ends_with('/')) {
-            Some(last) => last.push_str(word),
-            None => fields.push(word.to_owned()),
-        }
-    }
-    fields
-}
-
-/// Returns the download and upload value of a field. "rx" is what the router receives, so upload comes first. A single
-/// value applies to both directions.
-fn directions(field: &str) -> [&str; 2] {
-    let (up, down) = field.split_once('/').unwrap_or((field, field));
-    [down, up]
-}
-
 fn mikrotik(text: &str) -> Result<RateLimit, BadValue> {
-    let fields = mikrotik_fields(text);
-    let [down, up] = directions(fields.first().map_or("", String::as_str));
-    Ok(RateLimit::both(parse_rate(down)?, parse_rate(up)?))
+    let DownAndUp { down, up } = RouterOsRateLimit::new(text).rates;
+    Ok(RateLimit::both(parse_rate(&down)?, parse_rate(&up)?))
 }
 
-/// Returns the burst of a Mikrotik-Rate-Limit. RouterOS allows the burst rate while the average over the burst time is
-/// below the threshold, so after a pause a burst lasts for threshold × time / burst rate.
+/// Returns the burst of a Mikrotik-Rate-Limit.
 pub(crate) fn mikrotik_burst(text: &str, rate: RateLimit) -> Result<Option<Burst>, BadValue> {
-    let fields = mikrotik_fields(text);
-    let direction = |at: usize, rate_bps: Option<u64>| -> Result<(u64, u32), BadValue> {
-        let field = |number: usize| fields.get(number).map(|field| directions(field)[at]);
-        let (rate_bps, peak_bps) = (rate_bps.unwrap_or(0), field(1).map_or(Ok(0), parse_rate)?);
-        let threshold_bps = field(2).map_or(Ok(rate_bps), parse_rate)?;
-        let time_s = field(3).map_or(Ok(1), |time| time.trim_end_matches('s').parse::<u16>());
-        let time_ms = u64::from(time_s.map_err(|_| BadValue::Syntax(text.to_owned()))?) * 1000;
-        if rate_bps == 0 || peak_bps <= rate_bps || threshold_bps == 0 || time_ms == 0 {
-            return Ok((0, 0));
-        }
-        let ms =
-            u128::from(threshold_bps.min(peak_bps)) * u128::from(time_ms) / u128::from(peak_bps);
-        Ok((peak_bps, u32::try_from(ms).unwrap_or(u32::MAX)))
+    let (down_bps, down_ms) = mikrotik_peak(text, rate.down_bps, |field| field.down)?;
+    let (up_bps, up_ms) = mikrotik_peak(text, rate.up_bps, |field| field.up)?;
+    let burst = Burst { down_bps, up_bps, down_ms, up_ms };
+    if burst == Burst::default() { Ok(None) } else { Ok(Some(burst)) }
+}
+
+/// Returns the rate and the milliseconds of the burst in one direction. Both are 0 if there is none.
+fn mikrotik_peak(
+    text: &str,
+    rate_bps: Option<u64>,
+    direction: fn(DownAndUp) -> String,
+) -> Result<(u64, u32), BadValue> {
+    let limit = RouterOsRateLimit::new(text);
+    let Some(peak) = limit.peaks.map(direction) else { return Ok((0, 0)) };
+    let rate_bps = rate_bps.unwrap_or(0);
+    let peak_bps = parse_rate(&peak)?;
+    let threshold_bps = match limit.thresholds.map(direction) {
+        Some(threshold) => parse_rate(&threshold)?,
+        None => rate_bps,
     };
-    let ((down_bps, down_ms), (up_bps, up_ms)) =
-        (direction(0, rate.down_bps)?, direction(1, rate.up_bps)?);
-    Ok(Some(Burst { down_bps, up_bps, down_ms, up_ms }).filter(|burst| *burst != Burst::default()))
+    let time_s = match limit.times.map(direction) {
+        Some(time) => time.trim_end_matches('s').parse::<u16>(),
+        None => Ok(1),
+    };
+    let time_s = time_s.map_err(|_| BadValue::Syntax(text.to_owned()))?;
+    match RouterOsRateLimit::burst_ms(rate_bps, peak_bps, threshold_bps, time_s.into()) {
+        Some(ms) => Ok((peak_bps, ms)),
+        None => Ok((0, 0)),
+    }
 }
 
 /// Returns the guaranteed rates of a Mikrotik-Rate-Limit. RouterOS guarantees the whole rate if they are absent, which would
 /// keep a shared limit from slowing anybody.
 pub(crate) fn mikrotik_guaranteed(text: &str) -> Result<Option<Rate>, BadValue> {
-    let fields = mikrotik_fields(text);
-    let Some(field) = fields.get(5) else { return Ok(None) };
-    let [down, up] = directions(field).map(|text| text.parse().or_else(|_| parse_rate(text)));
+    let Some(field) = RouterOsRateLimit::new(text).guaranteed else { return Ok(None) };
+    let [down, up] = [field.down, field.up].map(|text| text.parse().or_else(|_| parse_rate(&text)));
     Ok(Some(Rate { down_bps: down?, up_bps: up? }).filter(|rate| *rate != Rate::default()))
 }
 
@@ -189,9 +176,9 @@ pub(crate) fn read_mikrotik<T>(
 pub(crate) fn report_doubtful(reader: &mut Reader<'_>) {
     let text =
         reader.peek(attr::MIKROTIK_RATE_LIMIT).and_then(|octets| str::from_utf8(octets).ok());
-    let fields = text.map(mikrotik_fields).unwrap_or_default();
+    let priority = text.and_then(|text| RouterOsRateLimit::new(text).priority);
     // 8 is the default priority.
-    if fields.get(4).is_some_and(|priority| priority != "8") {
+    if priority.is_some_and(|priority| priority != "8") {
         reader.report(attr::MIKROTIK_RATE_LIMIT, BadValue::Priority);
     }
     let rate = text

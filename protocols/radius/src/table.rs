@@ -7,7 +7,7 @@ use crate::attributes::{AttributeId, Attributes, Reader, Value as _};
 use crate::dictionary::{ValueType, attr, definition, describe, vendor};
 use crate::error::{BadValue, Problem};
 use crate::limits::Limits;
-use crate::rates::{RateLimit, mikrotik_fields, plausible};
+use crate::rates::{RateLimit, plausible};
 use model::{DhcpSettings, Quota, Service, parse_rate};
 use std::borrow::Cow;
 use std::net::Ipv4Addr;
@@ -287,8 +287,11 @@ impl Mapping {
 
     pub(crate) fn rate(&self, text: &str) -> Result<RateLimit, BadValue> {
         // A burst may follow the rates.
-        let fields = (self.attribute == attr::MIKROTIK_RATE_LIMIT).then(|| mikrotik_fields(text));
-        let text = fields.iter().flatten().next().map_or(text, String::as_str);
+        let fields = match self.attribute {
+            attr::MIKROTIK_RATE_LIMIT => model::RouterOsRateLimit::split(text),
+            _ => Vec::new(),
+        };
+        let text = fields.first().map_or(text, String::as_str);
         let bps = |text: &str| match text.trim().parse::<u64>() {
             Ok(number) => {
                 Ok(parse_rate(&format!("{}bit", plausible(number.saturating_mul(self.factor))?))?)

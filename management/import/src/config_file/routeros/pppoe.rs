@@ -8,43 +8,62 @@ use crate::syntax::routeros::{DEFAULT_PROFILE, PPPOE_SERVERS, PROFILES};
 use api::types::config::plan::PLANS_MAX;
 use api::types::config::{BitRate, BurstConfig, PlanConfig, ServiceName};
 use ipnet::Ipv4Net;
+use model::{DownAndUp, RouterOsRateLimit};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
-/// Converts a `rate-limit`. Its fields are rate, burst rate, threshold, time, priority and guaranteed rate, as upload/download.
+/// One direction of a `rate-limit`.
+struct Direction {
+    rate: BitRate,
+    guaranteed: Option<BitRate>,
+    peak: Option<BitRate>,
+    burst_ms: Option<u32>,
+}
+
+impl Direction {
+    fn read(text: &str, direction: fn(DownAndUp) -> String) -> Result<Self, Reason> {
+        let limit = RouterOsRateLimit::new(text);
+        let rate_bps = bps(&direction(limit.rates))?;
+        let peak_bps = limit.peaks.map(direction).map_or(Ok(0), |text| bps(&text))?;
+        let threshold_bps =
+            limit.thresholds.map(direction).map_or(Ok(rate_bps), |text| bps(&text))?;
+        let time_s = limit.times.map(direction).map_or(Ok(1), |time| super::seconds(&time))?;
+        let burst_ms = RouterOsRateLimit::burst_ms(rate_bps, peak_bps, threshold_bps, time_s);
+        let mut guaranteed_bps =
+            limit.guaranteed.map(direction).map_or(Ok(0), |text| bps(&text))?;
+        if rate_bps > 0 {
+            guaranteed_bps = guaranteed_bps.min(rate_bps);
+        }
+        Ok(Self {
+            rate: rate_bps.into(),
+            guaranteed: if guaranteed_bps > 0 { Some(guaranteed_bps.into()) } else { None },
+            peak: if burst_ms.is_some() { Some(peak_bps.into()) } else { None },
+            burst_ms,
+        })
+    }
+}
+
+/// Reads a rate. In RouterOS, a number without a unit is in bits per second, however small.
+fn bps(text: &str) -> Result<u64, Reason> {
+    text.parse().or_else(|_| model::parse_rate(text)).or(Err(INVALID))
+}
+
+/// Converts a `rate-limit`.
 fn rates(text: &str) -> Result<PlanConfig, Reason> {
-    let fields = Vec::from_iter(text.split_whitespace().take(6));
-    let field = |number: usize, is_download: bool| {
-        let (up, down) =
-            fields.get(number).map(|field| field.split_once('/').unwrap_or((field, field)))?;
-        Some(if is_download { down } else { up })
-    };
-    let bps = |text: &str| text.parse().or_else(|_| model::parse_rate(text)).or(Err(INVALID));
-    let direction = |is_download| {
-        let rate: u64 = bps(field(0, is_download).ok_or(INVALID)?)?;
-        let peak = field(1, is_download).map_or(Ok(0), bps)?;
-        let threshold = field(2, is_download).map_or(Ok(rate), bps)?;
-        let time_s = field(3, is_download).map_or(Ok(1), super::seconds)?;
-        // RouterOS allows the peak while the average over that time is below the threshold.
-        let has_burst = rate > 0 && peak > rate && threshold > 0 && time_s > 0;
-        let burst = has_burst
-            .then(|| (peak, threshold.min(peak).saturating_mul(time_s.into()).div_ceil(peak)));
-        let guaranteed = field(5, is_download).map_or(Ok(0), bps)?;
-        let guaranteed = if rate > 0 { guaranteed.min(rate) } else { guaranteed };
-        Ok::<_, Reason>((rate, burst, (guaranteed > 0).then(|| BitRate::from(guaranteed))))
-    };
-    let (down, down_burst, guaranteed_down) = direction(true)?;
-    let (up, up_burst, guaranteed_up) = direction(false)?;
-    let seconds =
-        down_burst.or(up_burst).map(|(_, seconds)| u8::try_from(seconds.min(60)).unwrap_or(60));
-    let [rate_down, rate_up] =
-        [down_burst, up_burst].map(|burst| burst.map(|(peak, _)| BitRate::from(peak)));
+    let down = Direction::read(text, |field| field.down)?;
+    let up = Direction::read(text, |field| field.up)?;
+    // A plan has one duration for both directions, of at most a minute.
+    let burst = down.burst_ms.or(up.burst_ms).map(|ms| BurstConfig {
+        rate_down: down.peak,
+        rate_up: up.peak,
+        seconds: u8::try_from(ms.div_ceil(1000).clamp(1, 60)).unwrap_or(60),
+    });
     Ok(PlanConfig {
-        rate_down: Some(BitRate::from(down)),
-        rate_up: Some(BitRate::from(up)),
-        guaranteed_down,
-        guaranteed_up,
-        burst: seconds.map(|seconds| BurstConfig { rate_down, rate_up, seconds }),
+        rate_down: Some(down.rate),
+        rate_up: Some(up.rate),
+        guaranteed_down: down.guaranteed,
+        guaranteed_up: up.guaranteed,
+        burst,
         ..PlanConfig::default()
     })
 }
