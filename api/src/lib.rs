@@ -1,7 +1,6 @@
 //! The contract of the HTTP API: its bodies, errors and permissions. The crate `server` implements it, and `client` calls it.
 
 mod error;
-mod permission;
 mod read;
 pub mod text;
 mod ticket;
@@ -9,7 +8,7 @@ pub mod types;
 pub mod url_mask;
 
 pub use error::ApiError;
-pub use permission::{
+pub use model::{
     BuiltinRole, Permission, PermissionSet, UnknownPermission, builtin_role, builtin_roles,
     support_role,
 };

@@ -17,6 +17,7 @@ mod line_rate;
 mod nat;
 mod net6;
 mod octets;
+mod permission;
 mod placement;
 mod plan;
 mod policy;
@@ -52,6 +53,10 @@ pub use line_rate::LineShare;
 pub use nat::{ExtraBlock, NatBlock, NatPool};
 pub use net6::Ipv6Net;
 pub use octets::{octets_of, octets_text, text_octets};
+pub use permission::{
+    BuiltinRole, Permission, PermissionSet, UnknownPermission, builtin_role, builtin_roles,
+    support_role,
+};
 pub use placement::{Arrival, Placement};
 pub use plan::{
     Burst, Plan, PlanSet, PoolOptions, PoolSelection, Quota, Restriction, SessionPolicy,

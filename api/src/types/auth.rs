@@ -11,7 +11,7 @@ pub use admin::{
 pub use audit::{AuditEntry, AuditKind, AuditList, AuditQuery};
 pub use settings::{AuthSettings, AuthSettingsUpdate};
 
-use crate::permission::PermissionSet;
+use crate::PermissionSet;
 use crate::types::OkStatus;
 use model::{ApiRole, Secret};
 use serde::{Deserialize, Serialize};

@@ -1,6 +1,6 @@
 //! Administration of API users, roles and API keys.
 
-use crate::permission::PermissionSet;
+use crate::PermissionSet;
 use model::{ApiRole, Revision, Secret};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

@@ -1,6 +1,6 @@
 //! Permissions, permission sets and built-in roles.
 
-use model::ApiRole;
+use crate::ApiRole;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
 use std::str::FromStr;
