@@ -4,7 +4,7 @@ use super::commit::{Compiled, compiled};
 use super::simulation::pool_of;
 use super::tree::Tree;
 use crate::subscribers::assignments::deletion_warning;
-use api::types::config::{AttributeMeaning, BitRate, RadiusSource, host_bit_warnings, path};
+use api::types::config::{BitRate, RadiusSource, host_bit_warnings, path};
 use api::types::firewall::{NatRuleConfig, NatType};
 use api::types::{Configuration, FieldError};
 use dataplane::Limit;
@@ -36,14 +36,12 @@ pub(super) fn new_warnings(state: &State, compiled: &Compiled) -> Vec<FieldError
     let Compiled { config, after, .. } = compiled;
     let all = |state: &State, config: &Configuration| {
         [
-            config.radius.warnings(),
-            config.rate_exempt.warnings(),
+            config.warnings(),
             crate::auth::radius::config_warnings(state, &config.operator_login),
             burst_warnings(config),
             source_nat_warnings(state, config),
             nas_warnings(state, config),
             on_link_warnings(state),
-            filter_warnings(config),
             super::l2tp::warnings(state, config),
         ]
         .concat()
@@ -126,17 +124,6 @@ fn on_link_warnings(state: &State) -> Vec<FieldError> {
         is_on_link.then(|| FieldError::new(path(&["pools", &pool.name, "nat", "public"]), why))
     };
     state.pools().filter_map(warning).collect()
-}
-
-/// Names the mappings that keep Filter-Id from putting a subscriber in the walled garden.
-fn filter_warnings(config: &Configuration) -> Vec<FieldError> {
-    let hiding = config.radius.attributes.iter().filter(|(_, mapping)| {
-        (mapping.attribute.eq_ignore_ascii_case("Filter-Id") || mapping.attribute == "11")
-            && mapping.meaning != AttributeMeaning::Filter
-            && config.walled_garden.filters.iter().any(|name| name.starts_with(&mapping.prefix))
-    });
-    let why = "gives Filter-Id another meaning, so one of walled_garden.filters in it restricts nobody; use another attribute or a prefix";
-    hiding.map(|(name, _)| FieldError::new(path(&["radius", "attributes", name]), why)).collect()
 }
 
 /// Names the source NAT rules that share an address with CGNAT, whose port blocks they do not respect.

@@ -18,7 +18,7 @@ use crate::audit::{Actor, AuditEvent, Write};
 use crate::auth::caller::Meta;
 use crate::cluster::version::Subject;
 use api::ApiError;
-use api::types::config::{CommitRequest, CommitResponse};
+use api::types::config::{CommitRequest, CommitResponse, Section};
 use api::types::firewall::FirewallConfig;
 use api::types::{Configuration, FieldError};
 use context::peer::request;
@@ -475,21 +475,8 @@ fn running_text(tree: &Tree) -> Vec<u8> {
 
 /// Returns whether `path` is in a section that each host applies on its own, skipping what it cannot support.
 fn is_host_specific(path: &str) -> bool {
-    matches!(
-        path.split('.').next(),
-        Some(
-            "nodes"
-                | "routes"
-                | "time"
-                | "dns"
-                | "bgp"
-                | "ospf"
-                | "bfd"
-                | "uplinks"
-                | "ids"
-                | "proxy"
-        )
-    )
+    let key = path.split('.').next();
+    Section::all().any(|section| section.is_host_specific && Some(section.key) == key)
 }
 
 pub(super) fn delete_confirm(expect: Expect) -> DocumentOp {

@@ -4,24 +4,9 @@
 
 use super::tree::Tree;
 use api::types::FieldError;
-use api::types::config::path;
+use api::types::config::{Section, path};
 use raft_store::{LEVEL_OLDEST, State};
 use serde_json::Value;
-
-/// The level that introduced each key, with everything below it. Only the newest level matters.
-///
-/// `*` stands for any name or list item, and a last segment `=word` for a new choice of an existing key. A new key must
-/// not be serialized while it has its default, or it would be part of every commit.
-pub(super) const KEY_LEVELS: &[(&str, u32)] = &[
-    ("limits", 13),
-    ("plans.*.guaranteed_down", 13),
-    ("plans.*.guaranteed_up", 13),
-    ("radius.attributes.*.meaning.=limit", 13),
-    ("rate_exempt", 13),
-    ("flow_export", 13),
-    ("operator_login", 13),
-    ("snmp", 13),
-];
 
 /// Returns an error for each key of `tree` that is above the cluster level. The tree is stored as it is, so a key counts
 /// even if it has its default value.
@@ -29,21 +14,21 @@ pub(super) fn level_errors(tree: &Tree, state: &State) -> Vec<FieldError> {
     // An older store is raised before anything is written to it.
     let current = state.level().max(LEVEL_OLDEST);
     let mut errors = Vec::new();
-    for &(pattern, level) in KEY_LEVELS {
+    for &Section { key, level, .. } in Section::all() {
         if level <= current {
             continue;
         }
         let message = format!(
             "needs cluster level {level}, and the cluster is at level {current}: finish the upgrade of all nodes first"
         );
-        for place in find(tree, pattern) {
+        for place in find(tree, key) {
             errors.push(FieldError::new(place, &message));
         }
     }
     errors
 }
 
-/// Returns the paths in `tree` that match a pattern of [`KEY_LEVELS`].
+/// Returns the paths in `tree` that match a [`Section::key`].
 pub(super) fn find(tree: &Tree, pattern: &str) -> Vec<String> {
     let pattern: Vec<&str> = pattern.split('.').collect();
     let mut found = Vec::new();

@@ -1,90 +1,29 @@
 //! Permissions that a change needs for each section of the configuration.
 //!
 //! Every operation has a permission of its own: `backup:write` for those on the whole tree, and one such as `dns:write`
-//! for those on one subject. That covers the network settings. A section that holds an API credential, or that starts
-//! an action with its own permission, needs more, or a commit would bypass that permission.
+//! for those on one subject. Some sections need more, and declare it in [`Section::permissions`].
 
 use super::stored::Confirm;
 use super::tree::{self, Tree};
 use crate::audit::Actor;
 use api::types::Configuration;
-use api::{ApiError, Permission as P};
+use api::types::config::Section;
+use api::{ApiError, Permission};
 use serde_json::{Value, json};
-
-/// Every section, with the permissions that a change needs in addition to that of the operation.
-const SECTIONS: &[(&str, &[P])] = &[
-    // A target receives private keys.
-    ("acme", &[P::SettingsWrite]),
-    // The provider receives subscribers' addresses.
-    ("ai", &[P::SettingsWrite]),
-    // A listener that accepts logins, possibly without TLS.
-    ("api.aifw", &[P::SettingsWrite]),
-    // A dialect's key is an API key: it needs the permission to create keys, and those that the key exercises.
-    ("api.freeradius", &[P::UsersWrite, P::RadiusRead, P::RadiusWrite]),
-    ("api.purenas", &[P::UsersWrite, P::PolicyRead, P::PolicyWrite]),
-    ("api.tls", &[P::SettingsWrite]),
-    ("archive", &[]),
-    ("assignment_log", &[]),
-    // Lower limits delete the legal record.
-    ("assignment_log.days", &[P::HaManage]),
-    ("assignment_log.size_mb", &[P::HaManage]),
-    ("bfd", &[]),
-    ("bgp", &[]),
-    ("dashboard", &[P::SettingsWrite]),
-    ("ddns", &[]),
-    // A record can change any name in the zone of an ACME DNS provider.
-    ("ddns.records", &[P::SettingsWrite]),
-    ("ddns.ip_echo_url_v4", &[P::SettingsWrite]),
-    ("ddns.ip_echo_url_v6", &[P::SettingsWrite]),
-    ("ddns.poll_interval_secs", &[P::SettingsWrite]),
-    ("dhcp", &[]),
-    ("dns", &[]),
-    ("firewall", &[]),
-    ("firewall.max_states", &[P::SettingsWrite]),
-    // A collector learns whom each subscriber talks to.
-    ("flow_export", &[P::SettingsWrite]),
-    ("groups", &[]),
-    ("ids", &[P::IdsWrite]),
-    ("l2tp", &[]),
-    ("limits", &[]),
-    ("mail", &[]),
-    ("nodes", &[]),
-    // An identity provider or RADIUS server can log anybody in with any role.
-    ("oauth", P::ALL),
-    ("operator_login", P::ALL),
-    ("ospf", &[]),
-    ("plans", &[]),
-    ("plugins", &[P::PluginsWrite]),
-    ("policing", &[]),
-    ("pools", &[]),
-    ("pppoe", &[]),
-    // It can publish any server that a node reaches.
-    ("proxy", &[P::ProxyWrite]),
-    ("radius", &[]),
-    ("rate_exempt", &[]),
-    ("routes", &[]),
-    // Whoever chooses the bucket and the key can read every secret of the cluster.
-    ("s3_backup", &[P::HaManage]),
-    // It lets other hosts read the node's state without a login.
-    ("snmp", &[P::SettingsWrite]),
-    ("system", &[]),
-    ("system.banner", &[P::SettingsWrite]),
-    ("system.timezone", &[P::SettingsWrite]),
-    ("time", &[P::SettingsWrite]),
-    ("updates", &[P::UpdatesInstall]),
-    ("uplinks", &[]),
-    ("vpn", &[]),
-    ("walled_garden", &[]),
-    ("webhooks", &[]),
-];
+use std::collections::BTreeMap;
 
 /// Returns the sections that the actor may not change, each with the permissions that it lacks.
-fn forbidden(actor: &Actor) -> impl Iterator<Item = (&'static str, Vec<P>)> {
+fn forbidden(actor: &Actor) -> BTreeMap<&'static str, Vec<Permission>> {
     let held = actor.permissions();
-    SECTIONS.iter().filter_map(move |(section, needs)| {
-        let missing: Vec<P> = needs.iter().copied().filter(|p| !held.contains(*p)).collect();
-        (!missing.is_empty()).then_some((*section, missing))
-    })
+    let mut forbidden = BTreeMap::new();
+    for section in Section::all() {
+        let mut missing = section.permissions.to_vec();
+        missing.retain(|permission| !held.contains(*permission));
+        if !missing.is_empty() {
+            forbidden.insert(section.key, missing);
+        }
+    }
+    forbidden
 }
 
 /// Returns whether a section differs between two trees. A default value equals an absent one, and a section that cannot
@@ -112,7 +51,9 @@ fn differs(section: &str, before: &Tree, after: &Tree) -> bool {
 /// Refuses the request if it affects a section that the actor may not change. `advice` is the next step.
 fn deny(actor: &Actor, is_affected: impl Fn(&str) -> bool, advice: &str) -> Result<(), ApiError> {
     let mut reasons = Vec::new();
-    for (section, missing) in forbidden(actor).filter(|(section, _)| is_affected(section)) {
+    for (section, missing) in
+        forbidden(actor).into_iter().filter(|(section, _)| is_affected(section))
+    {
         let needs = missing.iter().map(|p| p.as_str()).collect::<Vec<_>>().join(", ");
         tracing::info!(
             event = "TANDEM-API-DENIED",
@@ -162,7 +103,7 @@ pub(super) fn check_confirm(
 /// Returns the sections that a rollback scheduled by this actor must not change. It could otherwise undo the later
 /// change of another user, such as the replacement of a key.
 pub(super) fn kept_sections(actor: &Actor) -> Vec<String> {
-    forbidden(actor).map(|(section, _)| section.to_owned()).collect()
+    forbidden(actor).into_keys().map(str::to_owned).collect()
 }
 
 /// Returns the tree that a pending rollback restores.
@@ -182,21 +123,6 @@ pub(super) fn rollback_tree(pending: &Confirm, running: &Tree) -> Tree {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::collections::BTreeSet;
-
-    #[test]
-    fn every_section_of_the_schema_has_its_permissions() {
-        let keys = |name: &str| {
-            let schema = &Configuration::schema()["components"]["schemas"][name];
-            schema["properties"].as_object().unwrap().keys()
-        };
-        let dialects = keys("ApiConfig").map(|key| format!("api.{key}"));
-        let all = keys("Configuration").filter(|key| *key != "api").cloned().chain(dialects);
-        let sections = SECTIONS.iter().map(|(section, _)| (*section).to_owned());
-        let listed: BTreeSet<_> =
-            sections.filter(|s| s.starts_with("api.") || !s.contains('.')).collect();
-        assert_eq!(listed, all.collect::<BTreeSet<_>>(), "add the new section to SECTIONS");
-    }
 
     #[test]
     fn sections_are_compared_by_their_meaning() {

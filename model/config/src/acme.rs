@@ -4,11 +4,19 @@ use super::mail::is_address;
 use super::ntp::is_name;
 use super::problems::{NOT_A_CERTIFICATE, NOT_SECURE, Problems, is_optional_ca, is_secure_url};
 use super::{DdnsConfig, TsigAlgorithm, is_within};
-use crate::FieldError;
-use model::Secret;
+use crate::{FieldError, Section};
+use model::{Permission, Secret};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use utoipa::ToSchema;
+
+pub(crate) const SECTIONS: &[Section] = &[Section {
+    level: 9,
+    // A target receives private keys.
+    permissions: &[Permission::SettingsWrite],
+    errors: |config, _| config.acme.errors(),
+    ..Section::new("acme")
+}];
 
 /// Certificates from Let's Encrypt or another ACME CA.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

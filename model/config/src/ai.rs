@@ -1,11 +1,19 @@
 //! Classification of intrusion alerts by a language model.
 
 use super::problems::Problems;
-use crate::FieldError;
-use model::Secret;
+use crate::{FieldError, Section};
+use model::{Permission, Secret};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
+
+pub(crate) const SECTIONS: &[Section] = &[Section {
+    level: 9,
+    // The provider receives subscribers' addresses.
+    permissions: &[Permission::SettingsWrite],
+    errors: |config, _| config.ai.errors(),
+    ..Section::new("ai")
+}];
 
 /// Classification of intrusion alerts by a language model. Its verdicts are advice, and ban nobody.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

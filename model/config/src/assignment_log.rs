@@ -1,10 +1,30 @@
 //! The log of address assignments.
 
 use super::is_default;
-use crate::{Address, FieldError};
+use crate::{Address, FieldError, Section};
+use model::Permission;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 use utoipa::ToSchema;
+
+pub(crate) const SECTIONS: &[Section] = &[
+    Section {
+        level: 9,
+        errors: |config, _| config.assignment_log.errors(),
+        ..Section::new("assignment_log")
+    },
+    Section {
+        level: 9,
+        // Lower limits delete the legal record.
+        permissions: &[Permission::HaManage],
+        ..Section::new("assignment_log.days")
+    },
+    Section {
+        level: 9,
+        permissions: &[Permission::HaManage],
+        ..Section::new("assignment_log.size_mb")
+    },
+];
 
 /// The record of who had which address, prefix and port block. Every node keeps it on its own disk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -3,12 +3,25 @@
 use super::node::{INVALID_LINK_NAME, is_link_name};
 use super::routing::{IpFamily, custom_errors, network_errors};
 use super::{Configuration, is_default, path};
-use crate::FieldError;
+use crate::problems::too_many;
+use crate::{FieldError, Section};
 use model::Secret;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv6Addr};
 use utoipa::ToSchema;
+
+pub(crate) const SECTIONS: &[Section] = &[Section {
+    level: 8,
+    is_host_specific: true,
+    errors: |config, _| {
+        let mut errors = config.bgp_errors();
+        errors.extend(too_many("bgp.neighbors", &config.bgp.neighbors, 32));
+        errors.extend(too_many("bgp.networks", &config.bgp.networks, 256));
+        errors
+    },
+    ..Section::new("bgp")
+}];
 
 /// Every data node announces the public networks of the groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -4,8 +4,7 @@ use super::addressing::GroupPlan;
 use super::reservation::address;
 use super::{Configuration, PoolConfig, ServiceName, schema_error};
 use crate::validator::{self, ERRORS_MAX};
-use crate::zone::is_zone;
-use crate::{BitRate, FieldError};
+use crate::{FieldError, Section};
 use jsonschema::Validator;
 use model::{GroupService, Pool, PoolOptions, VlanSet};
 use serde_json::{Value, json};
@@ -81,67 +80,15 @@ pub(super) fn check(tree: &Value) -> Result<Configuration, Vec<FieldError>> {
         let plain = kind.map(|kind| format!("is not a valid {kind}"));
         vec![FieldError::new(error.path().to_string(), plain.unwrap_or(message))]
     })?;
-    let mut errors = config.value_errors();
-    let pools = match config.plan() {
-        Ok((_, pools)) => pools,
-        Err(more) => {
-            errors.extend(more);
-            Vec::new()
-        }
+    let (pools, mut errors) = match config.plan() {
+        Ok((_, pools)) => (pools, Vec::new()),
+        Err(errors) => (Vec::new(), errors),
     };
-    errors.extend(config.firewall.check(&pools));
-    errors.extend(config.dhcp.errors(&pools));
-    errors.extend(config.route_pool_conflicts(&pools));
-    errors.extend(config.node_errors(&pools));
-    errors.extend(config.radius.errors());
-    errors.extend(config.plan_errors());
-    errors.extend(config.limit_errors());
-    errors.extend(config.walled_garden.errors());
-    errors.extend(config.assignment_log.errors());
-    errors.extend(config.time.errors());
-    errors.extend(config.dns.errors());
-    errors.extend(config.l2tp_errors(&pools));
-    errors.extend(config.vpn_errors(&pools));
-    errors.extend(config.ddns.errors(&config.acme));
-    errors.extend(config.acme.errors());
-    errors.extend(config.flow_export.errors());
-    errors.extend(config.oauth.errors());
-    errors.extend(config.operator_login.errors());
-    errors.extend(config.proxy_errors(&pools));
-    errors.extend(config.ids.errors());
-    errors.extend(config.ai.errors());
-    errors.extend(config.snmp.errors());
-    errors.extend(config.plugins.errors());
-    errors.extend(config.mail.errors(config.mail.enabled));
-    errors.extend(config.s3_backup.errors(config.s3_backup.enabled));
-    errors.extend(size_errors(&config));
-    errors.extend(config.bgp_errors());
-    errors.extend(config.ospf_errors());
-    errors.extend(config.uplinks.errors());
-    if !is_zone(&config.system.timezone) {
-        let message = "is not a time zone such as Europe/Berlin";
-        errors.push(FieldError::new("system.timezone", message));
+    for section in Section::all() {
+        errors.extend((section.errors)(&config, &pools));
     }
     errors.truncate(ERRORS_MAX);
     if errors.is_empty() { Ok(config) } else { Err(errors) }
-}
-
-/// Reports maps with more entries than their kernel tables and rules can hold.
-fn size_errors(Configuration { bgp, ospf, uplinks, vpn, .. }: &Configuration) -> Vec<FieldError> {
-    let maps = [
-        ("bgp.neighbors", bgp.neighbors.len(), 32),
-        ("bgp.networks", bgp.networks.len(), 256),
-        ("ospf.networks", ospf.networks.len(), 256),
-        ("uplinks.gateways", uplinks.gateways.len(), 32),
-        ("uplinks.groups", uplinks.groups.len(), 32),
-        ("uplinks.instances", uplinks.instances.len(), 32),
-        ("uplinks.leaks", uplinks.leaks.len(), 32),
-        ("uplinks.policies", uplinks.policies.len(), 100),
-        ("vpn.ipsec.tunnels", vpn.ipsec.tunnels.len(), 64),
-    ];
-    let full = maps.into_iter().filter(|(_, count, max)| count > max);
-    full.map(|(path, _, max)| FieldError::new(path, format!("must have at most {max} entries")))
-        .collect()
 }
 
 impl Configuration {
@@ -279,30 +226,6 @@ impl Configuration {
         by_name("groups", self.groups.keys().collect())
             .or_else(|| by_name("pools", self.pools.keys().collect()))
             .unwrap_or_else(|| path.to_owned())
-    }
-
-    fn value_errors(&self) -> Vec<FieldError> {
-        let mut errors = self.route_errors();
-        errors.extend(self.pppoe.errors());
-        for (name, pool) in &self.pools {
-            for (field, rate) in [("rate_down", &pool.rate_down), ("rate_up", &pool.rate_up)] {
-                if let Some(error) = rate.as_ref().and_then(BitRate::error) {
-                    let path = format!("pools.{name}.{field}");
-                    errors.push(FieldError::new(path, error.to_string()));
-                }
-            }
-        }
-        for (i, network) in self.api.purenas.allowed.iter().enumerate() {
-            if network.get().is_none() {
-                let path = format!("api.purenas.allowed[{i}]");
-                errors.push(FieldError::new(path, "is not an address or network"));
-            }
-        }
-        if self.api.aifw.address.is_some() && self.api.aifw.listen().is_none() {
-            let why = "is not an address with a port, such as 0.0.0.0:8080";
-            errors.push(FieldError::new("api.aifw.address", why));
-        }
-        errors
     }
 }
 

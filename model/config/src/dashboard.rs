@@ -1,8 +1,12 @@
 //! The history with which the live dashboards start.
 
-use model::Secret;
+use crate::Section;
+use model::{Permission, Secret};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
+
+pub(crate) const SECTIONS: &[Section] =
+    &[Section { level: 9, permissions: &[Permission::SettingsWrite], ..Section::new("dashboard") }];
 
 /// The per-second history with which the WebSocket starts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -2,14 +2,43 @@
 
 use super::ntp::is_name;
 use super::{AcmeConfig, DnsProviderKind, Upstream};
-use crate::FieldError;
+use crate::{FieldError, Section};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use model::Secret;
+use model::{Permission, Secret};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use utoipa::ToSchema;
+
+pub(crate) const SECTIONS: &[Section] = &[
+    Section {
+        level: 8,
+        errors: |config, _| config.ddns.errors(&config.acme),
+        ..Section::new("ddns")
+    },
+    Section {
+        level: 8,
+        // A record can change any name in the zone of an ACME DNS provider.
+        permissions: &[Permission::SettingsWrite],
+        ..Section::new("ddns.records")
+    },
+    Section {
+        level: 8,
+        permissions: &[Permission::SettingsWrite],
+        ..Section::new("ddns.ip_echo_url_v4")
+    },
+    Section {
+        level: 8,
+        permissions: &[Permission::SettingsWrite],
+        ..Section::new("ddns.ip_echo_url_v6")
+    },
+    Section {
+        level: 8,
+        permissions: &[Permission::SettingsWrite],
+        ..Section::new("ddns.poll_interval_secs")
+    },
+];
 
 const RECORDS_MAX: usize = 100;
 const DNS_PORT: u16 = 53;

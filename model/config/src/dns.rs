@@ -1,12 +1,19 @@
 //! DNS resolver configuration.
 
 use super::ntp::is_name;
-use crate::{Address, FieldError, Network};
+use crate::{Address, FieldError, Network, Section};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 use utoipa::ToSchema;
+
+pub(crate) const SECTIONS: &[Section] = &[Section {
+    level: 8,
+    is_host_specific: true,
+    errors: |config, _| config.dns.errors(),
+    ..Section::new("dns")
+}];
 
 /// Maximum number of entries in each map.
 const ITEMS_MAX: usize = 4096;

@@ -6,8 +6,19 @@ mod plan;
 pub use plan::ordered;
 pub(crate) use plan::{parse_schedule, port_range};
 
+use crate::Section;
+use model::Permission;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
+
+pub(crate) const SECTIONS: &[Section] = &[
+    Section { errors: |config, pools| config.firewall.check(pools), ..Section::new("firewall") },
+    Section {
+        level: 8,
+        permissions: &[Permission::SettingsWrite],
+        ..Section::new("firewall.max_states")
+    },
+];
 
 /// Persistent map of items by ID. Clones share structure, so changing one of a thousand items copies and compares only
 /// that one.

@@ -2,11 +2,20 @@
 
 use super::problems::Problems;
 use super::{CollectorConfig, is_default};
-use crate::{Address, FieldError};
+use crate::{Address, FieldError, Section};
+use model::Permission;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use utoipa::ToSchema;
+
+pub(crate) const SECTIONS: &[Section] = &[Section {
+    level: 13,
+    // A collector learns whom each subscriber talks to.
+    permissions: &[Permission::SettingsWrite],
+    errors: |config, _| config.flow_export.errors(),
+    ..Section::new("flow_export")
+}];
 
 /// Export of the subscribers' sampled flows by IPFIX or NetFlow v9. Each data node sends from its own address.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

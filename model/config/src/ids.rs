@@ -1,11 +1,20 @@
 //! Intrusion detection with Suricata.
 
 use super::problems::{NOT_SECURE, Problems, is_secure_url};
-use crate::{FieldError, Network, RuleHeader};
+use crate::{FieldError, Network, RuleHeader, Section};
 use ipnet::IpNet;
+use model::Permission;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use utoipa::ToSchema;
+
+pub(crate) const SECTIONS: &[Section] = &[Section {
+    level: 9,
+    permissions: &[Permission::IdsWrite],
+    is_host_specific: true,
+    errors: |config, _| config.ids.errors(),
+    ..Section::new("ids")
+}];
 
 /// Intrusion detection: Suricata gets a copy of the chosen subscribers' traffic.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

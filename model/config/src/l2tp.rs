@@ -5,13 +5,19 @@ mod tests;
 
 use super::problems::Problems;
 use super::{Configuration, GroupConfig, ServiceName};
-use crate::{FieldError, Network};
+use crate::{FieldError, Network, Section};
 use ipnet::{IpNet, Ipv4Net};
 use model::{Pool, Secret};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use utoipa::ToSchema;
+
+pub(crate) const SECTIONS: &[Section] = &[Section {
+    level: 12,
+    errors: |config, pools| config.l2tp_errors(pools),
+    ..Section::new("l2tp")
+}];
 
 /// L2TP network server (LNS). Its subscribers use the group's PPPoE pools, and the PPP settings under `pppoe`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

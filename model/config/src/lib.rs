@@ -1,7 +1,7 @@
 //! Cluster-wide configuration: one tree, with a running and a candidate copy.
 //!
-//! Start at [`Configuration`]. Each section has a file with its settings and their checks, which `check` runs. `value` has
-//! the types of addresses, networks and rates. `model/README.md` lists what else a new setting needs.
+//! Start at [`Configuration`]. Each section has a file with its settings, their checks, and its declaration as a
+//! [`Section`]. `value` has the types of addresses, networks and rates. `model/README.md` shows how to add a section.
 
 mod acme;
 pub mod addressing;
@@ -11,6 +11,7 @@ mod bgp;
 mod check;
 mod dashboard;
 mod ddns;
+mod dialects;
 mod dns;
 mod field_error;
 pub mod firewall;
@@ -47,7 +48,9 @@ mod route;
 mod routing;
 mod s3_backup;
 mod schema_error;
+mod section;
 mod snmp;
+mod system;
 mod typed;
 mod updates;
 mod uplinks;
@@ -66,6 +69,9 @@ pub use assignment_log::{AssignmentLogConfig, CollectorConfig, CollectorTranspor
 pub use bgp::{BgpConfig, BgpNeighborConfig};
 pub use dashboard::DashboardConfig;
 pub use ddns::{DdnsConfig, DdnsRecordConfig, DdnsSource, DdnsTypes, TsigAlgorithm, is_within};
+pub use dialects::{
+    AifwConfig, ApiConfig, ApiTlsConfig, FreeradiusConfig, PurenasConfig, TlsVersion,
+};
 pub use dns::{
     BlockAction, BlocklistConfig, BlocklistFormat, DnsAclAction, DnsAclConfig, DnsConfig,
     DnsDomainConfig, DnsHostConfig, DnsRecordType, Upstream, is_domain,
@@ -119,7 +125,9 @@ pub use route::{RouteConfig, route_key};
 pub use routing::{BfdConfig, IpFamily, OspfConfig};
 pub use s3_backup::{BACKUP_KEY_PREFIX, S3BackupConfig, is_backup_key};
 pub use schema_error::NO_SETTING;
+pub use section::Section;
 pub use snmp::{SnmpConfig, SnmpReceiverConfig, SnmpUserConfig};
+pub use system::{ArchiveConfig, SystemConfig, WebhooksConfig};
 pub use typed::{Explanation, Setting, SettingKind, explain, paths, setting, typed};
 pub use updates::UpdatesConfig;
 pub use uplinks::{
@@ -132,12 +140,49 @@ pub use vpn::{PeerConfig, TunnelConfig, UsedNetwork, VpnConfig, wireguard_key};
 pub use walled_garden::WalledGardenConfig;
 
 use firewall::FirewallConfig;
-use model::Secret;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use utoipa::ToSchema;
+
+/// The declarations in all files, in the order in which errors are reported.
+const SECTIONS: &[&[Section]] = &[
+    route::SECTIONS,
+    pppoe::SECTIONS,
+    pool::SECTIONS,
+    dialects::SECTIONS,
+    firewall::SECTIONS,
+    options::SECTIONS,
+    node::SECTIONS,
+    radius::SECTIONS,
+    plan::SECTIONS,
+    limits::SECTIONS,
+    walled_garden::SECTIONS,
+    assignment_log::SECTIONS,
+    ntp::SECTIONS,
+    dns::SECTIONS,
+    l2tp::SECTIONS,
+    vpn::SECTIONS,
+    ddns::SECTIONS,
+    acme::SECTIONS,
+    flow_export::SECTIONS,
+    oauth::SECTIONS,
+    operator_login::SECTIONS,
+    proxy::SECTIONS,
+    ids::SECTIONS,
+    ai::SECTIONS,
+    snmp::SECTIONS,
+    plugins::SECTIONS,
+    mail::SECTIONS,
+    s3_backup::SECTIONS,
+    bgp::SECTIONS,
+    routing::SECTIONS,
+    uplinks::SECTIONS,
+    system::SECTIONS,
+    dashboard::SECTIONS,
+    policing::SECTIONS,
+    updates::SECTIONS,
+];
 
 /// The cluster configuration, identical on all nodes.
 ///
@@ -274,146 +319,6 @@ pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// System identification and time zone.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(default, deny_unknown_fields)]
-pub struct SystemConfig {
-    /// Name of the site or service.
-    #[schema(max_length = 63)]
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub name: String,
-    /// Physical location.
-    #[schema(max_length = 255)]
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub location: String,
-    /// Contact person or address.
-    #[schema(max_length = 255)]
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub contact: String,
-    /// Time zone for schedules and daily usage totals, such as `Europe/Berlin`; UTC if empty.
-    #[schema(max_length = 63, example = "Europe/Berlin")]
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub timezone: String,
-    /// Login banner.
-    #[schema(max_length = 4096)]
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub banner: String,
-}
-
-/// Webhook delivery.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(default, deny_unknown_fields)]
-pub struct WebhooksConfig {
-    /// Maximum number of delivery attempts. The delay between them doubles from 1 second up to 60.
-    #[schema(minimum = 1, maximum = 100)]
-    pub attempts: u32,
-}
-
-impl Default for WebhooksConfig {
-    fn default() -> Self {
-        Self { attempts: 10 }
-    }
-}
-
-/// Archive of previous configurations.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(default, deny_unknown_fields)]
-pub struct ArchiveConfig {
-    /// Number of versions kept; a commit beyond that drops the oldest.
-    #[schema(minimum = 1, maximum = 50)]
-    pub versions: u32,
-}
-
-impl Default for ArchiveConfig {
-    fn default() -> Self {
-        Self { versions: 50 }
-    }
-}
-
-/// Compatibility APIs (dialects) that emulate other products.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(default, deny_unknown_fields)]
-pub struct ApiConfig {
-    /// PureNAS dialect, under `/api/{subscriber,ban,unban,system}`.
-    #[serde(skip_serializing_if = "is_default")]
-    pub purenas: PurenasConfig,
-    /// django-freeradius dialect, under `/api/v1/{authorize,accounting,postauth,batch}`.
-    #[serde(skip_serializing_if = "is_default")]
-    pub freeradius: FreeradiusConfig,
-    /// AiFw dialect, for AiFw's web interface and scripts. It has its own listen address.
-    #[serde(skip_serializing_if = "is_default")]
-    pub aifw: AifwConfig,
-    /// TLS policy of the API and the web console.
-    #[serde(skip_serializing_if = "is_default")]
-    pub tls: ApiTlsConfig,
-}
-
-/// TLS policy of the API and the web console.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(default, deny_unknown_fields)]
-pub struct ApiTlsConfig {
-    /// The oldest protocol version that clients may use.
-    pub min_version: TlsVersion,
-}
-
-/// A TLS protocol version.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum TlsVersion {
-    /// TLS 1.2.
-    #[default]
-    Tls12,
-    /// TLS 1.3.
-    Tls13,
-}
-
-/// PureNAS dialect. Disabled until a key is set: unlike PureNAS, it never serves unauthenticated requests.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(default, deny_unknown_fields)]
-pub struct PurenasConfig {
-    /// Shared key that clients pass as `?key=`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<String>, format = Password, min_length = 15, max_length = 255)]
-    pub key: Option<Secret>,
-    /// Allowed source networks; all if empty.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    #[schema(value_type = Vec<String>, format = "network", max_items = 64)]
-    pub allowed: Vec<Network>,
-}
-
-/// FreeRADIUS dialect. Disabled until a token is set.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(default, deny_unknown_fields)]
-pub struct FreeradiusConfig {
-    /// Shared token that clients pass as a bearer token or as `?token=`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<String>, format = Password, min_length = 15, max_length = 255)]
-    pub token: Option<Secret>,
-    /// Respond to a rejected user with 401 and `Reject` instead of an empty 200.
-    pub authorize_reject: bool,
-}
-
-/// AiFw dialect. It shares users, permissions and lockout with the main API.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(default, deny_unknown_fields)]
-pub struct AifwConfig {
-    /// Listen address and port, the same on every node; disabled if absent.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(example = "0.0.0.0:8080", max_length = 64)]
-    pub address: Option<String>,
-    /// Serve TLS with the API's certificate. Without TLS, passwords cross the network in clear text.
-    #[serde(skip_serializing_if = "is_default")]
-    pub tls: bool,
-}
-
-impl AifwConfig {
-    /// Returns the listen address, if one is set and valid.
-    #[must_use]
-    pub fn listen(&self) -> Option<SocketAddr> {
-        self.address.as_ref()?.parse().ok()
-    }
-}
-
 impl Configuration {
     /// Parses and validates a configuration tree.
     ///
@@ -421,6 +326,12 @@ impl Configuration {
     /// All validation errors, each with its path; at most 100.
     pub fn check(tree: &Value) -> Result<Self, Vec<FieldError>> {
         check::check(tree)
+    }
+
+    /// Returns the values that are valid, but probably not what the operator wants.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<FieldError> {
+        Section::all().flat_map(|section| (section.warnings)(self)).collect()
     }
 
     /// Returns the JSON Schema (2020-12) of the tree. Properties with the format `password` are secrets.

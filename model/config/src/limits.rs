@@ -10,11 +10,20 @@ pub use members::username_key;
 pub use tree::{LimitNode, LimitTree};
 
 use super::{Configuration, is_default};
-use crate::{BitRate, FieldError, Network};
+use crate::{BitRate, FieldError, Network, Section};
 use model::IpNet;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use utoipa::ToSchema;
+
+pub(crate) const SECTIONS: &[Section] = &[
+    Section { level: 13, errors: |config, _| config.limit_errors(), ..Section::new("limits") },
+    Section {
+        level: 13,
+        warnings: |config| config.rate_exempt.warnings(),
+        ..Section::new("rate_exempt")
+    },
+];
 
 const NOT_A_NETWORK: &str = "is not an IP address or network";
 
@@ -85,7 +94,7 @@ impl RateExemptConfig {
 
     /// Names the networks that are larger than any one organisation's.
     #[must_use]
-    pub fn warnings(&self) -> Vec<FieldError> {
+    fn warnings(&self) -> Vec<FieldError> {
         let is_large = |net: &IpNet| net.prefix_len() < if net.addr().is_ipv4() { 8 } else { 16 };
         let warning = |net| {
             let why = format!(

@@ -2,11 +2,17 @@
 
 use super::ntp::is_name;
 use super::problems::{NOT_A_CERTIFICATE, is_optional_ca};
-use crate::FieldError;
+use crate::{FieldError, Section};
 use model::Secret;
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use utoipa::ToSchema;
+
+pub(crate) const SECTIONS: &[Section] = &[Section {
+    level: 9,
+    errors: |config, _| config.mail.errors(config.mail.enabled),
+    ..Section::new("mail")
+}];
 
 /// Email about failovers, alerts and backups.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -2,13 +2,19 @@
 
 use super::Configuration;
 use super::route::{INVALID_NEXT_HOP, router};
-use crate::{Address, FieldError, InterfaceAddress};
+use crate::{Address, FieldError, InterfaceAddress, Section};
 use ipnet::IpNet;
 use model::{LinkSettings, Pool, StaticRoute, VlanLink};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use utoipa::ToSchema;
+
+pub(crate) const SECTIONS: &[Section] = &[Section {
+    is_host_specific: true,
+    errors: |config, pools| config.node_errors(pools),
+    ..Section::new("nodes")
+}];
 
 /// Maximum number of interfaces per node.
 const INTERFACES_MAX: usize = 1024;

@@ -1,11 +1,20 @@
 //! NTP client and server configuration.
 
 use super::Configuration;
-use crate::{FieldError, Network};
+use crate::{FieldError, Network, Section};
+use model::Permission;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use utoipa::ToSchema;
+
+pub(crate) const SECTIONS: &[Section] = &[Section {
+    level: 8,
+    permissions: &[Permission::SettingsWrite],
+    is_host_specific: true,
+    errors: |config, _| config.time.errors(),
+    ..Section::new("time")
+}];
 
 /// Maximum number of NTP sources.
 const SOURCES_MAX: usize = 32;

@@ -1,11 +1,19 @@
 //! Single sign-on with OAuth 2.0 and OpenID Connect.
 
 use super::problems::{NOT_A_CERTIFICATE, NOT_SECURE, Problems, is_optional_ca, is_secure_url};
-use crate::FieldError;
-use model::Secret;
+use crate::{FieldError, Section};
+use model::{Permission, Secret};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
+
+pub(crate) const SECTIONS: &[Section] = &[Section {
+    level: 9,
+    // An identity provider can log anybody in with any role.
+    permissions: Permission::ALL,
+    errors: |config, _| config.oauth.errors(),
+    ..Section::new("oauth")
+}];
 
 /// Single sign-on for the web console and the API.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

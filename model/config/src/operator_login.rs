@@ -2,10 +2,19 @@
 
 use super::RadiusServerConfig;
 use super::problems::Problems;
-use crate::FieldError;
+use crate::{FieldError, Section};
+use model::Permission;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
+
+pub(crate) const SECTIONS: &[Section] = &[Section {
+    level: 13,
+    // The RADIUS server can log anybody in with any role.
+    permissions: Permission::ALL,
+    errors: |config, _| config.operator_login.errors(),
+    ..Section::new("operator_login")
+}];
 
 /// A login must end within the timeout of its HTTP request.
 const TOTAL_TIMEOUT_S: usize = 20;

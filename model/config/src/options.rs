@@ -1,12 +1,15 @@
 //! DHCPv4 options: configuration, validation and encoding.
 
 use super::{LeaseLimits, path};
-use crate::FieldError;
+use crate::{FieldError, Section};
 use model::{GroupService, Pool, lease_timers};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use utoipa::ToSchema;
+
+pub(crate) const SECTIONS: &[Section] =
+    &[Section { errors: |config, pools| config.dhcp.errors(pools), ..Section::new("dhcp") }];
 
 /// Option values as text, by option name or code: `ntp_servers` = `192.0.2.1, 192.0.2.2`, or `224` = `hex:0102`.
 type Options = BTreeMap<String, String>;

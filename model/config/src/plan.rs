@@ -2,11 +2,17 @@
 
 use super::{Configuration, is_default, path};
 use crate::firewall::parse_schedule;
-use crate::{BitRate, FieldError, zone};
+use crate::{BitRate, FieldError, Section, zone};
 use model::{Burst, LineShare, Plan, PlanSet, Quota, Rate, UnixMs};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
+
+pub(crate) const SECTIONS: &[Section] = &[
+    Section { level: 9, errors: |config, _| config.plan_errors(), ..Section::new("plans") },
+    Section { level: 13, ..Section::new("plans.*.guaranteed_down") },
+    Section { level: 13, ..Section::new("plans.*.guaranteed_up") },
+];
 
 /// Maximum number of plans.
 pub const PLANS_MAX: usize = 4096;

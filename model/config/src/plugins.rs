@@ -2,10 +2,17 @@
 
 use super::is_default;
 use super::problems::{NOT_SECURE, Problems, is_secure_url};
-use crate::FieldError;
-use model::{Ipv4Net, Secret};
+use crate::{FieldError, Section};
+use model::{Ipv4Net, Permission, Secret};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
+
+pub(crate) const SECTIONS: &[Section] = &[Section {
+    level: 9,
+    permissions: &[Permission::PluginsWrite],
+    errors: |config, _| config.plugins.errors(),
+    ..Section::new("plugins")
+}];
 
 /// The built-in plugins.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -1,7 +1,10 @@
 //! Limits that keep one access line from harming the others.
 
+use crate::Section;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
+
+pub(crate) const SECTIONS: &[Section] = &[Section { level: 9, ..Section::new("policing") }];
 
 /// Limits on the control frames that reach the daemon. PADI, DHCP DISCOVER, DHCPv6, ARP and neighbour discovery each
 /// have these rates; other PPPoE, PPP and DHCP frames have eight times as much.

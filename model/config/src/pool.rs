@@ -1,12 +1,17 @@
 //! Groups, and their address pools.
 
 use super::{Ipv6Config, LineRateConfig, RelayConfig, ReservationConfig, is_default};
-use crate::BitRate;
+use crate::{BitRate, Configuration, FieldError, Section};
 use model::{GroupService, Ipv4Range, Placement};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use utoipa::ToSchema;
+
+pub(crate) const SECTIONS: &[Section] = &[
+    Section::new("groups"),
+    Section { errors: |config, _| rate_errors(config), ..Section::new("pools") },
+];
 
 /// A redundancy group: the unit of failover. The cluster assigns its ID, which never changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -221,6 +226,19 @@ pub enum FirstPacket {
     List,
     /// RADIUS decides.
     Radius,
+}
+
+/// Checks the pools' rates. Their other settings are checked as they are converted to domain types.
+fn rate_errors(config: &Configuration) -> Vec<FieldError> {
+    let mut errors = Vec::new();
+    for (name, pool) in &config.pools {
+        for (field, rate) in [("rate_down", &pool.rate_down), ("rate_up", &pool.rate_up)] {
+            if let Some(error) = rate.as_ref().and_then(BitRate::error) {
+                errors.push(FieldError::new(format!("pools.{name}.{field}"), error.to_string()));
+            }
+        }
+    }
+    errors
 }
 
 fn lease_default_s() -> u32 {

@@ -1,9 +1,12 @@
 //! PPPoE and PPP configuration.
 
 use super::is_default;
-use crate::FieldError;
+use crate::{FieldError, Section};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
+
+pub(crate) const SECTIONS: &[Section] =
+    &[Section { errors: |config, _| config.pppoe.errors(), ..Section::new("pppoe") }];
 
 /// PPPoE and PPP settings for all groups.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

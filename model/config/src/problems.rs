@@ -42,6 +42,14 @@ impl Problems {
     }
 }
 
+/// Reports a map with more entries than its kernel table or rules can hold.
+pub(super) fn too_many<T>(path: &str, map: &BTreeMap<String, T>, max: usize) -> Option<FieldError> {
+    if map.len() <= max {
+        return None;
+    }
+    Some(FieldError::new(path, format!("must have at most {max} entries")))
+}
+
 /// The error for a name that fails [`is_plain_name`].
 pub const NOT_A_NAME: &str = "is not a name of 1 to 63 letters, digits, '-', '_' and '.'";
 

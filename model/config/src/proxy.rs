@@ -2,13 +2,22 @@
 
 use super::Configuration;
 use super::problems::Problems;
-use crate::FieldError;
-use model::{Pool, Secret};
+use crate::{FieldError, Section};
+use model::{Permission, Pool, Secret};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use utoipa::ToSchema;
+
+pub(crate) const SECTIONS: &[Section] = &[Section {
+    level: 9,
+    // It can publish any server that a node reaches.
+    permissions: &[Permission::ProxyWrite],
+    is_host_specific: true,
+    errors: |config, pools| config.proxy_errors(pools),
+    ..Section::new("proxy")
+}];
 
 const OBJECTS_MAX: usize = 256;
 

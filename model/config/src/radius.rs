@@ -1,12 +1,21 @@
 //! RADIUS configuration: authentication, accounting and CoA.
 
 use super::{AttributeConfig, RadiusFormats};
-use crate::{Address, FieldError};
+use crate::{Address, FieldError, Section};
 use model::{ClusterId, Secret};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use utoipa::ToSchema;
+
+pub(crate) const SECTIONS: &[Section] = &[
+    Section {
+        errors: |config, _| config.radius.errors(),
+        warnings: |config| [config.radius.warnings(), filter_warnings(config)].concat(),
+        ..Section::new("radius")
+    },
+    Section { level: 13, ..Section::new("radius.attributes.*.meaning.=limit") },
+];
 
 /// Maximum number of authentication servers, of accounting servers and of CoA clients.
 pub const SERVERS_MAX: usize = 16;
@@ -319,7 +328,7 @@ impl RadiusConfig {
 
     /// Returns a warning for each secret that is easy to guess.
     #[must_use]
-    pub fn warnings(&self) -> Vec<FieldError> {
+    fn warnings(&self) -> Vec<FieldError> {
         let servers = [
             ("authentication", &self.authentication.servers),
             ("accounting", &self.accounting.servers),
@@ -450,6 +459,19 @@ impl RadiusConfig {
         }
         errors
     }
+}
+
+/// Names the mappings that keep Filter-Id from putting a subscriber in the walled garden.
+fn filter_warnings(config: &crate::Configuration) -> Vec<FieldError> {
+    let hiding = config.radius.attributes.iter().filter(|(_, mapping)| {
+        (mapping.attribute.eq_ignore_ascii_case("Filter-Id") || mapping.attribute == "11")
+            && mapping.meaning != crate::AttributeMeaning::Filter
+            && config.walled_garden.filters.iter().any(|name| name.starts_with(&mapping.prefix))
+    });
+    let why = "gives Filter-Id another meaning, so one of walled_garden.filters in it restricts nobody; use another attribute or a prefix";
+    hiding
+        .map(|(name, _)| FieldError::new(crate::path(&["radius", "attributes", name]), why))
+        .collect()
 }
 
 #[cfg(test)]

@@ -2,12 +2,22 @@
 
 use super::Configuration;
 use super::node::{INVALID_LINK_NAME, is_link_name};
-use crate::{Address, FieldError};
+use crate::{Address, FieldError, Section};
 use ipnet::IpNet;
 use model::{Pool, StaticRoute};
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use utoipa::ToSchema;
+
+pub(crate) const SECTIONS: &[Section] = &[Section {
+    is_host_specific: true,
+    errors: |config, pools| {
+        let mut errors = config.route_errors();
+        errors.extend(config.route_pool_conflicts(pools));
+        errors
+    },
+    ..Section::new("routes")
+}];
 
 /// Maximum number of static routes; use a routing protocol for more.
 const ROUTES_MAX: usize = 1024;

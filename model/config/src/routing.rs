@@ -2,13 +2,28 @@
 
 use super::bgp::password_error;
 use super::{Configuration, GroupConfig, is_default, path};
-use crate::FieldError;
+use crate::problems::too_many;
+use crate::{FieldError, Section};
 use ipnet::IpNet;
 use model::Secret;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use utoipa::ToSchema;
+
+pub(crate) const SECTIONS: &[Section] = &[
+    Section {
+        level: 9,
+        is_host_specific: true,
+        errors: |config, _| {
+            let mut errors = config.ospf_errors();
+            errors.extend(too_many("ospf.networks", &config.ospf.networks, 256));
+            errors
+        },
+        ..Section::new("ospf")
+    },
+    Section { level: 9, is_host_specific: true, ..Section::new("bfd") },
+];
 
 /// The words that a custom line may start with, also after `no`. The others could leave FRR's configuration mode, run a
 /// program or write a file.

@@ -1,10 +1,18 @@
 //! Scheduled backups to an S3 bucket.
 
-use crate::FieldError;
-use model::Secret;
+use crate::{FieldError, Section};
+use model::{Permission, Secret};
 use serde::{Deserialize, Serialize};
 use url::Url;
 use utoipa::ToSchema;
+
+pub(crate) const SECTIONS: &[Section] = &[Section {
+    level: 9,
+    // Whoever chooses the bucket and the key can read every secret of the cluster.
+    permissions: &[Permission::HaManage],
+    errors: |config, _| config.s3_backup.errors(config.s3_backup.enabled),
+    ..Section::new("s3_backup")
+}];
 
 /// Scheduled encrypted backups to an S3 bucket.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

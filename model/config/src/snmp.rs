@@ -2,13 +2,21 @@
 
 use super::is_default;
 use super::problems::Problems;
-use crate::{Address, FieldError, Network};
+use crate::{Address, FieldError, Network, Section};
 use ipnet::IpNet;
-use model::Secret;
+use model::{Permission, Secret};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use utoipa::ToSchema;
+
+pub(crate) const SECTIONS: &[Section] = &[Section {
+    level: 13,
+    // It lets other hosts read the node's state without a login.
+    permissions: &[Permission::SettingsWrite],
+    errors: |config, _| config.snmp.errors(),
+    ..Section::new("snmp")
+}];
 
 /// The enterprise number for documentation (RFC 5612).
 const DOCUMENTATION_ENTERPRISE: u32 = 32473;

@@ -1,8 +1,12 @@
 //! Weekly window for automatic operating system updates.
 
-use model::UnixMs;
+use crate::Section;
+use model::{Permission, UnixMs};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
+
+pub(crate) const SECTIONS: &[Section] =
+    &[Section { level: 8, permissions: &[Permission::UpdatesInstall], ..Section::new("updates") }];
 
 /// Weekdays, starting with that of the Unix epoch (a Thursday).
 const DAYS: [&str; 7] = ["thu", "fri", "sat", "sun", "mon", "tue", "wed"];

@@ -2,14 +2,31 @@
 
 mod check;
 
-use crate::Address;
 use crate::firewall::IpVersion;
+use crate::problems::too_many;
+use crate::{Address, Section};
 use ipnet::IpNet;
 use model::firewall::PortRange;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use utoipa::ToSchema;
+
+pub(crate) const SECTIONS: &[Section] = &[Section {
+    level: 8,
+    is_host_specific: true,
+    errors: |config, _| {
+        let uplinks = &config.uplinks;
+        let mut errors = uplinks.errors();
+        errors.extend(too_many("uplinks.gateways", &uplinks.gateways, 32));
+        errors.extend(too_many("uplinks.groups", &uplinks.groups, 32));
+        errors.extend(too_many("uplinks.instances", &uplinks.instances, 32));
+        errors.extend(too_many("uplinks.leaks", &uplinks.leaks, 32));
+        errors.extend(too_many("uplinks.policies", &uplinks.policies, 100));
+        errors
+    },
+    ..Section::new("uplinks")
+}];
 
 /// Name of the built-in routing instance: the main routing table.
 pub const DEFAULT_INSTANCE: &str = "default";

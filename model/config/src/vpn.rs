@@ -1,7 +1,8 @@
 //! VPN configuration: the shared endpoint address and WireGuard tunnels.
 
 use super::{Configuration, IpsecConfig};
-use crate::{FieldError, InterfaceAddress, Network};
+use crate::problems::too_many;
+use crate::{FieldError, InterfaceAddress, Network, Section};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ipnet::IpNet;
@@ -10,6 +11,16 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use utoipa::ToSchema;
+
+pub(crate) const SECTIONS: &[Section] = &[Section {
+    level: 8,
+    errors: |config, pools| {
+        let mut errors = config.vpn_errors(pools);
+        errors.extend(too_many("vpn.ipsec.tunnels", &config.vpn.ipsec.tunnels, 64));
+        errors
+    },
+    ..Section::new("vpn")
+}];
 
 const TUNNELS_MAX: usize = 16;
 const PEERS_MAX: usize = 1000;

@@ -1,11 +1,17 @@
 //! The walled garden.
 
 use super::is_default;
-use crate::{FieldError, Network};
+use crate::{FieldError, Network, Section};
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use utoipa::ToSchema;
+
+pub(crate) const SECTIONS: &[Section] = &[Section {
+    level: 9,
+    errors: |config, _| config.walled_garden.errors(),
+    ..Section::new("walled_garden")
+}];
 
 /// The destinations that restricted subscribers can reach. Everything else is rejected.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

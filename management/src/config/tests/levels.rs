@@ -1,8 +1,9 @@
 //! Tests of the keys that wait for a cluster level.
 
 use super::*;
-use crate::config::levels::{KEY_LEVELS, find};
+use crate::config::levels::find;
 use crate::config::tree::set;
+use api::types::config::Section;
 use raft_store::LEVEL_OLDEST;
 use std::collections::BTreeSet;
 
@@ -11,7 +12,7 @@ const RELEASED: &str = include_str!("released_keys.txt");
 /// The level of the first release.
 const FIRST_LEVEL: u32 = 7;
 
-/// Collects the keys and choices below `schema`, in the notation of [`KEY_LEVELS`].
+/// Collects the keys and choices below `schema`, in the notation of [`Section::key`].
 fn collect_keys(schema: &Value, at: &str, keys: &mut BTreeSet<String>) {
     if let Some(pointer) = schema["$ref"].as_str().and_then(|to| to.strip_prefix('#')) {
         collect_keys(Configuration::schema().pointer(pointer).unwrap(), at, keys);
@@ -33,8 +34,8 @@ fn collect_keys(schema: &Value, at: &str, keys: &mut BTreeSet<String>) {
 
 fn level_of(key: &str) -> u32 {
     let covers = |row: &str| key == row || key.starts_with(&format!("{row}."));
-    let rows = KEY_LEVELS.iter().filter(|(row, _)| covers(row));
-    rows.map(|(_, level)| *level).max().unwrap_or(FIRST_LEVEL)
+    let rows = Section::all().filter(|section| covers(section.key));
+    rows.map(|section| section.level).max().unwrap_or(FIRST_LEVEL)
 }
 
 fn with(mut tree: Tree, path: &str, value: Value) -> Tree {
@@ -46,8 +47,8 @@ fn with(mut tree: Tree, path: &str, value: Value) -> Tree {
 fn every_key_has_the_level_that_introduced_it() {
     let mut keys = BTreeSet::new();
     collect_keys(Configuration::schema(), "", &mut keys);
-    for (row, level) in KEY_LEVELS {
-        assert!(keys.contains(*row), "{row} in KEY_LEVELS is not a key");
+    for Section { key: row, level, .. } in Section::all() {
+        assert!(keys.contains(*row), "the section {row} is not a key");
         assert!(*level <= raft_store::LEVEL_SUPPORTED, "{row} could never be set");
     }
     let mut last_released = FIRST_LEVEL;
@@ -56,13 +57,15 @@ fn every_key_has_the_level_that_introduced_it() {
         assert!(keys.remove(key), "{key} is released and must stay");
         if level > LEVEL_OLDEST {
             assert_eq!(level_of(key), level, "{key}");
+        } else {
+            assert!(level_of(key) <= level, "{key} must not wait for a later level");
         }
         last_released = last_released.max(level);
     }
     keys.retain(|key| level_of(key) <= last_released);
     assert!(
         keys.is_empty(),
-        "add {keys:?} to KEY_LEVELS in config/levels.rs, with a level above {last_released}"
+        "declare {keys:?} in the SECTIONS of their file, with a level above {last_released}"
     );
 }
 
@@ -112,7 +115,7 @@ fn editing_old_settings_adds_no_new_keys() {
     write(&mut state, &settings);
     // Every edit starts from this tree.
     let running = running_tree(&state).unwrap();
-    for (row, _) in KEY_LEVELS {
+    for Section { key: row, .. } in Section::all().filter(|section| section.level > FIRST_LEVEL) {
         assert_eq!(find(&running, row), [""; 0], "skip {row} while it has its default");
     }
 }

@@ -1,0 +1,128 @@
+//! The section `api`: the dialects, and the TLS policy.
+
+use crate::{FieldError, Network, Section, is_default};
+use model::{Permission, Secret};
+use serde::{Deserialize, Serialize};
+use std::net::SocketAddr;
+use utoipa::ToSchema;
+
+pub(crate) const SECTIONS: &[Section] = &[
+    Section { errors: |config, _| config.api.errors(), ..Section::new("api") },
+    Section {
+        level: 8,
+        // A listener that accepts logins, possibly without TLS.
+        permissions: &[Permission::SettingsWrite],
+        ..Section::new("api.aifw")
+    },
+    Section {
+        // A dialect's key is an API key: it needs the permission to create keys, and those that the key exercises.
+        permissions: &[Permission::UsersWrite, Permission::RadiusRead, Permission::RadiusWrite],
+        ..Section::new("api.freeradius")
+    },
+    Section {
+        permissions: &[Permission::UsersWrite, Permission::PolicyRead, Permission::PolicyWrite],
+        ..Section::new("api.purenas")
+    },
+    Section { level: 9, permissions: &[Permission::SettingsWrite], ..Section::new("api.tls") },
+];
+
+/// Compatibility APIs (dialects) that emulate other products.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct ApiConfig {
+    /// PureNAS dialect, under `/api/{subscriber,ban,unban,system}`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub purenas: PurenasConfig,
+    /// django-freeradius dialect, under `/api/v1/{authorize,accounting,postauth,batch}`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub freeradius: FreeradiusConfig,
+    /// AiFw dialect, for AiFw's web interface and scripts. It has its own listen address.
+    #[serde(skip_serializing_if = "is_default")]
+    pub aifw: AifwConfig,
+    /// TLS policy of the API and the web console.
+    #[serde(skip_serializing_if = "is_default")]
+    pub tls: ApiTlsConfig,
+}
+
+/// TLS policy of the API and the web console.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct ApiTlsConfig {
+    /// The oldest protocol version that clients may use.
+    pub min_version: TlsVersion,
+}
+
+/// A TLS protocol version.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum TlsVersion {
+    /// TLS 1.2.
+    #[default]
+    Tls12,
+    /// TLS 1.3.
+    Tls13,
+}
+
+/// PureNAS dialect. Disabled until a key is set: unlike PureNAS, it never serves unauthenticated requests.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct PurenasConfig {
+    /// Shared key that clients pass as `?key=`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>, format = Password, min_length = 15, max_length = 255)]
+    pub key: Option<Secret>,
+    /// Allowed source networks; all if empty.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(value_type = Vec<String>, format = "network", max_items = 64)]
+    pub allowed: Vec<Network>,
+}
+
+/// FreeRADIUS dialect. Disabled until a token is set.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct FreeradiusConfig {
+    /// Shared token that clients pass as a bearer token or as `?token=`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>, format = Password, min_length = 15, max_length = 255)]
+    pub token: Option<Secret>,
+    /// Respond to a rejected user with 401 and `Reject` instead of an empty 200.
+    pub authorize_reject: bool,
+}
+
+/// AiFw dialect. It shares users, permissions and lockout with the main API.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct AifwConfig {
+    /// Listen address and port, the same on every node; disabled if absent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(example = "0.0.0.0:8080", max_length = 64)]
+    pub address: Option<String>,
+    /// Serve TLS with the API's certificate. Without TLS, passwords cross the network in clear text.
+    #[serde(skip_serializing_if = "is_default")]
+    pub tls: bool,
+}
+
+impl AifwConfig {
+    /// Returns the listen address, if one is set and valid.
+    #[must_use]
+    pub fn listen(&self) -> Option<SocketAddr> {
+        self.address.as_ref()?.parse().ok()
+    }
+}
+
+impl ApiConfig {
+    fn errors(&self) -> Vec<FieldError> {
+        let mut errors = Vec::new();
+        for (i, network) in self.purenas.allowed.iter().enumerate() {
+            if network.get().is_none() {
+                let path = format!("api.purenas.allowed[{i}]");
+                errors.push(FieldError::new(path, "is not an address or network"));
+            }
+        }
+        if self.aifw.address.is_some() && self.aifw.listen().is_none() {
+            let why = "is not an address with a port, such as 0.0.0.0:8080";
+            errors.push(FieldError::new("api.aifw.address", why));
+        }
+        errors
+    }
+}
