@@ -25,9 +25,9 @@ const KINDS: [(&str, Range<usize>); 2] = [("PPPoE", 0..PPPOE), ("DHCP", PPPOE..P
 /// The IPv6 settings of a pool, with its own networks for each `n` up to 15.
 pub(crate) fn config(n: u8) -> Ipv6Config {
     Ipv6Config {
-        links: Some(format!("2001:db8:6{n:x}00::/40")),
-        addresses: Some(format!("2001:db8:0:6{n:x}::/64")),
-        delegated: Some(format!("2001:db8:7{n:x}00::/40")),
+        links: Some(format!("2001:db8:6{n:x}00::/40").into()),
+        addresses: Some(format!("2001:db8:0:6{n:x}::/64").into()),
+        delegated: Some(format!("2001:db8:7{n:x}00::/40").into()),
         delegated_len: 56,
         dns: vec!["2001:db8:ffff::53".into()],
     }

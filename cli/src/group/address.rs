@@ -39,7 +39,7 @@ pub(crate) async fn tied_groups(client: &Client) -> Result<Vec<(String, Ipv4Net)
     };
     let groups = running(client).await?.groups.into_iter();
     Ok(groups
-        .filter_map(|(name, group)| Some((name, group.core_address.parse().ok().filter(is_own)?)))
+        .filter_map(|(name, group)| Some((name, group.core_address.ipv4().filter(is_own)?)))
         .collect())
 }
 
@@ -71,7 +71,7 @@ pub(crate) async fn set(
     text: &str,
 ) -> Result<client::Answer<CommitResponse>, CliError> {
     let now = running(client).await?;
-    let old = now.groups.get(group).and_then(|group| group.core_address.parse::<Ipv4Net>().ok());
+    let old = now.groups.get(group).and_then(|group| group.core_address.ipv4());
     let old = old.ok_or_else(|| CliError::NotFound(format!("there is no group {group}")))?;
     let new = parse(text, old).map_err(|why| CliError::Usage(why.to_string()))?;
     let mut changes =

@@ -322,7 +322,8 @@ fn split_ipv6(host: &Host, prefix: Ipv6Net) -> Result<[Ipv6Config; 2], CliError>
         let why = format!("{prefix} is not a network of /20 to /{IPV6_PREFIX_LEN_MAX}");
         return Err(refused("--ipv6")(why));
     }
-    let part = |bits: u8, n: usize| Some(prefix.subnets(len + bits).ok()?.nth(n)?.to_string());
+    let part =
+        |bits: u8, n: usize| Some(prefix.subnets(len + bits).ok()?.nth(n)?.to_string().into());
     let of = |links, delegated| Ipv6Config {
         links,
         addresses: None,
@@ -422,11 +423,10 @@ impl GatewayPlan {
         let pools = services.into_iter().zip(networks).enumerate().map(
             |(n, ((name, service), network))| {
                 let (first, last) = (network.network().to_bits(), network.broadcast().to_bits());
-                let range =
-                    Ipv4Range { first: (first + 2).into(), last: (last - 1).into() }.to_string();
-                let gateway = Ipv4Addr::from(first + 1).to_string();
+                let range = Ipv4Range { first: (first + 2).into(), last: (last - 1).into() }.into();
+                let gateway = Ipv4Addr::from(first + 1).into();
                 let pool = PoolConfig {
-                    dns: dns.iter().map(ToString::to_string).collect(),
+                    dns: dns.iter().copied().map(Into::into).collect(),
                     nat: Some(nat.clone()),
                     ipv6: ipv6.as_ref().map(|both| both[n].clone()),
                     ..PoolConfig::new(node.group.clone(), service, range, POOL_PREFIX_LEN, gateway)
@@ -439,7 +439,7 @@ impl GatewayPlan {
         let core_address = format!("{core}/{}", own.prefix_len().clamp(8, 31));
         let group = GroupConfig::new(
             vrid,
-            core_address,
+            core_address.into(),
             "tandem".to_owned(),
             services.map(|(_, service)| service).into(),
         );

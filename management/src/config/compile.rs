@@ -23,7 +23,7 @@ fn group_config(state: &State, group: &Group) -> GroupConfig {
     let name = |id| state.node_name(id);
     GroupConfig {
         vrid: group.vrid,
-        core_address: format!("{}/{}", group.core_address, group.core_prefix_len),
+        core_address: format!("{}/{}", group.core_address, group.core_prefix_len).into(),
         ac_name: group.ac_name.clone(),
         services: group.services.iter().map(|s| service_name(*s)).collect(),
         preferred: group.preferred.iter().map(|id| name(*id)).collect(),
@@ -40,11 +40,11 @@ pub(super) fn pool_config(state: &State, pool: &Pool) -> PoolConfig {
             .group(pool.group)
             .map_or_else(|| pool.group.to_string(), |group| group.name.clone()),
         service: service_name(pool.service),
-        range: pool.range.to_string(),
-        extra_ranges: pool.options.extra_ranges.iter().map(ToString::to_string).collect(),
+        range: pool.range.into(),
+        extra_ranges: pool.options.extra_ranges.iter().copied().map(Into::into).collect(),
         prefix_len: pool.prefix_len,
-        gateway: pool.gateway.to_string(),
-        dns: pool.dns.iter().map(ToString::to_string).collect(),
+        gateway: pool.gateway.into(),
+        dns: pool.dns.iter().copied().map(Into::into).collect(),
         lease_s: pool.lease_s,
         nat: pool.nat.as_ref().map(|nat| NatConfig {
             public: nat.public.to_string(),

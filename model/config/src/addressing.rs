@@ -3,8 +3,8 @@
 mod overlaps;
 
 use super::{GroupConfig, NatConfig, PoolConfig};
-use crate::BitRate;
 use crate::validator::Validator;
+use crate::{AddressRange, BitRate, InterfaceAddress};
 use model::{ExtraBlock, GroupId, GroupService, Ipv4Range, NatPool, Pool, Rate};
 use overlaps::range_key;
 use std::collections::BTreeMap;
@@ -46,11 +46,6 @@ pub struct GroupPlan {
     pub services: Vec<GroupService>,
 }
 
-/// Strips the prefix length from an address such as `10.0.0.1/24`.
-fn host_part(text: &str) -> &str {
-    text.split_once('/').map_or(text, |(host, _)| host)
-}
-
 /// A validated pool with its position in the request, for error paths.
 struct IndexedPool {
     index: usize,
@@ -71,7 +66,7 @@ impl Validator {
             .collect();
         self.distinct("groups", "name", groups.iter().map(|(name, _)| Some(name)));
         self.distinct("groups", "vrid", groups.iter().map(|(_, g)| Some(g.vrid)));
-        let core = groups.iter().map(|(_, g)| Some(host_part(&g.core_address)));
+        let core = groups.iter().map(|(_, g)| g.core_address.get().map(|core| core.addr()));
         self.distinct("groups", "core_address", core);
         let planned_pools: Vec<_> = (pools.iter().take(POOLS_MAX).enumerate())
             .filter_map(|(i, p)| {
@@ -115,21 +110,30 @@ impl Validator {
         })
     }
 
-    fn core_address(&mut self, path: &str, text: &str) -> Option<(Ipv4Addr, u8)> {
-        let Some((host, len)) = text.split_once('/') else {
+    fn core_address(&mut self, path: &str, written: &InterfaceAddress) -> Option<(Ipv4Addr, u8)> {
+        let text = written.as_str();
+        let Some(core) = written.ipv4() else {
             self.reject(path, format!("{text:?} is not an address with a prefix length"));
             return None;
         };
-        let len = len.parse::<u8>().ok().filter(|len| (8..=31).contains(len));
-        if len.is_none() {
+        let len = core.prefix_len();
+        if !(8..=31).contains(&len) {
             self.reject(path, format!("the prefix length of {text:?} is not 8 to 31"));
+            return None;
         }
-        let (host, len) = (self.host(path, host)?, len?);
+        let host = self.host(path, &core.addr().into())?;
         if len <= 30 && is_network_or_broadcast(host, len) {
             self.reject(path, format!("{host} is the network or broadcast address of its /{len}"));
             return None;
         }
         Some((host, len))
+    }
+
+    fn range(&mut self, path: &str, written: &AddressRange) -> Option<Ipv4Range> {
+        if written.get().is_none() {
+            self.reject(path, format!("{:?} is not an address range first-last", written.as_str()));
+        }
+        written.get()
     }
 
     fn pool(
@@ -148,12 +152,10 @@ impl Validator {
             }
             Some(_) => {}
         }
-        let range = self.parse::<Ipv4Range>(&at("range"), &p.range, "an address range first-last");
+        let range = self.range(&at("range"), &p.range);
         self.count(&at("extra_ranges"), p.extra_ranges.len(), 0..=EXTRA_RANGES_MAX);
         let extra_ranges: Vec<_> = (p.extra_ranges.iter().take(EXTRA_RANGES_MAX).enumerate())
-            .map(|(k, text)| {
-                self.parse(&at(&range_key(k + 1)), text, "an address range first-last")
-            })
+            .map(|(k, text)| self.range(&at(&range_key(k + 1)), text))
             .collect();
         let gateway = self.host(&at("gateway"), &p.gateway);
         let prefix_len = Some(p.prefix_len).filter(|len| (8..=32).contains(len));
@@ -251,8 +253,8 @@ impl Validator {
             self.reject(format!("{path}.extra_blocks"), text);
         }
         let (public, ports_per_block) = (public?, ports?);
-        let core_address = group.and_then(|group| host_part(&group.core_address).parse().ok());
-        let is_shared = core_address.is_some_and(|address| public.contains(address));
+        let core_address = group.and_then(|group| group.core_address.ipv4());
+        let is_shared = core_address.is_some_and(|core| public.contains(core.addr()));
         let last_port = nat.last_port.or(is_shared.then_some(NatConfig::SHARED_LAST_PORT));
         let nat = NatPool { public, ports_per_block, extra_blocks: nat.extra_blocks, last_port };
         if nat.blocks_per_address() == 0 {

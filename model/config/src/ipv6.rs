@@ -1,8 +1,9 @@
 //! IPv6 configuration of a pool: SLAAC, DHCPv6 addresses and prefix delegation.
 
-use crate::FieldError;
-use model::{Ipv6Net, PoolIpv6};
+use crate::{Address, FieldError, Network};
+use model::{IpNet, Ipv6Net, PoolIpv6};
 use serde::{Deserialize, Serialize};
+use std::net::IpAddr;
 use utoipa::ToSchema;
 
 /// IPv6 for a pool's subscribers, in addition to IPv4 (dual stack). At least one of `links`, `addresses` and
@@ -12,22 +13,23 @@ use utoipa::ToSchema;
 pub struct Ipv6Config {
     /// Network from which each subscriber link gets a /64 for SLAAC.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(example = "2001:db8:100::/40")]
-    pub links: Option<String>,
+    #[schema(value_type = Option<String>, example = "2001:db8:100::/40")]
+    pub links: Option<Network>,
     /// Network for DHCPv6 addresses (`IA_NA`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(example = "2001:db8:0:70::/64")]
-    pub addresses: Option<String>,
+    #[schema(value_type = Option<String>, example = "2001:db8:0:70::/64")]
+    pub addresses: Option<Network>,
     /// Network for DHCPv6 prefix delegation (`IA_PD`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(example = "2001:db8:7000::/40")]
-    pub delegated: Option<String>,
+    #[schema(value_type = Option<String>, example = "2001:db8:7000::/40")]
+    pub delegated: Option<Network>,
     /// Length of a delegated prefix, 32 to 64.
     #[serde(default = "delegated_len_default")]
     pub delegated_len: u8,
     /// DNS servers, announced in router advertisements and by DHCPv6; at most three.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub dns: Vec<String>,
+    #[schema(value_type = Vec<String>)]
+    pub dns: Vec<Address>,
 }
 
 fn delegated_len_default() -> u8 {
@@ -40,39 +42,44 @@ impl Ipv6Config {
     /// # Errors
     /// The first invalid field.
     pub(crate) fn plan(&self) -> Result<PoolIpv6, FieldError> {
-        let net = |field: &str, text: &Option<String>| -> Result<Option<Ipv6Net>, FieldError> {
-            let parse = |text: &String| text.parse::<Ipv6Net>();
-            let invalid = |_| {
-                let message = "is not an IPv6 network such as 2001:db8::/32 with zero host bits";
-                FieldError::new(field, message)
+        let mut dns = Vec::new();
+        for server in &self.dns {
+            let Some(IpAddr::V6(address)) = server.get() else {
+                let message = format!("{:?} is not an IPv6 address", server.as_str());
+                return Err(FieldError::new("dns", message));
             };
-            text.as_ref().map(parse).transpose().map_err(invalid)
-        };
-        let server = |text: &String| {
-            text.parse()
-                .map_err(|_| FieldError::new("dns", format!("{text:?} is not an IPv6 address")))
-        };
+            dns.push(address);
+        }
         let plan = PoolIpv6 {
-            links: net("links", &self.links)?,
-            addresses: net("addresses", &self.addresses)?,
-            delegated: net("delegated", &self.delegated)?,
+            links: network("links", self.links.as_ref())?,
+            addresses: network("addresses", self.addresses.as_ref())?,
+            delegated: network("delegated", self.delegated.as_ref())?,
             delegated_len: self.delegated_len,
-            dns: self.dns.iter().map(server).collect::<Result<_, _>>()?,
+            dns,
         };
         plan.check().map_err(|invalid| FieldError::new(invalid.field, invalid.problem))?;
         Ok(plan)
     }
 }
 
+fn network(field: &str, written: Option<&Network>) -> Result<Option<Ipv6Net>, FieldError> {
+    let Some(written) = written else { return Ok(None) };
+    let Some(IpNet::V6(network)) = written.exact() else {
+        let message = "is not an IPv6 network such as 2001:db8::/32 with zero host bits";
+        return Err(FieldError::new(field, message));
+    };
+    Ok(Ipv6Net::around(network.addr(), network.prefix_len()))
+}
+
 impl From<&PoolIpv6> for Ipv6Config {
     fn from(pool: &PoolIpv6) -> Self {
-        let text = |net: Option<Ipv6Net>| net.map(|net| net.to_string());
+        let text = |net: Option<Ipv6Net>| net.map(|net| net.to_string().into());
         Self {
             links: text(pool.links),
             addresses: text(pool.addresses),
             delegated: text(pool.delegated),
             delegated_len: pool.delegated_len,
-            dns: pool.dns.iter().map(ToString::to_string).collect(),
+            dns: pool.dns.iter().map(|server| IpAddr::V6(*server).into()).collect(),
         }
     }
 }

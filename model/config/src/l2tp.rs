@@ -6,7 +6,7 @@ mod tests;
 use super::problems::Problems;
 use super::{Configuration, GroupConfig, ServiceName};
 use crate::{FieldError, Network, Section};
-use ipnet::{IpNet, Ipv4Net};
+use ipnet::IpNet;
 use model::{Pool, Secret};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -137,7 +137,7 @@ impl Configuration {
             return Some("is not a unicast address".to_owned());
         }
         let of_group = self.groups.iter().filter_map(|(name, group)| {
-            let core: Ipv4Net = group.core_address.parse().ok()?;
+            let core = group.core_address.ipv4()?;
             if core.addr() == address {
                 return Some(format!("is the core address of group {name}"));
             }

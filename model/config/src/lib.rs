@@ -135,7 +135,7 @@ pub use uplinks::{
     Sticky, UplinkGatewayConfig, UplinkGroupConfig, UplinkMemberConfig, UplinkPolicyConfig,
     UplinkProtocol, UplinksConfig,
 };
-pub use value::{Address, BitRate, InterfaceAddress, Network, rate_text};
+pub use value::{Address, AddressRange, BitRate, InterfaceAddress, Network, TimeOfDay, rate_text};
 pub use vpn::{PeerConfig, TunnelConfig, UsedNetwork, VpnConfig, wireguard_key};
 pub use walled_garden::WalledGardenConfig;
 

@@ -225,7 +225,8 @@ impl Configuration {
         {
             return Err("is not a host address in its network".to_owned());
         }
-        let is_core = |core: &str| core.split('/').next() == Some(address.to_string().as_str());
+        let is_core =
+            |core: &InterfaceAddress| core.get().is_some_and(|core| core.addr() == address);
         if let Some((group, _)) = self.groups.iter().find(|(_, g)| is_core(&g.core_address)) {
             return Err(format!(
                 "is the virtual address of group {group:?} and cannot be assigned to a node"

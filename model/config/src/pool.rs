@@ -1,7 +1,7 @@
 //! Groups, and their address pools.
 
 use super::{Ipv6Config, LineRateConfig, RelayConfig, ReservationConfig, is_default};
-use crate::{BitRate, Configuration, FieldError, Section};
+use crate::{Address, AddressRange, BitRate, Configuration, FieldError, InterfaceAddress, Section};
 use model::{GroupService, Ipv4Range, Placement};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -22,8 +22,8 @@ pub struct GroupConfig {
     pub vrid: u8,
     /// Virtual IP address on the core network, with prefix length. It moves with the group on failover. A single server
     /// may use its own address. With a routed core, use an address of a /31 that no link has.
-    #[schema(example = "10.0.0.1/24")]
-    pub core_address: String,
+    #[schema(value_type = String, example = "10.0.0.1/24")]
+    pub core_address: InterfaceAddress,
     /// AC-Name in PADO and PADS.
     #[schema(min_length = 1, max_length = 64)]
     pub ac_name: String,
@@ -48,7 +48,7 @@ impl GroupConfig {
     #[must_use]
     pub fn new(
         vrid: u8,
-        core_address: String,
+        core_address: InterfaceAddress,
         ac_name: String,
         services: Vec<ServiceName>,
     ) -> Self {
@@ -102,23 +102,23 @@ pub struct PoolConfig {
     /// Access protocol that uses the pool.
     pub service: ServiceName,
     /// First and last address.
-    #[schema(example = "100.64.0.2-100.64.255.254")]
-    pub range: String,
+    #[schema(value_type = String, example = "100.64.0.2-100.64.255.254")]
+    pub range: AddressRange,
     /// Further ranges. Those of a DHCP pool are in the gateway's network; those of a PPPoE pool may be anywhere.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schema(max_items = 16)]
-    pub extra_ranges: Vec<String>,
+    #[schema(value_type = Vec<String>, max_items = 16)]
+    pub extra_ranges: Vec<AddressRange>,
     /// Prefix length of the network.
     #[schema(minimum = 1, maximum = 32)]
     pub prefix_len: u8,
     /// Gateway address, outside the range. With `relays` it is the relaying router's address; otherwise the group
     /// answers for it.
     #[schema(value_type = String, example = "100.64.0.1")]
-    pub gateway: String,
+    pub gateway: Address,
     /// DNS servers; PPP clients receive the first two.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schema(max_items = 4)]
-    pub dns: Vec<String>,
+    #[schema(value_type = Vec<String>, max_items = 4)]
+    pub dns: Vec<Address>,
     /// DHCP lease time in seconds.
     #[serde(default = "lease_default_s")]
     #[schema(minimum = 10, maximum = 2_592_000)]
@@ -184,9 +184,9 @@ impl PoolConfig {
     pub fn new(
         group: String,
         service: ServiceName,
-        range: String,
+        range: AddressRange,
         prefix_len: u8,
-        gateway: String,
+        gateway: Address,
     ) -> Self {
         Self {
             group,

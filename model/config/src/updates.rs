@@ -1,6 +1,6 @@
 //! Weekly window for automatic operating system updates.
 
-use crate::Section;
+use crate::{Section, TimeOfDay};
 use model::{Permission, UnixMs};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -23,8 +23,8 @@ pub struct UpdatesConfig {
     #[schema(pattern = "^(mon|tue|wed|thu|fri|sat|sun)$")]
     pub day_of_week: String,
     /// Start time as `HH:MM` in `system.timezone`.
-    #[schema(pattern = "^([01][0-9]|2[0-3]):[0-5][0-9]$")]
-    pub time: String,
+    #[schema(value_type = String, pattern = "^([01][0-9]|2[0-3]):[0-5][0-9]$")]
+    pub time: TimeOfDay,
     /// Refresh the package lists.
     pub auto_check: bool,
     /// Install available updates.
@@ -38,7 +38,7 @@ impl Default for UpdatesConfig {
         Self {
             enabled: false,
             day_of_week: "sun".to_owned(),
-            time: "03:00".to_owned(),
+            time: "03:00".into(),
             auto_check: true,
             auto_install: false,
             auto_reboot: false,
@@ -51,9 +51,7 @@ impl UpdatesConfig {
     #[must_use]
     pub fn open_for(&self, local: UnixMs) -> Option<u64> {
         let day = (0..).zip(DAYS).find(|(_, day)| *day == self.day_of_week)?.0;
-        let (hours, minutes) = self.time.split_once(':')?;
-        let begin =
-            day * DAY_S + hours.parse::<u64>().ok()? * 3600 + minutes.parse::<u64>().ok()? * 60;
+        let begin = day * DAY_S + u64::from(self.time.get()?) * 60;
         let since = local.as_secs().checked_sub(begin)? % (7 * DAY_S);
         (self.enabled && since < 2 * 3600).then_some(since)
     }
@@ -66,7 +64,7 @@ mod tests {
 
     #[test]
     fn the_window_lasts_two_hours_also_into_the_next_day() {
-        let time = "23:30".to_owned();
+        let time = "23:30".into();
         let sunday = UpdatesConfig { enabled: true, time, ..UpdatesConfig::default() };
         for (at, want) in [
             ("2026-12-27T23:29:59Z", None),

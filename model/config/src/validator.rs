@@ -1,8 +1,8 @@
 //! Checks of single values, whose errors are collected with their paths.
 
-use super::FieldError;
+use super::{Address, FieldError};
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::str::FromStr;
 
 /// Maximum number of errors in one response.
@@ -74,9 +74,12 @@ impl Validator {
         value
     }
 
-    /// Parses an address that a host can have.
-    pub fn host(&mut self, path: &str, text: &str) -> Option<Ipv4Addr> {
-        let addr: Ipv4Addr = self.parse(path, text, "an IPv4 address")?;
+    /// Returns the IPv4 address if a host can have it.
+    pub fn host(&mut self, path: &str, written: &Address) -> Option<Ipv4Addr> {
+        let Some(IpAddr::V4(addr)) = written.get() else {
+            self.reject(path, format!("{:?} is not an IPv4 address", written.as_str()));
+            return None;
+        };
         if addr.is_unspecified() || addr.is_loopback() || addr.is_multicast() || addr.is_broadcast()
         {
             self.reject(path, format!("{addr} is not a host address"));

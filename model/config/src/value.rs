@@ -1,15 +1,15 @@
-//! Addresses, networks and rates in the configuration. The addresses of groups, pools and firewall rules are
-//! converted to domain types instead, and so are the keys of routes and the block list of a plugin.
+//! Addresses, networks, rates and times of day in the configuration. Firewall rules and the keys of maps are not among
+//! them, since they have notations of their own.
 //!
 //! A value keeps the text that the operator wrote, so that it is stored and shown unchanged. Reading JSON accepts any
 //! text. The section's check then reports all invalid values at once, each with its path.
 
-use ipnet::IpNet;
-use model::{ParseRateError, parse_rate};
+use ipnet::{IpNet, Ipv4Net};
+use model::{Ipv4Range, ParseRateError, parse_rate};
 use serde::{Deserialize, Serialize};
 use std::borrow::Borrow;
 use std::fmt;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
 /// Declares a type that holds a text and the result of `$parse` for it.
 macro_rules! written_value {
@@ -105,11 +105,42 @@ written_value!(
     rate_text
 );
 
+written_value!(
+    /// A range of IPv4 addresses, such as `100.64.0.2-100.64.0.254`.
+    AddressRange(Ipv4Range),
+    |text: &str| text.parse().ok(),
+    |range: Ipv4Range| range.to_string()
+);
+
+written_value!(
+    /// A local time of day, such as `03:00`, in minutes since midnight.
+    TimeOfDay(u16),
+    parse_time_of_day,
+    |minutes: u16| format!("{:02}:{:02}", minutes / 60, minutes % 60)
+);
+
+impl From<Ipv4Addr> for Address {
+    fn from(address: Ipv4Addr) -> Self {
+        IpAddr::V4(address).into()
+    }
+}
+
 impl Address {
     /// Returns the address if a server or a collector can have it.
     #[must_use]
     pub fn unicast(&self) -> Option<IpAddr> {
         self.get().filter(|address| !address.is_unspecified() && !address.is_multicast())
+    }
+}
+
+impl InterfaceAddress {
+    /// Returns it if it is an IPv4 address.
+    #[must_use]
+    pub fn ipv4(&self) -> Option<Ipv4Net> {
+        match self.value? {
+            IpNet::V4(address) => Some(address),
+            IpNet::V6(_) => None,
+        }
     }
 }
 
@@ -141,6 +172,15 @@ pub(crate) fn parse_network(text: &str) -> Option<IpNet> {
         Ok(address) => Some(address.into()),
         Err(_) => text.parse().ok(),
     }
+}
+
+/// Reads `HH:MM` as minutes since midnight. `24:00` is the end of the day.
+pub(crate) fn parse_time_of_day(text: &str) -> Option<u16> {
+    let (hours, minutes) = text.trim().split_once(':')?;
+    let hours: u16 = hours.parse().ok()?;
+    let minutes: u16 = minutes.parse().ok()?;
+    let is_valid = (hours < 24 && minutes < 60) || (hours == 24 && minutes == 0);
+    if is_valid { Some(hours * 60 + minutes) } else { None }
 }
 
 /// Formats a rate as an operator would write it, such as `100mbit`.

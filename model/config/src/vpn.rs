@@ -288,7 +288,7 @@ impl Configuration {
             );
         }
         let core = |(name, group): (&String, &super::GroupConfig)| {
-            let network = group.core_address.parse::<IpNet>().ok()?.trunc();
+            let network = group.core_address.get()?.trunc();
             Some(UsedNetwork { network, used_by: format!("the core of group {name}") })
         };
         all.extend(self.groups.iter().filter_map(core));

@@ -66,7 +66,12 @@ fn listed_group(check: &mut Validator, i: usize, group: &GroupInit) -> GroupConf
         .collect();
     GroupConfig {
         preferred: group.preferred.clone(),
-        ..GroupConfig::new(vrid, group.core_address.clone(), group.ac_name.clone(), services)
+        ..GroupConfig::new(
+            vrid,
+            group.core_address.as_str().into(),
+            group.ac_name.clone(),
+            services,
+        )
     }
 }
 
@@ -82,10 +87,11 @@ fn listed_pool(check: &mut Validator, i: usize, pool: &PoolInit) -> PoolConfig {
             narrow(check, at("nat.ports_per_block"), nat.ports_per_block, PORTS_PER_BLOCK),
         )
     });
-    let (range, gateway) = (pool.range.clone(), pool.gateway.clone());
+    let range = pool.range.as_str().into();
+    let gateway = pool.gateway.as_str().into();
     PoolConfig {
-        extra_ranges: pool.extra_ranges.clone(),
-        dns: pool.dns.clone(),
+        extra_ranges: pool.extra_ranges.iter().map(|range| range.as_str().into()).collect(),
+        dns: pool.dns.iter().map(|server| server.as_str().into()).collect(),
         lease_s: pool.lease_s,
         nat,
         rate_down: rate.map(|rate| rate.down_bps.into()),

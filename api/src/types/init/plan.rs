@@ -150,7 +150,7 @@ fn subscriber(
     }
     let address = match &s.address {
         None => None,
-        Some(text) => Some(check.host(&at("address"), text)?),
+        Some(text) => Some(check.host(&at("address"), &text.as_str().into())?),
     };
     if let (Some(address), None) = (address, unknown) {
         let inside = match &s.pool {

@@ -3,7 +3,7 @@
 
 use super::pools::{Pool, merged, private_block, range, whole};
 use super::site::{Origin, Reason, Site, parse};
-use api::types::config::{NatConfig, PoolConfig};
+use api::types::config::{AddressRange, NatConfig, PoolConfig};
 use ipnet::Ipv4Subnets;
 use model::Ipv4Range;
 use serde_json::json;
@@ -180,7 +180,7 @@ pub(super) fn add<'a>(
     let (mut used, mut cgnat) = (BTreeSet::<usize>::new(), Vec::new());
     let kept = existing.iter().filter(|(name, _)| !site.has(&["pools", name]));
     let ranges = kept.flat_map(|(_, pool)| pool.extra_ranges.iter().chain([&pool.range]));
-    let mut exempt = Vec::from_iter(ranges.filter_map(|text| range(text).ok()));
+    let mut exempt = Vec::from_iter(ranges.filter_map(AddressRange::get));
     let mut masqueraded = Vec::new();
     for pool in pools {
         let mut own = rules_for(site, pool, &rules);

@@ -254,7 +254,7 @@ impl Pool {
             addresses: None,
             delegated: None,
             delegated_len: 56,
-            dns: dns.map(ToString::to_string).collect(),
+            dns: dns.copied().map(Into::into).collect(),
         };
         let mut first = None;
         for Prefixes { origin, network, len, is_delegated } in &self.ipv6 {
@@ -271,7 +271,7 @@ impl Pool {
                 site.skip(origin, "a pool has one IPv6 network of each kind");
                 continue;
             }
-            *key = Some(network.trunc().to_string());
+            *key = Some(ipnet::IpNet::from(network.trunc()).into());
             ours.delegated_len = if *is_delegated { *len } else { ours.delegated_len };
             first.get_or_insert(origin);
         }

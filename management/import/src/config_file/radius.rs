@@ -88,10 +88,10 @@ pub(super) fn add(site: &mut Site, group: &GroupConfig, candidate: &Configuratio
     let hosts =
         senders.iter().map(|sender| (&sender.origin, sender.address, None, &*sender.secret));
     add_list(site, ["coa", "senders"], hosts);
-    let core_address = group.core_address.split('/').next().unwrap_or_default();
-    let nas_address = candidate.radius.nas_address.as_ref().map_or(core_address, Address::as_str);
+    let core_address = group.core_address.get().map(|core| Address::from(core.addr()));
+    let nas_address = candidate.radius.nas_address.clone().or(core_address).unwrap_or_default();
     if !servers.is_empty() {
-        site.require(&["radius", "nas_address"], nas_address);
+        site.require(&["radius", "nas_address"], nas_address.as_str());
         site.note(format!(
             "Add each data node as a client on the RADIUS servers. The NAS-IP-Address is {nas_address}, which also \
              receives CoA. Then run `bngctl doctor`."
@@ -100,7 +100,7 @@ pub(super) fn add(site: &mut Site, group: &GroupConfig, candidate: &Configuratio
     if servers.iter().any(|server| server.address.is_loopback()) {
         site.note("A RADIUS server runs on the old gateway itself. Replace its loopback address under `radius`.");
     }
-    nas_address.to_owned()
+    nas_address.into()
 }
 
 /// Deletes the hosts that an earlier import has added and this file does not have, if it uses RADIUS.

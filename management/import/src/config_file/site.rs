@@ -235,7 +235,7 @@ impl Site {
             self.set(&origin, &["groups", name, "ac_name"], ac_name);
         }
         let pools = super::pools::add(&mut self, name);
-        let core = group.core_address.parse::<ipnet::Ipv4Net>().ok().map(|core| core.addr().into());
+        let core = group.core_address.ipv4().map(|core| core.addr().into());
         let mut translated = candidate.pools.values().filter_map(|pool| pool.nat.as_ref());
         let shared = translated.find(|nat| core.is_some() && nat.public_range() == core);
         let masqueraded = super::nat::add(&mut self, &pools, shared, &candidate.pools);

@@ -7,6 +7,7 @@ use super::{
 };
 use crate::FieldError;
 use crate::value::parse_network;
+use crate::value::parse_time_of_day;
 use ipnet::IpNet;
 use model::firewall::{
     Addresses, Country, DAYS, Direction, Endpoint, Family, FilterRule, Firewall, Interface,
@@ -466,16 +467,15 @@ pub(crate) fn parse_schedule(
 
 /// Parses a range such as `08:00-17:00` into minutes since midnight.
 fn time_range(text: &str) -> Result<(u16, u16), ValueError> {
-    let minutes = |text: &str| {
-        let (hours, minutes) = text.trim().split_once(':')?;
-        let (hours, minutes) = (hours.parse::<u16>().ok()?, minutes.parse::<u16>().ok()?);
-        (minutes < 60 && hours <= 24 && hours * 60 + minutes <= 24 * 60)
-            .then(|| hours * 60 + minutes)
-    };
-    let range = text.split_once('-').and_then(|(create, end)| minutes(create).zip(minutes(end)));
-    range
-        .filter(|(create, end)| create != end && *create < 24 * 60)
-        .ok_or_else(|| ValueError::TimeRange(text.to_owned()))
+    if let Some((start, end)) = text.split_once('-')
+        && let Some(start) = parse_time_of_day(start)
+        && let Some(end) = parse_time_of_day(end)
+        && start != end
+        && start < 24 * 60
+    {
+        return Ok((start, end));
+    }
+    Err(ValueError::TimeRange(text.to_owned()))
 }
 
 #[cfg(test)]

@@ -16,7 +16,6 @@ use management::config::{Amendment, meta_of_running};
 use management::service::Api;
 use model::{Ipv4Net, Pool};
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 const LEASE_DEFAULT_S: u32 = 3600;
@@ -113,13 +112,13 @@ fn subnet_change(
     let own = dhcp_config.pools.get(name).cloned().unwrap_or_default();
     let mut more = options::change_pool(&own, &dhcp_config.options, name, lease_s, request)?;
     more.extend(description_change(&dhcp_config.descriptions, name, request)?);
-    let dns = |servers: &[Ipv4Addr]| servers.iter().map(ToString::to_string).collect::<Vec<_>>();
     let Some(old) = old else {
-        let (prefix_len, gateway) = (subnet_net.prefix_len(), request.gateway.to_string());
+        let prefix_len = subnet_net.prefix_len();
+        let gateway = request.gateway.into();
         let config = PoolConfig {
-            dns: dns(request.dns_servers.as_deref().unwrap_or_default()),
+            dns: request.dns_servers.iter().flatten().copied().map(Into::into).collect(),
             lease_s,
-            ..PoolConfig::new(group, ServiceName::Dhcp, range, prefix_len, gateway)
+            ..PoolConfig::new(group, ServiceName::Dhcp, range.into(), prefix_len, gateway)
         };
         more.push(Amendment::put(&["pools", name], &config)?);
         return Ok(more);
