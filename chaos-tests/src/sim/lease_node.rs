@@ -34,7 +34,11 @@ pub struct SimVoter {
 }
 
 impl SimVoter {
-    fn new(now: Tick, timing: Timing, bug: Bug) -> Self {
+    fn new(now: Tick, mut timing: Timing, bug: Bug) -> Self {
+        // A holder follows the voters' terms where they are stricter than its own, which would hide the bug.
+        if bug == Bug::NoMargin {
+            timing.margin = Duration::ZERO;
+        }
         let started = if bug == Bug::AnswersAtOnce { now - timing.quarantine() } else { now };
         Self { inner: Voter::new(started, timing), membership_index: 0, timing, bug }
     }
