@@ -15,8 +15,7 @@ async fn every_node_has_the_history_after_failovers_and_a_restart() {
     trio.client(2).disconnect(ids[0]).await.unwrap();
     let first = trio.wait_for_active("a data node serves", |_| true).await;
     let second = trio.standby_of(first);
-    let settled = || trio.member(second).context.lease.status().borrow().settled.then_some(());
-    eventually("the standby has known the members for a lease", settled).await;
+    trio.wait_until_settled(second).await;
     trio.client(2).failover("g1", &FailoverRequest::default()).await.unwrap();
     trio.wait_for_active("the other one serves", |owner| owner == second).await;
 

@@ -96,6 +96,7 @@ async fn any_node_shows_a_limit_and_its_congestion_survives_a_failover() {
     let metrics = trio.client(index).metrics().await.unwrap();
     assert!(metrics.contains("tandem_limit_dropped_total{limit=\"site\",direction=\"down\"} 7\n"));
 
+    trio.wait_until_settled(second).await;
     let request = FailoverRequest { to: None, force: true };
     witness.failover("g1", &request).await.unwrap();
     trio.wait_for_active("the standby is active", |node| node == second).await;

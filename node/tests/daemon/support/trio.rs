@@ -300,6 +300,12 @@ impl Trio {
         eventually(what, || self.serving().filter(|owner| good(*owner))).await
     }
 
+    /// Waits until a node has known the members for a lease. Before that, it refuses a planned failover.
+    pub(crate) async fn wait_until_settled(&self, node: NodeId) {
+        let lease = self.member(node).context.lease.status();
+        eventually("the node's lease has settled", || lease.borrow().settled.then_some(())).await;
+    }
+
     pub(crate) fn leader(&self) -> Option<NodeId> {
         let status = |m: &Arc<Member>| m.context.store.status().borrow().clone();
         self.members().map(status).find(|s| s.leads_within(TIMEOUT)).map(|s| s.node)
