@@ -53,6 +53,9 @@ pub(crate) fn run() -> Result<()> {
         version::check(&files),
     ]
     .concat();
+    for hint in sources::hints(&files) {
+        println!("hint: {hint}");
+    }
     if findings.is_empty() {
         println!("tidy: {} files and {} crates passed", files.len(), crates.len());
         return Ok(());

@@ -1,9 +1,9 @@
-//! Checks for overlong files, unfinished code, machine-specific paths, and framing in the PPP module.
+//! Checks for unfinished code, machine-specific paths and framing in the PPP module, and a hint on long files.
 
 use super::Source;
 
-/// Maximum length of a source file. A longer one should be split by subject.
-const LINES_MAX: usize = 600;
+/// A file with more lines of code than this probably has more than one job.
+const CODE_LINES_HINT: usize = 800;
 
 /// Markers of unfinished Rust code. Built with `concat!`, so that this file does not match itself.
 const UNFINISHED: &[&str] =
@@ -35,12 +35,43 @@ pub(crate) fn check(files: &[Source]) -> Vec<String> {
     findings
 }
 
-fn check_code(file: &Source, findings: &mut Vec<String>) {
-    let length = file.lines().count();
-    if length > LINES_MAX {
-        findings
-            .push(format!("{}:{LINES_MAX}: {length} lines, the limit is {LINES_MAX}", file.path));
+/// Names the files that are worth splitting. These are hints and not findings, because a hard limit invites
+/// compressing the code instead.
+pub(crate) fn hints(files: &[Source]) -> Vec<String> {
+    let mut hints = Vec::new();
+    for file in files {
+        let is_test = file.path.contains("/tests/") || file.path.ends_with("/tests.rs");
+        if is_test || !file.has_extension(&["rs", "c", "h"]) {
+            continue;
+        }
+        let length = code_lines(file);
+        if length > CODE_LINES_HINT {
+            hints.push(format!(
+                "{}: {length} lines of code; split the file if it has more than one job",
+                file.path
+            ));
+        }
     }
+    hints
+}
+
+/// Counts the lines before the file's test module that are neither empty nor comments.
+fn code_lines(file: &Source) -> usize {
+    let mut count = 0;
+    for (_, line) in file.lines() {
+        if line == "mod tests {" {
+            break;
+        }
+        let line = line.trim_start();
+        let is_comment = ["//", "/*", "* ", "*/"].iter().any(|start| line.starts_with(start));
+        if !line.is_empty() && !is_comment {
+            count += 1;
+        }
+    }
+    count
+}
+
+fn check_code(file: &Source, findings: &mut Vec<String>) {
     let is_ppp =
         file.path.strip_prefix(PPP_MODULE).is_some_and(|rest| rest.starts_with(['/', '.']));
     for (number, line) in file.lines() {
@@ -90,10 +121,21 @@ mod tests {
     }
 
     #[test]
-    fn line_limit_applies_only_to_source_files() {
-        let long = "x\n".repeat(LINES_MAX + 1);
-        assert_eq!(check(&[source("a/src/b.rs", &long)]).len(), 1);
-        assert_eq!(check(&[source("a/src/b.rs", &"x\n".repeat(LINES_MAX))]).len(), 0);
-        assert_eq!(check(&[source("Cargo.lock", &long)]).len(), 0);
+    fn the_hint_on_length_counts_neither_comments_nor_tests() {
+        let at_limit = "x\n".repeat(CODE_LINES_HINT);
+        let rows = [
+            ("a/src/b.rs", "x\n", 1),
+            ("a/src/b.rs", "", 0),
+            ("a/src/b.rs", "\n    // why\n/// what\n", 0),
+            ("a/src/b.rs", "mod tests {\n    x\n}\n", 0),
+            ("a/src/b/tests.rs", "x\n", 0),
+            ("a/tests/b.rs", "x\n", 0),
+            ("Cargo.lock", "x\n", 0),
+        ];
+        for (path, rest, expected) in rows {
+            let files = [source(path, &format!("{at_limit}{rest}"))];
+            assert_eq!(hints(&files).len(), expected, "{path}: {rest:?}");
+            assert!(check(&files).is_empty(), "a hint is no finding");
+        }
     }
 }
