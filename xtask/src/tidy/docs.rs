@@ -1,10 +1,17 @@
-//! Broken-reference check: relative links in Markdown, and repository paths in the manual and in comments.
+//! Broken-reference check: relative links in Markdown with their anchors, and repository paths in the manual and in comments.
 
 use super::Source;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-/// Checks that each link and each path refers to a file or directory of the repository.
+/// Checks that each link and each path refers to something that exists.
 pub(crate) fn check(files: &[Source]) -> Vec<String> {
+    let mut findings = missing_files(files);
+    findings.extend(missing_headings(files));
+    findings
+}
+
+/// Finds links and paths that name no file or directory of the repository.
+fn missing_files(files: &[Source]) -> Vec<String> {
     let with_parents = files.iter().flat_map(|file| {
         file.path.match_indices('/').map(|(at, _)| &file.path[..at]).chain([file.path.as_str()])
     });
@@ -18,7 +25,7 @@ pub(crate) fn check(files: &[Source]) -> Vec<String> {
             let mut targets: Vec<String> =
                 repository_paths(line, &existing).map(str::to_owned).collect();
             if file.has_extension(&["md"]) {
-                targets.extend(links(line).map(|link| resolve(&file.path, link)));
+                targets.extend(links(line).map(|link| resolve(&file.path, link.path)));
             }
             for target in targets.iter().filter(|target| !existing.contains(target.as_str())) {
                 findings.push(format!("{}:{number}: {target} does not exist", file.path));
@@ -26,6 +33,48 @@ pub(crate) fn check(files: &[Source]) -> Vec<String> {
         }
     }
     findings
+}
+
+/// Finds links whose anchor names no heading of the page that they lead to.
+fn missing_headings(files: &[Source]) -> Vec<String> {
+    let pages: Vec<&Source> = files.iter().filter(|file| file.has_extension(&["md"])).collect();
+    let anchors_by_page: BTreeMap<&str, BTreeSet<String>> =
+        pages.iter().map(|page| (page.path.as_str(), anchors(page))).collect();
+    let mut findings = Vec::new();
+    for page in pages {
+        for (number, line) in page.lines() {
+            for link in links(line) {
+                let target = resolve(&page.path, link.path);
+                if let Some(anchor) = link.anchor
+                    && let Some(anchors) = anchors_by_page.get(target.as_str())
+                    && !anchors.contains(anchor)
+                {
+                    let place = format!("{}:{number}", page.path);
+                    findings.push(format!("{place}: {target} has no heading #{anchor}"));
+                }
+            }
+        }
+    }
+    findings
+}
+
+/// Returns the anchors of a page's headings as GitHub forms them: lower case, hyphens for spaces, no punctuation.
+fn anchors(page: &Source) -> BTreeSet<String> {
+    let mut anchors = BTreeSet::new();
+    let mut is_in_code_block = false;
+    for (_, line) in page.lines() {
+        if line.starts_with("```") {
+            is_in_code_block = !is_in_code_block;
+        }
+        // In a code block, `#` is a prompt or a comment.
+        if line.starts_with('#') && !is_in_code_block {
+            let title = line.trim_start_matches('#').trim();
+            let mut anchor = title.to_lowercase().replace(' ', "-");
+            anchor.retain(|c| c.is_alphanumeric() || c == '-' || c == '_');
+            anchors.insert(anchor);
+        }
+    }
+    anchors
 }
 
 /// Words that start with a top-level directory and end like a source file or a page.
@@ -42,14 +91,27 @@ fn repository_paths<'a>(
     })
 }
 
-/// Targets of relative Markdown links, without their anchors.
-fn links(line: &str) -> impl Iterator<Item = &str> {
-    let targets = line.split("](").skip(1).filter_map(|rest| rest.split([')', '#']).next());
-    targets.filter(|target| !target.is_empty() && !target.contains(':'))
+/// The target of a relative Markdown link.
+struct Link<'a> {
+    /// Empty for a link within its own page.
+    path: &'a str,
+    anchor: Option<&'a str>,
+}
+
+/// Returns the relative links of one line.
+fn links(line: &str) -> impl Iterator<Item = Link<'_>> {
+    let targets = line.split("](").skip(1).filter_map(|rest| rest.split(')').next());
+    targets.filter(|target| !target.contains(':')).map(|target| match target.split_once('#') {
+        Some((path, anchor)) => Link { path, anchor: Some(anchor) },
+        None => Link { path: target, anchor: None },
+    })
 }
 
 /// Returns the path from the repository root of a link on `page`.
 fn resolve(page: &str, link: &str) -> String {
+    if link.is_empty() {
+        return page.to_owned();
+    }
     let mut path: Vec<&str> = page.split('/').collect();
     path.pop();
     for segment in link.split('/') {
@@ -73,14 +135,22 @@ mod tests {
                     [e](two.md) `api/src/gone.rs`";
         let files = [
             source("docs/a/one.md", page),
-            source("docs/b/two.md", ""),
+            source("docs/b/two.md", "## X"),
             source("api/src/lib.rs", "//! See docs/b/two.md and docs/two.md."),
         ];
         let want = [
             "docs/a/one.md:2: api/src/gone.rs does not exist",
             "docs/a/one.md:2: docs/a/two.md does not exist",
             "api/src/lib.rs:1: docs/two.md does not exist",
+            "docs/a/one.md:1: docs/a/one.md has no heading #x",
         ];
         assert_eq!(check(&files), want);
+    }
+
+    #[test]
+    fn anchors_come_from_headings_outside_code_blocks() {
+        let page =
+            source("a.md", "# CoA, `per_host` (RFC 5176)\n```console\n# bngctl status\n```\n");
+        assert_eq!(Vec::from_iter(anchors(&page)), ["coa-per_host-rfc-5176"]);
     }
 }
