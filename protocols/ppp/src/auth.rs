@@ -88,10 +88,10 @@ impl Credentials {
             (Self::MsChapV2 { .. }, Some(password)) => {
                 self.proof(password).map(|proof| format!("{proof} M=accepted"))
             }
-            (Self::Pap { .. } | Self::Chap { .. }, Some(password)) => {
-                self.verify(password).then(String::new)
+            (Self::Pap { .. } | Self::Chap { .. }, Some(password)) if self.verify(password) => {
+                Some(String::new())
             }
-            (_, None) => None,
+            (Self::Pap { .. } | Self::Chap { .. }, Some(_)) | (_, None) => None,
         };
         match message {
             Some(message) => AuthOutcome::Accepted { message },
@@ -126,6 +126,7 @@ impl Credentials {
     }
 }
 
+/// Compares without an early exit, so that the time does not reveal where the inputs differ.
 fn is_equal(a: &[u8], b: &[u8]) -> bool {
     let differing = a.iter().zip(b).fold(0, |all, (x, y)| black_box(all | (x ^ y)));
     a.len() == b.len() && differing == 0
@@ -273,9 +274,11 @@ impl Authenticator {
         }
     }
 
-    /// Instead of [`Self::begin`]: takes the credentials that a LAC has collected. Returns them if they can be checked.
+    /// Takes the credentials that a LAC has collected, in place of [`Self::begin`]. Returns `None` if they are
+    /// malformed.
     pub(crate) fn adopt(&mut self, given: &model::l2tp::ProxyAuth) -> Option<Credentials> {
-        let (username, id) = (name(&given.name).ok()?, given.id);
+        let username = name(&given.name).ok()?;
+        let id = given.id;
         let (protocol, credentials) = match given.challenge.clone() {
             Some(challenge) => {
                 let response = given.response.expose().try_into().ok()?;
@@ -285,8 +288,10 @@ impl Authenticator {
                 (AuthProtocol::Pap, Credentials::Pap { username, password: given.response.clone() })
             }
         };
-        (self.stage, self.protocol, self.id, self.check_pending) =
-            (Stage::Waiting, protocol, id, true);
+        self.stage = Stage::Waiting;
+        self.protocol = protocol;
+        self.id = id;
+        self.check_pending = true;
         credentials.username().clone_into(&mut self.username);
         Some(credentials)
     }
@@ -370,14 +375,21 @@ impl Authenticator {
         if packet.code != chap::RESPONSE {
             return Err(WireError::Unexpected { protocol: protocol::CHAP, code: packet.code });
         }
-        let lost_failure = self.stage == Stage::Waiting && !self.message.is_empty();
-        if lost_failure && packet.id == self.id.wrapping_sub(1) {
+
+        // After a Failure that allows an MS-CHAPv2 retry, we expect the next identifier. A response with the previous
+        // identifier shows that the Failure was lost.
+        let awaits_retry = self.stage == Stage::Waiting && !self.message.is_empty();
+        if awaits_retry && packet.id == self.id.wrapping_sub(1) {
             return Ok(Output::Send(self.retry_failure()));
         }
         if packet.id != self.id {
-            let (code, id) = (packet.code, packet.id);
-            return Err(WireError::Stale { protocol: protocol::CHAP, code, id });
+            return Err(WireError::Stale {
+                protocol: protocol::CHAP,
+                code: packet.code,
+                id: packet.id,
+            });
         }
+
         let (value, username) = take_counted(packet.data, "CHAP value")?;
         let credentials = self.credentials(value, name(username)?)?;
         match self.stage {
@@ -394,7 +406,8 @@ impl Authenticator {
     }
 
     fn credentials(&self, value: &[u8], username: String) -> Result<Credentials, WireError> {
-        let (id, challenge) = (self.id, self.challenge);
+        let id = self.id;
+        let challenge = self.challenge;
         let bad = WireError::ChapValue { have: value.len() };
         if self.protocol == AuthProtocol::MsChapV2 {
             let response = MsChapResponse::read(value).ok_or(bad)?;
@@ -408,23 +421,30 @@ impl Authenticator {
     /// pending. After a rejection, [`Self::may_retry`] shows whether the link stays up.
     pub(crate) fn decide(&mut self, accepted: bool, message: &str) -> Option<(String, Vec<u8>)> {
         let is_current = self.check_pending && !self.check_is_stale;
-        (self.check_pending, self.check_is_stale) = (false, false);
+        self.check_pending = false;
+        self.check_is_stale = false;
         let username = std::mem::take(&mut self.username);
         if !is_current {
             return None;
         }
+
         let message = short_text(message);
         self.stage = if accepted { Stage::Accepted } else { Stage::Rejected };
+        // Only an MS-CHAPv2 Failure has a format of its own and can allow a retry.
         if accepted || self.protocol != AuthProtocol::MsChapV2 {
             message.clone_into(&mut self.message);
             return Some((username, self.outcome()));
         }
+
+        // A RADIUS server's MS-CHAP-Error starts with its code, and 691 is a wrong password (RFC 2759 §6). Another
+        // password would not help with any other error.
         let is_about_password = !message.starts_with("E=") || message.starts_with("E=691");
-        let retries = is_about_password && self.retries_left > 0;
-        if !retries {
+        let allows_retry = is_about_password && self.retries_left > 0;
+        if !allows_retry {
             self.message = mschap::failure(message, false, &self.challenge);
             return Some((username, self.outcome()));
         }
+
         // RFC 2759 §9.1: the next response has the next identifier and answers the Failure's challenge.
         self.retries_left -= 1;
         self.stage = Stage::Waiting;
@@ -481,7 +501,10 @@ pub(crate) fn repeat_accepted(
         (protocol::CHAP, chap::RESPONSE) => {
             let is_ms_chap = take_counted(packet.data, "CHAP value")
                 .is_ok_and(|(value, _)| MsChapResponse::read(value).is_some());
-            Ok((!is_ms_chap).then(|| frame(protocol, chap::SUCCESS, packet.id, &[])))
+            if is_ms_chap {
+                return Ok(None);
+            }
+            Ok(Some(frame(protocol, chap::SUCCESS, packet.id, &[])))
         }
         (_, code) => Err(WireError::Unexpected { protocol, code }),
     }

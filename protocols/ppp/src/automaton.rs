@@ -76,7 +76,9 @@ pub(crate) fn evaluate_each<'a>(
     may_nak: bool,
     mut evaluate: impl FnMut(ConfigOption<'a>) -> Verdict,
 ) -> Result<Reply, WireError> {
-    let (mut naks, mut rejects, mut give_up) = (Vec::new(), Vec::new(), false);
+    let mut naks = Vec::new();
+    let mut rejects = Vec::new();
+    let mut give_up = false;
     for option in ConfigOptions::new(options) {
         let option = option?;
         match evaluate(option) {
@@ -84,10 +86,13 @@ pub(crate) fn evaluate_each<'a>(
             Verdict::Nak(suggestion) | Verdict::Require(suggestion) if may_nak => {
                 naks.extend(suggestion)
             }
+            // Max-Failure Naks have been sent, so further Naks become Rejects (RFC 1661 §4.6). A mandatory option
+            // cannot be rejected.
             Verdict::Require(_) => give_up = true,
             Verdict::Nak(_) | Verdict::Reject => rejects.extend_from_slice(option.whole),
         }
     }
+
     Ok(if give_up {
         Reply::GiveUp
     } else if !rejects.is_empty() {
@@ -97,6 +102,12 @@ pub(crate) fn evaluate_each<'a>(
     } else {
         Reply::Ack
     })
+}
+
+/// Whether the encoded `options` contain `wanted`, with the same value.
+fn has_option(options: &[u8], wanted: &ConfigOption<'_>) -> bool {
+    ConfigOptions::new(options)
+        .any(|option| option.is_ok_and(|option| option.whole == wanted.whole))
 }
 
 /// An output of the automaton for the enclosing engine.
@@ -240,9 +251,11 @@ impl<N: Negotiation> Automaton<N> {
         p: &Policy<'_>,
         out: &mut Vec<Output>,
     ) -> Result<(), WireError> {
+        // In these states the lower layer is not up yet.
         if matches!(self.state, State::Initial | State::Starting) {
             return Err(WireError::OutOfPhase { protocol: N::PROTOCOL });
         }
+
         let mut input = Input { packet: Some(packet), reply: None, now };
         let event = match packet.code {
             code::CONFIGURE_REQUEST => match self.evaluate(packet, p)? {
@@ -273,6 +286,8 @@ impl<N: Negotiation> Automaton<N> {
             code::TERMINATE_REQUEST => Event::TerminateRequest,
             code::TERMINATE_ACK => Event::TerminateAck,
             code::CODE_REJECT => match packet.data.first() {
+                // The data starts with the rejected code. The automaton cannot work without the codes up to
+                // Code-Reject.
                 Some(&refused) if refused <= code::CODE_REJECT => Event::RejectFatal,
                 Some(_) => Event::RejectHarmless,
                 None => {
@@ -307,16 +322,16 @@ impl<N: Negotiation> Automaton<N> {
     }
 
     /// Checks that `packet` is the first reply to the newest Configure-Request.
-    fn is_current(&self, packet: Packet<'_>) -> Result<(), WireError> {
+    fn check_current(&self, packet: Packet<'_>) -> Result<(), WireError> {
         if self.awaits_reply && packet.id == self.request_id {
             return Ok(());
         }
         Err(WireError::Stale { protocol: N::PROTOCOL, code: packet.code, id: packet.id })
     }
 
-    /// RFC 1661 §5.2: the options must be exactly those of the request.
+    /// Handles a Configure-Ack, whose options must be exactly those of the request. RFC 1661 §5.2.
     fn acked(&mut self, packet: Packet<'_>) -> Result<(), WireError> {
-        self.is_current(packet)?;
+        self.check_current(packet)?;
         let mut requested = Vec::new();
         self.options.write_request(&mut requested);
         if requested != packet.data {
@@ -327,23 +342,29 @@ impl<N: Negotiation> Automaton<N> {
         Ok(())
     }
 
-    /// RFC 1661 §5.3, §5.4.
+    /// Handles a Configure-Nak or Configure-Reject. RFC 1661 §5.3, §5.4.
     fn refused_options(&mut self, packet: Packet<'_>, p: &Policy<'_>) -> Result<Next, WireError> {
-        self.is_current(packet)?;
+        self.check_current(packet)?;
         let refused = ConfigOptions::new(packet.data).collect::<Result<Vec<_>, _>>()?;
         let is_nak = packet.code == code::CONFIGURE_NAK;
         let mut requested = Vec::new();
         self.options.write_request(&mut requested);
-        let was_requested =
-            |o: &ConfigOption<'_>| ConfigOptions::new(&requested).any(|a| a.as_ref() == Ok(o));
-        if refused.is_empty() || !is_nak && !refused.iter().all(was_requested) {
+        // A Nak may suggest other values and further options, but a Reject must repeat our options unchanged.
+        let is_foreign_reject =
+            !is_nak && !refused.iter().all(|option| has_option(&requested, option));
+        if refused.is_empty() || is_foreign_reject {
             return Err(WireError::ForeignOptions { protocol: N::PROTOCOL, code: packet.code });
         }
+
         self.awaits_reply = false;
-        self.naks_received = self.naks_received.saturating_add(is_nak.into());
+        if is_nak {
+            self.naks_received = self.naks_received.saturating_add(1);
+        }
+        // Each Nak is answered at once with a new request, so only this limit ends an exchange that does not converge.
         if self.naks_received > p.max_failure {
             return Ok(Next::GiveUp);
         }
+
         for option in refused {
             let next = if is_nak {
                 self.options.on_nak(option, p)
@@ -369,9 +390,9 @@ impl<N: Negotiation> Automaton<N> {
         }
     }
 
+    /// Performs one action of the transition table. RFC 1661 §4.4.
     fn act(&mut self, act: Act, input: &Input<'_>, p: &Policy<'_>, out: &mut Vec<Output>) {
         let received_id = input.packet.map_or(0, |packet| packet.id);
-        let send = |code, id, data: &[u8]| Output::Send(wire::frame(N::PROTOCOL, code, id, data));
         match act {
             Act::LayerUp => out.push(Output::Up),
             Act::LayerDown => out.push(Output::Down),
@@ -379,42 +400,51 @@ impl<N: Negotiation> Automaton<N> {
             Act::LayerFinished => out.push(Output::Finished),
             Act::InitCounter => self.attempts_left = self.attempts(p),
             Act::ZeroCounter => {
+                // The layer pauses for one Restart period, so that the peer can process our Terminate-Ack.
                 self.attempts_left = 0;
                 self.deadline = Some(input.now + p.restart);
             }
             Act::SendRequest => {
-                let repeats = self.awaits_reply;
                 // RFC 1661 §5.1: a retransmission may keep its identifier, so a late reply to the first one still
                 // counts.
-                if !repeats {
+                if !self.awaits_reply {
                     self.request_id = self.next_id();
                     self.awaits_reply = true;
                 }
                 let mut requested = Vec::new();
                 self.options.write_request(&mut requested);
-                out.push(send(code::CONFIGURE_REQUEST, self.request_id, &requested));
+                out.push(Self::send(code::CONFIGURE_REQUEST, self.request_id, &requested));
                 self.spend_attempt(input.now, p);
             }
             Act::SendAck | Act::SendNak => {
                 if let Some((code, options)) = &input.reply {
-                    out.push(send(*code, received_id, options));
+                    out.push(Self::send(*code, received_id, options));
                 }
             }
             Act::SendTerminate => {
                 self.awaits_reply = false;
                 let id = self.next_id();
-                out.push(send(code::TERMINATE_REQUEST, id, self.terminate_message.as_bytes()));
+                out.push(Self::send(
+                    code::TERMINATE_REQUEST,
+                    id,
+                    self.terminate_message.as_bytes(),
+                ));
                 self.spend_attempt(input.now, p);
             }
-            Act::SendTerminateAck => out.push(send(code::TERMINATE_ACK, received_id, &[])),
+            Act::SendTerminateAck => out.push(Self::send(code::TERMINATE_ACK, received_id, &[])),
             Act::SendCodeReject => {
                 if let Some(packet) = input.packet {
                     let id = self.next_id();
-                    out.push(send(code::CODE_REJECT, id, wire::rejected_copy(packet.whole)));
+                    out.push(Self::send(code::CODE_REJECT, id, wire::rejected_copy(packet.whole)));
                 }
             }
             Act::Extended => out.push(Output::Extended),
         }
+    }
+
+    /// Returns the output that sends a packet of this protocol.
+    fn send(code: u8, id: u8, data: &[u8]) -> Output {
+        Output::Send(wire::frame(N::PROTOCOL, code, id, data))
     }
 
     /// Returns the initial Restart counter: Max-Terminate while closing, otherwise Max-Configure.

@@ -170,7 +170,9 @@ impl Client {
             protocol::IPV6CP if self.ipv6cp.is_some() => {
                 self.ncp_frame(protocol, Packet::parse(information)?, run)
             }
+            // The engine handles no datagrams, but must not reject those of a protocol that it negotiates.
             protocol::IPV6 if self.ipv6cp.is_some() => Err(WireError::OutOfPhase { protocol }),
+            // Unsupported protocols are rejected, but only after authentication. RFC 1661 §3.5, §5.7.
             other if self.phase == Phase::Network && other != protocol::IPV4 => {
                 let id = self.lcp.next_id();
                 run.send(wire::protocol_reject(id, other, information));
@@ -183,6 +185,7 @@ impl Client {
     fn lcp_frame(&mut self, packet: Packet<'_>, run: &mut Run<'_>) -> Result<(), WireError> {
         let mut out = Vec::new();
         self.lcp.receive(packet, run.now, &run.policy, &mut out)?;
+        // The server ends the link. Send only the Ack, and finish without waiting for the Restart timer.
         if packet.code == code::TERMINATE_REQUEST && !self.is_ending() {
             for output in out {
                 if let Output::Send(frame) = output {
@@ -193,6 +196,7 @@ impl Client {
             self.finish(Cause::PeerTerminated { message }, run);
             return Ok(());
         }
+        // The automaton ignores Protocol-Rejects and echoes unless LCP is open. RFC 1661 §5.7, §5.8.
         if out.is_empty() && packet.code >= code::PROTOCOL_REJECT {
             return Err(WireError::OutOfPhase { protocol: protocol::LCP });
         }
@@ -248,6 +252,7 @@ impl Client {
         }
         self.leave_network(run);
         if self.lcp.state() == State::Stopping {
+            // RFC 1661 §4.3 RXJ-: the server rejected a code that LCP requires.
             self.establish_by = None;
             self.phase = Phase::Terminate(Cause::NegotiationFailed);
             return;
@@ -340,6 +345,7 @@ impl Client {
         let mut out = Vec::new();
         self.lcp.close(short_text(message), run.now, &run.policy, &mut out);
         self.lcp_outputs(out, None, run);
+        // Without a timer, LCP has sent no Terminate-Request, so there is no Ack to wait for.
         if self.lcp.deadline().is_none() {
             self.finish(cause, run);
         }

@@ -59,7 +59,7 @@ impl Keepalive {
         interval.saturating_mul(spread) / (1 << 16)
     }
 
-    /// Returns it with its next probe no later than `at`.
+    /// Returns the keepalive with its next probe no later than `at`.
     pub(crate) fn due_by(self, at: Tick) -> Self {
         Self { next_at: self.next_at.min(at), ..self }
     }
@@ -81,6 +81,7 @@ impl Keepalive {
         }
     }
 
+    /// Records the result of the last probe, unless that probe has a result already.
     fn end(&mut self, answered_ms: Option<u32>) {
         if std::mem::take(&mut self.awaits_reply) {
             self.result = Some(EchoResult { answered_ms });
@@ -115,7 +116,8 @@ impl Keepalive {
         }
         self.unanswered += 1;
         self.id = self.id.wrapping_add(1);
-        (self.probed_at, self.awaits_reply) = (now, true);
+        self.probed_at = now;
+        self.awaits_reply = true;
         self.next_at = now + interval;
         KeepaliveAction::Probe(self.id)
     }

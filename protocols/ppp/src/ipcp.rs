@@ -65,7 +65,9 @@ impl Negotiation for ServerOptions {
     }
 
     fn write_request(&self, out: &mut Vec<u8>) {
-        if let Some(addresses) = self.addresses.as_ref().filter(|_| !self.address_rejected) {
+        if let Some(addresses) = &self.addresses
+            && !self.address_rejected
+        {
             wire::put_option(out, IP_ADDRESS, &addresses.local.octets());
         }
     }
@@ -79,6 +81,7 @@ impl Negotiation for ServerOptions {
         // The engine starts IPCP only with a grant; without one there is nothing to agree on.
         let Some(addresses) = &self.addresses else { return Ok(Reply::GiveUp) };
         let reply = evaluate_each(options, may_nak, |o| match (o.kind, address(o.data)) {
+            // The peer may use only the address that the cluster has granted.
             (IP_ADDRESS, Some(requested)) => {
                 if requested == addresses.peer {
                     Verdict::Ack
@@ -87,7 +90,8 @@ impl Negotiation for ServerOptions {
                 }
             }
             (PRIMARY_DNS | SECONDARY_DNS, Some(requested)) => {
-                match addresses.dns.get(usize::from(o.kind == SECONDARY_DNS)) {
+                let index = if o.kind == PRIMARY_DNS { 0 } else { 1 };
+                match addresses.dns.get(index) {
                     Some(ours) if *ours == requested => Verdict::Ack,
                     Some(ours) => Verdict::Nak(option(o.kind, *ours)),
                     None => Verdict::Reject,
@@ -97,11 +101,13 @@ impl Negotiation for ServerOptions {
             // 132, RFC 1877), unknown and malformed options.
             (_, _) => Verdict::Reject,
         })?;
+
         let has_address =
             ConfigOptions::new(options).any(|o| o.is_ok_and(|o| o.kind == IP_ADDRESS));
         Ok(match reply {
             Reply::Reject(_) | Reply::GiveUp => reply,
             Reply::Ack | Reply::Nak(_) if has_address => reply,
+            // After Max-Failure Naks, the peer still requests no address.
             Reply::Ack | Reply::Nak(_) if !may_nak => Reply::GiveUp,
             // A peer that requests no address could not use the link. RFC 1661 §5.3 lets a Nak append the missing
             // option.

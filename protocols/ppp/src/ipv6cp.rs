@@ -45,7 +45,10 @@ fn option(id: u64) -> Vec<u8> {
 }
 
 fn interface_id(o: ConfigOption<'_>) -> Option<u64> {
-    let octets = <[u8; 8]>::try_from(o.data).ok().filter(|_| o.kind == INTERFACE_ID)?;
+    if o.kind != INTERFACE_ID {
+        return None;
+    }
+    let octets = <[u8; 8]>::try_from(o.data).ok()?;
     Some(u64::from_be_bytes(octets))
 }
 
@@ -74,10 +77,12 @@ impl Negotiation for Options {
                 peer = Some(id);
                 Verdict::Ack
             }
+            // The identifier is 0, or collides with the server's.
             Some(_) => Verdict::Require(self.proposal()),
             // The deprecated compression (2), unknown and malformed options.
             None => Verdict::Reject,
         })?;
+
         let has_id = ConfigOptions::new(options).any(|o| o.is_ok_and(|o| o.kind == INTERFACE_ID));
         Ok(match (reply, peer) {
             (Reply::Ack, Some(id)) => {
@@ -92,7 +97,10 @@ impl Negotiation for Options {
     }
 
     fn on_nak(&mut self, o: ConfigOption<'_>, _p: &Policy<'_>) -> Next {
-        if let Some(id) = interface_id(o).filter(|id| self.accepts_nak && *id != 0) {
+        if self.accepts_nak
+            && let Some(id) = interface_id(o)
+            && id != 0
+        {
             self.ids.local = id;
         }
         // A server keeps its identifier. The automaton limits the peer's attempts.

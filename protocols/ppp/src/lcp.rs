@@ -85,7 +85,10 @@ impl LcpOptions {
 
     /// Returns the options that a LAC has negotiated, if we could have agreed to the same.
     pub(crate) fn of_proxy(&self, proxy: &Proxy, p: &Policy<'_>) -> Option<Self> {
-        let (mut auth, mut mru, mut magic) = (None, MRU_DEFAULT_OCTETS, 0);
+        // The LAC's request becomes ours, so it may have only options that we would send.
+        let mut auth = None;
+        let mut mru = MRU_DEFAULT_OCTETS;
+        let mut magic = 0;
         for option in ConfigOptions::new(&proxy.sent_options) {
             match option.map(|o| (o.kind, o.data)).ok()? {
                 (MRU, &[high, low]) => mru = u16::from_be_bytes([high, low]),
@@ -94,11 +97,15 @@ impl LcpOptions {
                 (_, _) => return None,
             }
         }
-        let auth = Auth::Required(auth.filter(|auth| p.auth.contains(auth))?);
-        let mut options = Self { auth, mru, magic, ..*self };
-        let is_acceptable = (MRU_MIN_OCTETS..=p.mru_octets).contains(&mru)
-            && options.evaluate(&proxy.received_options, false, p).ok()? == Reply::Ack;
-        is_acceptable.then_some(options)
+        let auth = auth?;
+        if !p.auth.contains(&auth) || !(MRU_MIN_OCTETS..=p.mru_octets).contains(&mru) {
+            return None;
+        }
+
+        // The LAC has acknowledged the peer's request, so we must be able to acknowledge it too.
+        let mut options = Self { auth: Auth::Required(auth), mru, magic, ..*self };
+        let reply = options.evaluate(&proxy.received_options, false, p).ok()?;
+        if reply == Reply::Ack { Some(options) } else { None }
     }
 
     /// Sets the options to request.

@@ -57,9 +57,12 @@ impl OpenNetworks {
     pub(crate) fn updated(self, ipcp: State, ipv6cp: &Automaton<ipv6cp::Options>) -> Self {
         let ipv6 = if ipv6cp.state() == State::Opened {
             Some(ipv6cp.options.ids())
+        } else if ipv6cp.state().is_alive() {
+            self.ipv6
         } else {
-            self.ipv6.filter(|_| ipv6cp.state().is_alive())
+            None
         };
-        Self { ipv4: ipcp == State::Opened || self.ipv4 && ipcp.is_alive(), ipv6 }
+        let ipv4 = ipcp == State::Opened || (self.ipv4 && ipcp.is_alive());
+        Self { ipv4, ipv6 }
     }
 }

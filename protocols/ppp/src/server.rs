@@ -151,13 +151,16 @@ impl Server {
             ipcp.options.grant(addresses);
         }
         let first_echo = now + Keepalive::jitter(link.local_magic, cfg.echo_interval);
+        let keepalive =
+            if cfg.echo_interval.is_zero() { None } else { Some(Keepalive::new(first_echo, id)) };
+
         Self {
             phase: Phase::Network,
             lcp: Automaton::opened(lcp, id, policy),
             ipcp,
             ipv6: ipv6.map(Box::new),
             auth: None,
-            keepalive: (!cfg.echo_interval.is_zero()).then(|| Keepalive::new(first_echo, id)),
+            keepalive,
             mru_octets: None,
             establish_by: None,
             link: Some(link),
@@ -172,12 +175,17 @@ impl Server {
 
     /// Makes a resumed link continue the echoes of its former server.
     #[must_use]
-    pub fn with_echoes_of(self, former: &Self, now: Tick, cfg: &ServerConfig) -> Self {
-        let continued = former.keepalive.map(|former| former.due_by(now + cfg.echo_interval));
-        Self { keepalive: self.keepalive.map(|new| continued.unwrap_or(new)), ..self }
+    pub fn with_echoes_of(mut self, former: &Self, now: Tick, cfg: &ServerConfig) -> Self {
+        if let Some(keepalive) = &mut self.keepalive
+            && let Some(continued) = former.keepalive
+        {
+            *keepalive = continued.due_by(now + cfg.echo_interval);
+        }
+        self
     }
 
-    /// Makes a resumed link send a few CHAP Successes, until the peer shows that it needs none.
+    /// Makes a resumed link send a few CHAP Successes, in case the former server's Success was lost. They stop when the
+    /// peer sends traffic or an NCP packet.
     #[must_use]
     pub fn with_success_in_doubt(self, now: Tick, cfg: &ServerConfig) -> Self {
         let success = Some(Box::new(auth::Repetition { at: now + cfg.restart, sent: 0 }));
@@ -200,6 +208,7 @@ impl Server {
             }
             Event::Deadline => self.expire(&mut run),
             Event::TrafficSeen => {
+                // A peer that sends traffic has received its CHAP Success.
                 self.success = None;
                 if let Some(keepalive) = &mut self.keepalive {
                     keepalive.on_traffic(now, cfg.echo_interval);
@@ -278,7 +287,7 @@ impl Server {
             return self.finish(DownReason::NegotiationFailed, run);
         };
         self.lcp.options.configure(Auth::Required(best), run.policy.mru_octets);
-        self.ipv6 = run.cfg.ipv6.then(|| Box::new(Ipv6::new()));
+        self.ipv6 = if run.cfg.ipv6 { Some(Box::new(Ipv6::new())) } else { None };
         self.phase = Phase::Listen;
         self.establish_by = Some(run.now + LISTEN_TIME);
         let mut out = Vec::new();
@@ -312,14 +321,15 @@ impl Server {
     }
 
     fn lcp_frame(&mut self, packet: Packet<'_>, run: &mut Run<'_>) -> Result<(), WireError> {
+        // Both codes make an open LCP negotiate again (RFC 1661 §4.1), and authentication would follow. A resumed
+        // engine has no fresh challenge for that, so it closes the link and the peer reconnects.
         let renegotiates = matches!(packet.code, code::CONFIGURE_REQUEST | code::TERMINATE_ACK);
-        if renegotiates
-            && self.auth.as_ref().is_none_or(|auth| auth.is_resumed)
-            && !self.is_ending()
-        {
+        let is_resumed = self.auth.as_ref().is_none_or(|auth| auth.is_resumed);
+        if renegotiates && is_resumed && !self.is_ending() {
             self.close(DownReason::NegotiationFailed, RECONNECT_MESSAGE, run);
             return Ok(());
         }
+
         let mut out = Vec::new();
         self.lcp.receive(packet, run.now, &run.policy, &mut out)?;
         if packet.code == code::TERMINATE_REQUEST && !self.is_ending() {
@@ -334,7 +344,7 @@ impl Server {
             return Ok(());
         }
         if out.is_empty() && packet.code >= code::PROTOCOL_REJECT {
-            // RFC 1661 §5.8: silently discarded unless opened.
+            // Protocol-Rejects and echoes are silently discarded unless LCP is open. RFC 1661 §5.7, §5.8.
             return Err(WireError::OutOfPhase { protocol: protocol::LCP });
         }
         self.lcp_outputs(out, Some(packet), run);
@@ -466,25 +476,32 @@ impl Server {
             return;
         }
         if self.establish_by.is_some_and(|at| at <= run.now) {
+            // While listening, the deadline only ends the wait for the peer's first frame.
             if self.phase != Phase::Listen {
                 return self.close(DownReason::NegotiationFailed, "the link took too long", run);
             }
             self.start_lcp(run);
         }
+
         let mut out = Vec::new();
         self.lcp.expire(run.now, &run.policy, &mut out);
         self.lcp_outputs(out, None, run);
-        let (mut ipv4, mut ipv6) = (Vec::new(), Vec::new());
+
+        let mut ipv4 = Vec::new();
+        let mut ipv6 = Vec::new();
         self.ipcp.expire(run.now, &run.policy, &mut ipv4);
         if let Some(ours) = &mut self.ipv6 {
             ours.ncp.expire(run.now, &run.policy, &mut ipv6);
         }
+        // A peer that has sent no NCP packet by the time of a retransmission may have missed the outcome of its
+        // authentication, so the outcome is repeated first.
         let has_ncp_output = !ipv4.is_empty() || !ipv6.is_empty();
         if has_ncp_output && !self.peer_started_ncp {
             self.repeat_success(run);
         }
         self.ncp_outputs(protocol::IPCP, ipv4, run);
         self.ncp_outputs(protocol::IPV6CP, ipv6, run);
+
         if let Some(auth) = &mut self.auth {
             let output = auth.expire(&run.cfg.name, run.now, &run.policy);
             self.auth_output(output, run);
@@ -518,6 +535,7 @@ impl Server {
         let mut out = Vec::new();
         self.lcp.close(short_text(message), run.now, &run.policy, &mut out);
         self.lcp_outputs(out, None, run);
+        // Without a timer, LCP has sent no Terminate-Request, so there is no Ack to wait for.
         if self.lcp.deadline().is_none() {
             self.finish(reason, run);
         }

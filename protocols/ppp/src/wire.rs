@@ -181,11 +181,15 @@ impl<'a> Iterator for ConfigOptions<'a> {
             [_] => Some(Err(WireError::Truncated { what: "option", have: 1, need: 2 })),
             &[kind, length, ..] => {
                 let bad = WireError::OptionLength { kind, length, have: rest.len() };
-                let split = rest.split_at_checked(usize::from(length)).filter(|_| length >= 2);
-                Some(split.ok_or(bad).map(|(whole, after)| {
-                    self.rest = after;
-                    ConfigOption { kind, data: &whole[2..], whole }
-                }))
+                // The length includes the two octets of type and length.
+                if length < 2 {
+                    return Some(Err(bad));
+                }
+                let Some((whole, after)) = rest.split_at_checked(usize::from(length)) else {
+                    return Some(Err(bad));
+                };
+                self.rest = after;
+                Some(Ok(ConfigOption { kind, data: &whole[2..], whole }))
             }
         }
     }

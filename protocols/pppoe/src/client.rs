@@ -255,6 +255,7 @@ impl Client {
             let failure = Failure::Refused { kind, text: text.into_owned() };
             return (State::Failed(failure), vec![Action::Failed]);
         }
+        // The concentrator may lower the payload that we requested, but not raise it or offer one unrequested.
         self.max_payload =
             pads.max_payload().filter(|octets| Some(*octets) <= self.cfg.max_payload);
         let sid = pads.session_id;
@@ -278,13 +279,17 @@ impl Client {
             && self.is_mine(packet)
             && service_matches
             && ac_matches;
-        is_acceptable.then(|| Offer {
+        if !is_acceptable {
+            return None;
+        }
+        Some(Offer {
             server,
             cookie: packet.tag(tag::AC_COOKIE).map(<[u8]>::to_vec),
             relay_session_id: packet.tag(tag::RELAY_SESSION_ID).map(<[u8]>::to_vec),
         })
     }
 
+    /// Whether the packet echoes our Host-Uniq, and is thus not for another client with the same MAC address.
     fn is_mine(&self, packet: &Packet<'_>) -> bool {
         packet.tag(tag::HOST_UNIQ).unwrap_or_default() == self.cfg.host_uniq
     }
@@ -314,14 +319,22 @@ impl Client {
             tags.push(Tag::new(tag::HOST_UNIQ, &self.cfg.host_uniq));
         }
         let max_payload = self.cfg.max_payload.map(u16::to_be_bytes);
-        tags.extend(max_payload.iter().map(|octets| Tag::new(tag::PPP_MAX_PAYLOAD, octets)));
-        let echoed = offer.map(|o| (&o.cookie, &o.relay_session_id));
-        if let Some((cookie, relay)) = echoed {
-            tags.extend(cookie.iter().map(|v| Tag::new(tag::AC_COOKIE, v)));
-            tags.extend(relay.iter().map(|v| Tag::new(tag::RELAY_SESSION_ID, v)));
+        if let Some(octets) = &max_payload {
+            tags.push(Tag::new(tag::PPP_MAX_PAYLOAD, octets));
+        }
+        // A PADR echoes these tags of the PADO unchanged. RFC 2516 appendix A.
+        if let Some(offer) = offer {
+            if let Some(cookie) = &offer.cookie {
+                tags.push(Tag::new(tag::AC_COOKIE, cookie));
+            }
+            if let Some(relay_session_id) = &offer.relay_session_id {
+                tags.push(Tag::new(tag::RELAY_SESSION_ID, relay_session_id));
+            }
         }
         let line = self.cfg.line.emit();
-        tags.extend(line.iter().map(|v| Tag::new(tag::VENDOR_SPECIFIC, v)));
+        if let Some(line) = &line {
+            tags.push(Tag::new(tag::VENDOR_SPECIFIC, line));
+        }
         Packet { code, session_id: 0, tags }.emit()
     }
 }

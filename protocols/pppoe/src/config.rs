@@ -74,7 +74,8 @@ impl ServerConfig {
     pub(crate) fn agreed_max_payload(&self, peer_octets: Option<u16>, vlans: Vlans) -> Option<u16> {
         let tag = if vlans.inner == 0 { 0 } else { TAG_OCTETS };
         let ours = self.mtu.saturating_sub(OVERHEAD_OCTETS + tag).min(self.max_payload);
-        peer_octets.map(|theirs| theirs.min(ours)).filter(|octets| *octets > MRU_DEFAULT)
+        let agreed = peer_octets?.min(ours);
+        if agreed > MRU_DEFAULT { Some(agreed) } else { None }
     }
 
     /// Whether `service` is offered. An empty name requests any service.

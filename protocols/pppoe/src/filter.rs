@@ -14,11 +14,14 @@ pub struct HostFilter {
 
 impl HostFilter {
     pub(crate) fn admits(&self, host: MacAddr) -> bool {
-        // At most six lookups per list, whatever its size.
-        let matches =
-            |list: &BTreeSet<Vec<u8>>| (1..=host.0.len()).any(|n| list.contains(&host.0[..n]));
-        !matches(&self.deny) && (self.allow.is_empty() || matches(&self.allow))
+        let is_allowed = self.allow.is_empty() || has_prefix_of(&self.allow, host);
+        is_allowed && !has_prefix_of(&self.deny, host)
     }
+}
+
+/// Whether `list` has a prefix of `host`. This takes at most six lookups, whatever the size of the list.
+fn has_prefix_of(list: &BTreeSet<Vec<u8>>, host: MacAddr) -> bool {
+    (1..=host.0.len()).any(|n| list.contains(&host.0[..n]))
 }
 
 #[cfg(test)]

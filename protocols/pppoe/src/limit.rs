@@ -71,7 +71,7 @@ impl HostLimit {
     pub(crate) fn take(&mut self, host: Attachment, now: Tick, per_s: u32) -> bool {
         let set = &mut self.slots[set_of(host)];
         let way = set.iter().position(|slot| slot.is_some_and(|(entry, _)| entry == host));
-        // An empty slot sorts before any bucket.
+        // A new host takes an empty slot, which sorts before any bucket, or else evicts the fullest bucket.
         let way =
             way.or_else(|| (0..WAYS).min_by_key(|way| set[*way].map(|(_, bucket)| bucket.full_at)));
         let Some(slot) = way.and_then(|way| set.get_mut(way)) else { return true };
@@ -87,8 +87,8 @@ impl HostLimit {
 
 /// FNV-1a over the attachment, folded into the table.
 fn set_of(host: Attachment) -> usize {
-    let (port, outer, inner) = (host.port.0, host.vlans.outer, host.vlans.inner);
-    let tail = [port, outer, inner].into_iter().flat_map(u16::to_be_bytes);
+    let tail =
+        [host.port.0, host.vlans.outer, host.vlans.inner].into_iter().flat_map(u16::to_be_bytes);
     let hash = model::fnv::hash32(host.mac.0.into_iter().chain(tail));
     let folded = hash ^ (hash >> 16);
     usize::try_from(folded).unwrap_or(0) % SETS

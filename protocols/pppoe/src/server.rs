@@ -162,6 +162,7 @@ impl Server {
         vec![handled.unwrap_or_else(Action::Drop)]
     }
 
+    /// Answers a PADI with a PADO. RFC 2516 §5.1, §5.2.
     fn padi(
         &mut self,
         from: Attachment,
@@ -181,6 +182,7 @@ impl Server {
         if !cfg.offers(service) {
             return Err(DropReason::UnknownService);
         }
+
         // Check the host first, so that a flooding host cannot use up the shared limits.
         if !self.padi_hosts.take(from, now, cfg.padi_per_mac_per_s.into()) {
             return Err(DropReason::HostRate);
@@ -192,6 +194,7 @@ impl Server {
         reply(from, pado(cfg, packet, from, service, &cookie::make(cfg, from, wall)), cfg)
     }
 
+    /// Checks a PADR, and requests a session if its cookie and service are valid. RFC 2516 §5.3, §5.4.
     fn padr(
         &mut self,
         from: Attachment,
@@ -201,6 +204,7 @@ impl Server {
         wall: UnixMs,
         cfg: &ServerConfig,
     ) -> Result<Action, DropReason> {
+        // A PADR goes to the unicast address of one concentrator, and has no session ID yet.
         if to.is_multicast() {
             return Err(DropReason::Destination);
         }
@@ -208,15 +212,19 @@ impl Server {
             return Err(DropReason::SessionId(packet.session_id));
         }
         let service = packet.tag(tag::SERVICE_NAME).ok_or(DropReason::NoServiceName)?;
+
         if !self.padr_hosts.take(from, now, cfg.padi_per_mac_per_s.into()) {
             return Err(DropReason::HostRate);
         }
         // Limit PADRs too: hosts on a line could collect PADOs and then answer them all at once.
         take_vlan(&mut self.padr_vlans, from, now, cfg)?;
+
         let cookie = packet.tag(tag::AC_COOKIE).ok_or(DropReason::NoCookie)?;
         let request = Padr::read(packet, from, service, cfg);
         match cookie::check(cfg, from, wall, cookie) {
+            // The source may be spoofed, and a reply would go to another host.
             CookieCheck::Forged => Err(DropReason::BadCookie),
+            // The refusal makes the host start again with a PADI instead of retransmitting its PADR.
             CookieCheck::Stale => {
                 let text = "AC-Cookie is outdated";
                 reply(from, pads_refused(cfg, &request, PadsError::AcSystemError, text), cfg)
@@ -237,17 +245,20 @@ impl Server {
     }
 }
 
+/// Takes a token from the bucket of the sender's VLAN, if VLANs have a rate limit.
 fn take_vlan(
     vlans: &mut HostLimit,
     from: Attachment,
     now: Tick,
     cfg: &ServerConfig,
 ) -> Result<(), DropReason> {
-    let line = Attachment { mac: MacAddr::default(), ..from };
-    match cfg.padi_per_vlan_per_s.filter(|_| from.vlans != Vlans::NONE) {
-        Some(per_s) if !vlans.take(line, now, per_s) => Err(DropReason::VlanRate),
-        Some(_) | None => Ok(()),
+    let Some(per_s) = cfg.padi_per_vlan_per_s else { return Ok(()) };
+    // Untagged hosts are in no VLAN, so they share no bucket.
+    if from.vlans == Vlans::NONE {
+        return Ok(());
     }
+    let line = Attachment { mac: MacAddr::default(), ..from };
+    if vlans.take(line, now, per_s) { Ok(()) } else { Err(DropReason::VlanRate) }
 }
 
 fn padt_received(from: Attachment, to: MacAddr, sid: u16) -> Result<Action, DropReason> {
@@ -282,11 +293,15 @@ fn pado(
     }
     tags.push(Tag::new(tag::AC_COOKIE, cookie));
     for kind in [tag::HOST_UNIQ, tag::RELAY_SESSION_ID] {
-        tags.extend(padi.tag(kind).map(|value| Tag::new(kind, value)));
+        if let Some(value) = padi.tag(kind) {
+            tags.push(Tag::new(kind, value));
+        }
     }
     let max_payload = cfg.agreed_max_payload(padi.max_payload(), from.vlans);
     let max_payload = max_payload.map(u16::to_be_bytes);
-    tags.extend(max_payload.iter().map(|octets| Tag::new(tag::PPP_MAX_PAYLOAD, octets)));
+    if let Some(octets) = &max_payload {
+        tags.push(Tag::new(tag::PPP_MAX_PAYLOAD, octets));
+    }
     Packet { code: Code::Pado, session_id: 0, tags }.emit()
 }
 
@@ -295,7 +310,9 @@ fn pado(
 pub fn pads(cfg: &ServerConfig, request: &Padr, sid: u16) -> Vec<u8> {
     let max_payload = request.max_payload.map(u16::to_be_bytes);
     let mut tags = pads_tags(cfg, request);
-    tags.extend(max_payload.iter().map(|octets| Tag::new(tag::PPP_MAX_PAYLOAD, octets)));
+    if let Some(octets) = &max_payload {
+        tags.push(Tag::new(tag::PPP_MAX_PAYLOAD, octets));
+    }
     Packet { code: Code::Pads, session_id: sid, tags }.emit()
 }
 
@@ -312,15 +329,22 @@ fn pads_tags<'a>(cfg: &'a ServerConfig, request: &'a Padr) -> Vec<Tag<'a>> {
         Tag::new(tag::AC_NAME, cfg.ac_name.as_bytes()),
         Tag::new(tag::SERVICE_NAME, &request.service),
     ];
-    tags.extend(request.host_uniq.iter().map(|v| Tag::new(tag::HOST_UNIQ, v)));
-    tags.extend(request.relay_session_id.iter().map(|v| Tag::new(tag::RELAY_SESSION_ID, v)));
+    if let Some(host_uniq) = &request.host_uniq {
+        tags.push(Tag::new(tag::HOST_UNIQ, host_uniq));
+    }
+    if let Some(relay_session_id) = &request.relay_session_id {
+        tags.push(Tag::new(tag::RELAY_SESSION_ID, relay_session_id));
+    }
     tags
 }
 
 /// Returns a PADT, for a session that ends or that is not known. RFC 2516 §5.5.
 #[must_use]
 pub fn padt(sid: u16, text: Option<&str>) -> Vec<u8> {
-    let tags = text.iter().map(|t| Tag::new(tag::GENERIC_ERROR, t.as_bytes())).collect();
+    let tags = match text {
+        Some(text) => vec![Tag::new(tag::GENERIC_ERROR, text.as_bytes())],
+        None => Vec::new(),
+    };
     Packet { code: Code::Padt, session_id: sid, tags }.emit()
 }
 

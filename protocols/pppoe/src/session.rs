@@ -16,7 +16,8 @@ impl SessionHeader {
     /// Returns the header as octets.
     #[must_use]
     pub fn emit(self) -> [u8; HEADER_OCTETS] {
-        let ([a, b], [c, d]) = (self.session_id.to_be_bytes(), self.ppp_octets.to_be_bytes());
+        let [a, b] = self.session_id.to_be_bytes();
+        let [c, d] = self.ppp_octets.to_be_bytes();
         [VERSION_TYPE, 0, a, b, c, d]
     }
 }

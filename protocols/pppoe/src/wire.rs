@@ -251,12 +251,12 @@ impl LineInfo {
         while let Some((&[kind, length], after)) = rest.split_first_chunk::<2>() {
             let Some((value, after)) = after.split_at_checked(usize::from(length)) else { break };
             rest = after;
-            let rate = || value.try_into().ok().map(u32::from_be_bytes);
+            let rate = value.try_into().ok().map(u32::from_be_bytes);
             match kind {
                 Self::CIRCUIT_ID => info.circuit_id = Some(value.to_vec()),
                 Self::REMOTE_ID => info.remote_id = Some(value.to_vec()),
-                Self::ACTUAL_UP => info.up_kbps = rate(),
-                Self::ACTUAL_DOWN => info.down_kbps = rate(),
+                Self::ACTUAL_UP => info.up_kbps = rate,
+                Self::ACTUAL_DOWN => info.down_kbps = rate,
                 _ if kind > Self::ACTUAL_DOWN => {
                     info.others.extend([kind, length].iter().chain(value))
                 }
@@ -270,10 +270,15 @@ impl LineInfo {
     #[must_use]
     pub fn characteristics(&self) -> Vec<u8> {
         let rates = [(Self::ACTUAL_UP, self.up_kbps), (Self::ACTUAL_DOWN, self.down_kbps)];
-        let rate = |(kind, kbps): (u8, Option<u32>)| {
-            Some([kind, 4].into_iter().chain(kbps?.to_be_bytes()))
-        };
-        rates.into_iter().filter_map(rate).flatten().chain(self.others.iter().copied()).collect()
+        let mut out = Vec::new();
+        for (kind, kbps) in rates {
+            if let Some(kbps) = kbps {
+                out.extend_from_slice(&[kind, 4]);
+                out.extend_from_slice(&kbps.to_be_bytes());
+            }
+        }
+        out.extend_from_slice(&self.others);
+        out
     }
 
     /// Encodes the value of the Vendor-Specific tag; `None` if no attribute is set. IDs are truncated to 63 octets, the

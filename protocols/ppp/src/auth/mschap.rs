@@ -60,8 +60,10 @@ impl Exchange<'_> {
     /// digits. RFC 2759 §8.7, §8.8.
     pub(crate) fn prove(&self, response: &MsChapResponse, password: &str) -> Option<String> {
         let hash = nt_password_hash(password);
-        is_equal(&self.nt_response(&hash), &response.nt_response)
-            .then(|| self.authenticator_response(&hash, &response.nt_response))
+        if !is_equal(&self.nt_response(&hash), &response.nt_response) {
+            return None;
+        }
+        Some(self.authenticator_response(&hash, &response.nt_response))
     }
 
     /// RFC 2759 §8.2. Windows prefixes the user name with a domain, which is excluded from the hash.

@@ -15,8 +15,13 @@ impl Client {
         proof: Option<String>,
         run: &mut Run<'_>,
     ) {
-        let (attempts_left, deadline) = (run.cfg.max_configure, run.now);
-        self.attempt = Some(Attempt { chap_response, id, proof, attempts_left, deadline });
+        self.attempt = Some(Attempt {
+            chap_response,
+            id,
+            proof,
+            attempts_left: run.cfg.max_configure,
+            deadline: run.now,
+        });
         self.send_attempt(run);
     }
 
@@ -39,9 +44,12 @@ impl Client {
         packet: Packet<'_>,
         run: &mut Run<'_>,
     ) -> Result<(), WireError> {
-        let (protocol, code, id) = (protocol::PAP, packet.code, packet.id);
-        let attempt = self.attempt.as_ref().filter(|attempt| attempt.chap_response.is_none());
-        let attempt = attempt.ok_or(WireError::OutOfPhase { protocol })?;
+        let protocol = protocol::PAP;
+        let Packet { code, id, .. } = packet;
+        // Only an attempt without a CHAP response is a PAP request.
+        let Some(attempt @ Attempt { chap_response: None, .. }) = &self.attempt else {
+            return Err(WireError::OutOfPhase { protocol });
+        };
         if id != attempt.id {
             return Err(WireError::Stale { protocol, code, id });
         }
@@ -62,15 +70,18 @@ impl Client {
         packet: Packet<'_>,
         run: &mut Run<'_>,
     ) -> Result<(), WireError> {
-        let (protocol, code, id) = (protocol::CHAP, packet.code, packet.id);
-        let agreed = match self.lcp.options.auth {
-            Auth::Agreed(agreed) => agreed.filter(|agreed| *agreed != AuthProtocol::Pap),
-            Auth::Required(_) => None,
+        let protocol = protocol::CHAP;
+        let Packet { code, id, .. } = packet;
+        // CHAP packets are valid only if LCP has agreed on a variant of CHAP, and is open.
+        let Auth::Agreed(Some(agreed @ (AuthProtocol::ChapMd5 | AuthProtocol::MsChapV2))) =
+            self.lcp.options.auth
+        else {
+            return Err(WireError::OutOfPhase { protocol });
         };
-        let agreed = agreed.ok_or(WireError::OutOfPhase { protocol })?;
         if !matches!(self.phase, Phase::Authenticate | Phase::Network) {
             return Err(WireError::OutOfPhase { protocol });
         }
+
         if code == chap::CHALLENGE {
             // The server may challenge again at any time, even after a Success. RFC 1994 §2.
             let (challenge, _) = auth::take_counted(packet.data, "CHAP value")?;
@@ -79,6 +90,8 @@ impl Client {
             self.begin_attempt(id, Some(response), proof, run);
             return Ok(());
         }
+
+        // A Success or Failure must have the identifier of our pending response.
         let is_awaited = self.attempt.as_ref().is_some_and(|attempt| attempt.id == id);
         match code {
             chap::SUCCESS | chap::FAILURE if !is_awaited => {
@@ -110,7 +123,8 @@ impl Client {
         challenge: &[u8],
         run: &Run<'_>,
     ) -> Result<(Vec<u8>, Option<String>), WireError> {
-        let (username, password) = (&run.cfg.username, run.cfg.password.expose());
+        let username = &run.cfg.username;
+        let password = run.cfg.password.expose();
         if agreed != AuthProtocol::MsChapV2 {
             return Ok((chap_md5(id, password, challenge).to_vec(), None));
         }

@@ -24,7 +24,7 @@ impl Client {
         }
     }
 
-    /// A packet of IPCP or IPv6CP.
+    /// Handles a packet of IPCP or IPv6CP.
     pub(super) fn ncp_frame(
         &mut self,
         protocol: u16,
@@ -55,9 +55,11 @@ impl Client {
                 Output::Send(frame) => run.send(frame),
                 Output::Up => self.ncp_up(protocol, run),
                 Output::Down => {
-                    let ipv6cp = self.ipv6cp.as_ref().map(|ipv6cp| ipv6cp.state());
-                    let is_open = [Some(self.ipcp.state()), ipv6cp].contains(&Some(State::Opened));
-                    if !is_open && self.establish_by.is_none() {
+                    // With no NCP left open, the peer has a limited time to open one again.
+                    let is_ipv6_open =
+                        self.ipv6cp.as_ref().is_some_and(|ipv6cp| ipv6cp.state() == State::Opened);
+                    let is_any_open = self.ipcp.state() == State::Opened || is_ipv6_open;
+                    if !is_any_open && self.establish_by.is_none() {
                         self.establish_by = Some(run.now + run.cfg.establish_timeout);
                     }
                 }
@@ -65,7 +67,7 @@ impl Client {
                     let message = "no agreement on addresses";
                     self.ncp_ended(protocol, Cause::NegotiationFailed, message, run);
                 }
-                // Neither has codes beyond Code-Reject.
+                // IPCP and IPv6CP have no codes beyond Code-Reject.
                 Output::Extended => {}
             }
         }
@@ -94,9 +96,12 @@ impl Client {
 
     /// Handles the end of one NCP. The link stays up if the other is alive.
     fn ncp_ended(&mut self, ended: u16, cause: Cause, message: &str, run: &mut Run<'_>) {
-        let ipv6cp = self.ipv6cp.as_ref().is_some_and(|ipv6cp| ipv6cp.state().is_alive());
-        let other = if ended == protocol::IPCP { ipv6cp } else { self.ipcp.state().is_alive() };
-        if !other {
+        let is_other_alive = if ended == protocol::IPCP {
+            self.ipv6cp.as_ref().is_some_and(|ipv6cp| ipv6cp.state().is_alive())
+        } else {
+            self.ipcp.state().is_alive()
+        };
+        if !is_other_alive {
             return self.close(cause, message, run);
         }
         let mut out = Vec::new();

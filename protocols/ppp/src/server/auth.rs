@@ -41,9 +41,11 @@ impl Server {
         Ok(())
     }
 
+    /// Authenticates the peer again while its network protocols stay open. PAP has no challenge to repeat.
     pub(super) fn rechallenge(&mut self, protocol: AuthProtocol, seed: Seed, run: &mut Run<'_>) {
         if self.phase == Phase::Network && protocol != AuthProtocol::Pap {
-            // An existing authenticator goes on with its identifiers, since a peer may take a repeated one for a duplicate.
+            // An existing authenticator continues its sequence of identifiers, since a peer may take a challenge with
+            // a repeated identifier for a duplicate. Only a resumed engine has no authenticator.
             let is_resumed = self.auth.is_none();
             let auth = self.auth.get_or_insert_with(|| Authenticator::new(seed));
             auth.is_resumed |= is_resumed;
@@ -82,6 +84,7 @@ impl Server {
         }
     }
 
+    /// Continues after a successful authentication: the first, or one after an LCP renegotiation or a new challenge.
     pub(super) fn authenticated(&mut self, username: String, run: &mut Run<'_>) {
         match &self.link {
             None => {
@@ -97,21 +100,26 @@ impl Server {
             Some(link) if self.lcp.options.peer_mru < link.mtu => {
                 self.close(DownReason::NegotiationFailed, RECONNECT_MESSAGE, run);
             }
+            // The peer has answered a new challenge, during which its network protocols stayed open.
             Some(_) if self.phase == Phase::Network => {}
+            // LCP was renegotiated. The NCPs start again, or go on waiting for the grant.
             Some(_) if self.granted => self.start_networks(run),
             Some(_) => self.phase = Phase::Authorize,
         }
     }
 
-    /// Sends a Success for the former server, whose identifier is unknown. pppd ignores the identifier, and would
-    /// otherwise wait for ever. With MS-CHAPv2 it fails to verify the message, and dials again.
+    /// Sends a CHAP Success in place of the former server's, which may have been lost. Its identifier is unknown, but
+    /// pppd ignores the identifier, and would otherwise wait for ever. With MS-CHAPv2, pppd fails to verify the message
+    /// and dials again.
     pub(super) fn replace_lost_success(&mut self, run: &mut Run<'_>) {
         let Some(due) = self.success.take_if(|success| success.at <= run.now) else { return };
         if self.auth.is_none() && self.phase == Phase::Network {
             run.send(wire::frame(wire::protocol::CHAP, auth::chap::SUCCESS, 0, &[]));
             let sent = due.sent + 1;
             let at = run.now + run.cfg.restart * 2_u32.pow(sent);
-            self.success = (sent < SUCCESSES_MAX).then(|| Box::new(Repetition { at, sent }));
+            if sent < SUCCESSES_MAX {
+                self.success = Some(Box::new(Repetition { at, sent }));
+            }
         }
     }
 

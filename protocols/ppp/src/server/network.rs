@@ -25,8 +25,11 @@ impl Ipv6 {
     /// Creates the state before the grant, with placeholder identifiers.
     pub(super) fn new() -> Self {
         let options = ipv6cp::Options::server(InterfaceIds { local: 1, peer: 0 });
-        let (ncp, reported) = (Automaton::new(options), OpenNetworks::default());
-        Self { ncp, early_request: None, reported }
+        Self {
+            ncp: Automaton::new(options),
+            early_request: None,
+            reported: OpenNetworks::default(),
+        }
     }
 
     /// IPv6CP that another node opened.
@@ -42,12 +45,14 @@ impl Ipv6 {
     }
 }
 
-/// A Configure-Request that waits for the grant. A box of it takes one word of each session, and a slice two.
+/// A Configure-Request that waits for the grant. Boxed, this type takes one word in each session, where a boxed slice
+/// would take two.
 #[derive(Clone, Debug)]
 pub(super) struct EarlyRequest(Vec<u8>);
 
 impl Server {
     pub(super) fn session_decided(&mut self, outcome: SessionOutcome, run: &mut Run<'_>) {
+        // The decision is ignored if no session was requested, it is granted already, or the link is ending.
         if self.link.is_none() || self.granted || self.is_ending() {
             return;
         }
@@ -71,9 +76,10 @@ impl Server {
                 ipv6.ncp.options = ipv6cp::Options::server(ids);
                 None
             }
+            // Without IPv6 in the grant, a waiting IPv6CP request gets a Protocol-Reject below.
             None => self.ipv6.take().and_then(|ipv6| ipv6.early_request),
         };
-        // Otherwise LCP is renegotiating, and the NCPs start after the next authentication.
+        // In any other phase LCP is renegotiating, and the NCPs start after the next authentication.
         if self.phase == Phase::Authorize {
             self.start_networks(run);
             self.early_frame(protocol::IPV6CP, early_ipv6, run);
@@ -109,18 +115,20 @@ impl Server {
         }
     }
 
-    /// A packet of IPCP or IPv6CP.
+    /// Handles a packet of IPCP or IPv6CP.
     pub(super) fn ncp_frame(
         &mut self,
         protocol: u16,
         information: &[u8],
         run: &mut Run<'_>,
     ) -> Result<(), WireError> {
+        // Before the grant, the session may still get an IPv4 address, so IPCP is not rejected.
         let has_ipv4 = !self.granted || self.ipcp.options.addresses().is_some();
         let is_enabled = if protocol == protocol::IPCP { has_ipv4 } else { self.ipv6.is_some() };
         if !is_enabled {
             return self.foreign_frame(protocol, information, run);
         }
+
         let packet = Packet::parse(information)?;
         match self.phase {
             Phase::Network => {
@@ -133,13 +141,17 @@ impl Server {
                         self.ipcp.receive(packet, run.now, &run.policy, &mut out)?;
                     }
                 }
-                (self.peer_started_ncp, self.success) = (true, None);
+                // A peer that sends NCP packets has received the outcome of its authentication.
+                self.peer_started_ncp = true;
+                self.success = None;
                 self.ncp_outputs(protocol, out, run);
                 if packet.code == code::TERMINATE_REQUEST {
                     self.ncp_ended(protocol, DownReason::UserRequest, "", run);
                 }
                 Ok(())
             }
+            // The peer may start right after authentication, but the reply needs the cluster's grant. Keep the request,
+            // since dropping it would cost the peer a Restart period.
             Phase::Authorize if packet.code == code::CONFIGURE_REQUEST => {
                 let early = Some(Box::new(EarlyRequest(packet.whole.into())));
                 match &mut self.ipv6 {
@@ -164,9 +176,11 @@ impl Server {
                 Output::Send(frame) => run.send(frame),
                 Output::Up => self.ncp_up(run),
                 Output::Down => {
-                    let ipv6 = self.ipv6.as_ref().map(|ipv6| ipv6.ncp.state());
-                    let is_open = [Some(self.ipcp.state()), ipv6].contains(&Some(State::Opened));
-                    if !is_open && self.establish_by.is_none() {
+                    // With no NCP left open, the peer has a limited time to open one again.
+                    let is_ipv6_open =
+                        self.ipv6.as_ref().is_some_and(|ipv6| ipv6.ncp.state() == State::Opened);
+                    let is_any_open = self.ipcp.state() == State::Opened || is_ipv6_open;
+                    if !is_any_open && self.establish_by.is_none() {
                         self.establish_by = Some(run.now + run.cfg.auth_timeout);
                     }
                 }
@@ -174,7 +188,7 @@ impl Server {
                     let message = "no agreement on addresses";
                     self.ncp_ended(protocol, DownReason::NegotiationFailed, message, run);
                 }
-                // Neither has codes beyond Code-Reject.
+                // IPCP and IPv6CP have no codes beyond Code-Reject.
                 Output::Extended => {}
             }
         }
@@ -198,9 +212,12 @@ impl Server {
 
     /// Handles the end of one NCP. The link stays up if the other is alive, and is closed otherwise.
     fn ncp_ended(&mut self, ended: u16, reason: DownReason, message: &str, run: &mut Run<'_>) {
-        let ipv6 = self.ipv6.as_ref().is_some_and(|ipv6| ipv6.ncp.state().is_alive());
-        let other = if ended == protocol::IPCP { ipv6 } else { self.ipcp.state().is_alive() };
-        if !other {
+        let is_other_alive = if ended == protocol::IPCP {
+            self.ipv6.as_ref().is_some_and(|ipv6| ipv6.ncp.state().is_alive())
+        } else {
+            self.ipcp.state().is_alive()
+        };
+        if !is_other_alive {
             return self.close(reason, message, run);
         }
         // After a failed negotiation this sends a Terminate-Request; otherwise it does nothing.
@@ -251,9 +268,9 @@ impl Server {
         run: &mut Run<'_>,
     ) -> Result<(), WireError> {
         let is_datagram =
-            protocol == protocol::IPV4 || protocol == protocol::IPV6 && self.ipv6.is_some();
+            protocol == protocol::IPV4 || (protocol == protocol::IPV6 && self.ipv6.is_some());
         match self.phase {
-            // A datagram before or after the session is up; the data plane forwards the others.
+            // The data plane forwards a session's datagrams, so this datagram came before or after the session was up.
             Phase::Authorize | Phase::Network if is_datagram => {
                 Err(WireError::OutOfPhase { protocol })
             }

@@ -1,32 +1,45 @@
 //! Proxy LCP and proxy authentication: continues the negotiation that a LAC has begun. RFC 2661 §4.4.5.
 
 use super::{Action, Phase, Run, Server};
+use crate::auth::Credentials;
 use crate::automaton::Automaton;
 use crate::config::AuthProtocol;
 use crate::lcp::Auth;
 use model::l2tp::Proxy;
 
 impl Server {
+    /// Starts the link of an L2TP call, and adopts as much of the LAC's negotiation as is acceptable.
     pub(super) fn connected(&mut self, proxy: Option<&Proxy>, run: &mut Run<'_>) {
         self.start(run);
-        let adopted =
-            proxy.and_then(|proxy| Some((proxy, self.lcp.options.of_proxy(proxy, &run.policy)?)));
-        let Some((proxy, options)) = adopted.filter(|_| self.phase == Phase::Listen) else {
-            // The peer takes LCP for open, and would not send first.
-            return self.start_lcp(run);
-        };
-        self.lcp = Automaton::opened(options, 0, &run.policy);
-        (self.phase, self.establish_by) =
-            (Phase::Authenticate, Some(run.now + run.cfg.auth_timeout));
-        let given = proxy.auth.as_ref().filter(|given| {
-            let protocol =
-                if given.challenge.is_some() { AuthProtocol::ChapMd5 } else { AuthProtocol::Pap };
-            options.auth == Auth::Required(protocol)
-        });
-        match given.and_then(|given| self.auth.as_mut()?.adopt(given)) {
-            Some(credentials) => run.actions.push(Action::Authenticate(credentials)),
-            None => self.lcp_up(run),
+
+        // In any phase other than `Listen`, the engine was running already or `start` has refused the peer.
+        if self.phase == Phase::Listen
+            && let Some(proxy) = proxy
+            && let Some(options) = self.lcp.options.of_proxy(proxy, &run.policy)
+        {
+            self.lcp = Automaton::opened(options, 0, &run.policy);
+            self.phase = Phase::Authenticate;
+            self.establish_by = Some(run.now + run.cfg.auth_timeout);
+            match self.adopt_credentials(proxy) {
+                Some(credentials) => run.actions.push(Action::Authenticate(credentials)),
+                None => self.lcp_up(run),
+            }
+        } else {
+            // The peer takes LCP for open and would not send first, so we do not wait for its first frame.
+            self.start_lcp(run);
         }
+    }
+
+    /// Takes the credentials that the LAC has collected. Returns `None` if the peer must authenticate again.
+    fn adopt_credentials(&mut self, proxy: &Proxy) -> Option<Credentials> {
+        let given = proxy.auth.as_ref()?;
+        let protocol =
+            if given.challenge.is_some() { AuthProtocol::ChapMd5 } else { AuthProtocol::Pap };
+        // The credentials must be of the protocol that LCP has agreed on.
+        if self.lcp.options.auth != Auth::Required(protocol) {
+            return None;
+        }
+        self.auth.as_mut()?.adopt(given)
     }
 }
 
