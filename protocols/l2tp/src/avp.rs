@@ -74,7 +74,7 @@ pub struct Message<'a> {
     pub kind: u16,
     /// Whether its type may be ignored if it is unknown.
     pub(crate) is_optional: bool,
-    /// The first reason for which it must be refused. The other AVPs are still read, to address the refusal.
+    /// The first reason to refuse the message. The other AVPs are still read, since the refusal needs the sender's ID.
     pub flaw: Option<DropReason>,
     values: Vec<(Name, Cow<'a, [u8]>)>,
 }
@@ -95,9 +95,11 @@ fn reveal(attribute: u16, hidden: &[u8], secret: &Secret, vector: &[u8]) -> Opti
 
 /// Takes an AVP from the front: its flags, its vendor and type, and its value.
 fn take_avp<'a>(body: &mut &'a [u8]) -> Option<(u16, Name, &'a [u8])> {
-    let (flags, name) = (take_u16(body)?, (take_u16(body)?, take_u16(body)?));
+    let flags = take_u16(body)?;
+    let vendor = take_u16(body)?;
+    let attribute = take_u16(body)?;
     let length = usize::from((flags & LENGTH_MASK).checked_sub(HEADER_OCTETS)?);
-    Some((flags, name, body.split_off(..length)?))
+    Some((flags, (vendor, attribute), body.split_off(..length)?))
 }
 
 impl<'a> Message<'a> {
@@ -105,6 +107,8 @@ impl<'a> Message<'a> {
     #[must_use]
     pub fn parse(mut body: &'a [u8], secret: Option<&Secret>) -> Self {
         let mut message = Self { kind: 0, is_optional: false, flaw: None, values: Vec::new() };
+
+        // The first AVP must be the Message Type, and must not be hidden. RFC 2661 §4.4.1.
         match take_avp(&mut body) {
             Some((flags, (VENDOR_IETF, attribute::MESSAGE_TYPE), &[high, low]))
                 if flags & HIDDEN == 0 =>
@@ -112,12 +116,14 @@ impl<'a> Message<'a> {
                 message.kind = u16::from_be_bytes([high, low]);
                 message.is_optional = flags & MANDATORY == 0;
             }
-            // A vendor's own message.
+            // A vendor's own message type may be ignored unless it is mandatory.
             Some((flags, (_, attribute::MESSAGE_TYPE), _)) if flags & MANDATORY == 0 => {
                 message.is_optional = true
             }
             Some(_) | None => message.flaw = Some(DropReason::InvalidAvp(attribute::MESSAGE_TYPE)),
         }
+
+        // A hidden value is encrypted with the nearest Random Vector before it. RFC 2661 §4.3.
         let mut vector = None;
         while !body.is_empty() {
             let Some((flags, name @ (vendor, attribute), value)) = take_avp(&mut body) else {
@@ -129,15 +135,18 @@ impl<'a> Message<'a> {
                 (VENDOR_IETF, ..=attribute::SEQUENCING_REQUIRED) | (VENDOR_ADSL_FORUM, _)
             );
             if !is_known || flags & RESERVED != 0 {
-                let flaw = (flags & MANDATORY != 0)
-                    .then_some(DropReason::UnknownAvp { vendor, attribute });
-                message.flaw = message.flaw.or(flaw);
+                // An AVP with a reserved bit counts as unknown, and an unknown AVP is ignored unless it is mandatory.
+                // RFC 2661 §4.1.
+                if flags & MANDATORY != 0 {
+                    message.flaw.get_or_insert(DropReason::UnknownAvp { vendor, attribute });
+                }
             } else if name == (VENDOR_IETF, attribute::RANDOM_VECTOR) {
                 vector = Some(value);
             } else if flags & HIDDEN == 0 {
                 message.values.push((name, value.into()));
-            } else if let Some(value) =
-                secret.and_then(|secret| reveal(attribute, value, secret, vector?))
+            } else if let Some(secret) = secret
+                && let Some(vector) = vector
+                && let Some(value) = reveal(attribute, value, secret, vector)
             {
                 message.values.push((name, value.into()));
             } else {
@@ -169,11 +178,14 @@ impl<'a> Message<'a> {
 
     /// Returns the tunnel or session ID that the sender has assigned.
     pub(crate) fn assigned_id(&self, attribute: u16) -> Result<u16, DropReason> {
-        self.u16(attribute)
-            .filter(|id| *id != 0)
-            .ok_or(self.flaw.unwrap_or(DropReason::InvalidAvp(attribute)))
+        match self.u16(attribute) {
+            Some(id) if id != 0 => Ok(id),
+            // A flaw, such as a hidden AVP that cannot be read, may be why the ID is missing.
+            Some(_) | None => Err(self.flaw.unwrap_or(DropReason::InvalidAvp(attribute))),
+        }
     }
 
+    /// Fails if the message has a flaw.
     pub(crate) fn check(&self) -> Result<(), DropReason> {
         self.flaw.map_or(Ok(()), Err)
     }

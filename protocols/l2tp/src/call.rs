@@ -17,7 +17,7 @@ pub(crate) fn text(value: &[u8]) -> Vec<u8> {
     value[..value.len().min(TEXT_OCTETS_MAX)].to_vec()
 }
 
-/// Adds what an ICRQ or ICCN has.
+/// Copies the line information of an ICRQ or ICCN into `info`. Fields that the message lacks keep their values.
 pub(crate) fn read_info(info: &mut CallInfo, message: &Message<'_>) {
     for (field, value) in [
         (&mut info.calling_number, message.get(attribute::CALLING_NUMBER)),
@@ -39,20 +39,22 @@ pub(crate) fn read_info(info: &mut CallInfo, message: &Message<'_>) {
 
 /// Reads an ICCN. Returns `None` if LCP must be negotiated again.
 pub(crate) fn read_proxy(message: &Message<'_>) -> Option<Proxy> {
-    let value = |attribute| message.get(attribute).map(<[u8]>::to_vec);
-    let auth = || {
-        let challenge = match message.u16(attribute::PROXY_AUTHEN_TYPE)? {
-            AUTHEN_CHAP => Some(value(attribute::PROXY_AUTHEN_CHALLENGE)?),
-            AUTHEN_PAP => None,
-            _other => return None,
-        };
-        let [_reserved, id] = message.u16(attribute::PROXY_AUTHEN_ID)?.to_be_bytes();
-        let response = SecretOctets::new(value(attribute::PROXY_AUTHEN_RESPONSE)?);
-        Some(ProxyAuth { name: value(attribute::PROXY_AUTHEN_NAME)?, id, challenge, response })
-    };
     Some(Proxy {
-        sent_options: value(attribute::LAST_SENT_LCP_CONFREQ)?,
-        received_options: value(attribute::LAST_RECEIVED_LCP_CONFREQ)?,
-        auth: auth(),
+        sent_options: message.get(attribute::LAST_SENT_LCP_CONFREQ)?.to_vec(),
+        received_options: message.get(attribute::LAST_RECEIVED_LCP_CONFREQ)?.to_vec(),
+        auth: read_proxy_auth(message),
     })
+}
+
+/// Reads the credentials of an ICCN. Returns `None` unless they are complete and for PAP or CHAP.
+fn read_proxy_auth(message: &Message<'_>) -> Option<ProxyAuth> {
+    let challenge = match message.u16(attribute::PROXY_AUTHEN_TYPE)? {
+        AUTHEN_CHAP => Some(message.get(attribute::PROXY_AUTHEN_CHALLENGE)?.to_vec()),
+        AUTHEN_PAP => None,
+        _other => return None,
+    };
+    let [_reserved, id] = message.u16(attribute::PROXY_AUTHEN_ID)?.to_be_bytes();
+    let response = SecretOctets::new(message.get(attribute::PROXY_AUTHEN_RESPONSE)?);
+    let name = message.get(attribute::PROXY_AUTHEN_NAME)?.to_vec();
+    Some(ProxyAuth { name, id, challenge, response })
 }

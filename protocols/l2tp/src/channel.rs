@@ -17,11 +17,12 @@ const RETRY_S: [u64; 11] = [1, 2, 4, 8, 8, 8, 8, 8, 8, 8, 8];
 const COMMIT_WAIT_MAX: Duration = Duration::from_secs(4);
 /// After a failover, this many copies of a message show that the LAC has no earlier one to retransmit.
 const COPIES_TO_SKIP: u8 = 3;
-/// So do two copies this far apart. The LAC has backed off then, and may give up before a third.
+/// Two copies this far apart count as three, since the LAC has backed off and may give up before a third.
 const BACKED_OFF: Duration = Duration::from_secs(3);
 /// A message that arrives this soon after a failover may be one that the former node has acknowledged.
 const DELAY_MAX: Duration = Duration::from_secs(5);
 
+/// Returns a message's sequence number: the low 16 bits of its number, which itself never wraps.
 fn on_wire(number: u64) -> u16 {
     let [.., high, low] = number.to_be_bytes();
     u16::from_be_bytes([high, low])
@@ -31,6 +32,11 @@ fn on_wire(number: u64) -> u16 {
 fn number_of(sequence: u16, base: u64) -> Option<u64> {
     let ahead = sequence.wrapping_sub(on_wire(base));
     (ahead < 0x8000).then(|| base + u64::from(ahead))
+}
+
+/// Returns the first number from `base` on that has this sequence number, however far ahead that is.
+fn next_number_of(sequence: u16, base: u64) -> u64 {
+    base + u64::from(sequence.wrapping_sub(on_wire(base)))
 }
 
 /// A message from the LAC that has not been handled yet.
@@ -54,7 +60,7 @@ pub(crate) struct Progress {
 pub(crate) struct Channel {
     pub(crate) progress: Progress,
     committed: Progress,
-    /// The commit under way, and when it becomes overdue; `None` once it is.
+    /// The commit under way, and when it becomes overdue. That time is `None` once the commit is overdue.
     committing: Option<(Progress, Option<Tick>)>,
     outgoing: BTreeMap<u64, Outgoing>,
     /// The number of the next message to transmit.
@@ -62,7 +68,7 @@ pub(crate) struct Channel {
     retries: usize,
     retry_at: Option<Tick>,
     incoming: BTreeMap<u64, Incoming>,
-    /// The number of messages that the LAC has been told of.
+    /// The number of the LAC's messages that we have acknowledged.
     confirmed: u64,
     is_ack_due: bool,
     /// The time of the failover, while the former node may have confirmed more messages than it has committed.
@@ -70,7 +76,8 @@ pub(crate) struct Channel {
     /// The LAC may have acknowledged this many messages to the former node. Some LACs ignore duplicates, so those must
     /// not fill the window.
     maybe_acknowledged: u64,
-    /// After a failover, and until a packet fits: the last Nr that was too high, and how often it has come.
+    /// The last Nr that was too high, and how often it has arrived in a row. Kept from a failover until the first
+    /// packet with a valid Nr.
     too_high: Option<(u16, u8)>,
 }
 
@@ -101,7 +108,8 @@ impl Channel {
         self.outgoing.len()
     }
 
-    /// Whether only the SCCRQ has arrived. Its source may be forged, so each copy gets one reply, and no timer repeats that.
+    /// Whether only the SCCRQ has arrived. Its source may be forged, so each copy gets one reply, which is not
+    /// retransmitted.
     fn is_unconfirmed(&self) -> bool {
         self.progress.acknowledged == 0 && self.progress.received <= 1
     }
@@ -118,59 +126,78 @@ impl Channel {
     /// Takes a packet's acknowledgement, and keeps its message for [`Self::next_message`].
     pub(crate) fn receive(&mut self, control: &Control<'_>, now: Tick) -> Result<(), DropReason> {
         let Progress { received, acknowledged, .. } = self.progress;
-        if let Some(number) = number_of(control.nr, acknowledged).filter(|n| *n > acknowledged) {
+        if let Some(number) = number_of(control.nr, acknowledged)
+            && number > acknowledged
+        {
+            // Only committed messages are sent, so the LAC cannot have received any others.
             if number > self.committed.queued {
                 return Err(DropReason::WrongAck);
             }
             self.outgoing = self.outgoing.split_off(&number);
-            (self.progress.acknowledged, self.transmitted) = (number, self.transmitted.max(number));
-            (self.retries, self.retry_at) = (0, None);
+            self.progress.acknowledged = number;
+            self.transmitted = self.transmitted.max(number);
+            self.retries = 0;
+            self.retry_at = None;
         }
         self.too_high = None;
+
+        // A packet without a body is only an acknowledgement.
         if control.body.is_empty() {
             return Ok(());
         }
         let Some(number) = number_of(control.ns, received) else {
+            // The LAC repeats an old message, so it has missed our acknowledgement or, for an SCCRQ, our reply.
             self.is_ack_due = true;
             if self.is_unconfirmed() {
                 self.transmitted = 0;
             }
             return Err(DropReason::Duplicate);
         };
+
+        // After a failover the LAC may be ahead by any number of messages that only the former node has seen.
         let is_too_far = number >= received + u64::from(WINDOW) && self.resumed_at.is_none();
-        if is_too_far || (number > received && control.body.len() > EARLY_OCTETS_MAX) {
+        let is_too_long_to_keep = number > received && control.body.len() > EARLY_OCTETS_MAX;
+        if is_too_far || is_too_long_to_keep {
             return Err(DropReason::OutOfWindow);
         }
-        let new = || Incoming {
+
+        let message = self.incoming.entry(number).or_insert_with(|| Incoming {
             session: control.session,
             body: control.body.to_vec(),
             copies: 0,
             first_at: now,
-        };
-        let message = self.incoming.entry(number).or_insert_with(new);
-        message.copies =
-            message.copies.saturating_add(1 + u8::from(now.since(message.first_at) >= BACKED_OFF));
+        });
+        // A late copy counts twice, since a LAC that has backed off may give up before it sends another.
+        let weight = if now.since(message.first_at) >= BACKED_OFF { 2 } else { 1 };
+        message.copies = message.copies.saturating_add(weight);
         if self.incoming.len() > WINDOW.into() {
             self.incoming.pop_last();
         }
         Ok(())
     }
 
-    /// Notes a packet that acknowledges too much. If the LAC insists, the stored state is from a backup: takes the
-    /// packet's numbers, and returns true.
+    /// Counts a packet that acknowledges messages that were never sent. If the LAC repeats the same Nr after a
+    /// failover, the stored state is from an older backup. The channel then adopts the packet's sequence numbers, and
+    /// returns true.
     pub(crate) fn adopt_if_outdated(&mut self, control: &Control<'_>) -> bool {
-        let Some((nr, copies)) = self.too_high.as_mut().filter(|_| self.committing.is_none())
-        else {
+        // The numbers are not replaced under a commit that is storing them.
+        if self.committing.is_some() {
             return false;
-        };
-        (*nr, *copies) = (control.nr, if *nr == control.nr { *copies + 1 } else { 1 });
+        }
+        let Some((nr, copies)) = &mut self.too_high else { return false };
+        if *nr == control.nr {
+            *copies += 1;
+        } else {
+            *nr = control.nr;
+            *copies = 1;
+        }
         if *copies < COPIES_TO_SKIP {
             return false;
         }
-        let next = |sequence: u16, base| base + u64::from(sequence.wrapping_sub(on_wire(base)));
-        let queued = next(control.nr, self.progress.queued);
+
+        let queued = next_number_of(control.nr, self.progress.queued);
         let progress = Progress {
-            received: next(control.ns, self.progress.received),
+            received: next_number_of(control.ns, self.progress.received),
             acknowledged: queued,
             queued,
         };
@@ -182,10 +209,19 @@ impl Channel {
     pub(crate) fn next_message(&mut self, now: Tick) -> Option<(Incoming, u64)> {
         let first = self.incoming.first_entry()?;
         let skipped = first.key() - self.progress.received;
-        if skipped > 0 && (self.resumed_at.is_none() || first.get().copies < COPIES_TO_SKIP) {
+        // A gap normally means a lost message, which the LAC will retransmit. After a failover the former node may have
+        // acknowledged the missing messages instead. The LAC shows that by repeating only a later message.
+        let may_skip = self.resumed_at.is_some() && first.get().copies >= COPIES_TO_SKIP;
+        if skipped > 0 && !may_skip {
             return None;
         }
-        self.resumed_at.take_if(|at| skipped > 0 || now.since(*at) > DELAY_MAX);
+        // We are in step with the LAC once the gap is skipped, or a message is too late to be a delayed packet that the
+        // former node has acknowledged.
+        if let Some(resumed_at) = self.resumed_at
+            && (skipped > 0 || now.since(resumed_at) > DELAY_MAX)
+        {
+            self.resumed_at = None;
+        }
         self.progress.received += skipped + 1;
         Some((first.remove(), skipped))
     }
@@ -213,7 +249,9 @@ impl Channel {
     }
 
     pub(crate) fn end_commit(&mut self) {
-        self.committed = self.committing.take().map_or(self.committed, |(progress, _)| progress);
+        if let Some((progress, _)) = self.committing.take() {
+            self.committed = progress;
+        }
     }
 
     /// Handles due timers. Returns false if the LAC has stopped answering.
@@ -223,47 +261,61 @@ impl Channel {
         }
         if self.retry_at.take_if(|at| *at <= now).is_some() {
             self.transmitted = self.progress.acknowledged;
-            // The only message that the LAC would answer may be waiting for its commit.
-            self.retries += usize::from(!self.is_stalled());
+            // The only message that the LAC would answer may be waiting for its commit, so a retry does not count while
+            // commits are stalled.
+            if !self.is_stalled() {
+                self.retries += 1;
+            }
         }
         self.retries < RETRY_S.len()
     }
 
     /// Returns the datagrams that are due.
     pub(crate) fn transmit(&mut self, head: &Head, now: Tick) -> Vec<Vec<u8>> {
-        // Before its SCCCN is stored, a tunnel has no sessions to keep, and the next node needs the LAC to repeat.
-        let safe = if self.is_stalled() && self.committed.received >= 2 {
-            self.progress
+        // A message is acknowledged when its effects are committed. If commits are stalled it is acknowledged anyway,
+        // or the LAC would close the tunnel. That excludes a tunnel whose second message, the SCCCN, is not stored: it
+        // has no sessions to keep, and the next node needs the LAC to repeat the SCCCN.
+        let is_scccn_stored = self.committed.received >= 2;
+        let to_confirm = if self.is_stalled() && is_scccn_stored {
+            self.progress.received
         } else {
-            self.committed
-        }
-        .received;
-        let is_ack_due = std::mem::take(&mut self.is_ack_due) || safe > self.confirmed;
-        self.confirmed = self.confirmed.max(safe);
-        let (tunnel, nr) = (head.peer_id, on_wire(self.confirmed));
-        let emit = |number, session, body| {
-            Packet::Control(Control { tunnel, session, ns: on_wire(number), nr, body }).emit()
+            self.committed.received
         };
+        let is_ack_due = std::mem::take(&mut self.is_ack_due) || to_confirm > self.confirmed;
+        self.confirmed = self.confirmed.max(to_confirm);
+
+        // Only committed messages are sent, so that the next node knows Ns. Messages that the LAC may have acknowledged
+        // to the former node must not fill the window, since some LACs do not acknowledge duplicates.
         let window_end = self.progress.acknowledged + u64::from(head.peer_window);
         let end = window_end.max(self.maybe_acknowledged + 1).min(self.committed.queued);
         let due = self.outgoing.range(self.transmitted..end);
-        let mut datagrams =
-            Vec::from_iter(due.map(|(n, message)| emit(*n, message.session, &message.body)));
+        let mut datagrams = Vec::from_iter(
+            due.map(|(n, message)| self.datagram(head, *n, message.session, &message.body)),
+        );
         self.transmitted = end;
+        // Every message carries Nr, so an empty one (ZLB) is needed only if nothing else is sent.
         if is_ack_due && datagrams.is_empty() {
-            datagrams.push(emit(end, 0, &[]));
+            datagrams.push(self.datagram(head, end, 0, &[]));
         }
-        if end > self.progress.acknowledged && self.retry_at.is_none() && !self.is_unconfirmed() {
+
+        // The reply to an SCCRQ is not retransmitted, since the source of the request may be forged.
+        let awaits_ack = end > self.progress.acknowledged;
+        if awaits_ack && self.retry_at.is_none() && !self.is_unconfirmed() {
             self.retry_at = RETRY_S.get(self.retries).map(|s| now + Duration::from_secs(*s));
         }
         datagrams
     }
 
+    /// Encodes the message with this number, and with our current acknowledgement.
+    fn datagram(&self, head: &Head, number: u64, session: u16, body: &[u8]) -> Vec<u8> {
+        let ns = on_wire(number);
+        let nr = on_wire(self.confirmed);
+        Packet::Control(Control { tunnel: head.peer_id, session, ns, nr, body }).emit()
+    }
+
     pub(crate) fn deadline(&self) -> Option<Tick> {
-        self.retry_at
-            .into_iter()
-            .chain(self.committing.and_then(|(_, overdue_at)| overdue_at))
-            .min()
+        let overdue_at = self.committing.and_then(|(_, overdue_at)| overdue_at);
+        [self.retry_at, overdue_at].into_iter().flatten().min()
     }
 }
 

@@ -34,7 +34,7 @@ pub enum EndReason {
     Local,
     /// The LAC has not answered.
     Timeout,
-    /// The LAC has given its ID to a new one.
+    /// The LAC has given its ID to a new call or tunnel.
     Replaced,
     /// The LAC has sent something unacceptable.
     Refused(DropReason),
@@ -154,7 +154,7 @@ pub enum Action {
 pub struct Lns {
     tunnels: BTreeMap<u16, Tunnel>,
     by_address: BTreeSet<(IpAddr, u16)>,
-    /// When each tunnel must be polled, in both orders.
+    /// When each tunnel must be polled. `timers` has the same entries, sorted by time.
     deadlines: BTreeMap<u16, Tick>,
     timers: BTreeSet<(Tick, u16)>,
     actions: Vec<Action>,
@@ -209,8 +209,10 @@ impl Lns {
         if let Some(old) = self.deadlines.remove(&id) {
             self.timers.remove(&(old, id));
         }
-        self.deadlines.extend(at.map(|at| (id, at)));
-        self.timers.extend(at.map(|at| (at, id)));
+        if let Some(at) = at {
+            self.deadlines.insert(id, at);
+            self.timers.insert((at, id));
+        }
     }
 
     /// Changes a tunnel, if it exists, and has it polled.
@@ -237,7 +239,8 @@ impl Lns {
             .collect()
     }
 
-    /// Whether a LAC may have a tunnel with this ID. Only open ones count, since the others need no secret.
+    /// Whether a LAC may have a tunnel with this ID. Only open tunnels count, since a sender without the secret can
+    /// create the others. A tunnel with the same ID does not count, since the new tunnel replaces it.
     fn is_below_limit(&self, peer: SocketAddr, peer_id: u16, lac: &Lac) -> bool {
         let others = self.tunnels_of(peer.ip()).filter(|(_, head)| {
             head.phase.is_open() && (head.peer, head.peer_id) != (peer, peer_id)
@@ -254,15 +257,21 @@ impl Lns {
         now: Tick,
         cfg: &Config,
     ) {
-        let received = self.receive(from, datagram, random, now, cfg);
-        self.actions.extend(received.err().map(Action::Drop));
+        if let Err(why) = self.receive(from, datagram, random, now, cfg) {
+            self.actions.push(Action::Drop(why));
+        }
     }
 
+    /// Returns a tunnel if `from` is the address and port of its LAC.
     fn tunnel_from(&self, id: u16, from: SocketAddr) -> Result<&Tunnel, DropReason> {
         let tunnel = self.tunnels.get(&id).ok_or(DropReason::UnknownTunnel)?;
-        (tunnel.head.peer == from).then_some(tunnel).ok_or(DropReason::WrongPeer)
+        if tunnel.head.peer != from {
+            return Err(DropReason::WrongPeer);
+        }
+        Ok(tunnel)
     }
 
+    /// Passes a datagram to its tunnel, or reports its PPP frame.
     fn receive(
         &mut self,
         from: SocketAddr,
@@ -276,12 +285,16 @@ impl Lns {
             Packet::Control(control) => control,
             Packet::Data { tunnel, session, ppp } => {
                 let call = self.tunnel_from(tunnel, from)?.calls.get(&session);
-                call.filter(|call| call.is_connected).ok_or(DropReason::UnknownSession)?;
+                if !call.is_some_and(|call| call.is_connected) {
+                    return Err(DropReason::UnknownSession);
+                }
                 self.actions
                     .push(Action::Frame { call: CallId { tunnel, session }, ppp: ppp.to_vec() });
                 return Ok(());
             }
         };
+
+        // The tunnel ID is 0 until the LAC has learned ours.
         let id = match control.tunnel {
             0 => self.admit(from, &control, lac, random, now)?,
             id => id,
@@ -292,11 +305,14 @@ impl Lns {
             tunnel.on_control(&control, lac, now, cfg, out);
             tunnel.is_open() && !was_open
         });
+
         if has_opened == Some(true) {
-            // The LAC has restarted if it gives an ID to a second tunnel.
+            // The LAC has restarted if it gives an ID to a second tunnel. The old tunnel ends only now that the new
+            // tunnel is established, since an SCCRQ alone may be forged.
             for old in self.tunnels_with_id(from, peer_id).into_iter().filter(|old| *old != id) {
                 self.change(old, |tunnel, _| tunnel.abandon(EndReason::Replaced, now));
             }
+            // Only open tunnels count towards the limit, so it may have been reached since the SCCRQ.
             if !self.is_below_limit(from, peer_id, lac) {
                 self.change(id, |tunnel, _| {
                     tunnel.stop(EndReason::Refused(DropReason::TunnelLimit), now)
@@ -318,23 +334,27 @@ impl Lns {
     ) -> Result<u16, DropReason> {
         let message = Message::parse(control.body, lac.secret.as_ref());
         let peer_id = message.assigned_id(attribute::ASSIGNED_TUNNEL_ID)?;
-        let same = self.tunnels_with_id(peer, peer_id);
-        let is_meant = |id: &&u16| {
-            self.tunnels.get(id).is_some_and(|tunnel| tunnel.is_meant_by(&message, lac))
-        };
-        let is_first = (message.kind, control.ns, control.nr) == (kind::SCCRQ, 0, 0);
-        if let Some(id) =
-            same.iter().find(is_meant).filter(|_| is_first || message.kind == kind::STOP_CCN)
-        {
-            return Ok(*id);
+        let same_id = self.tunnels_with_id(peer, peer_id);
+        let is_first = message.kind == kind::SCCRQ && control.ns == 0 && control.nr == 0;
+
+        // A LAC that has not received our SCCRP can only repeat its SCCRQ, or give up with a StopCCN.
+        if is_first || message.kind == kind::STOP_CCN {
+            for id in &same_id {
+                if self.tunnels.get(id).is_some_and(|tunnel| tunnel.is_meant_by(&message, lac)) {
+                    return Ok(*id);
+                }
+            }
         }
         if !is_first {
             return Err(DropReason::UnknownTunnel);
         }
+
         self.make_room(peer, peer_id, lac, now)?;
-        for old in same {
+        // The LAC would take the SCCRP or StopCCN of an older tunnel for the answer to this request.
+        for old in same_id {
             self.change(old, |tunnel, _| tunnel.stop_retransmitting(now));
         }
+
         let id = free_id(u16::from_be_bytes([high, low]), &self.tunnels)
             .ok_or(DropReason::TunnelLimit)?;
         let window = message.u16(attribute::RECEIVE_WINDOW_SIZE).unwrap_or(DEFAULT_WINDOW);
@@ -358,12 +378,14 @@ impl Lns {
         lac: &Lac,
         now: Tick,
     ) -> Result<(), DropReason> {
-        if self.tunnels.len() < TUNNELS_MAX
+        let address_max = usize::from(lac.tunnels_max) + NOT_OPEN_MAX;
+        let has_room = self.tunnels.len() < TUNNELS_MAX
             && self.is_below_limit(peer, peer_id, lac)
-            && self.tunnels_of(peer.ip()).count() < usize::from(lac.tunnels_max) + NOT_OPEN_MAX
-        {
+            && self.tunnels_of(peer.ip()).count() < address_max;
+        if has_room {
             return Ok(());
         }
+        // The LAC may have restarted, and left tunnels behind that now take up its limit.
         for id in Vec::from_iter(self.tunnels_of(peer.ip()).map(|(id, _)| id)) {
             if self.tunnels.get_mut(&id).is_some_and(|tunnel| tunnel.check_if_idle(now)) {
                 self.schedule(id, Some(Tick::ZERO));
@@ -388,15 +410,14 @@ impl Lns {
 
     /// Sends a PPP frame, which starts with its protocol field.
     pub fn send_ppp(&mut self, call: CallId, ppp: &[u8]) {
-        let send = self.tunnels.get(&call.tunnel).and_then(|Tunnel { head, calls, .. }| {
-            let packet = Packet::Data {
-                tunnel: head.peer_id,
-                session: calls.get(&call.session)?.peer_id,
-                ppp,
-            };
-            Some(Action::Send { to: head.peer, datagram: packet.emit() })
-        });
-        self.actions.push(send.unwrap_or(Action::Drop(DropReason::UnknownSession)));
+        let action = match self.call(call) {
+            Some((head, known)) => {
+                let packet = Packet::Data { tunnel: head.peer_id, session: known.peer_id, ppp };
+                Action::Send { to: head.peer, datagram: packet.emit() }
+            }
+            None => Action::Drop(DropReason::UnknownSession),
+        };
+        self.actions.push(action);
     }
 
     /// Ends a call.
@@ -406,9 +427,12 @@ impl Lns {
 
     /// Makes a tunnel refuse new calls, and close after its last one.
     pub fn drain(&mut self, id: u16, now: Tick) {
-        self.change(id, |tunnel, _| match tunnel.is_open() {
-            true => tunnel.set_phase(Phase::Draining, now),
-            false => tunnel.stop(EndReason::Local, now),
+        self.change(id, |tunnel, _| {
+            if tunnel.is_open() {
+                tunnel.set_phase(Phase::Draining, now);
+            } else {
+                tunnel.stop(EndReason::Local, now);
+            }
         });
     }
 
@@ -421,10 +445,13 @@ impl Lns {
     #[must_use]
     pub fn poll(&mut self, now: Tick, cfg: &Config) -> Vec<Action> {
         for (_, id) in Vec::from_iter(self.timers.range(..=(now, u16::MAX)).copied()) {
-            let next = self.tunnels.get_mut(&id).and_then(|tunnel| {
-                tunnel.poll(now, cfg, &mut self.actions);
-                tunnel.deadline(cfg)
-            });
+            let next = match self.tunnels.get_mut(&id) {
+                Some(tunnel) => {
+                    tunnel.poll(now, cfg, &mut self.actions);
+                    tunnel.deadline(cfg)
+                }
+                None => None,
+            };
             self.schedule(id, next);
         }
         std::mem::take(&mut self.actions)

@@ -4,7 +4,7 @@
 //! input and at [`Concentrator::deadline`]. Calls are identified by the LAC's own session IDs.
 
 use crate::avp::{self, Message, attribute, challenge_response, kind};
-use crate::tunnel::free_id;
+use crate::tunnel::{free_id, result_of};
 use crate::wire::{Control, Packet};
 use crate::{CallId, CallInfo, Outgoing, Proxy};
 use model::{Secret, Tick};
@@ -114,25 +114,36 @@ impl Channel {
     /// Returns whether the packet has the next message.
     fn receive(&mut self, control: &Control<'_>) -> Result<bool, End> {
         let acknowledged = control.nr.wrapping_sub(self.first_ns);
+        // Sequence numbers wrap, so a difference in the upper half is an old acknowledgement.
         if (1..0x8000).contains(&acknowledged) {
             self.in_flight = self.in_flight.checked_sub(acknowledged).ok_or(End::ProtocolError)?;
             self.unacknowledged.drain(..usize::from(acknowledged));
-            (self.first_ns, self.retries, self.retry_at) = (control.nr, 0, None);
+            self.first_ns = control.nr;
+            self.retries = 0;
+            self.retry_at = None;
         }
-        self.is_ack_due |= !control.body.is_empty();
-        let is_next = !control.body.is_empty() && control.ns == self.nr;
-        self.nr = self.nr.wrapping_add(u16::from(is_next));
+        if control.body.is_empty() {
+            return Ok(false);
+        }
+        self.is_ack_due = true;
+        let is_next = control.ns == self.nr;
+        if is_next {
+            self.nr = self.nr.wrapping_add(1);
+        }
         Ok(is_next)
     }
 
     fn datagram(&self, offset: u16, session: u16, body: &[u8]) -> Event {
-        let (tunnel, ns) = (self.peer_tunnel, self.first_ns.wrapping_add(offset));
+        let tunnel = self.peer_tunnel;
+        let ns = self.first_ns.wrapping_add(offset);
         Event::Send(Packet::Control(Control { tunnel, session, ns, nr: self.nr, body }).emit())
     }
 
     fn transmit(&mut self, now: Tick, retries_max: u32) -> Result<Vec<Event>, End> {
         let is_retry = self.retry_at.take_if(|at| *at <= now).is_some();
-        self.retries += u32::from(is_retry);
+        if is_retry {
+            self.retries += 1;
+        }
         if self.retries > retries_max {
             return Err(End::Timeout);
         }
@@ -161,7 +172,8 @@ enum Call {
 }
 
 fn icrq(session: u16, info: &CallInfo) -> Vec<u8> {
-    let (session, serial_number) = (session.to_be_bytes(), info.serial_number.to_be_bytes());
+    let session = session.to_be_bytes();
+    let serial_number = info.serial_number.to_be_bytes();
     let mut avps = vec![
         (attribute::ASSIGNED_SESSION_ID, &session[..]),
         (attribute::CALL_SERIAL_NUMBER, &serial_number[..]),
@@ -182,10 +194,12 @@ fn icrq(session: u16, info: &CallInfo) -> Vec<u8> {
 }
 
 fn iccn(info: &CallInfo, proxy: Option<&Proxy>) -> Vec<u8> {
-    let [down, up] = [info.down_bps, info.up_bps].map(u32::to_be_bytes);
+    let down = info.down_bps.to_be_bytes();
+    let up = info.up_bps.to_be_bytes();
     let auth = proxy.and_then(|proxy| proxy.auth.as_ref());
     let auth_id = [0, auth.map_or(0, |auth| auth.id)];
     let challenge = auth.and_then(|auth| auth.challenge.as_deref());
+    // Proxy Authen Type 2 is CHAP, and 3 is PAP. RFC 2661 §4.4.5.
     let auth_type = [0, if challenge.is_some() { 2 } else { 3 }];
     let mut avps = vec![
         (attribute::TX_CONNECT_SPEED, &down[..]),
@@ -199,11 +213,18 @@ fn iccn(info: &CallInfo, proxy: Option<&Proxy>) -> Vec<u8> {
     if let Some(auth) = auth {
         avps.push((attribute::PROXY_AUTHEN_TYPE, &auth_type));
         avps.push((attribute::PROXY_AUTHEN_NAME, &auth.name));
-        avps.extend(challenge.map(|challenge| (attribute::PROXY_AUTHEN_CHALLENGE, challenge)));
+        if let Some(challenge) = challenge {
+            avps.push((attribute::PROXY_AUTHEN_CHALLENGE, challenge));
+        }
         avps.push((attribute::PROXY_AUTHEN_ID, &auth_id));
         avps.push((attribute::PROXY_AUTHEN_RESPONSE, auth.response.expose()));
     }
     avp::body(kind::ICCN, &avps)
+}
+
+/// Returns the tunnel or session ID that the server has assigned in a message.
+fn assigned_id(message: &Message<'_>, attribute: u16) -> Result<u16, End> {
+    message.assigned_id(attribute).map_err(|_| End::ProtocolError)
 }
 
 /// A LAC with one tunnel.
@@ -222,7 +243,8 @@ impl Concentrator {
     /// Returns a LAC whose first poll sends the SCCRQ.
     #[must_use]
     pub fn new(settings: Settings) -> Self {
-        let [id, window] = [settings.id, settings.window].map(u16::to_be_bytes);
+        let id = settings.id.to_be_bytes();
+        let window = settings.window.to_be_bytes();
         let mut avps = vec![
             (attribute::PROTOCOL_VERSION, &[1_u8, 0][..]),
             (attribute::FRAMING_CAPABILITIES, &SYNCHRONOUS[..]),
@@ -230,17 +252,27 @@ impl Concentrator {
             (attribute::ASSIGNED_TUNNEL_ID, &id[..]),
             (attribute::RECEIVE_WINDOW_SIZE, &window[..]),
         ];
-        avps.extend(settings.secret.as_ref().map(|_| (attribute::CHALLENGE, CHALLENGE)));
+        if settings.secret.is_some() {
+            avps.push((attribute::CHALLENGE, CHALLENGE));
+        }
         let mut channel = Channel { peer_window: DEFAULT_WINDOW, ..Channel::default() };
         channel.queue(0, avp::body(kind::SCCRQ, &avps));
-        let (calls, events) = (BTreeMap::new(), Vec::new());
-        Self { settings, channel, calls, last_session: 0, heard_at: Tick::ZERO, end: None, events }
+        Self {
+            settings,
+            channel,
+            calls: BTreeMap::new(),
+            last_session: 0,
+            heard_at: Tick::ZERO,
+            end: None,
+            events: Vec::new(),
+        }
     }
 
     /// Returns the server's tunnel ID while the tunnel is up.
     #[must_use]
     pub fn peer_tunnel(&self) -> Option<u16> {
-        Some(self.channel.peer_tunnel).filter(|id| *id != 0 && self.end.is_none())
+        let is_up = self.channel.peer_tunnel != 0 && self.end.is_none();
+        is_up.then_some(self.channel.peer_tunnel)
     }
 
     /// Returns the reason for the tunnel's end, once it has ended.
@@ -269,9 +301,13 @@ impl Concentrator {
 
     /// Places a call, at once or when the tunnel is up. Returns its ID; `None` if the tunnel has ended or is full.
     pub fn call(&mut self, info: &CallInfo, proxy: Option<&Proxy>) -> Option<u16> {
-        let session = free_id(self.last_session, &self.calls).filter(|_| self.end.is_none())?;
+        if self.end.is_some() {
+            return None;
+        }
+        let session = free_id(self.last_session, &self.calls)?;
         self.last_session = session;
-        let (icrq, iccn) = (icrq(session, info), iccn(info, proxy));
+        let icrq = icrq(session, info);
+        let iccn = iccn(info, proxy);
         let call = if self.peer_tunnel().is_some() {
             self.channel.queue(0, icrq);
             Call::WaitReply { iccn }
@@ -330,11 +366,13 @@ impl Concentrator {
         if self.hello_at().is_some_and(|at| at <= now) {
             self.channel.queue(0, avp::body(kind::HELLO, &[]));
         }
-        let mut events =
-            self.channel.transmit(now, self.settings.retries_max).unwrap_or_else(|end| {
+        let mut events = match self.channel.transmit(now, self.settings.retries_max) {
+            Ok(datagrams) => datagrams,
+            Err(end) => {
                 self.finish(end);
                 Vec::new()
-            });
+            }
+        };
         events.append(&mut self.events);
         events
     }
@@ -351,28 +389,35 @@ impl Concentrator {
     }
 
     fn on_control(&mut self, control: &Control<'_>) -> Result<(), End> {
-        if !self.channel.receive(control)? || self.end.is_some() {
+        // A tunnel that has ended still acknowledges messages, but does not act on them.
+        let is_next = self.channel.receive(control)?;
+        if !is_next || self.end.is_some() {
             return Ok(());
         }
+
         let message = Message::parse(control.body, self.settings.secret.as_ref());
         message.check().map_err(|_| End::ProtocolError)?;
-        let id = |attribute| message.assigned_id(attribute).map_err(|_| End::ProtocolError);
-        let result = message.get(attribute::RESULT_CODE).and_then(<[u8]>::first_chunk);
-        let (session, result) = (control.session, result.copied().map_or(0, u16::from_be_bytes));
+        let session = control.session;
+        let result = result_of(&message);
         match message.kind {
             kind::SCCRP if self.peer_tunnel().is_none() => {
-                self.channel.peer_tunnel = id(attribute::ASSIGNED_TUNNEL_ID)?;
+                self.channel.peer_tunnel = assigned_id(&message, attribute::ASSIGNED_TUNNEL_ID)?;
                 self.on_sccrp(&message)?;
             }
             kind::STOP_CCN => {
-                self.channel.peer_tunnel = id(attribute::ASSIGNED_TUNNEL_ID)?;
+                self.channel.peer_tunnel = assigned_id(&message, attribute::ASSIGNED_TUNNEL_ID)?;
+                // Messages that have not been sent yet are discarded.
                 self.channel.unacknowledged.truncate(usize::from(self.channel.in_flight));
                 self.finish(End::Stopped(result));
             }
-            kind::ICRP => self.on_icrp(session, id(attribute::ASSIGNED_SESSION_ID)?)?,
+            kind::ICRP => {
+                self.on_icrp(session, assigned_id(&message, attribute::ASSIGNED_SESSION_ID)?)?
+            }
             kind::CDN => {
                 let ended = self.calls.remove(&session);
-                self.events.extend(ended.map(|_| Event::CallDown { session, result }));
+                if ended.is_some() {
+                    self.events.push(Event::CallDown { session, result });
+                }
             }
             kind::HELLO | kind::SLI => {}
             _unexpected => return Err(End::ProtocolError),

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 /// The time for an SCCCN or ICCN to arrive, and for which a closed tunnel answers retransmissions.
 const WAIT: Duration = Duration::from_secs(60);
-/// A tunnel that is in the way of a new one is checked after this time without a message.
+/// When a limit blocks a new tunnel, the LAC's other tunnels are checked if they have been silent for this long.
 const IDLE: Duration = Duration::from_secs(5);
 /// With this many unacknowledged messages, requests for calls get no answer.
 const BACKLOG_MAX: usize = 1024;
@@ -24,6 +24,8 @@ const FRAMING: [u8; 4] = [0, 0, 0, 3];
 
 /// Returns the Result Code of a StopCCN or CDN. RFC 2661 §4.4.2.
 fn result_code(message: u16, reason: EndReason) -> Vec<u8> {
+    // In both messages, 2 is a general error. In a StopCCN, 1 is a general request and 4 "not authorized". In a CDN, 3
+    // is "administrative reasons" and 10 "not established in time".
     let (result, error) = match reason {
         EndReason::Refused(why @ DropReason::Authentication) => (4, Some(why)),
         EndReason::Refused(why) => (2, Some(why)),
@@ -38,7 +40,8 @@ fn result_code(message: u16, reason: EndReason) -> Vec<u8> {
     [codes.as_flattened(), error.map(|why| why.to_string()).unwrap_or_default().as_bytes()].concat()
 }
 
-fn result_of(message: &Message<'_>) -> u16 {
+/// Returns the result code of a StopCCN or CDN; 0 if it has none.
+pub(crate) fn result_of(message: &Message<'_>) -> u16 {
     let result = message.get(attribute::RESULT_CODE).and_then(<[u8]>::first_chunk);
     result.copied().map_or(0, u16::from_be_bytes)
 }
@@ -50,6 +53,7 @@ pub(crate) fn free_id<T>(last: u16, taken: &BTreeMap<u16, T>) -> Option<u16> {
         .find(|id| *id != 0 && !taken.contains_key(id))
 }
 
+/// The progress of removing a tunnel from the stored state.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Removal {
     No,
@@ -106,7 +110,8 @@ impl Tunnel {
             channel: Channel::resume(received, acknowledged, messages.into_iter().collect(), now),
             ..Self::new(id, head, now)
         };
-        // Its acknowledgement tells which of the stored messages have arrived, and whether the state is from a backup.
+        // The acknowledgement of this Hello shows which of the stored messages have arrived, and whether the state is
+        // from a backup.
         if tunnel.is_open() {
             tunnel.channel.queue(0, avp::body(kind::HELLO, &[]));
         }
@@ -118,9 +123,12 @@ impl Tunnel {
     }
 
     pub(crate) fn set_phase(&mut self, phase: Phase, now: Tick) {
-        (self.head.phase, self.since, self.is_phase_changed) = (phase, now, true);
+        self.head.phase = phase;
+        self.since = now;
+        self.is_phase_changed = true;
     }
 
+    /// Handles a control packet, and all messages that it brings into sequence.
     pub(crate) fn on_control(
         &mut self,
         control: &Control<'_>,
@@ -130,7 +138,8 @@ impl Tunnel {
         out: &mut Vec<Action>,
     ) {
         if let Err(why) = self.channel.receive(control, now) {
-            // The LAC may have given the stored calls' IDs to other subscribers.
+            // A tunnel whose state is from an older backup is closed, since the LAC may have given the stored calls'
+            // IDs to other subscribers.
             if why == DropReason::WrongAck && self.channel.adopt_if_outdated(control) {
                 self.stop(EndReason::Refused(why), now);
             }
@@ -139,24 +148,37 @@ impl Tunnel {
         if self.is_open() {
             self.since = now;
         }
-        while let Some((incoming, messages)) = self.channel.next_message(now) {
-            out.extend((messages > 0).then_some(Action::Missed { tunnel: self.id, messages }));
+
+        while let Some((incoming, skipped)) = self.channel.next_message(now) {
+            if skipped > 0 {
+                out.push(Action::Missed { tunnel: self.id, messages: skipped });
+            }
             let message = Message::parse(&incoming.body, lac.secret.as_ref());
             let handled = match message.kind {
-                // These can end only their own call.
+                // An error in a message about a call ends at most that call, not the tunnel.
                 kind::OCRQ..=kind::SLI if self.is_open() => {
                     self.on_call_message(incoming.session, &message, lac, now, out)
                 }
                 _ if self.head.phase == Phase::Closed => Err(DropReason::Unexpected(message.kind)),
+                // An unknown message type may be ignored if it is not mandatory (RFC 2661 §4.4.1). A vendor's own
+                // message has type 0 here.
                 0 | 17.. if message.is_optional => Err(DropReason::Unexpected(message.kind)),
-                _ => self
-                    .on_tunnel_message(&message, lac, now, cfg)
-                    .inspect_err(|why| self.stop(EndReason::Refused(*why), now)),
+                // An error in any other message ends the tunnel.
+                _ => {
+                    let handled = self.on_tunnel_message(&message, lac, now, cfg);
+                    if let Err(why) = handled {
+                        self.stop(EndReason::Refused(why), now);
+                    }
+                    handled
+                }
             };
-            out.extend(handled.err().map(Action::Drop));
+            if let Err(why) = handled {
+                out.push(Action::Drop(why));
+            }
         }
     }
 
+    /// Handles a message about the tunnel itself. After an error, the caller closes the tunnel.
     fn on_tunnel_message(
         &mut self,
         message: &Message<'_>,
@@ -164,12 +186,14 @@ impl Tunnel {
         now: Tick,
         cfg: &Config,
     ) -> Result<(), DropReason> {
+        // A StopCCN ends the tunnel even if it is malformed.
         if message.kind == kind::STOP_CCN {
             self.end(EndReason::Stopped { result: result_of(message) }, now);
             return Ok(());
         }
         message.check()?;
         match (message.kind, self.head.phase) {
+            // An SCCRQ is valid only as the tunnel's first message.
             (kind::SCCRQ, Phase::Connecting { challenge })
                 if self.channel.progress.received == 1 =>
             {
@@ -177,14 +201,11 @@ impl Tunnel {
             }
             (kind::SCCCN, Phase::Connecting { challenge }) => {
                 // A challenge allows one attempt, so the time of the comparison reveals nothing of use.
-                let wanted = lac
-                    .secret
-                    .as_ref()
-                    .map(|secret| challenge_response(kind::SCCCN, secret, &challenge));
-                if wanted.is_some_and(|wanted| {
-                    message.get(attribute::CHALLENGE_RESPONSE) != Some(&wanted)
-                }) {
-                    return Err(DropReason::Authentication);
+                if let Some(secret) = &lac.secret {
+                    let wanted = challenge_response(kind::SCCCN, secret, &challenge);
+                    if message.get(attribute::CHALLENGE_RESPONSE) != Some(&wanted[..]) {
+                        return Err(DropReason::Authentication);
+                    }
                 }
                 self.set_phase(Phase::Established, now);
                 self.after_next_commit.push(Action::TunnelUp { tunnel: self.id });
@@ -208,10 +229,13 @@ impl Tunnel {
         }
         let response = match (request.get(attribute::CHALLENGE), &lac.secret) {
             (Some(theirs), Some(secret)) => Some(challenge_response(kind::SCCRP, secret, theirs)),
+            // The LAC challenges us, but we have no secret to answer with.
             (Some(_), None) => return Err(DropReason::Authentication),
             (None, _) => None,
         };
-        let [id, window] = [self.id, WINDOW].map(u16::to_be_bytes);
+
+        let id = self.id.to_be_bytes();
+        let window = WINDOW.to_be_bytes();
         let mut avps = vec![
             (attribute::PROTOCOL_VERSION, &PROTOCOL_VERSION[..]),
             (attribute::FRAMING_CAPABILITIES, &FRAMING),
@@ -219,14 +243,17 @@ impl Tunnel {
             (attribute::ASSIGNED_TUNNEL_ID, &id),
             (attribute::RECEIVE_WINDOW_SIZE, &window),
         ];
-        avps.extend(lac.secret.as_ref().map(|_| (attribute::CHALLENGE, challenge)));
-        avps.extend(
-            response.as_ref().map(|response| (attribute::CHALLENGE_RESPONSE, &response[..])),
-        );
+        if lac.secret.is_some() {
+            avps.push((attribute::CHALLENGE, challenge));
+        }
+        if let Some(response) = &response {
+            avps.push((attribute::CHALLENGE_RESPONSE, &response[..]));
+        }
         self.channel.queue(0, avp::body(kind::SCCRP, &avps));
         Ok(())
     }
 
+    /// Handles a message about one call. `session` is our ID from the header, or 0 if the LAC does not know it yet.
     fn on_call_message(
         &mut self,
         session: u16,
@@ -238,27 +265,34 @@ impl Tunnel {
         let peer_id = message.assigned_id(attribute::ASSIGNED_SESSION_ID);
         match message.kind {
             kind::ICRQ | kind::OCRQ => self.on_call_request(peer_id?, message, lac, now),
-            kind::ICCN => self
-                .connect(session, message)
-                .map(|connected| out.push(connected))
-                .inspect_err(|why| self.disconnect(session, EndReason::Refused(*why))),
+            kind::ICCN => match self.connect(session, message) {
+                Ok(connected) => {
+                    out.push(connected);
+                    Ok(())
+                }
+                Err(why) => {
+                    self.disconnect(session, EndReason::Refused(why));
+                    Err(why)
+                }
+            },
             kind::CDN => {
                 // Before the ICRP, the LAC knows only its own ID.
                 let session = if session == 0 {
-                    self.by_peer_id.get(&peer_id?).copied()
+                    *self.by_peer_id.get(&peer_id?).ok_or(DropReason::UnknownSession)?
                 } else {
-                    Some(session)
+                    session
                 };
-                let ended = session.and_then(|session| {
-                    self.end_call(session, EndReason::Peer { result: result_of(message) })
-                });
-                ended.map(drop).ok_or(DropReason::UnknownSession)
+                let reason = EndReason::Peer { result: result_of(message) };
+                self.end_call(session, reason).ok_or(DropReason::UnknownSession)?;
+                Ok(())
             }
+            // Reports of line errors and link settings are acknowledged and ignored.
             kind::WEN | kind::SLI => Ok(()),
             other => Err(DropReason::Unexpected(other)),
         }
     }
 
+    /// Answers a request for a call with an ICRP, or refuses it with a CDN.
     fn on_call_request(
         &mut self,
         peer_id: u16,
@@ -270,23 +304,20 @@ impl Tunnel {
         if let Some(&stale) = self.by_peer_id.get(&peer_id) {
             self.end_call(stale, EndReason::Replaced);
         }
+        // Even a refusal would add to the backlog, so the request gets no answer.
         if self.channel.backlog() >= BACKLOG_MAX {
             return Err(DropReason::Backlog);
         }
+
+        // A CDN has an Assigned Session ID too, so the ID is chosen before the checks.
         let session =
             free_id(self.head.last_session, &self.calls).ok_or(DropReason::SessionLimit)?;
         self.head.last_session = session;
-        let refusals = [
-            request.flaw,
-            (request.kind != kind::ICRQ).then_some(DropReason::Unexpected(request.kind)),
-            self.channel.is_stalled().then_some(DropReason::Backlog),
-            (self.head.phase == Phase::Draining).then_some(DropReason::Draining),
-            (self.calls.len() >= lac.sessions_max.into()).then_some(DropReason::SessionLimit),
-        ];
-        if let Some(why) = refusals.into_iter().flatten().next() {
+        if let Err(why) = self.check_call_request(request, lac) {
             self.send_cdn(session, peer_id, EndReason::Refused(why));
             return Err(why);
         }
+
         let mut info = CallInfo::default();
         read_info(&mut info, request);
         self.calls.insert(session, Call { peer_id, is_connected: false, info });
@@ -299,7 +330,28 @@ impl Tunnel {
         Ok(())
     }
 
-    /// PPP need not wait for the commit: the call is stored since its ICRP, and the LAC repeats the ICCN to the next node.
+    /// Fails with the first reason to refuse a new call.
+    fn check_call_request(&self, request: &Message<'_>, lac: &Lac) -> Result<(), DropReason> {
+        request.check()?;
+        // Outgoing calls (OCRQ) are not supported.
+        if request.kind != kind::ICRQ {
+            return Err(DropReason::Unexpected(request.kind));
+        }
+        // The call could not be stored, as when there is no quorum.
+        if self.channel.is_stalled() {
+            return Err(DropReason::Backlog);
+        }
+        if self.head.phase == Phase::Draining {
+            return Err(DropReason::Draining);
+        }
+        if self.calls.len() >= usize::from(lac.sessions_max) {
+            return Err(DropReason::SessionLimit);
+        }
+        Ok(())
+    }
+
+    /// Handles an ICCN. PPP need not wait for the commit: the call has been stored since its ICRP, and the LAC repeats
+    /// the ICCN to the next node.
     fn connect(&mut self, session: u16, message: &Message<'_>) -> Result<Action, DropReason> {
         let call = self.calls.get_mut(&session).ok_or(DropReason::UnknownSession)?;
         message.check()?;
@@ -320,9 +372,10 @@ impl Tunnel {
         self.by_peer_id.remove(&peer_id);
         self.setups.remove(&session);
         self.changed_calls.insert(session, Some(reason.into()));
-        let call = CallId { tunnel: self.id, session };
-        self.after_next_commit
-            .extend(is_connected.then_some(Action::Disconnected { call, reason }));
+        if is_connected {
+            let call = CallId { tunnel: self.id, session };
+            self.after_next_commit.push(Action::Disconnected { call, reason });
+        }
         Some(peer_id)
     }
 
@@ -380,19 +433,29 @@ impl Tunnel {
         }
     }
 
-    /// Whether a message with the LAC's ID for this tunnel, but without ours, belongs to it. A LAC that has restarted
-    /// may use the ID again, with another challenge.
+    /// Whether a message that has the LAC's ID for this tunnel, but not our ID, belongs to this tunnel.
     pub(crate) fn is_meant_by(&self, message: &Message<'_>, lac: &Lac) -> bool {
-        let answers = |reply| {
-            let asked = lac.secret.as_ref().zip(message.get(attribute::CHALLENGE));
-            let wanted =
-                asked.map(|(secret, challenge)| challenge_response(kind::SCCRP, secret, challenge));
-            Message::parse(reply, None).get(attribute::CHALLENGE_RESPONSE)
-                == wanted.as_ref().map(|wanted| &wanted[..])
-        };
-        matches!(self.head.phase, Phase::Connecting { .. })
-            && (message.kind != kind::SCCRQ
-                || self.channel.oldest_unacknowledged().is_some_and(answers))
+        // In any later phase the LAC knows our ID, or the tunnel is closed.
+        if !matches!(self.head.phase, Phase::Connecting { .. }) {
+            return false;
+        }
+        if message.kind != kind::SCCRQ {
+            return true;
+        }
+
+        // A LAC that has restarted may use its ID again, with another challenge. So an SCCRQ is a retransmission only
+        // if our pending SCCRP answers its challenge.
+        let Some(reply) = self.channel.oldest_unacknowledged() else { return false };
+        let reply = Message::parse(reply, None);
+        let response = reply.get(attribute::CHALLENGE_RESPONSE);
+        if let Some(secret) = &lac.secret
+            && let Some(challenge) = message.get(attribute::CHALLENGE)
+        {
+            let wanted = challenge_response(kind::SCCRP, secret, challenge);
+            response == Some(&wanted[..])
+        } else {
+            response.is_none()
+        }
     }
 
     /// Gives up an SCCRP or StopCCN, which the LAC would take for the answer to its new SCCRQ.
@@ -402,7 +465,8 @@ impl Tunnel {
         }
     }
 
-    /// Sends an early Hello, since the LAC may have restarted, or removes a tunnel that is not open. Returns whether it is idle.
+    /// Returns whether the tunnel is idle. An idle open tunnel gets an early Hello, since the LAC may have restarted.
+    /// An idle tunnel that is not open is removed.
     pub(crate) fn check_if_idle(&mut self, now: Tick) -> bool {
         let is_idle = now.since(self.since) >= IDLE && self.removal == Removal::No;
         if is_idle && !self.is_open() {
@@ -415,28 +479,40 @@ impl Tunnel {
 
     /// Returns when a Hello is due, or the wait of another phase is over.
     fn phase_deadline(&self, cfg: &Config) -> Option<Tick> {
-        match self.is_open() {
-            true => (self.channel.backlog() == 0).then(|| self.since + cfg.hello_interval),
-            false => Some(self.since + WAIT),
+        if !self.is_open() {
+            return Some(self.since + WAIT);
         }
+        // An unacknowledged message already tests whether the LAC is alive.
+        if self.channel.backlog() > 0 {
+            return None;
+        }
+        Some(self.since + cfg.hello_interval)
     }
 
     pub(crate) fn deadline(&self, cfg: &Config) -> Option<Tick> {
+        // A tunnel that is being removed waits only for its commit.
+        if self.removal != Removal::No {
+            return None;
+        }
         let all = [
             self.phase_deadline(cfg),
             self.channel.deadline(),
             self.setups.values().min().copied(),
         ];
-        all.into_iter().flatten().min().filter(|_| self.removal == Removal::No)
+        all.into_iter().flatten().min()
     }
 
     fn on_time(&mut self, now: Tick, cfg: &Config) {
         let is_due = self.phase_deadline(cfg).is_some_and(|at| at <= now);
-        if !self.channel.on_time(now) || (is_due && !self.is_open()) {
+        let is_lac_alive = self.channel.on_time(now);
+        let is_wait_over = is_due && !self.is_open();
+        if !is_lac_alive || is_wait_over {
             self.abandon(EndReason::Timeout, now);
         } else if is_due {
             self.channel.queue(0, avp::body(kind::HELLO, &[]));
         }
+
+        // End the calls whose ICCN has not arrived in time.
         let late = self.setups.iter().filter(|(_, at)| **at <= now).map(|(session, _)| *session);
         for session in Vec::from_iter(late) {
             self.disconnect(session, EndReason::Timeout);
@@ -447,7 +523,8 @@ impl Tunnel {
     pub(crate) fn poll(&mut self, now: Tick, cfg: &Config, out: &mut Vec<Action>) {
         self.on_time(now, cfg);
         let is_drained = self.head.phase == Phase::Draining && self.calls.is_empty();
-        if is_drained || cfg.lac(self.head.peer.ip()).is_none() {
+        let is_lac_configured = cfg.lac(self.head.peer.ip()).is_some();
+        if is_drained || !is_lac_configured {
             self.stop(EndReason::Local, now);
         }
         if self.removal == Removal::No {
@@ -469,10 +546,16 @@ impl Tunnel {
             self.removal = Removal::Committing;
             return Update::Remove;
         }
-        let (mut calls, mut ended) = (Vec::new(), Vec::new());
+
+        let mut calls = Vec::new();
+        let mut ended = Vec::new();
         for (session, reason) in std::mem::take(&mut self.changed_calls) {
-            calls.extend(self.calls.get(&session).map(|call| (session, call.clone())));
-            ended.extend(reason.map(|reason| (session, reason)));
+            if let Some(call) = self.calls.get(&session) {
+                calls.push((session, call.clone()));
+            }
+            if let Some(reason) = reason {
+                ended.push((session, reason));
+            }
         }
         let Progress { received, acknowledged, .. } = self.channel.progress;
         let changed = Box::new(Saved {

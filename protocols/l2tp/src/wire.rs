@@ -57,6 +57,11 @@ pub(crate) fn take_u16(octets: &mut &[u8]) -> Option<u16> {
     Some(u16::from_be_bytes(*word))
 }
 
+/// Takes a 16-bit field of the header from the front.
+fn take_field(rest: &mut &[u8]) -> Result<u16, DropReason> {
+    take_u16(rest).ok_or(DropReason::Header)
+}
+
 impl<'a> Packet<'a> {
     /// Parses a datagram. Reserved bits, and octets beyond the stated length, are ignored.
     ///
@@ -72,26 +77,35 @@ impl<'a> Packet<'a> {
         Self::parse_until(start, |_| start.len()).ok()
     }
 
+    /// Parses a datagram. `end` maps the header's length field to the offset at which the packet ends.
     fn parse_until(datagram: &'a [u8], end: impl Fn(u16) -> usize) -> Result<Self, DropReason> {
         let mut rest = datagram;
-        let word = |rest: &mut &[u8]| take_u16(rest).ok_or(DropReason::Header);
-        let flags = word(&mut rest)?;
+        let flags = take_field(&mut rest)?;
         if flags & VERSION_MASK != VERSION {
             return Err(DropReason::Version);
         }
         if flags & LENGTH != 0 {
-            rest = datagram.get(4..end(word(&mut rest)?)).ok_or(DropReason::Header)?;
+            let length = take_field(&mut rest)?;
+            rest = datagram.get(4..end(length)).ok_or(DropReason::Header)?;
         }
-        let (tunnel, session) = (word(&mut rest)?, word(&mut rest)?);
-        let (ns, nr) =
-            if flags & SEQUENCE == 0 { (0, 0) } else { (word(&mut rest)?, word(&mut rest)?) };
+        let tunnel = take_field(&mut rest)?;
+        let session = take_field(&mut rest)?;
+        let mut ns = 0;
+        let mut nr = 0;
+        if flags & SEQUENCE != 0 {
+            ns = take_field(&mut rest)?;
+            nr = take_field(&mut rest)?;
+        }
+
         if flags & TYPE != 0 {
-            let is_valid = flags & (LENGTH | SEQUENCE | OFFSET) == LENGTH | SEQUENCE;
-            let control = Control { tunnel, session, ns, nr, body: rest };
-            return is_valid.then_some(Self::Control(control)).ok_or(DropReason::Header);
+            // A control message must have a length and sequence numbers, and no offset. RFC 2661 §3.1.
+            if flags & (LENGTH | SEQUENCE | OFFSET) != LENGTH | SEQUENCE {
+                return Err(DropReason::Header);
+            }
+            return Ok(Self::Control(Control { tunnel, session, ns, nr, body: rest }));
         }
         if flags & OFFSET != 0 {
-            let padding = word(&mut rest)?;
+            let padding = take_field(&mut rest)?;
             rest = rest.get(padding.into()..).ok_or(DropReason::Header)?;
         }
         Ok(Self::Data { tunnel, session, ppp: rest.strip_prefix(&PPP_PREFIX).unwrap_or(rest) })
