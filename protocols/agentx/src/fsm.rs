@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 
 /// `snmpTrapOID.0`, the first variable of a notification (RFC 2741 §6.2.10).
 const TRAP_OID: [u32; 11] = [1, 3, 6, 1, 6, 3, 1, 1, 4, 1, 0];
-/// Number of unanswered requests at which no notification is taken.
+/// With this many unanswered requests, further notifications are refused.
 const PENDING_MAX: usize = 64;
 
 /// A request that awaits its response.
@@ -57,8 +57,11 @@ impl Subagent {
     /// Whether the master agent has accepted the session and all subtrees.
     #[must_use]
     pub fn is_registered(&self) -> bool {
-        let is_setup = |one: &Pending| matches!(one.request, Request::Open | Request::Register(_));
-        self.session.is_some() && !self.pending.iter().any(is_setup)
+        let is_setting_up = self
+            .pending
+            .iter()
+            .any(|pending| matches!(pending.request, Request::Open | Request::Register(_)));
+        self.session.is_some() && !is_setting_up
     }
 
     /// Returns the octets that wait to be written to the stream.
@@ -135,9 +138,11 @@ impl Subagent {
             };
             match Incoming::parse(&header, payload) {
                 Ok(pdu) => self.on_pdu(header.ids, pdu, objects, now)?,
+                // A malformed Response or Close cannot be answered with an error, so it ends the session.
                 Err(error) if header.is_final() => return Err(error.into()),
                 Err(_) => Outgoing::Refusal(Refusal::ParseError).emit(header.ids, &mut self.output),
             }
+            // The master agent sends requests without reading the responses.
             if self.output.len() > OUTPUT_OCTETS_MAX {
                 return Err(SessionError::Backlog(self.output.len()));
             }
@@ -158,6 +163,7 @@ impl Subagent {
         let result = match pdu {
             Incoming::Close { reason } => return Err(SessionError::Closed(reason)),
             Incoming::Response { error } => return self.on_response(ids, error, now),
+            // A CleanupSet gets no response.
             Incoming::CleanupSet => return Ok(()),
             _ if self.session != Some(ids.session) => Err(Refusal::NotOpen),
             Incoming::Get(ranges) => {
@@ -167,6 +173,7 @@ impl Subagent {
             Incoming::GetBulk { non_repeaters, repetitions_max, ranges } => {
                 Ok(bulk(objects, ranges, non_repeaters.into(), repetitions_max))
             }
+            // All objects are read-only.
             Incoming::TestSet => Err(Refusal::NotWritable),
             Incoming::CommitSet => Err(Refusal::CommitFailed),
             Incoming::UndoSet => Err(Refusal::UndoFailed),
@@ -181,7 +188,7 @@ impl Subagent {
 
     /// Ignores a response that matches no request (RFC 2741 §7.2.2).
     fn on_response(&mut self, ids: Ids, error: u16, now: Tick) -> Result<(), SessionError> {
-        let position = self.pending.iter().position(|one| one.packet == ids.packet);
+        let position = self.pending.iter().position(|pending| pending.packet == ids.packet);
         let Some(Pending { request, .. }) = position.and_then(|at| self.pending.remove(at)) else {
             return Ok(());
         };
@@ -206,7 +213,8 @@ impl Subagent {
     }
 
     fn send(&mut self, request: Request, pdu: Outgoing<'_>, now: Tick) {
-        let (ids, deadline) = (self.next_ids(), now + RESPONSE_TIMEOUT);
+        let ids = self.next_ids();
+        let deadline = now + RESPONSE_TIMEOUT;
         pdu.emit(ids, &mut self.output);
         self.pending.push_back(Pending { packet: ids.packet, request, deadline });
     }
@@ -226,7 +234,10 @@ fn bulk(
         for range in &mut repeaters {
             let (name, value) = objects.next(range);
             if value != Value::EndOfMibView {
-                (range.start, range.includes_start, has_more) = (name.clone(), false, true);
+                // The next repetition continues after this variable.
+                range.start = name.clone();
+                range.includes_start = false;
+                has_more = true;
             }
             found.push((name, value));
         }

@@ -127,20 +127,24 @@ impl Objects {
 
     /// Returns the result of a Get (RFC 2741 §7.2.3.1).
     pub(crate) fn get(&self, name: &Oid) -> VarBind {
-        let missing = || match self.types.range(..=name).next_back() {
+        if let Some(value) = self.values.get(name) {
+            return (name.clone(), value.clone());
+        }
+        // An object type sorts directly before its instances.
+        let missing = match self.types.range(..=name).next_back() {
             Some(object_type) if name.0.starts_with(&object_type.0) => Value::NoSuchInstance,
             Some(_) | None => Value::NoSuchObject,
         };
-        (name.clone(), self.values.get(name).cloned().unwrap_or_else(missing))
+        (name.clone(), missing)
     }
 
     /// Returns the result of a GetNext (RFC 2741 §7.2.3.2).
     pub(crate) fn next(&self, range: &SearchRange) -> VarBind {
         let SearchRange { start, includes_start, end } = range;
         let found = self.values.range(start..).find(|(name, _)| *includes_start || *name != start);
-        match found.filter(|(name, _)| end.0.is_empty() || *name < end) {
-            Some((name, value)) => (name.clone(), value.clone()),
-            None => (start.clone(), Value::EndOfMibView),
+        match found {
+            Some((name, value)) if end.0.is_empty() || name < end => (name.clone(), value.clone()),
+            Some(_) | None => (start.clone(), Value::EndOfMibView),
         }
     }
 }

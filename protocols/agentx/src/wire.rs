@@ -148,7 +148,8 @@ impl Reader<'_> {
     fn ranges(&mut self) -> Result<Vec<SearchRange>, WireError> {
         let mut ranges = Vec::new();
         while !self.rest.is_empty() {
-            let ((start, includes_start), (end, _)) = (self.oid()?, self.oid()?);
+            let (start, includes_start) = self.oid()?;
+            let (end, _) = self.oid()?;
             ranges.push(SearchRange { start, includes_start, end });
         }
         Ok(ranges)
@@ -276,8 +277,8 @@ impl Outgoing<'_> {
                 RESPONSE
             }
             Self::Refusal(refusal) => {
-                // Only this error refers to a variable, and the first is as unwritable as the others.
-                let index = u16::from(refusal == Refusal::NotWritable);
+                // Only `NotWritable` refers to a variable. No variable is writable, so it names the first.
+                let index = if refusal == Refusal::NotWritable { 1 } else { 0 };
                 out.extend([0, 0, refusal as u16, index].into_iter().flat_map(u16::to_be_bytes));
                 RESPONSE
             }

@@ -69,17 +69,21 @@ impl<'a> Frame<'a> {
         if src.is_multicast() {
             return Err(WireError::GroupSource(src));
         }
-        let (mut vlans, mut s_tag, mut tags) = (Vlans::NONE, false, 0);
+
+        let mut vlans = Vlans::NONE;
+        let mut s_tag = false;
+        let mut tags = 0;
         loop {
             let (field, after) = rest.split_first_chunk::<2>().ok_or(truncated)?;
             let field = u16::from_be_bytes(*field);
-            if field != ethertype::VLAN && field != ethertype::SVLAN {
+            if !is_tpid(field) {
                 if field < ETHERTYPE_MIN {
                     return Err(WireError::NotEthernet2(field));
                 }
                 let dst = MacAddr(*dst);
                 return Ok(Self { dst, src, vlans, s_tag, ethertype: field, payload: after });
             }
+
             if tags == TAGS_MAX {
                 return Err(WireError::TooManyTags);
             }
@@ -91,6 +95,7 @@ impl<'a> Frame<'a> {
                 need,
             })?;
             let vid = u16::from_be_bytes(*tci) & VID_MASK;
+            // A priority tag has VID 0 and leaves `outer` unset, so the next tag counts as the outer one.
             if vlans.outer == 0 {
                 vlans.outer = vid;
                 s_tag = vid != 0 && field == ethertype::SVLAN;
@@ -129,18 +134,24 @@ impl<'a> Frame<'a> {
 /// Whether a frame has two VLAN tags (QinQ).
 #[must_use]
 pub fn has_two_tags(frame: &[u8]) -> bool {
-    let is_tag = |at: usize| {
-        let field = frame.get(at..at + 2);
-        [ethertype::VLAN, ethertype::SVLAN].map(u16::to_be_bytes).iter().any(|t| field == Some(t))
-    };
-    is_tag(TPID_AT) && is_tag(TPID_AT + 4)
+    has_tag_at(frame, TPID_AT) && has_tag_at(frame, TPID_AT + 4)
+}
+
+/// Whether a type field starts a VLAN tag.
+fn is_tpid(field: u16) -> bool {
+    field == ethertype::VLAN || field == ethertype::SVLAN
+}
+
+/// Whether a VLAN tag starts at this offset of the frame.
+fn has_tag_at(frame: &[u8], at: usize) -> bool {
+    let Some(&[high, low]) = frame.get(at..at + 2) else { return false };
+    is_tpid(u16::from_be_bytes([high, low]))
 }
 
 /// Sets the TPID of a frame's outer tag, if it has one, to S-tag (0x88a8) or C-tag (0x8100).
 pub fn set_outer_tag(frame: &mut [u8], is_service: bool) {
-    let Some(field) = frame.get_mut(TPID_AT..TPID_AT + 2) else { return };
-    if [ethertype::VLAN, ethertype::SVLAN].map(u16::to_be_bytes).iter().any(|tag| tag == field) {
+    if has_tag_at(frame, TPID_AT) {
         let tpid = if is_service { ethertype::SVLAN } else { ethertype::VLAN };
-        field.copy_from_slice(&tpid.to_be_bytes());
+        frame[TPID_AT..TPID_AT + 2].copy_from_slice(&tpid.to_be_bytes());
     }
 }

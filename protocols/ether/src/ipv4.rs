@@ -146,6 +146,7 @@ impl<'a> Udp4<'a> {
         if ip.protocol != ip_protocol::UDP {
             return Ok(None);
         }
+
         let Some((h, _)) = ip.payload.split_first_chunk::<UDP_HEADER_OCTETS>() else {
             return Err(WireError::Truncated {
                 what: "UDP header",
@@ -159,6 +160,7 @@ impl<'a> Udp4<'a> {
             return Err(bad_length);
         }
         let datagram = ip.payload.get(..udp_octets).ok_or(bad_length)?;
+
         let has_checksum = (h[6], h[7]) != (0, 0);
         if has_checksum && checksum(&[&pseudo_header(ip.src, ip.dst, [h[4], h[5]]), datagram]) != 0
         {
@@ -194,13 +196,20 @@ impl<'a> Udp4<'a> {
             sum => sum,
         };
         datagram[6..8].copy_from_slice(&sum.to_be_bytes());
-        let (src, dst, protocol, ttl) = (self.src, self.dst, ip_protocol::UDP, self.ttl);
-        Ipv4 { src, dst, protocol, ttl, payload: &datagram }.emit()
+        Ipv4 {
+            src: self.src,
+            dst: self.dst,
+            protocol: ip_protocol::UDP,
+            ttl: self.ttl,
+            payload: &datagram,
+        }
+        .emit()
     }
 }
 
 /// RFC 768: source, destination, zero, protocol, UDP length.
 fn pseudo_header(src: Ipv4Addr, dst: Ipv4Addr, length: [u8; 2]) -> [u8; 12] {
-    let ([a, b, c, d], [e, f, g, h]) = (src.octets(), dst.octets());
+    let [a, b, c, d] = src.octets();
+    let [e, f, g, h] = dst.octets();
     [a, b, c, d, e, f, g, h, 0, ip_protocol::UDP, length[0], length[1]]
 }

@@ -41,9 +41,14 @@ impl<'a> Ipv6<'a> {
         }
         let length = usize::from(u16::from_be_bytes([h[4], h[5]]));
         let payload = rest.get(..length).ok_or(truncated(IP_HEADER_OCTETS + length))?;
-        let address = |at: usize| Ipv6Addr::from(std::array::from_fn::<u8, 16, _>(|n| h[at + n]));
-        let (next_header, hop_limit) = (h[6], h[7]);
-        Ok(Self { src: address(8), dst: address(24), next_header, hop_limit, payload })
+        let (addresses, _) = h[8..].as_chunks::<16>();
+        Ok(Self {
+            src: Ipv6Addr::from(addresses[0]),
+            dst: Ipv6Addr::from(addresses[1]),
+            next_header: h[6],
+            hop_limit: h[7],
+            payload,
+        })
     }
 
     /// Returns the packet as octets.
@@ -81,15 +86,15 @@ impl<'a> Ipv6<'a> {
 
     /// Returns a packet of the same protocol with source and destination swapped.
     fn reversed<'b>(&self, payload: &'b [u8]) -> Ipv6<'b> {
-        let (src, dst, next_header) = (self.dst, self.src, self.next_header);
-        Ipv6 { src, dst, next_header, hop_limit: 64, payload }
+        Ipv6 { src: self.dst, dst: self.src, next_header: self.next_header, hop_limit: 64, payload }
     }
 
     /// Returns the checksum over pseudo-header and payload (RFC 8200 §8.1); 0 if the embedded checksum is correct.
     #[must_use]
     pub fn payload_checksum(&self) -> u16 {
         let length = u32::try_from(self.payload.len()).unwrap_or(u32::MAX).to_be_bytes();
-        let (src, dst) = (self.src.octets(), self.dst.octets());
+        let src = self.src.octets();
+        let dst = self.dst.octets();
         checksum(&[&src, &dst, &length, &[0, 0, 0, self.next_header], self.payload])
     }
 }
@@ -126,15 +131,20 @@ impl<'a> Udp6<'a> {
             return Ok(None);
         }
         let Some((h, payload)) = ip.payload.split_first_chunk::<UDP_HEADER_OCTETS>() else {
-            let (have, need) = (ip.payload.len(), UDP_HEADER_OCTETS);
-            return Err(WireError::Truncated { what: "UDP header", have, need });
+            return Err(WireError::Truncated {
+                what: "UDP header",
+                have: ip.payload.len(),
+                need: UDP_HEADER_OCTETS,
+            });
         };
         let udp_octets = usize::from(u16::from_be_bytes([h[4], h[5]]));
         if udp_octets != ip.payload.len() {
             let ip_payload_octets = ip.payload.len();
             return Err(WireError::UdpLength { udp_octets, ip_payload_octets });
         }
-        if (h[6], h[7]) == (0, 0) || ip.payload_checksum() != 0 {
+        // Over IPv6 the UDP checksum is mandatory. RFC 8200 §8.1.
+        let has_checksum = (h[6], h[7]) != (0, 0);
+        if !has_checksum || ip.payload_checksum() != 0 {
             return Err(WireError::UdpChecksum);
         }
         Ok(Some(Self {
@@ -160,12 +170,12 @@ impl<'a> Udp6<'a> {
             datagram.extend_from_slice(&field.to_be_bytes());
         }
         datagram.extend_from_slice(payload);
-        let (src, dst, hop_limit) = (self.src, self.dst, self.hop_limit);
+
+        let Self { src, dst, hop_limit, .. } = *self;
         let next_header = ip_protocol::UDP;
-        let sum = match (Ipv6 { src, dst, next_header, hop_limit, payload: &datagram })
-            .payload_checksum()
-        {
-            0 => 0xffff, // RFC 8200 §8.1.
+        let packet = Ipv6 { src, dst, next_header, hop_limit, payload: &datagram };
+        let sum = match packet.payload_checksum() {
+            0 => 0xffff, // Receivers discard a datagram whose checksum is 0. RFC 8200 §8.1.
             sum => sum,
         };
         datagram[6..8].copy_from_slice(&sum.to_be_bytes());

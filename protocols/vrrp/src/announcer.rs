@@ -39,8 +39,14 @@ impl AnnouncerConfig {
     #[must_use]
     pub fn new(vrid: u8, src_ip: Ipv4Addr, addresses: Vec<Ipv4Addr>) -> Self {
         let announcements = addresses.iter().map(|a| gratuitous_arp_frame(vrid, *a)).collect();
-        let (interval, checksum) = (Duration::from_secs(1), ChecksumForm::default());
-        Self { vrid, interval, addresses, src_ip, checksum, announcements }
+        Self {
+            vrid,
+            interval: Duration::from_secs(1),
+            addresses,
+            src_ip,
+            checksum: ChecksumForm::default(),
+            announcements,
+        }
     }
 
     fn interval_cs(&self) -> u16 {
@@ -93,6 +99,7 @@ impl Announcer {
     pub fn step(&mut self, now: Tick) -> Vec<Vec<u8>> {
         let next = now + self.interval();
         let Some(running) = &mut self.running else { return vec![] };
+        // Repetitions that became due during a stall are sent as one.
         let mut repeats = false;
         while running.repeat_at().is_some_and(|at| at <= now) {
             running.repeated += 1;

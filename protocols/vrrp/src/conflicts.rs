@@ -35,7 +35,10 @@ impl ForeignAdvert {
     /// since the sender uses the VRID either way.
     #[must_use]
     pub fn parse(octets: &[u8]) -> Option<Self> {
-        let frame = Frame::parse(octets).ok().filter(|frame| frame.ethertype == ethertype::IPV4)?;
+        let frame = Frame::parse(octets).ok()?;
+        if frame.ethertype != ethertype::IPV4 {
+            return None;
+        }
         let ip = Ipv4::parse(frame.payload).ok()?;
         // RFC 3768 §7.1 and RFC 9568 §7.1: the TTL must be 255, so the packet was not routed.
         if ip.protocol != ip_protocol::VRRP || ip.ttl != 255 {
@@ -88,9 +91,9 @@ impl VridConflicts {
             .filter(|(_, until)| **until <= now)
             .map(|(key, _)| *key)
             .collect();
-        expired.iter().for_each(|key| {
+        for key in &expired {
             self.expires_at.remove(key);
-        });
+        }
         expired
     }
 

@@ -145,6 +145,7 @@ impl Router {
             Event::Shutdown => self.become_initialize(),
             Event::Deadline if now < active_down_at => vec![],
             Event::Deadline => self.become_active(now),
+            // The active router is shutting down. The skew lets the backup with the highest priority take over first.
             Event::Advert { advert, .. } if advert.priority == PRIORITY_RELEASE => {
                 let active_down_at = now + skew_time(self.cfg.priority, active_interval);
                 self.state = State::Backup { active_interval, active_down_at };
@@ -176,6 +177,7 @@ impl Router {
             Event::Advert { advert, .. } if advert.priority == PRIORITY_RELEASE => {
                 self.assert_active(now)
             }
+            // The higher priority wins, and at equal priority the higher address.
             Event::Advert { src_ip, advert }
                 if (advert.priority, *src_ip) > (self.cfg.priority, self.cfg.src_ip) =>
             {
@@ -198,8 +200,9 @@ impl Router {
 
     fn become_active(&mut self, now: Tick) -> Vec<Action> {
         let mut actions = self.assert_active(now);
-        let garp = |a: &Ipv4Addr| Action::Send(gratuitous_arp_frame(self.cfg.vrid, *a));
-        actions.extend(self.cfg.addresses.iter().map(garp));
+        for address in &self.cfg.addresses {
+            actions.push(Action::Send(gratuitous_arp_frame(self.cfg.vrid, *address)));
+        }
         actions.push(Action::Became(StateName::Active));
         actions
     }

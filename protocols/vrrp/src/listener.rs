@@ -82,16 +82,17 @@ impl Listener {
         }
         let silence = self.last_at.replace(now).map(|at| now.since(at));
         self.senders.retain(|_, last| last.is_alive(now));
-        let other = self.active.filter(|active| *active != src);
-        let other = other.and_then(|active| Some((active, *self.senders.get(&active)?)));
         let was_alive = self.senders.contains_key(&src);
-        let sighting = match other {
-            Some((active, last)) if was_alive => {
-                Sighting::Conflict { active, since: now.since(last.at) }
-            }
-            None if was_alive && self.active == Some(src) => Sighting::Same,
+        let sighting = match self.active {
+            Some(active) if was_alive && active == src => Sighting::Same,
+            Some(active) if was_alive => match self.senders.get(&active) {
+                Some(last) => Sighting::Conflict { active, since: now.since(last.at) },
+                // The router that replaced the sender has fallen silent.
+                None => Sighting::New { silence },
+            },
             Some(_) | None => Sighting::New { silence },
         };
+
         let interval = Duration::from_millis(u64::from(advert.max_advert_interval_cs) * 10);
         if was_alive || self.senders.len() < SENDERS_MAX {
             self.senders.insert(src, LastAdvert { at: now, interval });

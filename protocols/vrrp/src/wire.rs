@@ -89,6 +89,7 @@ impl Advert {
             rest.get(..count * address_octets).ok_or(WireError::Truncated { have, need })?;
         let form = verify(payload, src, dst)?;
         let max_advert_interval_cs = u16::from_be_bytes([h[4], h[5]]) & ADVERT_INTERVAL_CS_MAX;
+        // An interval of 0 would make backups take over at once.
         if max_advert_interval_cs == 0 {
             return Err(WireError::NoInterval);
         }
@@ -170,7 +171,8 @@ fn verify(payload: &[u8], src: IpAddr, dst: IpAddr) -> Result<ChecksumForm, Wire
 }
 
 fn pseudo_header_v4(src: Ipv4Addr, dst: Ipv4Addr, length: usize) -> [u8; 12] {
-    let ([a, b, c, d], [e, f, g, h]) = (src.octets(), dst.octets());
+    let [a, b, c, d] = src.octets();
+    let [e, f, g, h] = dst.octets();
     let [y, z] = u16::try_from(length).unwrap_or(u16::MAX).to_be_bytes();
     [a, b, c, d, e, f, g, h, 0, ip_protocol::VRRP, y, z]
 }
@@ -275,6 +277,7 @@ fn vrrp_in_ipv6(packet: &[u8]) -> Result<Option<IpFields<'_>>, WireError> {
     let need = IPV6_HEADER_OCTETS + length;
     let payload = rest.get(..length).ok_or(WireError::Truncated { have, need })?;
     let (addresses, _) = h[8..].as_chunks::<16>();
-    let at = |n: usize| IpAddr::from(Ipv6Addr::from(addresses[n]));
-    Ok(Some((at(0), at(1), h[7], payload)))
+    let src = IpAddr::from(Ipv6Addr::from(addresses[0]));
+    let dst = IpAddr::from(Ipv6Addr::from(addresses[1]));
+    Ok(Some((src, dst, h[7], payload)))
 }
