@@ -20,8 +20,9 @@ pub fn sync_parent(path: &Path) -> io::Result<()> {
 /// # Errors
 /// Any I/O error.
 pub fn create_dir(dir: &Path) -> io::Result<()> {
-    let missing = |d: &&Path| !d.as_os_str().is_empty() && !fs::exists(d);
-    let missing = dir.ancestors().take_while(missing).count();
+    // The last ancestor of a relative path is the empty path.
+    let missing =
+        dir.ancestors().take_while(|d| !d.as_os_str().is_empty() && !fs::exists(d)).count();
     fs::create_dir_all(dir)?;
     // Sync even if the directory already exists: it may have just been created and not be on disk yet.
     dir.ancestors().take(missing.max(1)).try_for_each(sync_parent)

@@ -16,6 +16,10 @@ use std::path::Path;
 const MAGIC: [u8; 4] = *b"TMRK";
 const SLOT_BYTES: usize = 64;
 const SLOT_STRIDE_BYTES: u64 = 4096;
+/// Bits of a slot's flags word.
+const HAS_VOTE: u64 = 1;
+const VOTE_COMMITTED: u64 = 1 << 1;
+const HAS_LAST: u64 = 1 << 2;
 
 /// Lower bounds for the stored log and vote.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -43,11 +47,13 @@ impl MarkFile {
             let mut bytes = [0; SLOT_BYTES];
             match file.read_exact_at(&mut bytes, slot * SLOT_STRIDE_BYTES) {
                 Ok(()) => {}
+                // The file ends before a slot that has never been written.
                 Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => continue,
                 Err(e) => return Err(e),
             }
+            // The valid slot with the higher sequence number was written last.
             if let Some((sequence, mark)) = decode(&bytes)
-                && best.is_none_or(|(s, _)| s < sequence)
+                && best.is_none_or(|(best_sequence, _)| best_sequence < sequence)
             {
                 best = Some((sequence, mark));
             }
@@ -71,9 +77,17 @@ impl MarkFile {
 fn encode(sequence: u64, mark: &Mark) -> [u8; SLOT_BYTES] {
     let vote = mark.vote.unwrap_or(StoredVote { term: 0, node: 0, committed: false });
     let last = mark.last.unwrap_or_default();
-    let flags = u64::from(mark.vote.is_some())
-        | (u64::from(vote.committed) << 1)
-        | (u64::from(mark.last.is_some()) << 2);
+    let mut flags = 0;
+    if mark.vote.is_some() {
+        flags |= HAS_VOTE;
+    }
+    if vote.committed {
+        flags |= VOTE_COMMITTED;
+    }
+    if mark.last.is_some() {
+        flags |= HAS_LAST;
+    }
+
     let words = [sequence, last.term, last.index, vote.term, vote.node, flags];
     let mut out = [0; SLOT_BYTES];
     out[..4].copy_from_slice(&MAGIC);
@@ -95,8 +109,14 @@ fn decode(bytes: &[u8; SLOT_BYTES]) -> Option<(u64, Mark)> {
         *word = u64::from_le_bytes(chunk.try_into().ok()?);
     }
     let [sequence, last_term, last_index, vote_term, node, flags] = words;
-    let vote =
-        (flags & 1 == 1).then_some(StoredVote { term: vote_term, node, committed: flags & 2 != 0 });
-    let last = (flags & 4 != 0).then_some(Position { term: last_term, index: last_index });
-    Some((sequence, Mark { last, vote }))
+
+    let mut mark = Mark::default();
+    if flags & HAS_VOTE != 0 {
+        let committed = flags & VOTE_COMMITTED != 0;
+        mark.vote = Some(StoredVote { term: vote_term, node, committed });
+    }
+    if flags & HAS_LAST != 0 {
+        mark.last = Some(Position { term: last_term, index: last_index });
+    }
+    Some((sequence, mark))
 }

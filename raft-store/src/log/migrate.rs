@@ -118,24 +118,28 @@ impl LogDir<'_> {
     }
 }
 
+/// Copies the metadata values and all frames to another engine, and flushes that engine.
 fn copy(from: &dyn LogEngine, to: &dyn LogEngine) -> io::Result<()> {
     for key in [KEY_FORMAT, KEY_OWNER, KEY_VOTE, KEY_COMMITTED, KEY_PURGED] {
         if let Some(value) = from.meta_get(key)? {
             to.meta_put(key, &value)?;
         }
     }
-    let (mut batch, mut bytes, mut failed) = (Vec::new(), 0, Ok(()));
+
+    let mut batch = Vec::new();
+    let mut batch_bytes = 0;
+    let mut appended = Ok(());
     from.range(0, u64::MAX, &mut |index, frame| {
-        bytes += frame.len();
+        batch_bytes += frame.len();
         batch.push((index, frame.to_vec()));
-        if bytes < BATCH_BYTES {
+        if batch_bytes < BATCH_BYTES {
             return ControlFlow::Continue(());
         }
-        bytes = 0;
-        failed = to.append_batch(&std::mem::take(&mut batch));
-        if failed.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        batch_bytes = 0;
+        appended = to.append_batch(&std::mem::take(&mut batch));
+        if appended.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     })?;
-    failed?;
+    appended?;
     to.append_batch(&batch)?;
     to.flush()
 }

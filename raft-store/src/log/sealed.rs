@@ -41,6 +41,7 @@ impl SealedEngine {
                     None => return Err(LogError::Corrupt(format!("{KEY_FORMAT} is empty"))),
                 }
             }
+            // A log with an owner has been in use, so a build without encryption wrote it.
             None if inner.meta_get(KEY_OWNER)?.is_some() => return Err(LogError::Unencrypted),
             None => {
                 inner.meta_put(KEY_FORMAT, &frame::encode_value(&expected))?;
@@ -100,7 +101,10 @@ impl LogEngine for SealedEngine {
                 }
             }
         })?;
-        fault.map_or(Ok(()), |text| Err(io::Error::new(io::ErrorKind::InvalidData, text)))
+        match fault {
+            Some(text) => Err(io::Error::new(io::ErrorKind::InvalidData, text)),
+            None => Ok(()),
+        }
     }
 
     fn truncate(&self, from: u64) -> io::Result<()> {

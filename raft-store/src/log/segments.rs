@@ -88,9 +88,9 @@ struct State {
 #[derive(Debug)]
 pub(crate) struct SegmentEngine {
     dir: PathBuf,
-    /// Locked during writes, so for as long as a disk hangs.
+    /// Locked during writes, so a disk that hangs keeps it locked.
     state: Mutex<State>,
-    /// The size of the files, for readers that must not wait for that.
+    /// The size of the files, for readers that must not wait for the lock of `state`.
     size_bytes: AtomicU64,
     /// Directory lock, held for the engine's lifetime.
     _lock: File,
@@ -132,7 +132,7 @@ fn decode(bytes: &[u8]) -> Option<(u8, &[u8])> {
     covered[4..].split_first().map(|(kind, body)| (*kind, body))
 }
 
-fn number(bytes: &[u8]) -> Option<u64> {
+fn decode_index(bytes: &[u8]) -> Option<u64> {
     Some(u64::from_le_bytes(bytes.try_into().ok()?))
 }
 
@@ -150,13 +150,14 @@ fn take_length(bytes: &mut &[u8]) -> Option<usize> {
 
 impl State {
     fn insert(&mut self, index: u64, location: Location) {
-        self.count(location.file, 1);
+        self.adjust_live(location.file, 1);
         if let Some(previous) = self.entries.insert(index, location) {
-            self.count(previous.file, -1);
+            self.adjust_live(previous.file, -1);
         }
     }
 
-    fn count(&mut self, file: u64, by: i64) {
+    /// Adjusts the number of live entries in segment `file`.
+    fn adjust_live(&mut self, file: u64, by: i64) {
         if let Some(segment) = self.files.get_mut(&file) {
             segment.live = segment.live.saturating_add_signed(by);
         }
@@ -164,7 +165,7 @@ impl State {
 
     fn truncate(&mut self, from: u64) {
         for location in self.entries.split_off(&from).into_values() {
-            self.count(location.file, -1);
+            self.adjust_live(location.file, -1);
         }
     }
 
@@ -172,7 +173,7 @@ impl State {
         let kept = upto.checked_add(1).map(|from| self.entries.split_off(&from));
         let purged = std::mem::replace(&mut self.entries, kept.unwrap_or_default());
         for location in purged.into_values() {
-            self.count(location.file, -1);
+            self.adjust_live(location.file, -1);
         }
     }
 
@@ -196,7 +197,10 @@ impl State {
         if segment.end > segment.reserved {
             // Failing to preallocate only makes flushes slower.
             let preallocated = segment.file.write_all_at(&[0; PREALLOCATE_BYTES], segment.end);
-            segment.reserved = segment.end + preallocated.map_or(0, |()| PREALLOCATE_BYTES as u64);
+            segment.reserved = segment.end;
+            if preallocated.is_ok() {
+                segment.reserved += PREALLOCATE_BYTES as u64;
+            }
         }
         Ok(segment)
     }
@@ -206,7 +210,7 @@ impl State {
         let body_len = body.len();
         if kind == Kind::Entries as u8 {
             while !body.is_empty() {
-                let index = number(take(&mut body, 8)?)?;
+                let index = decode_index(take(&mut body, 8)?)?;
                 let length = take_length(&mut body)?;
                 let location = Location {
                     file,
@@ -217,16 +221,17 @@ impl State {
                 self.insert(index, location);
             }
         } else if kind == Kind::Truncate as u8 {
-            self.truncate(number(body)?);
+            self.truncate(decode_index(body)?);
         } else if kind == Kind::Purge as u8 {
-            self.purge(number(body)?);
+            self.purge(decode_index(body)?);
         } else if kind == Kind::Value as u8 || kind == Kind::Begin as u8 {
+            // A begin record has the format version before its values.
             if kind == Kind::Begin as u8 && take(&mut body, 1)? != [VERSION] {
                 return None;
             }
             while !body.is_empty() {
-                let name = usize::from(*take(&mut body, 1)?.first()?);
-                let name = String::from_utf8(take(&mut body, name)?.to_vec()).ok()?;
+                let name_len = usize::from(*take(&mut body, 1)?.first()?);
+                let name = String::from_utf8(take(&mut body, name_len)?.to_vec()).ok()?;
                 let length = take_length(&mut body)?;
                 self.values.insert(name, take(&mut body, length)?.to_vec());
             }
@@ -241,7 +246,10 @@ impl State {
         let mut at = 0;
         while let Some((kind, body)) = decode(&bytes[at..]) {
             let start = at + HEADER_BYTES + 1;
-            if (at == 0) != (kind == Kind::Begin as u8) {
+            // A segment has exactly one begin record, at its start.
+            let is_first = at == 0;
+            let is_begin = kind == Kind::Begin as u8;
+            if is_first != is_begin {
                 return Err(corrupt(path, format!("a record of kind {kind} at {at}")));
             }
             self.replay(number, kind, body, start as u64).ok_or_else(|| {
@@ -271,11 +279,15 @@ impl SegmentEngine {
     pub(crate) fn open(dir: &Path) -> io::Result<Self> {
         create_dir(dir)?;
         let lock = lock(dir)?;
+
         let mut state = State::default();
         let files = list(dir)?;
         let newest = files.last_key_value().map(|(number, _)| *number);
         for (number, path) in files {
-            if state.files.last_key_value().is_some_and(|(previous, _)| previous + 1 != number) {
+            // Segments are deleted oldest first, so those that remain have consecutive numbers.
+            if let Some((previous, _)) = state.files.last_key_value()
+                && previous + 1 != number
+            {
                 return Err(corrupt(&path, "the previous segment is missing"));
             }
             let file = File::open_as(&path, Open::Update)?;
@@ -284,19 +296,25 @@ impl SegmentEngine {
                 Segment { file: file.clone(), path: path.clone(), end: 0, reserved: 0, live: 0 };
             state.files.insert(number, segment);
             let end = state.read(number, &bytes, &path)?;
-            if newest != Some(number) && end < bytes.len() {
+
+            // Only the newest segment can end in a torn write: the others were synced before the next was created.
+            let is_newest = newest == Some(number);
+            if !is_newest && end < bytes.len() {
                 return Err(corrupt(&path, format!("incomplete record at {end}")));
             }
-            if newest == Some(number) {
+            if is_newest {
                 // Rewrite the segment: after a failed sync, the kernel keeps unwritten pages cached and marks them
                 // clean. Also cut off a torn tail, so that it cannot be mistaken for a record later.
                 file.set_len(end as u64)?;
                 file.write_all_at(&bytes[..end], 0)?;
                 file.sync_all()?;
             }
-            let segment = state.files.entry(number);
-            segment.and_modify(|s| (s.end, s.reserved) = (end as u64, end as u64));
+            if let Some(segment) = state.files.get_mut(&number) {
+                segment.end = end as u64;
+                segment.reserved = end as u64;
+            }
         }
+
         let engine = Self {
             dir: dir.to_owned(),
             state: Mutex::new(state),
@@ -306,7 +324,11 @@ impl SegmentEngine {
         let rolled = engine.roll_if_needed(&mut engine.lock());
         engine.publish_size(&engine.lock());
         // A node with a full disk must start, for its lease vote. The first write tries again.
-        rolled.or_else(|e| if e.kind() == io::ErrorKind::StorageFull { Ok(()) } else { Err(e) })?;
+        if let Err(e) = rolled
+            && e.kind() != io::ErrorKind::StorageFull
+        {
+            return Err(e);
+        }
         Ok(engine)
     }
 
@@ -333,7 +355,9 @@ impl SegmentEngine {
         let mut record = Vec::new();
         encode(&mut record, Kind::Begin, |out| {
             out.push(VERSION);
-            state.values.iter().for_each(|(name, value)| encode_value(out, name, value));
+            for (name, value) in &state.values {
+                encode_value(out, name, value);
+            }
         })?;
         let segment = state.write(number, &record)?;
         segment.file.sync_all()?;
@@ -360,8 +384,8 @@ impl SegmentEngine {
     }
 
     fn publish_size(&self, state: &State) {
-        self.size_bytes
-            .store(state.files.values().map(|segment| segment.reserved).sum(), Ordering::Relaxed);
+        let size = state.files.values().map(|segment| segment.reserved).sum();
+        self.size_bytes.store(size, Ordering::Relaxed);
     }
 
     /// Returns the first run of entries in `from..to`.
@@ -369,13 +393,14 @@ impl SegmentEngine {
         let state = self.lock();
         let mut run: Vec<(u64, Location)> = Vec::new();
         for (index, location) in state.entries.range(from..to.max(from)) {
-            let fits = run.first().zip(run.last()).is_none_or(|((_, first), (_, last))| {
-                first.file == location.file
-                    && last.end() <= location.offset
-                    && location.end() - first.offset <= READ_BYTES
-            });
-            if !fits {
-                break;
+            if let Some((_, first)) = run.first()
+                && let Some((_, last)) = run.last()
+            {
+                // One read covers the run, so its entries are in one file, in order, and close together.
+                let continues_run = first.file == location.file && last.end() <= location.offset;
+                if !continues_run || location.end() - first.offset > READ_BYTES {
+                    break;
+                }
             }
             run.push((*index, *location));
         }
@@ -384,9 +409,12 @@ impl SegmentEngine {
     }
 }
 
+/// Returns the number of a segment file, or `None` for any other file.
 fn number_of(path: &Path) -> Option<u64> {
-    let stem = path.file_stem().filter(|_| path.extension().is_some_and(|e| e == SUFFIX))?;
-    stem.to_str()?.parse().ok()
+    if path.extension()? != SUFFIX {
+        return None;
+    }
+    path.file_stem()?.to_str()?.parse().ok()
 }
 
 /// Lists the segment files in `dir` by number.
@@ -474,7 +502,9 @@ impl LogEngine for SegmentEngine {
             let newest = state.files.last_key_value().map(|(_, s)| s.file.clone());
             (newest, std::mem::take(&mut state.obsolete))
         };
-        newest.map_or(Ok(()), |file| file.sync_data())?;
+        if let Some(file) = newest {
+            file.sync_data()?;
+        }
         // The records that made these segments obsolete are now durable. Delete the oldest first, so that a crash
         // leaves no gap.
         obsolete.iter().try_for_each(fs::remove_file)

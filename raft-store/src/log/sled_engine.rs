@@ -47,7 +47,7 @@ impl Blobs {
         let names = BTreeSet::from_iter(fs::list(&self.dir)?);
         let synced = self.synced.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let mut new = names.difference(&synced).peekable();
-        let any = new.peek().copied();
+        let first_new = new.peek().copied();
         for path in new {
             match File::open(path) {
                 Ok(file) => file.sync_all()?,
@@ -56,7 +56,10 @@ impl Blobs {
                 Err(e) => return Err(e),
             }
         }
-        any.map_or(Ok(()), |path| sync_parent(path))?;
+        // The blobs share one directory, so one sync covers all new names.
+        if let Some(path) = first_new {
+            sync_parent(path)?;
+        }
         Ok(names)
     }
 }
@@ -97,17 +100,20 @@ impl SledEngine {
         // Wait for the lock here: sled tries only once, and its background threads hold the lock briefly after a close.
         match lock(&dir.join(Self::MAIN_FILE)) {
             Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(e),
+            // A new log has no main file yet.
             Err(_) => {}
             // sled's recovery writes a durable index of all that it can read, including what a killed process left in
             // the page cache. If a power failure then took that away, sled would refuse to open.
             Ok(main) => {
-                match blobs.sync() {
-                    Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(e),
-                    Ok(_) | Err(_) => {}
+                if let Err(e) = blobs.sync()
+                    && e.kind() != io::ErrorKind::NotFound
+                {
+                    return Err(e);
                 }
                 main.sync_all()?;
             }
         }
+
         let config = sled::Config::new()
             .path(dir)
             .cache_capacity(CACHE_BYTES)

@@ -78,20 +78,23 @@ pub(crate) fn open(
         engine.purge(purged.index)?;
     }
     let (last, memberships) = scan(engine.as_ref(), purged)?;
-    let (last, marked) = (last.or(purged), mark.is_some());
+    let last = last.or(purged);
+
+    let has_mark = mark.is_some();
     let mark = mark.unwrap_or_default();
     let mut opened = Opened { engine, mark_file, mark, vote, committed, purged, last, memberships };
-    check_mark(&opened, marked)?;
-    if !marked {
+    check_mark(&opened, has_mark)?;
+    if !has_mark {
         // The log is new. Its first write reaches the disk before that write's mark, and must not look like a lost mark.
         opened.mark_file.write(&mark, true)?;
     }
     Ok(opened)
 }
 
+/// Checks that the log belongs to this node and cluster, or records them as the owner of a new log.
 fn check_owner(
     engine: &dyn LogEngine,
-    marked: bool,
+    has_mark: bool,
     cluster: &ClusterId,
     node: NodeId,
 ) -> Result<(), LogError> {
@@ -102,7 +105,8 @@ fn check_owner(
             let found = String::from_utf8_lossy(found).into_owned();
             if found == expected { Ok(()) } else { Err(LogError::Owner { found, expected }) }
         }
-        None if marked => Err(LogError::Corrupt(
+        // The owner is flushed before the first mark is written, so the engine has lost its contents.
+        None if has_mark => Err(LogError::Corrupt(
             "the log is empty, but this node has acknowledged entries or votes".to_owned(),
         )),
         None => {
@@ -130,6 +134,7 @@ fn scan(
                 return ControlFlow::Break(());
             }
         };
+        // A Raft log has no gaps, and its terms never decrease.
         if key != next {
             fault = Some(format!("entries {next} to {} are missing", key - 1));
             return ControlFlow::Break(());
@@ -145,11 +150,16 @@ fn scan(
         last = previous;
         ControlFlow::Continue(())
     })?;
-    fault.map_or(Ok((last, memberships)), |text| Err(LogError::Corrupt(text)))
+    match fault {
+        Some(text) => Err(LogError::Corrupt(text)),
+        None => Ok((last, memberships)),
+    }
 }
 
-fn check_mark(opened: &Opened, marked: bool) -> Result<(), LogError> {
-    if !marked && (opened.last.is_some() || opened.vote.is_some()) {
+/// Checks that the log still has every entry and vote that the mark file records as acknowledged.
+fn check_mark(opened: &Opened, has_mark: bool) -> Result<(), LogError> {
+    let was_in_use = opened.last.is_some() || opened.vote.is_some();
+    if was_in_use && !has_mark {
         return Err(LogError::Corrupt(
             "the mark file, which records acknowledged writes, is missing or corrupt".to_owned(),
         ));
@@ -161,8 +171,7 @@ fn check_mark(opened: &Opened, marked: bool) -> Result<(), LogError> {
             opened.last, mark.last
         )));
     }
-    let rank = |v: Option<StoredVote>| v.map(|v| (v.term, v.committed));
-    if rank(mark.vote) > rank(opened.vote) {
+    if mark.vote.map(vote_rank) > opened.vote.map(vote_rank) {
         return Err(LogError::Corrupt(format!(
             "the stored vote is {:?}, but this node has voted {:?}",
             opened.vote, mark.vote
@@ -171,6 +180,12 @@ fn check_mark(opened: &Opened, marked: bool) -> Result<(), LogError> {
     Ok(())
 }
 
+/// Returns the key that orders votes: by term, and within a term a vote that a quorum granted is the higher.
+fn vote_rank(vote: StoredVote) -> (u64, bool) {
+    (vote.term, vote.committed)
+}
+
+/// Reads, verifies and decodes the metadata value `key`.
 fn read<T>(
     engine: &dyn LogEngine,
     key: &'static str,

@@ -63,8 +63,8 @@ pub(crate) struct WriterHandle {
 
 impl WriterHandle {
     pub(crate) async fn send(&self, op: Op) -> io::Result<()> {
-        let closed = |_| io::Error::new(io::ErrorKind::BrokenPipe, "the log writer has stopped");
-        self.queue.send(op).await.map_err(closed)
+        let sent = self.queue.send(op).await;
+        sent.map_err(|_| io::Error::new(io::ErrorKind::BrokenPipe, "the log writer has stopped"))
     }
 
     /// Returns one past the highest index that can be read from the engine.
@@ -148,29 +148,38 @@ struct State {
 }
 
 impl State {
+    /// Writes batches and runs their callbacks until all handles are dropped.
     async fn run(mut self, mut ops: mpsc::Receiver<Op>, failed: Box<dyn FnOnce(String) + Send>) {
-        let mut failed = Some(failed);
+        // The first failure takes the callback.
+        let mut on_failure = Some(failed);
         while let Some(batch) = self.next_batch(&mut ops).await {
-            if failed.is_none() {
+            let has_failed = on_failure.is_none();
+            if has_failed {
+                // The disk cannot be trusted any more, so an unfinished purge is abandoned too.
                 self.purge_target = self.removed;
                 fail_batch(batch);
                 continue;
             }
+
             let mut callbacks = Vec::with_capacity(batch.len());
             self.counters.disk.begin(Instant::now());
             // The engine may panic on a failing disk. Treat that like an I/O error.
             let written = AssertUnwindSafe(async {
-                match batch.is_empty() {
-                    true => self.remove_purged().map(|()| false),
-                    false => self.write(batch, &mut callbacks).await,
+                // An empty batch means that a purge step is due, which needs no flush.
+                if batch.is_empty() {
+                    self.remove_purged().map(|()| false)
+                } else {
+                    self.write(batch, &mut callbacks).await
                 }
             });
             let result = written.catch_unwind().await;
             let result =
                 result.unwrap_or_else(|_| Err(io::Error::other("the storage engine panicked")));
-            self.counters.disk.end(Instant::now(), matches!(result, Ok(true)));
+            let was_flushed = matches!(result, Ok(true));
+            self.counters.disk.end(Instant::now(), was_flushed);
+
             if let Err(e) = &result
-                && let Some(failed) = failed.take()
+                && let Some(failed) = on_failure.take()
             {
                 failed(format!(
                     "the Raft log cannot be written: {e}. Check the disk that holds the data directory \
@@ -178,7 +187,7 @@ impl State {
                 ));
             }
             for done in callbacks {
-                done(copy(&result));
+                done(copy_result(&result));
             }
         }
     }
@@ -186,7 +195,8 @@ impl State {
     /// Returns the next batch to write, an empty batch if a purge step is due, or `None` on shutdown.
     async fn next_batch(&mut self, ops: &mut mpsc::Receiver<Op>) -> Option<Vec<Op>> {
         let mut batch = Vec::new();
-        if self.removed >= self.purge_target {
+        let is_purging = self.removed < self.purge_target;
+        if !is_purging {
             batch.push(ops.recv().await?);
         } else if std::mem::take(&mut self.has_written) {
             // Alternate with writes, or a busy log would never finish the purge.
@@ -212,7 +222,7 @@ impl State {
         let mut probed = false;
         for op in batch {
             // After a failure, skip the remaining writes but still collect their callbacks.
-            let result = match op {
+            outcome = match op {
                 Op::Append { records, queued, done } => {
                     callbacks.push(done);
                     outcome.and_then(|()| self.append(&records, queued))
@@ -245,19 +255,24 @@ impl State {
                     outcome.and_then(|()| self.purge(upto))
                 }
             };
-            outcome = result;
         }
         outcome?;
+
+        // Every operation with a callback must be durable, and a probe exists to time a flush. A commit index alone
+        // waits for the next flush.
         let flush = probed || !callbacks.is_empty();
         if flush {
             if Bug::AckBeforeSync.is_planted() {
-                callbacks.drain(..).for_each(|done| done(Ok(())));
+                for done in callbacks.drain(..) {
+                    done(Ok(()));
+                }
             }
             let start = Instant::now();
             platform::disk_latency().await;
             self.engine.flush()?;
             self.counters.flush.record(start.elapsed());
             add(&self.counters.flushes, 1);
+            // Only a vote syncs the mark. A mark that lags behind the appends is still a valid lower bound.
             self.write_mark(voted)?;
         }
         Ok(flush)
@@ -266,8 +281,8 @@ impl State {
     /// Removes the next few purged entries from the engine.
     fn remove_purged(&mut self) -> io::Result<()> {
         let end = self.purge_target.min(self.removed + REMOVALS_AT_ONCE);
-        if let Some(last) = end.checked_sub(1).filter(|_| self.removed < end) {
-            self.engine.purge(last)?;
+        if self.removed < end {
+            self.engine.purge(end - 1)?;
             self.removed = end;
         }
         Ok(())
@@ -333,7 +348,8 @@ fn fail_batch(batch: Vec<Op>) {
     }
 }
 
-fn copy(result: &io::Result<bool>) -> io::Result<()> {
+/// Copies a batch's result for one of its callbacks. `io::Error` cannot be cloned.
+fn copy_result(result: &io::Result<bool>) -> io::Result<()> {
     match result {
         Ok(_) => Ok(()),
         Err(e) => Err(io::Error::new(e.kind(), e.to_string())),

@@ -38,7 +38,7 @@ pub(crate) fn load(path: &Path, store_exists: bool) -> Result<Vault, KeyFileErro
     if let Some(key) = parse(&text) {
         return Ok(Vault::new(&key));
     }
-    if !store_exists && text.len() < TEXT_BYTES && PREFIX.as_bytes().starts_with(head(&text)) {
+    if !store_exists && is_truncated_key(&text) {
         // The first start was interrupted while writing the key, so nothing was encrypted with it.
         fs::remove_file(path)?;
         return create(path);
@@ -46,8 +46,10 @@ pub(crate) fn load(path: &Path, store_exists: bool) -> Result<Vault, KeyFileErro
     Err(KeyFileError::Unusable(format!("expected one line of the form {PREFIX}<64 hex digits>")))
 }
 
-fn head(text: &[u8]) -> &[u8] {
-    &text[..text.len().min(PREFIX.len())]
+/// Returns whether `text` is shorter than a key file and starts like one.
+fn is_truncated_key(text: &[u8]) -> bool {
+    let head = &text[..text.len().min(PREFIX.len())];
+    text.len() < TEXT_BYTES && PREFIX.as_bytes().starts_with(head)
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, KeyFileError> {
