@@ -265,22 +265,21 @@ impl Identity {
     /// [`IdentityError::File`] if a file is missing, [`IdentityError::Mismatch`] if the certificate belongs to another
     /// node.
     pub fn load(dir: &Path) -> Result<Self, IdentityError> {
-        let read = |name: &str| {
-            let path = dir.join(name);
-            std::fs::read_to_string(&path).map_err(|source| IdentityError::File { path, source })
-        };
-        let name = read(NAME_FILE)?;
+        let name = read_file(dir, NAME_FILE)?;
         let (cluster_id, node) =
             parse_node_name(name.trim()).ok_or(IdentityError::Pem { what: NAME_FILE })?;
         let identity = Self {
             node,
             cluster_id,
-            ca_pem: read(CA_FILE)?,
-            cert_pem: read(CERT_FILE)?,
-            key_pem: Secret::new(read(KEY_FILE)?),
+            ca_pem: read_file(dir, CA_FILE)?,
+            cert_pem: read_file(dir, CERT_FILE)?,
+            key_pem: Secret::new(read_file(dir, KEY_FILE)?),
         };
-        let found = peer_node_id(&identity.cert_der()?)
-            .map_or_else(|| "no node".to_owned(), |(c, n)| node_name(&c, n));
+
+        let found = match peer_node_id(&identity.cert_der()?) {
+            Some((cluster, node)) => node_name(&cluster, node),
+            None => "no node".to_owned(),
+        };
         if found == name.trim() {
             Ok(identity)
         } else {
@@ -311,11 +310,9 @@ impl Identity {
     /// Returns whether the certificate is valid for an IP address.
     #[must_use]
     pub fn has_address(&self, address: IpAddr) -> bool {
-        let der = self.cert_der().ok();
-        let parsed =
-            der.as_ref().and_then(|der| rustls::server::ParsedCertificate::try_from(der).ok());
-        parsed
-            .is_some_and(|cert| rustls::client::verify_server_name(&cert, &address.into()).is_ok())
+        let Ok(der) = self.cert_der() else { return false };
+        let Ok(cert) = rustls::server::ParsedCertificate::try_from(&der) else { return false };
+        rustls::client::verify_server_name(&cert, &address.into()).is_ok()
     }
 
     fn cert_der(&self) -> Result<CertificateDer<'static>, IdentityError> {
@@ -388,6 +385,12 @@ impl Identity {
     fn tonic_identity(&self) -> tonic::transport::Identity {
         tonic::transport::Identity::from_pem(&self.cert_pem, self.key_pem.expose())
     }
+}
+
+/// Reads one of the files of an identity.
+fn read_file(dir: &Path, name: &str) -> Result<String, IdentityError> {
+    let path = dir.join(name);
+    std::fs::read_to_string(&path).map_err(|source| IdentityError::File { path, source })
 }
 
 /// Returns the process's provider, which the simulation replaces, or else ring.

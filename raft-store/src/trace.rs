@@ -30,7 +30,7 @@ impl Injector for Header {
 
 impl Extractor for Header {
     fn get(&self, key: &str) -> Option<&str> {
-        self.0.as_deref().filter(|_| key == HEADER)
+        if key == HEADER { self.0.as_deref() } else { None }
     }
 
     fn keys(&self) -> Vec<&str> {
@@ -48,7 +48,7 @@ pub fn parent_of(span: &Span) -> Option<String> {
     let sampled = context.span().span_context().is_sampled();
     let mut header = Header::default();
     TraceContextPropagator::new().inject_context(&context, &mut header);
-    header.0.filter(|_| sampled)
+    if sampled { header.0 } else { None }
 }
 
 /// Sets the parent of a span from a `traceparent`. An invalid value is ignored.

@@ -26,7 +26,7 @@ pub(crate) fn bind(address: SocketAddr) -> io::Result<Box<dyn Listener>> {
 enum Binding {
     /// An interface must have the address.
     Assigned,
-    /// It may get the address later, as an interface without carrier does.
+    /// An interface may get the address later, for example once it has carrier.
     Free,
 }
 
@@ -122,6 +122,7 @@ pub(super) fn incoming(
     primary: Box<dyn Listener>,
     mut addresses: watch::Receiver<AdditionalAddresses>,
 ) -> impl Stream<Item = io::Result<Connection>> {
+    // Make the first poll open the additional listeners.
     addresses.mark_changed();
     let listeners = Listeners { primary, additional: BTreeMap::new() };
     futures::stream::unfold((listeners, addresses), |(mut listeners, mut addresses)| async move {
@@ -135,6 +136,7 @@ pub(super) fn incoming(
                 }
             };
             match accepted {
+                // An additional address can be public, so only members may connect to it.
                 Ok((_, from)) if !is_primary && !addresses.borrow().is_peer(from.ip()) => {
                     tracing::debug!(%from, "closed a connection from outside the cluster");
                 }
@@ -154,15 +156,18 @@ struct Listeners {
 impl Listeners {
     /// Polls for a connection, and whether it came to the cluster address.
     fn poll_accept(&self, cx: &mut Context<'_>) -> Poll<(io::Result<Accepted>, bool)> {
-        let additional = self.additional.values().map(|listener| (listener, false));
-        for (listener, is_primary) in [(&self.primary, true)].into_iter().chain(additional) {
+        if let Poll::Ready(accepted) = self.primary.poll_accept(cx) {
+            return Poll::Ready((accepted, true));
+        }
+        for listener in self.additional.values() {
             if let Poll::Ready(accepted) = listener.poll_accept(cx) {
-                return Poll::Ready((accepted, is_primary));
+                return Poll::Ready((accepted, false));
             }
         }
         Poll::Pending
     }
 
+    /// Opens and closes listeners so that each address in `own` has one.
     fn set_additional(&mut self, own: &[IpAddr]) {
         self.additional.retain(|address, _| own.contains(address));
         for &address in own {
@@ -170,9 +175,12 @@ impl Listeners {
                 continue;
             }
             let primary = self.primary.local_addr();
-            match primary.and_then(|at| listen(SocketAddr::new(address, at.port()), Binding::Free))
-            {
-                Ok(listener) => drop(self.additional.insert(address, listener)),
+            let listener =
+                primary.and_then(|at| listen(SocketAddr::new(address, at.port()), Binding::Free));
+            match listener {
+                Ok(listener) => {
+                    self.additional.insert(address, listener);
+                }
                 Err(error) => tracing::warn!(
                     event = "TANDEM-PATH-UNAVAILABLE", %address, %error,
                     "cannot listen for Raft at an additional address; free the port and restart bngd"

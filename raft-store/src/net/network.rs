@@ -111,6 +111,7 @@ impl PeerNetwork {
 
     fn vote_response(&self, reply: proto::VoteReply) -> Result<VoteResponse<TypeConfig>, RpcError> {
         let response = VoteResponse::try_from(reply).map_err(|e| malformed(&e))?;
+        // A voter whose disk was reverted could elect a candidate that lacks committed entries.
         if response.vote_granted
             && !self.published.counts_vote(NodeId(self.target), response.last_log_id)
         {
@@ -149,6 +150,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
+        // An append on the control lane is a heartbeat, which is a single call; see `append_entries`.
         if self.lane == Lane::Control {
             return openraft::network::stream_append_sequential(self, input, option);
         }
@@ -159,6 +161,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             let Some(first) = input.next().await else {
                 return Ok(futures::stream::empty().boxed());
             };
+
             let superseded = self.peers.superseded(self.target, &self.addr);
             let superseded = superseded.map_err(|s| unreachable(&s))?;
             let mut client = self.client(Lane::Append)?;
@@ -174,6 +177,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
                 }
                 () = superseded.cancelled() => return Err(path_changed()),
             };
+
             let pipeline = Pipeline {
                 input: Some(input),
                 requests: Some(requests),
@@ -185,8 +189,10 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             let stream = futures::stream::unfold(Some(pipeline), |pipeline| async move {
                 let mut pipeline = pipeline?;
                 let item = pipeline.next().await?;
-                let keep_open = matches!(item, Ok(Ok(_)));
-                Some((item, keep_open.then_some(pipeline)))
+                // A transport error, a conflict or a higher vote is the last item of the stream.
+                let was_appended = matches!(item, Ok(Ok(_)));
+                let remaining = if was_appended { Some(pipeline) } else { None };
+                Some((item, remaining))
             });
             Ok(stream.boxed())
         })
@@ -267,7 +273,7 @@ struct Pipeline<S> {
     /// Send times of the requests that await a response.
     in_flight: VecDeque<Instant>,
     reply_timeout: Duration,
-    /// Ends the stream, which would otherwise stay on its path for as long as that works.
+    /// Ends the stream when another path is selected. Otherwise it would stay on the old path until that path fails.
     superseded: CancellationToken,
 }
 
@@ -275,8 +281,10 @@ impl<S> Pipeline<S>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin,
 {
+    /// Sends requests until the next response arrives. Returns `None` once the input and the responses have ended.
     async fn next(&mut self) -> Option<AppendItem> {
         loop {
+            // Responses come in order, so the oldest request is the first to time out.
             let due = self.in_flight.front().map(|sent| *sent + self.reply_timeout);
             let overdue = async {
                 match due {
@@ -291,6 +299,7 @@ where
                     Some(_) | None => std::future::pending().await,
                 }
             };
+
             tokio::select! {
                 biased;
                 () = self.superseded.cancelled() => return Some(Err(path_changed())),

@@ -63,6 +63,11 @@ impl Interceptor for SenderMetadata {
     }
 }
 
+/// Converts text to a metadata value.
+fn ascii(text: &str) -> Result<MetadataValue<Ascii>, String> {
+    MetadataValue::try_from(text).map_err(|_| format!("{text:?} is not ASCII"))
+}
+
 /// The connections to one node.
 #[derive(Debug)]
 struct Peer {
@@ -84,7 +89,8 @@ pub(crate) struct Peers {
     peers: Mutex<BTreeMap<u64, Arc<Peer>>>,
     /// The path to each node that is not reached at its cluster address. Lock `peers` first.
     paths: Mutex<BTreeMap<NodeId, NetworkPath>>,
-    /// The members' current addresses. A replication stream keeps the one that it began with. Lock `peers` first.
+    /// The members' current addresses. They override the address that a replication stream began with.
+    /// Lock `peers` first.
     members: Mutex<BTreeMap<NodeId, String>>,
     /// Where this node also listens, and for whom.
     pub(crate) additional: watch::Sender<AdditionalAddresses>,
@@ -100,13 +106,10 @@ struct Silence {
 
 impl Peers {
     pub(crate) fn new(identity: Identity, timing: &RaftTiming) -> Result<Self, String> {
-        let ascii = |text: String| {
-            MetadataValue::try_from(text.as_str()).map_err(|_| format!("{text:?} is not ASCII"))
-        };
         let sender_metadata = SenderMetadata {
-            from: ascii(identity.node.to_string())?,
-            cluster: ascii(identity.cluster_id.0.clone())?,
-            version: ascii(PROTOCOL_VERSION.to_string())?,
+            from: ascii(&identity.node.to_string())?,
+            cluster: ascii(&identity.cluster_id.0)?,
+            version: ascii(&PROTOCOL_VERSION.to_string())?,
         };
         let timeouts = Timeouts::new(timing);
         Ok(Self {
@@ -126,16 +129,19 @@ impl Peers {
     pub(super) fn record_heartbeat(&self, node: u64, failure: Option<&Status>) {
         let mut silent = self.silent.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(status) = failure else {
-            if silent.remove(&node).is_some_and(|silence| silence.logged_at.is_some()) {
+            // The end of a silence is logged only if the silence itself was.
+            if let Some(silence) = silent.remove(&node)
+                && silence.logged_at.is_some()
+            {
                 tracing::info!(event = "TANDEM-PEER-BACK", node, "member is responding again");
             }
             return;
         };
         let now = Instant::now();
         let silence = silent.entry(node).or_insert(Silence { since: now, logged_at: None });
-        if now >= silence.since + WARN_AFTER
-            && silence.logged_at.is_none_or(|at| now >= at + WARN_INTERVAL)
-        {
+        let is_long = now >= silence.since + WARN_AFTER;
+        let was_logged_recently = silence.logged_at.is_some_and(|at| now < at + WARN_INTERVAL);
+        if is_long && !was_logged_recently {
             silence.logged_at = Some(now);
             let reason = status.message();
             tracing::warn!(event = "TANDEM-PEER-SILENT", node, reason, "member is not responding");
@@ -179,6 +185,7 @@ impl Peers {
         *paths = new;
     }
 
+    /// Returns the connections to `node`, creating them if needed. `addr` is used only if `node` is not a known member.
     fn peer(&self, node: u64, addr: &str) -> Result<Arc<Peer>, Status> {
         let mut peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
         let members = self.members.lock().unwrap_or_else(PoisonError::into_inner);
@@ -245,7 +252,8 @@ impl Peers {
                 peer.superseded.cancel();
                 false
             }
-            member => member.is_some(),
+            Some(_) => true,
+            None => false,
         });
         if *members != *new {
             members.clone_from(new);
@@ -277,6 +285,7 @@ pub(crate) async fn within<T>(
 /// Returns whether the request certainly did not reach the peer's Raft, so that a retry elsewhere cannot apply it
 /// twice.
 pub(crate) fn was_never_sent(status: &Status) -> bool {
+    // The peer authenticates the sender before it passes a request to Raft.
     if matches!(status.code(), Code::PermissionDenied | Code::Unauthenticated) {
         return true;
     }

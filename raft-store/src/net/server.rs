@@ -48,6 +48,7 @@ struct PeerAuth {
 }
 
 impl PeerAuth {
+    /// Returns the cluster and node that a certificate names.
     fn name(&self, cert: &[u8]) -> Option<(ClusterId, NodeId)> {
         let mut names = self.names.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(name) = names.get(cert) {
@@ -61,6 +62,7 @@ impl PeerAuth {
         name
     }
 
+    /// Returns the sender if its certificate and metadata agree, and its cluster and protocol version are accepted.
     fn check(&self, request: &Request<()>) -> Result<NodeId, Status> {
         let certs = request.peer_certs();
         let cert = certs.as_ref().and_then(|c| c.first());
@@ -68,16 +70,17 @@ impl PeerAuth {
         let (cluster, node) = self
             .name(cert)
             .ok_or_else(|| Status::unauthenticated("the certificate names no node"))?;
-        let text = |key| request.metadata().get(key).and_then(|v| v.to_str().ok()).unwrap_or("");
-        if cluster != self.cluster || text(KEY_CLUSTER) != self.cluster.0 {
+
+        if cluster != self.cluster || metadata_text(request, KEY_CLUSTER) != self.cluster.0 {
             let text = format!("this is cluster {}, the peer belongs to {cluster}", self.cluster);
             return Err(Status::permission_denied(text));
         }
-        if text(KEY_FROM) != node.to_string() {
-            let text = format!("{:?} claims to be node {:?}", node, text(KEY_FROM));
+        let claimed_node = metadata_text(request, KEY_FROM);
+        if claimed_node != node.to_string() {
+            let text = format!("{node:?} claims to be node {claimed_node:?}");
             return Err(Status::permission_denied(text));
         }
-        let version: u32 = text(KEY_VERSION).parse().unwrap_or(0);
+        let version: u32 = metadata_text(request, KEY_VERSION).parse().unwrap_or(0);
         if version < PROTOCOL_VERSION_MIN {
             return Err(Status::failed_precondition(format!(
                 "protocol version {version}; this node supports {PROTOCOL_VERSION_MIN} to {PROTOCOL_VERSION}"
@@ -85,6 +88,11 @@ impl PeerAuth {
         }
         Ok(node)
     }
+}
+
+/// Returns the value of a metadata key, or an empty string if the value is missing or not ASCII.
+fn metadata_text<'a>(request: &'a Request<()>, key: &'static str) -> &'a str {
+    request.metadata().get(key).and_then(|value| value.to_str().ok()).unwrap_or("")
 }
 
 impl Interceptor for PeerAuth {
@@ -182,8 +190,8 @@ impl Service {
     /// Returns the sender of a Raft message, and rejects removed members.
     ///
     /// A removed node that restarts from its old disk does not know that it was removed. Several such nodes can even
-    /// elect a leader, whose entries must not reach this log. The response makes the node stop, and it gets one for its
-    /// first vote request or heartbeat, long before it could serve subscribers.
+    /// elect a leader, whose entries must not reach this log. The refusal makes the node stop. Its first vote
+    /// request or heartbeat is refused, long before it could serve subscribers.
     fn peer<T>(&self, request: &Request<T>) -> Result<NodeId, Status> {
         let from = sender(request)?;
         if !self.inner.is_removed(from) {
@@ -200,6 +208,7 @@ impl Service {
         let own = self.inner.raft().metrics().borrow_watched().vote;
         let request = request.into_inner().into_request(own).map_err(invalid)?;
         check_vote_sender(&request.vote, from)?;
+        // A candidate whose disk was reverted must not lead before it has its lost entries again.
         if self.inner.published.acknowledged.is_reverted(from, request.last_log_id) {
             return Err(refusal(KEY_REVERTED, format!("node {from} has lost entries")));
         }
@@ -247,15 +256,18 @@ impl RaftApi for Service {
         let mut request = request.into_inner();
         // Raft may wait for the disk before it replies, and the leader's time would be late by that much.
         let received = Instant::now();
-        let (time_ms, acknowledged) = (request.time_ms, std::mem::take(&mut request.acknowledged));
+        let time_ms = request.time_ms;
+        let acknowledged = std::mem::take(&mut request.acknowledged);
         let request = append_request(request, from, &self.inner)?;
         let reply = self.inner.raft().append_entries(request).await.map_err(stopped)?;
-        if !matches!(reply, Err(AppendError::HigherVote(_))) {
+
+        // A heartbeat from the leader of an earlier term says nothing about the cluster as it is now.
+        let is_stale_leader = matches!(reply, Err(AppendError::HigherVote(_)));
+        if !is_stale_leader {
             self.inner.record_leader_heartbeat();
-            self.inner
-                .published
-                .acknowledged
-                .record(acknowledged.iter().map(|a| (a.node, a.index)));
+            let indexes = acknowledged.iter().map(|member| (member.node, member.index));
+            self.inner.published.acknowledged.record(indexes);
+            // The leader sends 0 while it does not know the cluster time.
             if time_ms > 0 {
                 self.inner.published.clock.follow(UnixMs(time_ms), received);
             }
@@ -372,8 +384,12 @@ impl RaftApi for Service {
         &self,
         request: Request<proto::CallRequest>,
     ) -> Result<Response<proto::CallReply>, Status> {
-        let is_lost = self.inner.is_lost_member(sender(&request)?);
-        let from = if is_lost { sender(&request)? } else { self.member(&request)? };
+        let from = sender(&request)?;
+        // A member that a forced recovery has left out may only ask to rejoin, whatever kind its request names.
+        let is_lost = self.inner.is_lost_member(from);
+        if !is_lost {
+            self.member(&request)?;
+        }
         let request = request.into_inner();
         let kind = if is_lost { super::FROM_LOST_MEMBER.to_owned() } else { request.kind };
         Ok(Response::new(self.inner.serve_call(from, kind, request.payload).await))

@@ -44,24 +44,33 @@ pub(super) async fn send(
         length: handle.length,
         digest: handle.digest.to_vec(),
     };
+    // Resume after the bytes that the peer has from an earlier attempt.
     let have = within(FRAME_STALL, client.probe_snapshot(file.clone())).await?.have;
     let mut offset = if have <= handle.length { have } else { 0 };
+
     let (frames, outgoing) = mpsc::channel(FRAMES_AHEAD);
     let mut receiver = client.clone();
     let call = tokio::spawn(async move {
         receiver.snapshot(ReceiverStream::new(outgoing)).await.map(tonic::Response::into_inner)
     });
-    let mut first = Some((vote, file));
+
+    // The first frame also carries the vote, the file's description and its key. It is sent even without data, so that
+    // a peer that already has the whole file installs it.
+    let mut header = Some((vote, file));
     loop {
-        let frame = read_frame(handle.clone(), offset).await.map_err(|e| io_status(&e))?;
-        let len = frame.len() as u64;
-        if len == 0 && first.is_none() {
+        let data = read_frame(handle.clone(), offset).await.map_err(|e| io_status(&e))?;
+        let len = data.len() as u64;
+        if len == 0 && header.is_none() {
             break;
         }
-        let key = if first.is_some() { handle.key.0.to_vec() } else { Vec::new() };
-        let (vote, file) = first.take().map_or((None, None), |(v, f)| (Some(v.into()), Some(f)));
-        let crc32c = crc32c::crc32c(&frame);
-        let frame = proto::SnapshotFrame { vote, file, offset, data: frame, crc32c, key };
+        let crc32c = crc32c::crc32c(&data);
+        let mut frame =
+            proto::SnapshotFrame { vote: None, file: None, offset, data, crc32c, key: Vec::new() };
+        if let Some((vote, file)) = header.take() {
+            frame.vote = Some(vote.into());
+            frame.file = Some(file);
+            frame.key = handle.key.0.to_vec();
+        }
         match tokio::time::timeout(FRAME_STALL, frames.send(frame)).await {
             Ok(Ok(())) => {}
             // The call has ended; its result has the reason.
@@ -74,6 +83,8 @@ pub(super) async fn send(
         add(&counters.snapshot_bytes_sent, len);
         offset += len;
     }
+
+    // The end of the stream makes the peer verify and install the file.
     drop(frames);
     let abort = call.abort_handle();
     let reply = tokio::time::timeout(INSTALL_TIMEOUT, call).await.map_err(|_| {
@@ -85,14 +96,14 @@ pub(super) async fn send(
 }
 
 async fn read_frame(handle: SnapshotHandle, offset: u64) -> io::Result<Vec<u8>> {
-    let read = move || {
+    let read = platform::spawn_blocking(move || {
         let left = handle.length.saturating_sub(offset);
         let len = usize::try_from(left).unwrap_or(usize::MAX).min(FRAME_BYTES);
         let mut frame = vec![0; len];
         handle.read_at(&mut frame, offset)?;
-        Ok(frame)
-    };
-    platform::spawn_blocking(read).await.map_err(io::Error::other)?
+        Ok::<_, io::Error>(frame)
+    });
+    read.await.map_err(io::Error::other)?
 }
 
 /// Reports that this node cannot store a snapshot, and removes the partial file: it is invalid, or takes space that the
@@ -113,9 +124,11 @@ pub(super) fn probe(dir: &SnapshotDir, file: &proto::SnapshotProbe) -> Result<u6
     }
     let path = dir.partial(file).map_err(|e| io_status(&e))?;
     // Without a usable partial file, the transfer starts again.
-    let have = File::open(path).and_then(|file| file.metadata());
-    let have = have.map_or(0, |m| m.len.saturating_sub(PREFIX_BYTES));
-    let have = if have <= file.length { have } else { 0 };
+    let stored = match File::open(path).and_then(|file| file.metadata()) {
+        Ok(metadata) => metadata.len.saturating_sub(PREFIX_BYTES),
+        Err(_) => 0,
+    };
+    let have = if stored <= file.length { stored } else { 0 };
     dir.ensure_room(file.length - have).map_err(|e| failed(dir, &e))?;
     Ok(have)
 }
@@ -131,33 +144,33 @@ pub(super) struct Received {
 pub(super) async fn receive(
     dir: &Arc<SnapshotDir>,
     mut frames: Streaming<proto::SnapshotFrame>,
-    expected_vote: impl Fn(&Vote) -> Result<(), Status>,
+    check_vote: impl Fn(&Vote) -> Result<(), Status>,
 ) -> Result<Received, Status> {
-    let stalled = || Status::deadline_exceeded("the snapshot transfer stalled");
-    let next = async |frames: &mut Streaming<proto::SnapshotFrame>| {
-        tokio::time::timeout(2 * FRAME_STALL, frames.message()).await.map_err(|_| stalled())?
-    };
+    // The first frame also carries the sender's vote, the file's description and its key.
     let mut frame =
-        next(&mut frames).await?.ok_or_else(|| Status::invalid_argument("no frames"))?;
+        next_frame(&mut frames).await?.ok_or_else(|| Status::invalid_argument("no frames"))?;
     let vote = need_vote(frame.vote.take()).map_err(|e| Status::invalid_argument(e.to_string()))?;
-    expected_vote(&vote)?;
+    check_vote(&vote)?;
     let file = frame.file.take().ok_or_else(|| Status::invalid_argument("no file description"))?;
     let key = std::mem::take(&mut frame.key).try_into().map(FileKey);
     let key = key.map_err(|_| Status::invalid_argument("no key"))?;
+
+    // Resume this file's partial copy, if there is one. Those of other snapshots only take space.
     let mut have = probe(dir, &file)?;
     let path = dir.partial(&file).map_err(|e| io_status(&e))?;
     dir.remove_partials(Some(&path)).map_err(|e| failed(dir, &e))?;
     if have == 0 {
         dir.begin(&path, &key).map_err(|e| failed(dir, &e))?;
     }
-    let mut frame = Some(frame);
-    while let Some(f) = frame {
-        have = store_frame(dir, &path, f, have, file.length).await?;
-        frame = next(&mut frames).await?;
+
+    have = store_frame(dir, &path, frame, have, file.length).await?;
+    while let Some(frame) = next_frame(&mut frames).await? {
+        have = store_frame(dir, &path, frame, have, file.length).await?;
     }
     if have != file.length {
         return Err(Status::aborted(format!("{have} of {} bytes arrived", file.length)));
     }
+
     let shared = Arc::clone(dir);
     let checked = platform::spawn_blocking(move || check(&shared, &path, &file)).await;
     let checked = checked.unwrap_or_else(|panic| Err(io::Error::other(panic)));
@@ -165,6 +178,15 @@ pub(super) async fn receive(
     Ok(Received { vote, meta, handle })
 }
 
+/// Waits for the next frame, and fails if the sender stalls. Returns `None` at the end of the stream.
+async fn next_frame(
+    frames: &mut Streaming<proto::SnapshotFrame>,
+) -> Result<Option<proto::SnapshotFrame>, Status> {
+    let message = tokio::time::timeout(2 * FRAME_STALL, frames.message()).await;
+    message.map_err(|_| Status::deadline_exceeded("the snapshot transfer stalled"))?
+}
+
+/// Appends a frame to the partial file, which has `have` of `length` bytes. Returns how many it has afterwards.
 async fn store_frame(
     dir: &SnapshotDir,
     path: &Path,
@@ -180,11 +202,12 @@ async fn store_frame(
         return Err(Status::data_loss("frame checksum mismatch"));
     }
     let path = path.to_owned();
-    let append = move || -> io::Result<()> { File::append(path)?.write_all(&frame.data) };
-    platform::spawn_blocking(append)
-        .await
-        .map_err(|e| Status::internal(e.to_string()))?
-        .map_err(|e| failed(dir, &e))?;
+    platform::spawn_blocking(move || -> io::Result<()> {
+        File::append(path)?.write_all(&frame.data)
+    })
+    .await
+    .map_err(|e| Status::internal(e.to_string()))?
+    .map_err(|e| failed(dir, &e))?;
     Ok(end)
 }
 
