@@ -95,19 +95,23 @@ const ENTRIES_PER_APPEND_MAX: u64 = 256;
 /// Timeout for a complete snapshot transfer.
 const SNAPSHOT_TRANSFER_MAX: Duration = Duration::from_secs(600);
 
+/// Returns a duration in whole milliseconds, saturating.
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
 /// Builds the openraft configuration for the given timing.
 pub(crate) fn config(
     cluster: &str,
     timing: &crate::RaftTiming,
 ) -> Result<openraft::Config, openraft::ConfigError> {
-    let ms = |d: Duration| u64::try_from(d.as_millis()).unwrap_or(u64::MAX);
-    let election_max = ms(timing.election_max);
+    let election_max = millis(timing.election_max);
     openraft::Config {
         cluster_name: cluster.to_owned(),
-        heartbeat_interval: ms(timing.heartbeat),
-        election_timeout_min: ms(timing.election_min),
+        heartbeat_interval: millis(timing.heartbeat),
+        election_timeout_min: millis(timing.election_min),
         election_timeout_max: election_max,
-        install_snapshot_timeout: ms(SNAPSHOT_TRANSFER_MAX),
+        install_snapshot_timeout: millis(SNAPSHOT_TRANSFER_MAX),
         max_payload_entries: ENTRIES_PER_APPEND_MAX,
         replication_lag_threshold: LAG_MAX,
         // openraft's policy counts only entries. `crate::store::compaction` also considers size and age, and triggers

@@ -67,13 +67,14 @@ impl Acknowledged {
 
 /// Returns whether two entries can be in one log, in which the terms never decrease.
 fn are_compatible(a: LogId, b: LogId) -> bool {
-    let (terms, indexes) = (a.leader_id.term.cmp(&b.leader_id.term), a.index.cmp(&b.index));
-    terms.is_eq() || terms == indexes
+    let term_order = a.leader_id.term.cmp(&b.leader_id.term);
+    let index_order = a.index.cmp(&b.index);
+    term_order.is_eq() || term_order == index_order
 }
 
 impl Published {
-    /// Returns whether to count the vote of `voter`, whose log ends at `last`. That of a reverted member counts only if
-    /// all others are reverted too, so that nobody has more entries than this node.
+    /// Returns whether to count the vote of `voter`, whose log ends at `last`. A reverted member's vote counts only if
+    /// all other members are reverted too, so that no member has more entries than this node.
     pub(crate) fn counts_vote(&self, voter: NodeId, last: Option<LogId>) -> bool {
         if !self.acknowledged.is_reverted(voter, last) {
             return true;
@@ -85,21 +86,27 @@ impl Published {
     /// Checks that the leader has committed the entries that this node has applied.
     ///
     /// # Errors
-    /// It has committed others, because reverted members elected it. The store then fails and keeps its data.
+    /// The leader has committed other entries, because reverted members elected it. The store then fails and keeps
+    /// its data.
     pub(super) fn check_history(
         &self,
         request: &AppendEntriesRequest<TypeConfig>,
     ) -> Result<(), String> {
         let applied = self.acknowledged.logs().applied;
-        let (Some(applied), Some(commit)) = (applied, request.leader_commit) else { return Ok(()) };
+        let Some(applied) = applied else { return Ok(()) };
+        let Some(commit) = request.leader_commit else { return Ok(()) };
         let sent = request.entries.iter().map(|entry| entry.log_id).chain(request.prev_log_id);
         let mut committed = sent.filter(|id| id.index <= commit.index).chain([commit]);
         if committed.all(|id| are_compatible(id, applied)) {
             return Ok(());
         }
+
         let reason = "this node has changes that the cluster has lost, probably because another member's disk was \
                       reverted to a snapshot. See TANDEM-STATE-DIFFERS in the runbook";
-        if self.fatal.failure().is_some_and(|failure| failure.remedy >= Remedy::Compare) {
+        // Every further request of this leader fails the same check, and is not logged again.
+        if let Some(failure) = self.fatal.failure()
+            && failure.remedy >= Remedy::Compare
+        {
             return Err(reason.to_owned());
         }
         tracing::error!(

@@ -11,6 +11,7 @@
 //! An operator can correct a wrong cluster time. It is stepped forward at once, or corrected backward by running at
 //! half speed, so that it stays monotonic.
 
+use super::millis;
 use model::UnixMs;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -22,6 +23,7 @@ const SLEW_PER_MILLE: u64 = 2;
 /// Slew rate during a backward correction. At half speed, leases last at most twice as long and none expires early.
 const HELD_PER_MILLE: u64 = 500;
 
+/// A cluster time and the monotonic time at which this node saw it. The estimate runs on from there.
 #[derive(Clone, Copy, Debug)]
 struct Anchor {
     at: UnixMs,
@@ -44,10 +46,9 @@ impl ReplicatedClock {
     /// Records the timestamp of an applied entry. `live` is false for entries replayed from disk at startup.
     pub(crate) fn observe(&self, at: UnixMs, now: Instant, live: bool) {
         let mut anchor = self.lock();
-        let estimate = anchor.as_ref().map(|a| estimate(a, now));
         match anchor.as_mut() {
             // The entry was stamped earlier, here or before a slow commit, so the estimate is more recent.
-            Some(a) if estimate.is_some_and(|e| e >= at) => a.live |= live,
+            Some(a) if estimate(a, now) >= at => a.live |= live,
             Some(_) | None => *anchor = Some(Anchor { at, seen: now, live }),
         }
     }
@@ -57,10 +58,10 @@ impl ReplicatedClock {
         let mut anchor = self.lock();
         let at = self.time_at(anchor.as_ref(), wall, now);
         // Move the anchor at most once per second, or rounding would cancel the slew.
-        let settled = anchor.is_some_and(|a| {
+        let is_anchor_recent = anchor.is_some_and(|a| {
             a.live && now.saturating_duration_since(a.seen) < Duration::from_secs(1)
         });
-        if !settled {
+        if !is_anchor_recent {
             *anchor = Some(Anchor { at, seen: now, live: true });
         }
         at
@@ -73,7 +74,11 @@ impl ReplicatedClock {
 
     /// Returns the cluster time to report to a peer, or `None` if this node does not know it.
     pub(crate) fn known(&self, wall: UnixMs, now: Instant) -> Option<UnixMs> {
-        self.lock().as_ref().filter(|a| a.live).map(|a| self.time_at(Some(a), wall, now))
+        let anchor = self.lock();
+        if !is_live(anchor.as_ref()) {
+            return None;
+        }
+        Some(self.time_at(anchor.as_ref(), wall, now))
     }
 
     /// Starts or ends a backward correction towards the wall clock.
@@ -83,7 +88,7 @@ impl ReplicatedClock {
             return;
         }
         // Account for the time elapsed so far at the old rate.
-        if anchor.is_some_and(|a| a.live) {
+        if is_live(anchor.as_ref()) {
             let at = self.time_at(anchor.as_ref(), wall, now);
             *anchor = Some(Anchor { at, seen: now, live: true });
         }
@@ -117,7 +122,7 @@ impl ReplicatedClock {
     /// Adopts a peer's time, unless this node already knows the cluster time.
     pub(crate) fn learn(&self, at: UnixMs, now: Instant) {
         let mut anchor = self.lock();
-        if anchor.is_none_or(|a| !a.live) {
+        if !is_live(anchor.as_ref()) {
             let own = anchor.as_ref().map_or(at, |a| estimate(a, now));
             *anchor = Some(Anchor { at: at.max(own), seen: now, live: true });
         }
@@ -127,33 +132,36 @@ impl ReplicatedClock {
         self.anchor.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 
+    /// Returns the estimate from `anchor`, slewed towards the wall clock but never past it.
     fn time_at(&self, anchor: Option<&Anchor>, wall: UnixMs, now: Instant) -> UnixMs {
-        match anchor {
-            None => wall,
-            Some(a) if !a.live => estimate(a, now).max(wall),
-            Some(a) => {
-                let floor = estimate(a, now);
-                let slew = |per_mille| {
-                    millis(now.saturating_duration_since(a.seen)).saturating_mul(per_mille) / 1000
-                };
-                if wall > floor {
-                    return UnixMs(floor.0 + slew(SLEW_PER_MILLE).min(wall.0 - floor.0));
-                }
-                // The result is never before the anchor, because the slew is a fraction of the elapsed time.
-                let held = self.held.load(Ordering::Relaxed);
-                let back = slew(if held { HELD_PER_MILLE } else { SLEW_PER_MILLE });
-                UnixMs(floor.0 - back.min(floor.0 - wall.0))
-            }
+        let Some(anchor) = anchor else { return wall };
+        let estimated = estimate(anchor, now);
+        // A timestamp from disk says nothing about how long the node was down, so it is only a lower bound.
+        if !anchor.live {
+            return estimated.max(wall);
         }
+
+        let elapsed_ms = millis(now.saturating_duration_since(anchor.seen));
+        if wall > estimated {
+            let forward_max = elapsed_ms.saturating_mul(SLEW_PER_MILLE) / 1000;
+            return UnixMs(estimated.0 + forward_max.min(wall.0 - estimated.0));
+        }
+        // The result is never before the anchor, because the slew is a fraction of the elapsed time.
+        let per_mille =
+            if self.held.load(Ordering::Relaxed) { HELD_PER_MILLE } else { SLEW_PER_MILLE };
+        let back_max = elapsed_ms.saturating_mul(per_mille) / 1000;
+        UnixMs(estimated.0 - back_max.min(estimated.0 - wall.0))
     }
 }
 
-fn estimate(anchor: &Anchor, now: Instant) -> UnixMs {
-    UnixMs(anchor.at.0.saturating_add(millis(now.saturating_duration_since(anchor.seen))))
+/// Returns whether this node knows the current cluster time, rather than nothing or only a timestamp from disk.
+fn is_live(anchor: Option<&Anchor>) -> bool {
+    anchor.is_some_and(|anchor| anchor.live)
 }
 
-fn millis(d: Duration) -> u64 {
-    u64::try_from(d.as_millis()).unwrap_or(u64::MAX)
+/// Returns the anchor's time plus the monotonic time since, without any slew.
+fn estimate(anchor: &Anchor, now: Instant) -> UnixMs {
+    UnixMs(anchor.at.0.saturating_add(millis(now.saturating_duration_since(anchor.seen))))
 }
 
 #[cfg(test)]

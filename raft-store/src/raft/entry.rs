@@ -39,8 +39,8 @@ pub(crate) fn recovery_advice(revision: Revision) -> String {
 impl Published {
     /// Decides whether a leader's append request or heartbeat may reach Raft.
     ///
-    /// A leader never withdraws an entry, so one that sends an undecodable entry can commit nothing more. Its later
-    /// heartbeats are refused too, so that the followers elect another leader, which overwrites the entry.
+    /// A leader never withdraws an entry, so a leader that sends an undecodable entry can commit nothing more. Its
+    /// later heartbeats are refused too, so that the followers elect another leader, which overwrites the entry.
     ///
     /// # Errors
     /// The reason for the refusal. If a quorum has accepted the entry, this build is too old and the store fails.
@@ -52,14 +52,17 @@ impl Published {
             }
             EntryPayload::Blank | EntryPayload::Membership(_) => None,
         });
+
         let leader = &request.vote.leader_id;
         let mut refused = self.refused_term.lock().unwrap_or_else(PoisonError::into_inner);
         let is_refused = *refused == Some(leader.term);
         if let Some((revision, error)) = undecodable {
-            if request.leader_commit.is_some_and(|id| id.index >= revision) {
+            let is_committed = request.leader_commit.is_some_and(|id| id.index >= revision);
+            if is_committed {
                 let what = format!("entry {revision} cannot be decoded by this build: {error}");
                 return Err(self.too_old(&what).to_string());
             }
+            // Log the refusal only once for each term.
             if *refused < Some(leader.term) {
                 *refused = Some(leader.term);
                 tracing::error!(

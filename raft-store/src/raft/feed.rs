@@ -52,6 +52,7 @@ fn change_size(change: &Change) -> usize {
     size_of::<Change>() + heap
 }
 
+/// Estimates the memory used by a session, including what it owns on the heap.
 fn session_size(session: &Session) -> usize {
     let kind = match &session.kind {
         SessionKind::Ppp(pppoe) => pppoe.agent.circuit_id.len() + pppoe.agent.remote_id.len(),
@@ -60,23 +61,12 @@ fn session_size(session: &Session) -> usize {
         }
         SessionKind::Static(_) => 0,
     };
-    let of_terms = |terms: &model::Terms| {
-        let texts = terms
-            .filters
-            .iter()
-            .chain(&terms.unusable)
-            .chain(&terms.limit)
-            .map(|text| size_of::<String>() + text.len());
-        texts
-            .chain(terms.class.iter().map(|class| size_of::<Vec<u8>>() + class.len()))
-            .sum::<usize>()
-    };
-    let coa = session.policy.coa.as_deref().map_or(0, |coa| size_of_val(coa) + of_terms(coa));
+    let coa = session.policy.coa.as_deref().map_or(0, |coa| size_of_val(coa) + terms_size(coa));
     let auth = session.authorisation.as_deref().map_or(0, |auth| {
         size_of_val(auth)
             + auth.username.len()
             + auth.nas_identifier.len()
-            + of_terms(&auth.terms)
+            + terms_size(&auth.terms)
             + size_of_val(auth.dns.as_slice())
             + size_of_val(auth.routes.as_slice())
             + size_of_val(auth.routes_v6.as_slice())
@@ -86,6 +76,15 @@ fn session_size(session: &Session) -> usize {
         size_of_val(ipv6) + ipv6.pool.len() + ipv6.lease.as_ref().map_or(0, |l| l.duid.len())
     });
     size_of::<Session>() + session.username.len() + session.pool.len() + kind + auth + coa + ipv6
+}
+
+/// Estimates the heap memory that a session's terms own.
+fn terms_size(terms: &model::Terms) -> usize {
+    let texts = terms.filters.iter().chain(&terms.unusable).chain(&terms.limit);
+    let text_bytes: usize = texts.map(|text| size_of::<String>() + text.len()).sum();
+    let class_bytes: usize =
+        terms.class.iter().map(|class| size_of::<Vec<u8>>() + class.len()).sum();
+    text_bytes + class_bytes
 }
 
 /// The writing side of the change feed.
@@ -117,6 +116,7 @@ impl Feed {
             ring.bytes += batch_size(&batch);
             ring.batches.push_back(Arc::new(batch));
         }
+        // The newest batch stays even if it alone exceeds the limit.
         while (ring.batches.len() > BATCHES_MAX || ring.bytes > BYTES_MAX)
             && ring.batches.len() > 1
             && let Some(old) = ring.batches.pop_front()

@@ -152,16 +152,11 @@ pub(crate) struct Parts {
 
 impl LogStore {
     pub(crate) fn parts(opened: &Opened) -> Parts {
-        let id = |p: Position| log_id(p.term, p.index);
-        let vote = |v: StoredVote| Vote {
-            leader_id: super::LeaderId::new(v.term, v.node),
-            committed: v.committed,
-        };
         let shared = Shared {
-            vote: opened.vote.map(vote),
-            committed: opened.committed.map(id),
-            purged: opened.purged.map(id),
-            last: opened.last.map(id),
+            vote: opened.vote.map(from_stored_vote),
+            committed: opened.committed.map(from_position),
+            purged: opened.purged.map(from_position),
+            last: opened.last.map(from_position),
             cache: Cache::default(),
             read_ahead: ReadAhead::default(),
         };
@@ -187,6 +182,7 @@ impl LogStore {
         self.shared.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Queues an operation and waits until it is durable.
     async fn durable(&self, op: impl FnOnce(crate::log::Done) -> Op) -> io::Result<()> {
         let (tx, rx) = oneshot::channel();
         // The receiver is dropped only when openraft has stopped.
@@ -203,30 +199,35 @@ impl LogStore {
             let first = shared.cache.first().unwrap_or(u64::MAX);
             (first, shared.cache.range(start, end).cloned().collect::<Vec<_>>())
         };
+
+        // The cache holds the end of the log. Anything older comes from the engine.
         let mut out = Vec::new();
-        if start < cache_first.min(end) {
-            let end = cache_first.min(end);
-            out = self.read_uncached(start, end, cache_first, bytes_max).await?;
-            let stopped = out.last().is_none_or(|e| e.log_id.index + 1 < end);
-            if stopped && !out.is_empty() {
+        let uncached_end = cache_first.min(end);
+        if start < uncached_end {
+            out = self.read_uncached(start, uncached_end, cache_first, bytes_max).await?;
+            // If the read stopped early, adding the cached entries would leave a gap.
+            if let Some(last) = out.last()
+                && last.log_id.index + 1 < uncached_end
+            {
                 return Ok(out);
             }
         }
         out.append(&mut cached);
-        let mut total = 0;
-        let keep = out
-            .iter()
-            .position(|e| {
-                total += entry_size(e);
-                total > bytes_max
-            })
-            .unwrap_or(out.len());
-        out.truncate(keep.max(1));
+
+        let mut total_bytes = 0;
+        let mut fitting = 0_usize;
+        for entry in &out {
+            total_bytes += entry_size(entry);
+            if total_bytes > bytes_max {
+                break;
+            }
+            fitting += 1;
+        }
+        // The first entry is returned even if it alone exceeds the limit.
+        out.truncate(fitting.max(1));
         Ok(out)
     }
-}
 
-impl LogStore {
     /// Reads `start..end` from the engine. A sequential read also prefetches entries up to `cached`.
     async fn read_uncached(
         &self,
@@ -242,18 +243,21 @@ impl LogStore {
             }
             shared.read_ahead.generation
         };
+
         let engine = Arc::clone(&self.engine);
-        let read = move || {
+        let read = platform::spawn_blocking(move || {
             let wanted = read_engine(engine.as_ref(), start, end, bytes_max)?;
+            // Reading ahead helps only after a long read that reached its end: the next read then starts there.
             let is_sequential = end - start >= SEQUENTIAL_MIN
                 && wanted.last().is_some_and(|e| e.log_id.index + 1 == end);
-            let more = match is_sequential {
-                true => read_engine(engine.as_ref(), end, cached, READ_AHEAD_BYTES_MAX)?,
-                false => Vec::new(),
+            let more = if is_sequential {
+                read_engine(engine.as_ref(), end, cached, READ_AHEAD_BYTES_MAX)?
+            } else {
+                Vec::new()
             };
             Ok::<_, io::Error>((wanted, more))
-        };
-        let (wanted, more) = platform::spawn_blocking(read).await.map_err(io::Error::other)??;
+        });
+        let (wanted, more) = read.await.map_err(io::Error::other)??;
         if !more.is_empty() {
             self.lock().read_ahead.keep(more, generation);
         }
@@ -261,6 +265,7 @@ impl LogStore {
     }
 }
 
+/// Reads and decodes `start..end`, stopping after the entry that takes the payload above `bytes_max`.
 fn read_engine(
     engine: &dyn LogEngine,
     start: u64,
@@ -270,21 +275,24 @@ fn read_engine(
     let mut out = Vec::new();
     let mut total = 0;
     let mut fault = None;
-    engine.range(start, end, &mut |key, frame| match crate::log::decode(key, frame)
-        .map_err(|e| e.to_string())
-        .and_then(entry)
-    {
-        Ok(entry) => {
-            total += entry_size(&entry);
-            out.push(entry);
-            if total > bytes_max { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-        }
-        Err(e) => {
-            fault = Some(format!("log entry {key}: {e}"));
-            ControlFlow::Break(())
+    engine.range(start, end, &mut |key, frame| {
+        let record = crate::log::decode(key, frame).map_err(|e| e.to_string());
+        match record.and_then(entry) {
+            Ok(entry) => {
+                total += entry_size(&entry);
+                out.push(entry);
+                if total > bytes_max { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            }
+            Err(e) => {
+                fault = Some(format!("log entry {key}: {e}"));
+                ControlFlow::Break(())
+            }
         }
     })?;
-    fault.map_or(Ok(out), |text| Err(io::Error::new(io::ErrorKind::InvalidData, text)))
+    match fault {
+        Some(text) => Err(io::Error::new(io::ErrorKind::InvalidData, text)),
+        None => Ok(out),
+    }
 }
 
 fn entry(record: Record) -> Result<LogEntry, String> {
@@ -312,6 +320,14 @@ fn record(entry: &LogEntry) -> Record {
 
 fn position(id: LogId) -> Position {
     Position { term: id.leader_id.term, index: id.index }
+}
+
+fn from_position(position: Position) -> LogId {
+    log_id(position.term, position.index)
+}
+
+fn from_stored_vote(vote: StoredVote) -> Vote {
+    Vote { leader_id: super::LeaderId::new(vote.term, vote.node), committed: vote.committed }
 }
 
 impl RaftLogReader<TypeConfig> for LogStore {
@@ -383,6 +399,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             let mut records = Vec::new();
             for entry in entries {
                 records.push(record(&entry));
+                // The quorum lease voter must know of a membership or a hold before the entry is acknowledged.
                 if matches!(entry.payload, EntryPayload::Membership(_)) {
                     self.membership.add(entry.log_id.index);
                 }

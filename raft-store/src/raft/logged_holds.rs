@@ -53,7 +53,9 @@ impl LoggedHolds {
         let mut from = from;
         while from < end {
             let entries = log.try_get_log_entries(from..end.min(from + SCAN_BATCH)).await?;
-            entries.iter().for_each(|entry| self.observe(entry));
+            for entry in &entries {
+                self.observe(entry);
+            }
             from += SCAN_BATCH;
         }
         Ok(())

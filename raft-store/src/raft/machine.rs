@@ -28,7 +28,8 @@ use tokio::time::Instant;
 
 /// Maximum entries applied before the state is published and the replies are sent.
 const PUBLISH_EVERY: usize = 256;
-/// The state is kept at every revision that is a multiple of this, so that busy members have one in common.
+/// The state is kept at every revision that is a multiple of this, so that even busy members have a state at the
+/// same revision to compare.
 const KEEP_EVERY: u64 = 1024;
 
 /// State machine outputs that are shared with the rest of the store.
@@ -184,14 +185,19 @@ impl Machine {
         if let Some(id) = meta.last_membership.log_id() {
             published.membership.add(id.index);
         }
-        state.holds().for_each(|hold| published.holds.add(&hold.request));
+        for hold in state.holds() {
+            published.holds.add(&hold.request);
+        }
+
         self.state = state;
         self.last = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         let revision = Revision(self.last.map_or(0, |id| id.index));
+        // The published state must never go back.
         if self.is_behind_readers() {
             return;
         }
+
         // The snapshot's age is unknown; the next heartbeat supplies the current time.
         published.clock.observe(self.state.time(), Instant::now(), false);
         published.set_state(&self.state);
@@ -207,6 +213,7 @@ impl Machine {
         self.last.map_or(0, |id| id.index) < self.published.applied.borrow().0
     }
 
+    /// Applies one entry of any kind, and adds a command's changes to `batches`.
     fn apply_one(
         &mut self,
         entry: super::LogEntry,
@@ -236,6 +243,7 @@ impl Machine {
         Ok(Applied(reply))
     }
 
+    /// Decodes and applies a command. The store fails if this build cannot do either.
     fn apply_command(
         &mut self,
         id: LogId,
@@ -247,9 +255,10 @@ impl Machine {
             let what = format!("entry {} cannot be decoded by this build: {e}", id.index);
             self.published.too_old_for(revision, &what)
         })?;
+
         let live = id.index > self.replay_end;
         // Do not trace entries again when they are replayed after a restart.
-        let trace = entry.trace.as_deref().filter(|_| live);
+        let trace = if live { entry.trace.as_deref() } else { None };
         let node = self.published.node.0;
         let span = span_under!(trace, "raft.apply", node, revision = id.index);
         let applied =
@@ -262,11 +271,14 @@ impl Machine {
         Ok(reply)
     }
 
+    /// Makes the applied entries visible to readers, and then sends their replies.
     fn publish(&self, done: &mut Unpublished) {
         if done.entries == 0 {
             return;
         }
         add(&self.published.counters.entries_applied, u64::try_from(done.entries).unwrap_or(0));
+
+        // After the log is reopened, entries that readers have already seen are applied again.
         let seen = *self.published.applied.borrow();
         done.batches.retain(|batch| batch.revision > seen);
         if !self.is_behind_readers() {
@@ -279,10 +291,14 @@ impl Machine {
             responder.send(applied);
         }
         done.entries = 0;
+
         let applied = self.last.map_or(0, |id| id.index);
-        if applied <= self.replay_end {
-            let (done, of) = (applied - self.replay_start, self.replay_end - self.replay_start);
-            self.published.opening.send_replace(OpenProgress::Applying { done, of });
+        let is_replaying = applied <= self.replay_end;
+        if is_replaying {
+            self.published.opening.send_replace(OpenProgress::Applying {
+                done: applied - self.replay_start,
+                of: self.replay_end - self.replay_start,
+            });
         }
     }
 
@@ -309,7 +325,9 @@ impl RaftStateMachine<TypeConfig> for Machine {
             let (entry, responder) = item?;
             let applied = self.apply_one(entry, &mut done.batches)?;
             done.entries += 1;
-            done.replies.extend(responder.map(|r| (r, applied)));
+            if let Some(responder) = responder {
+                done.replies.push((responder, applied));
+            }
             if done.entries >= PUBLISH_EVERY {
                 self.publish(&mut done);
             }
@@ -337,7 +355,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
         let cluster = self.cluster.clone();
         let snapshots = Arc::clone(&self.snapshots);
         let wanted = meta.clone();
-        let install = move || -> io::Result<Result<State, String>> {
+        let installed = platform::spawn_blocking(move || -> io::Result<Result<State, String>> {
             let contents = load(&snapshot, &cluster)?;
             if contents.meta != wanted {
                 return Err(io::Error::new(
@@ -350,8 +368,8 @@ impl RaftStateMachine<TypeConfig> for Machine {
                 snapshots.install(&snapshot, &wanted)?;
             }
             Ok(contents.state)
-        };
-        let state = platform::spawn_blocking(install).await.map_err(io::Error::other)??;
+        });
+        let state = installed.await.map_err(io::Error::other)??;
         let state = state.map_err(|what| self.published.too_old(&what))?;
         self.replace(state, meta);
         Ok(())
@@ -376,7 +394,8 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
     type SnapshotData = SnapshotHandle;
 
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
-        let (state, meta) = (self.state.clone(), self.meta.clone());
+        let state = self.state.clone();
+        let meta = self.meta.clone();
         let snapshots = Arc::clone(&self.snapshots);
         let saved = platform::spawn_blocking(move || snapshots.save(&meta, &state)).await;
         match saved.unwrap_or_else(|panic| Err(io::Error::other(panic))) {

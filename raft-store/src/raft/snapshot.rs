@@ -111,20 +111,23 @@ impl SnapshotHandle {
     pub(crate) fn open(path: &Path, vault: &Vault) -> Result<Self, SnapshotError> {
         let file = File::open(path)?;
         let file_len = file.metadata()?.len;
-        let short = || SnapshotError::Damaged(format!("the file is too short ({file_len} bytes)"));
-        let length = file_len.checked_sub(PREFIX_BYTES).ok_or_else(short)?;
+        let length = file_len.checked_sub(PREFIX_BYTES).ok_or_else(|| too_short(file_len))?;
+
         let mut bytes = [0; PREFIX_LEN];
         file.read_exact_at(&mut bytes, 0)?;
         let key = open_prefix(vault, bytes)?;
+
+        // The digest is at the end of the body.
         let mut digest = [0; DIGEST_BYTES];
-        let at = length.checked_sub(digest.len() as u64).ok_or_else(short)?;
+        let at = length.checked_sub(digest.len() as u64).ok_or_else(|| too_short(file_len))?;
         file.read_exact_at(&mut digest, PREFIX_BYTES + at)?;
         Ok(Self { file: Some(file), path: path.to_owned(), length, digest, key })
     }
 
     /// Returns the handle of a snapshot that covers no entry and has no file.
     pub(crate) fn empty() -> Self {
-        let (digest, key) = ([0; DIGEST_BYTES], FileKey([0; KEY_BYTES]));
+        let digest = [0; DIGEST_BYTES];
+        let key = FileKey([0; KEY_BYTES]);
         Self { file: None, path: PathBuf::new(), length: 0, digest, key }
     }
 
@@ -143,7 +146,11 @@ impl SnapshotHandle {
     }
 }
 
-/// Removes an unfinished file when dropped. A finished one has been renamed by then.
+fn too_short(file_len: u64) -> SnapshotError {
+    SnapshotError::Damaged(format!("the file is too short ({file_len} bytes)"))
+}
+
+/// Removes an unfinished file when dropped. A finished file has been renamed by then.
 struct Unfinished(PathBuf);
 
 impl Drop for Unfinished {
@@ -209,9 +216,16 @@ impl SnapshotDir {
                 fs::remove_file(path)?;
             }
         }
-        let (current, loaded) = (Mutex::default(), Mutex::default());
-        let (space, retry) = (Space::default(), Mutex::default());
-        let this = Self { dir, cluster, vault, current, loaded, space, retry };
+
+        let this = Self {
+            dir,
+            cluster,
+            vault,
+            current: Mutex::default(),
+            loaded: Mutex::default(),
+            space: Space::default(),
+            retry: Mutex::default(),
+        };
         for path in this.list(PREFIX)?.into_iter().rev() {
             let checked =
                 this.handle(&path).and_then(|handle| Ok((load(&handle, &this.cluster)?, handle)));
@@ -226,6 +240,7 @@ impl SnapshotDir {
                     this.set_current(&meta, &handle);
                     break;
                 }
+                // A file in another build's format is not corrupt either, and must not be renamed.
                 Err(SnapshotError::Version(v)) => {
                     return Err(SnapshotError::Version(v).into());
                 }
@@ -256,8 +271,8 @@ impl SnapshotDir {
     /// exists.
     pub(crate) fn previous(&self) -> io::Result<Option<u64>> {
         let files = self.list(PREFIX)?;
-        let name = files.iter().rev().nth(1).and_then(|path| path.file_name()?.to_str());
-        Ok(name.and_then(|name| name.strip_prefix(PREFIX)?.split('-').next()?.parse().ok()))
+        let second_newest = files.iter().rev().nth(1);
+        Ok(second_newest.and_then(|path| last_index_in_name(path)))
     }
 
     pub(crate) fn handle(&self, path: &Path) -> Result<SnapshotHandle, SnapshotError> {
@@ -319,9 +334,11 @@ impl SnapshotDir {
 
     /// Removes old snapshots, and partial transfers of snapshots that end at or before `index`.
     fn remove_obsolete(&self, index: u64) -> io::Result<()> {
+        // The indexes in the names have a fixed width, so the names compare like the indexes.
         let newer = format!("{PARTIAL_PREFIX}{:020}", index + 1);
         let partials = self.select(|name| name.starts_with(PARTIAL_PREFIX) && name < &*newer)?;
         let old = self.list(PREFIX)?.into_iter().rev().skip(KEEP);
+        // The newest corrupt file is kept for diagnosis.
         let damaged = self.list_damaged()?.into_iter().rev().skip(1);
         old.chain(damaged).chain(partials).try_for_each(fs::remove_file)
     }
@@ -341,6 +358,7 @@ impl SnapshotDir {
         if handle.path.parent() == Some(&self.dir) {
             return self.adopt(&handle.path, meta);
         }
+        // A file from another directory is copied, with a prefix under this node's key.
         let tmp = Unfinished(target.with_extension("tmp"));
         self.begin(&tmp.0, &handle.key)?;
         let mut to = File::append(&tmp.0)?;
@@ -387,6 +405,12 @@ impl SnapshotDir {
         paths.retain(|path| is_wanted(&path.file_name().unwrap_or_default().to_string_lossy()));
         Ok(paths)
     }
+}
+
+/// Returns the index of a snapshot's last entry from its file name.
+fn last_index_in_name(path: &Path) -> Option<u64> {
+    let name = path.file_name()?.to_str()?;
+    name.strip_prefix(PREFIX)?.split('-').next()?.parse().ok()
 }
 
 pub(crate) fn header(cluster: &ClusterId, meta: &SnapshotMeta) -> proto::SnapshotHeader {

@@ -68,11 +68,14 @@ pub(crate) fn need_vote(vote: Option<proto::Vote>) -> Result<Vote, WireError> {
     vote.map(Into::into).ok_or(WireError::Missing("vote"))
 }
 
+fn voter_set(voters: &BTreeSet<u64>) -> proto::VoterSet {
+    proto::VoterSet { ids: voters.iter().copied().collect() }
+}
+
 impl From<&Membership> for proto::Membership {
     fn from(m: &Membership) -> Self {
-        let ids = |set: &BTreeSet<u64>| proto::VoterSet { ids: set.iter().copied().collect() };
         Self {
-            configs: m.get_joint_config().iter().map(ids).collect(),
+            configs: m.get_joint_config().iter().map(voter_set).collect(),
             members: m
                 .nodes()
                 .map(|(id, node)| proto::Member { id: *id, addr: node.addr.clone() })
@@ -85,6 +88,7 @@ impl TryFrom<proto::Membership> for Membership {
     type Error = WireError;
 
     fn try_from(m: proto::Membership) -> Result<Self, WireError> {
+        // The empty membership, as in a backup, has no voters to validate.
         if m.configs.is_empty() && m.members.is_empty() {
             return Ok(Self::default());
         }
@@ -126,9 +130,8 @@ impl From<LogEntry> for proto::LogEntry {
 impl proto::LogEntry {
     /// Converts to an openraft entry. `TryFrom` would conflict with openraft's blanket conversion.
     pub(crate) fn into_entry(self) -> Result<LogEntry, WireError> {
-        let entry = self;
-        let log_id = entry.id.ok_or(WireError::Missing("log id"))?.into();
-        let payload = match entry.payload {
+        let log_id = self.id.ok_or(WireError::Missing("log id"))?.into();
+        let payload = match self.payload {
             None => LogPayload::Blank,
             Some(proto::log_entry::Payload::Normal(bytes)) => {
                 LogPayload::Normal(Payload(bytes.into()))

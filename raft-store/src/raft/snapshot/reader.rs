@@ -81,8 +81,10 @@ pub(crate) fn load(
 ) -> Result<Contents, SnapshotError> {
     let (meta, (level, state)) = read(handle, cluster, |sections| {
         let mut sections = sections.peekable();
-        (sections.peek().and_then(level), State::from_sections(sections))
+        let cluster_level = sections.peek().and_then(level);
+        (cluster_level, State::from_sections(sections))
     })?;
+    // This build cannot judge the contents of a snapshot from a higher level, so they do not count as corrupt.
     let state = match level {
         Some(level) if level > LEVEL_SUPPORTED => {
             Err(format!("the cluster is at level {level}, this build supports {LEVEL_SUPPORTED}"))
@@ -114,17 +116,24 @@ pub(super) fn read<T>(
         let expected = cluster.0.clone();
         return Err(SnapshotError::Cluster { found: header.cluster, expected });
     }
+
+    // An error ends the iterator and is returned afterwards.
     let mut fault = None;
-    let next = || {
-        from.section().unwrap_or_else(|e| {
+    let mut sections = std::iter::from_fn(|| match from.section() {
+        Ok(section) => section,
+        Err(e) => {
             fault = Some(e);
             None
-        })
-    };
-    let mut sections = std::iter::from_fn(next).fuse();
+        }
+    })
+    .fuse();
     let consumed = consume(&mut sections);
+    // The digest covers every block, so read those that `consume` has left.
     sections.for_each(drop);
-    fault.map_or(Ok(()), Err)?;
+    if let Some(error) = fault {
+        return Err(error);
+    }
+
     let Body { mut inner, digest, .. } = from;
     let mut stored = [0; DIGEST_BYTES];
     inner.read_exact(&mut stored).map_err(read_error)?;
@@ -137,6 +146,7 @@ pub(super) fn read<T>(
     Ok((meta(header)?, consumed))
 }
 
+/// Splits a block into its section's kind and its records. Returns `None` if it is malformed.
 fn parse_block(block: &[u8]) -> Option<(u32, Vec<Vec<u8>>)> {
     let (kind, rest) = block.split_first_chunk::<4>()?;
     let (count, mut rest) = rest.split_first_chunk::<4>()?;
@@ -147,5 +157,8 @@ fn parse_block(block: &[u8]) -> Option<(u32, Vec<Vec<u8>>)> {
         records.push(record.to_vec());
         rest = tail;
     }
-    rest.is_empty().then_some((u32::from_le_bytes(*kind), records))
+    if !rest.is_empty() {
+        return None;
+    }
+    Some((u32::from_le_bytes(*kind), records))
 }

@@ -34,7 +34,10 @@ impl Retry {
     fn fail(&mut self, kind: io::ErrorKind, now: Instant) -> Duration {
         let max =
             if kind == io::ErrorKind::StorageFull { DELAY_WITHOUT_SPACE_MAX } else { DELAY_MAX };
-        let delay = self.last.map_or(DELAY_MIN, |(_, delay)| max.min(2 * delay));
+        let delay = match self.last {
+            Some((_, previous)) => max.min(2 * previous),
+            None => DELAY_MIN,
+        };
         self.failures += 1;
         self.last = Some((now, delay));
         delay

@@ -69,8 +69,9 @@ fn ensure_room(free_bytes: u64, bytes: u64) -> io::Result<()> {
     if free_bytes >= needed {
         return Ok(());
     }
-    let (needed, free) = (needed.div_ceil(1 << 20), free_bytes >> 20);
-    let text = format!("it needs {needed} MiB of free space, and the disk has {free} MiB");
+    let needed_mib = needed.div_ceil(1 << 20);
+    let free_mib = free_bytes >> 20;
+    let text = format!("it needs {needed_mib} MiB of free space, and the disk has {free_mib} MiB");
     Err(io::Error::new(io::ErrorKind::StorageFull, text))
 }
 
@@ -84,7 +85,8 @@ impl SnapshotDir {
 
     /// Fails with `StorageFull` if `bytes` of a snapshot would take the space that the log needs.
     pub(crate) fn ensure_room(&self, bytes: u64) -> io::Result<()> {
-        self.disk().map_or(Ok(()), |disk| ensure_room(disk.free_bytes, bytes))
+        let Some(disk) = self.disk() else { return Ok(()) };
+        ensure_room(disk.free_bytes, bytes)
     }
 }
 

@@ -81,6 +81,7 @@ pub(crate) fn write(
     let file = SyncingFile { file: File::create(path)?, unsynced: 0 };
     let mut inner = BufWriter::with_capacity(BLOCK_BYTES, file);
     inner.write_all(&prefix(vault, &key)?)?;
+
     let mut out = Body { inner, digest: Sha256::new(), blocks: Blocks::new(&key) };
     out.block(header(cluster, meta).encode_to_vec())?;
     for section in sections {
@@ -96,9 +97,11 @@ pub(crate) fn write(
         }
     }
     out.end()?;
+
     let Body { mut inner, digest, .. } = out;
     inner.write_all(&digest.finalize())?;
-    sync_and_evict(&inner.into_inner().map_err(io::IntoInnerError::into_error)?.file)
+    let written = inner.into_inner().map_err(io::IntoInnerError::into_error)?;
+    sync_and_evict(&written.file)
 }
 
 /// Syncs a file and drops it from the page cache, so that the next read shows what the disk holds.
@@ -110,9 +113,11 @@ pub(crate) fn sync_and_evict(file: &File) -> io::Result<()> {
     Ok(())
 }
 
+/// Writes one block with as many of `records` as fit, but at least the first. Returns how many it has written.
 fn write_part<W: Write>(out: &mut Body<W>, kind: u32, records: &[Vec<u8>]) -> io::Result<usize> {
     let mut content = Vec::with_capacity(BLOCK_BYTES);
     content.extend_from_slice(&kind.to_le_bytes());
+    // The number of records is filled in below.
     content.extend_from_slice(&[0; 4]);
     let mut taken = 0;
     for record in records {
