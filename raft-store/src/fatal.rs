@@ -57,19 +57,24 @@ impl Fatal {
     pub(crate) fn report_with(&self, remedy: Remedy, reason: String) {
         self.reason.send_if_modified(|current| {
             let mut current_remedy = self.remedy();
-            let is_news = current.is_none() || remedy > *current_remedy;
-            if is_news {
+            let replaces = current.is_none() || remedy > *current_remedy;
+            if replaces {
                 tracing::error!(event = "TANDEM-STORE-FAILED", %reason, "the store failed; this node has stopped replicating");
-                (*current, *current_remedy) = (Some(reason), remedy);
+                *current = Some(reason);
+                *current_remedy = remedy;
             }
-            is_news
+            replaces
         });
     }
 
     /// Ends the failure if reopening was its remedy. Returns whether it did.
     pub(crate) fn reopened(&self) -> bool {
         self.reason.send_if_modified(|current| {
-            current.take_if(|_| *self.remedy() == Remedy::Reopen).is_some()
+            let is_resolved = current.is_some() && *self.remedy() == Remedy::Reopen;
+            if is_resolved {
+                *current = None;
+            }
+            is_resolved
         })
     }
 

@@ -28,25 +28,31 @@ impl Latency {
         let counts: Vec<u64> = self.buckets.iter().map(|b| b.load(Ordering::Relaxed)).collect();
         let count: u64 = counts.iter().sum();
         let max_us = self.max_us.load(Ordering::Relaxed);
-        let quantile = |per_mille: u64| {
-            let rank = (count * per_mille).div_ceil(1000);
-            let mut seen = 0;
-            for (bucket, n) in counts.iter().enumerate() {
-                seen += n;
-                if seen >= rank && rank > 0 {
-                    return Duration::from_micros((1_u64 << bucket).min(max_us));
-                }
-            }
-            Duration::ZERO
-        };
         LatencySummary {
             count,
             sum: Duration::from_micros(self.sum_us.load(Ordering::Relaxed)),
-            p50: quantile(500),
-            p99: quantile(990),
+            p50: quantile(&counts, 500, max_us),
+            p99: quantile(&counts, 990, max_us),
             max: Duration::from_micros(max_us),
         }
     }
+}
+
+/// Returns the upper bound of the bucket that holds a quantile, but at most `max_us`. Zero if there are no samples.
+fn quantile(counts: &[u64], per_mille: u64, max_us: u64) -> Duration {
+    let total: u64 = counts.iter().sum();
+    let rank = (total * per_mille).div_ceil(1000);
+    if rank == 0 {
+        return Duration::ZERO;
+    }
+    let mut seen = 0;
+    for (bucket, count) in counts.iter().enumerate() {
+        seen += count;
+        if seen >= rank {
+            return Duration::from_micros((1_u64 << bucket).min(max_us));
+        }
+    }
+    Duration::ZERO
 }
 
 /// Latency statistics since the store was opened. Quantiles are upper bounds, at most twice the true value.

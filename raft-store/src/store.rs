@@ -126,8 +126,9 @@ impl Inner {
         {
             tracing::warn!("the log is still being written");
         }
-        let closed = Instant::now() + SHUTDOWN_TIMEOUT;
-        while self.engine().is_some() && Instant::now() < closed {
+        // The files stay open until the last reader has dropped the engine.
+        let deadline = Instant::now() + SHUTDOWN_TIMEOUT;
+        while self.engine().is_some() && Instant::now() < deadline {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     }

@@ -42,16 +42,19 @@ struct SinceSnapshot {
 }
 
 impl SinceSnapshot {
+    /// Returns whether to write a snapshot now.
     fn is_due(&self) -> bool {
-        let entries_max = (self.snapshot_bytes / BYTES_PER_ENTRY).clamp(ENTRIES_MIN, ENTRIES_MAX);
-        let bytes_max = self.snapshot_bytes.clamp(BYTES_MIN, BYTES_MAX);
         let aged_after =
             AGED_AFTER.max(Duration::from_secs(self.snapshot_bytes / AGED_BYTES_PER_S));
-        let exceeds =
-            |divisor| self.entries >= entries_max / divisor || self.bytes >= bytes_max / divisor;
-        exceeds(1)
-            || (self.time >= aged_after && exceeds(AGED_DIVISOR))
-            || (self.time >= NO_FALLBACK_MAX && !self.has_fallback && self.entries > 0)
+        let divisor = if self.time >= aged_after { AGED_DIVISOR } else { 1 };
+        let entries_max = (self.snapshot_bytes / BYTES_PER_ENTRY).clamp(ENTRIES_MIN, ENTRIES_MAX);
+        let bytes_max = self.snapshot_bytes.clamp(BYTES_MIN, BYTES_MAX);
+        let is_replay_long =
+            self.entries >= entries_max / divisor || self.bytes >= bytes_max / divisor;
+
+        // A second snapshot needs at least one new entry.
+        let needs_fallback = !self.has_fallback && self.time >= NO_FALLBACK_MAX && self.entries > 0;
+        is_replay_long || needs_fallback
     }
 }
 
@@ -60,7 +63,7 @@ impl Inner {
     async fn drop_old_log(&self, purged: Option<u64>) -> bool {
         let snapshots = Arc::clone(&self.snapshots);
         let previous = platform::spawn_blocking(move || snapshots.previous()).await;
-        let Some(previous) = previous.ok().and_then(Result::ok).flatten() else {
+        let Ok(Ok(Some(previous))) = previous else {
             // With a single snapshot, the fallback is the complete log.
             return purged.is_none();
         };
@@ -68,6 +71,7 @@ impl Inner {
             // Fails only when Raft has stopped.
             let _ = self.raft().trigger().purge_log(previous).await;
         }
+        // The older snapshot is a fallback only while the log after it is complete.
         purged.is_none_or(|purged| purged <= previous)
     }
 }
@@ -76,7 +80,10 @@ impl Inner {
 pub(super) async fn run(inner: Arc<Inner>) {
     let mut ticker = tokio::time::interval(CHECK_INTERVAL);
     ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut newest, mut written_at, mut has_fallback) = (None, Instant::now(), true);
+    // The snapshot that the previous check saw. The outer `None` means that there has been no check yet.
+    let mut newest: Option<Option<u64>> = None;
+    let mut written_at = Instant::now();
+    let mut has_fallback = true;
     loop {
         tokio::select! {
             () = inner.stop.cancelled() => return,
@@ -86,11 +93,17 @@ pub(super) async fn run(inner: Arc<Inner>) {
             let status = inner.status.borrow();
             (status.applied, status.snapshot, status.purged)
         };
+
+        // A new snapshot makes the log before the previous snapshot obsolete.
         if newest != Some(snapshot) {
             has_fallback = inner.drop_old_log(purged).await;
-            written_at = if newest.is_some() { Instant::now() } else { written_at };
+            // The snapshot of the first check was already there, and its age counts from the start of this task.
+            if newest.is_some() {
+                written_at = Instant::now();
+            }
             newest = Some(snapshot);
         }
+
         let since = SinceSnapshot {
             entries: applied.saturating_sub(snapshot.unwrap_or(0)),
             bytes: inner.published.backlog.bytes(),
@@ -98,12 +111,16 @@ pub(super) async fn run(inner: Arc<Inner>) {
             snapshot_bytes: inner.snapshots.current().map_or(0, |c| c.handle.length),
             has_fallback,
         };
+        // The last snapshot failed, and the delay before the next attempt is still running.
         if inner.snapshots.is_delayed() {
             continue;
         }
-        // Raft ignores the trigger while a snapshot is being written.
-        if since.is_due() && inner.raft().trigger().snapshot().await.is_err() {
-            return;
+        if since.is_due() {
+            // Raft ignores the trigger while a snapshot is being written. It fails only when Raft has stopped.
+            let triggered = inner.raft().trigger().snapshot().await;
+            if triggered.is_err() {
+                return;
+            }
         }
     }
 }

@@ -31,9 +31,12 @@ impl fmt::Display for DiskProblem {
 impl DiskProblem {
     fn of(disk: Disk) -> Option<Self> {
         if disk.is_read_only {
-            return Some(Self::ReadOnly);
+            Some(Self::ReadOnly)
+        } else if disk.free_bytes < disk.reserve_bytes {
+            Some(Self::LowSpace)
+        } else {
+            None
         }
-        (disk.free_bytes < disk.reserve_bytes).then_some(Self::LowSpace)
     }
 
     /// Returns whether `command` is refused until the problem is fixed.

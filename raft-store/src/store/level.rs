@@ -29,6 +29,7 @@ pub(super) fn level_too_low() -> Committed {
 /// fields, so the log entry would differ from what the newer sender proposed.
 pub(super) fn decode_exactly(bytes: &[u8]) -> Result<Option<Command>, CommandError> {
     let mut command = Command::decode(bytes)?;
+    // A simulated node of the previous release lacks this check, and drops the fields that it does not know.
     if supported() < LEVEL_SUPPORTED {
         forget_newest_fields(&mut command);
         return Ok(Some(command));
@@ -58,17 +59,21 @@ impl Inner {
         self.published.state.load().level()
     }
 
+    /// Returns whether the cluster level is below the oldest that this build writes. A new store has no level yet.
+    fn is_level_too_old(&self) -> bool {
+        (1..LEVEL_OLDEST).contains(&self.level())
+    }
+
     /// Waits until the store of an old release has been raised to a level that this build can write.
     pub(super) async fn wait_for_oldest_level(
         &self,
         deadline: Instant,
     ) -> Result<(), ProposeError> {
-        let is_too_old = || (1..LEVEL_OLDEST).contains(&self.level());
-        if !is_too_old() {
+        if !self.is_level_too_old() {
             return Ok(());
         }
         let mut applied = self.published.applied.subscribe();
-        match timeout_at(deadline, applied.wait_for(|_| !is_too_old())).await {
+        match timeout_at(deadline, applied.wait_for(|_| !self.is_level_too_old())).await {
             Ok(Ok(_)) => Ok(()),
             // Nothing was proposed, whereas a timeout would mean that the outcome is unknown.
             Ok(Err(_)) | Err(_) => Err(self.no_leader()),
@@ -102,9 +107,11 @@ impl Inner {
 
     /// Asks the other members for the highest level that each supports. A member that does not answer has `None`.
     async fn member_levels(&self) -> BTreeMap<NodeId, Option<u32>> {
-        let ask = async |node| (node, self.level_of(node, Lane::Forward).await);
-        let answers = futures::future::join_all(self.others().into_iter().map(ask)).await;
-        answers.into_iter().collect()
+        let requests = self
+            .others()
+            .into_iter()
+            .map(|node| async move { (node, self.level_of(node, Lane::Forward).await) });
+        futures::future::join_all(requests).await.into_iter().collect()
     }
 
     async fn raise_level(&self, from: u32, to: u32) {
@@ -139,6 +146,7 @@ fn verdict(level: u32, own: u32, members: &BTreeMap<NodeId, Option<u32>>) -> Ver
     let mut have_all_answered = true;
     for (node, answer) in members {
         match *answer {
+            // If the cluster level is high enough already, such a member stops by itself and this node can go on.
             Some(theirs) if theirs < LEVEL_OLDEST && level < LEVEL_OLDEST => {
                 return Verdict::TooOld(*node);
             }
@@ -146,8 +154,9 @@ fn verdict(level: u32, own: u32, members: &BTreeMap<NodeId, Option<u32>>) -> Ver
             None => have_all_answered = false,
         }
     }
-    // A silent member may still need the present level, so a cluster that can serve waits for it. One that cannot serve
-    // must go on, because it could not even remove that member. An old build stops by itself when it returns.
+    // A silent member may still need the present level, so a cluster that can serve waits for it. A cluster below the
+    // oldest level must go on, because it could not even remove that member. An old build stops by itself when it
+    // returns.
     let may_raise = have_all_answered || level < LEVEL_OLDEST;
     if may_raise && common > level { Verdict::Raise(common) } else { Verdict::Keep }
 }
@@ -163,10 +172,16 @@ pub(super) async fn run(inner: Arc<Inner>) {
         if level >= LEVEL_SUPPORTED {
             return;
         }
-        // A follower asks only to learn whether it has been installed beside members that are too old.
-        if level == 0 || (level >= LEVEL_OLDEST && !inner.leads()) {
+        // This node has not applied the cluster's first entry yet.
+        if level == 0 {
             continue;
         }
+        // Only the leader raises the level. A follower polls only to learn whether it has been installed beside members
+        // that are too old.
+        if level >= LEVEL_OLDEST && !inner.leads() {
+            continue;
+        }
+
         match verdict(level, supported(), &inner.member_levels().await) {
             Verdict::Raise(to) if inner.leads() => inner.raise_level(level, to).await,
             Verdict::Raise(_) | Verdict::Keep => {}

@@ -172,6 +172,7 @@ impl Inner {
 
     async fn promote(&self, node: NodeId) -> AdminOutcome {
         let status = self.status.borrow().clone();
+        // In a joint configuration, the promotion is complete only if both voter sets have the node.
         if status.membership.voters.iter().all(|set| set.contains(&node)) {
             return AdminOutcome::Done;
         }
@@ -183,17 +184,19 @@ impl Inner {
     }
 
     pub(super) async fn demote(&self, node: NodeId) -> AdminOutcome {
+        if node == self.node {
+            return AdminOutcome::Refused("the leader must vote".to_owned());
+        }
         let work = async {
             let _guard = self.admin_lock.lock().await;
             let change = ChangeMembers::RemoveVoters(BTreeSet::from([node.0]));
             to_outcome(self.raft().change_membership(change, true).await)
         };
-        if node == self.node {
-            return AdminOutcome::Refused("the leader must vote".to_owned());
-        }
         timeout(CHANGE_TIMEOUT, work).await.unwrap_or(AdminOutcome::Timeout)
     }
 
+    /// Changes a member's address.
+    ///
     /// An address cannot make one node pass for another, since TLS verifies the node ID.
     pub(super) async fn set_address(&self, node: NodeId, addr: SocketAddr) -> AdminOutcome {
         let work = async {
@@ -213,7 +216,8 @@ impl Inner {
             return AdminOutcome::Done;
         }
         let ids = BTreeSet::from([node.0]);
-        if !membership.voters.iter().any(|set| set.contains(&node)) {
+        let is_voter = membership.voters.iter().any(|set| set.contains(&node));
+        if !is_voter {
             return to_outcome(
                 self.raft().change_membership(ChangeMembers::RemoveNodes(ids), false).await,
             );
@@ -236,16 +240,17 @@ impl Inner {
         if let Err(reason) = check_lag(&status, node) {
             return AdminOutcome::Refused(reason);
         }
-        let age = status.quorum_acked_age;
-        if age.is_none_or(|age| age > self.timing.election_max) {
+        let has_quorum = status.quorum_acked_age.is_some_and(|age| age <= self.timing.election_max);
+        if !has_quorum {
             return AdminOutcome::Refused("this leader has no quorum".to_owned());
         }
+
         if self.raft().trigger().transfer_leader(node.0).await.is_err() {
             return AdminOutcome::NotLeader;
         }
         let mut status = self.status.subscribe();
-        let taken = status.wait_for(|s| s.leader == Some(node));
-        match timeout(self.leader_wait(), taken).await {
+        let taken_over = status.wait_for(|s| s.leader == Some(node));
+        match timeout(self.leader_wait(), taken_over).await {
             Ok(Ok(_)) => AdminOutcome::Done,
             Ok(Err(_)) | Err(_) => AdminOutcome::Timeout,
         }
@@ -284,30 +289,35 @@ fn to_outcome(result: ChangeResult) -> AdminOutcome {
 /// Completes a voter change that a leader failure interrupted. Otherwise the joint configuration would need two
 /// majorities indefinitely.
 pub(super) async fn run(inner: Arc<Inner>) {
-    // Of a series of failed attempts, only the first is logged.
-    let mut is_first = true;
+    // Only the first of a series of failed attempts is logged.
+    let mut is_first_attempt = true;
     loop {
         tokio::select! {
             () = inner.stop.cancelled() => return,
             () = tokio::time::sleep(JOINT_CHECK_EVERY) => {}
         }
-        let joint = {
+        let leads_joint_config = {
             let status = inner.status.borrow();
             status.role == Role::Leader && status.membership.voters.len() > 1
         };
+        if !leads_joint_config {
+            is_first_attempt = true;
+            continue;
+        }
+
         // If the lock is held, the change is still in progress.
-        if joint && let Ok(_guard) = inner.admin_lock.try_lock() {
+        if let Ok(_guard) = inner.admin_lock.try_lock() {
+            // A change that adds no voter only leaves the joint configuration.
             let change = ChangeMembers::AddVoters(BTreeMap::new());
             let raft = inner.raft();
             let finish = timeout(CHANGE_TIMEOUT, raft.change_membership(change, true));
             let outcome = finish.await.map_or(AdminOutcome::Timeout, to_outcome);
             if matches!(outcome, AdminOutcome::Done) {
                 tracing::info!("completed an interrupted voter change");
-            } else if is_first {
+            } else if is_first_attempt {
                 tracing::warn!(?outcome, "cannot complete an interrupted voter change yet");
             }
-            is_first = false;
+            is_first_attempt = false;
         }
-        is_first |= !joint;
     }
 }

@@ -4,7 +4,7 @@ use super::{
     Inner, OpenError, OpenProgress, Store, StoreConfig, level, members, propose, read, reopen,
     reverted, status,
 };
-use crate::fatal::Remedy;
+use crate::fatal::{Fatal, Remedy};
 use crate::files::{create_dir, write_private};
 use crate::identity::node_name;
 use crate::log::{LogDir, LogError, MARK_FILE, Opened, SegmentEngine, SledEngine, Writer};
@@ -41,6 +41,7 @@ const REPLAY_BATCH: u64 = 1024;
 const LOG_DIR: &str = "log";
 const SNAPSHOT_DIR: &str = "snapshots";
 
+/// Verifies the files on disk, binds the listener, and starts Raft and the transport.
 pub(super) async fn open(
     cfg: StoreConfig,
     opening: watch::Sender<OpenProgress>,
@@ -59,9 +60,11 @@ pub(super) async fn open(
     });
     let (log, snapshots, acknowledged) =
         opened.await.map_err(|e| OpenError::Raft(e.to_string()))??;
-    let listen = |source| OpenError::Listen { address: cfg.listen, source };
-    let listener = bind(cfg.listen).map_err(listen)?;
-    let address = listener.local_addr().map_err(listen)?;
+
+    let listen_error = |source| OpenError::Listen { address: cfg.listen, source };
+    let listener = bind(cfg.listen).map_err(listen_error)?;
+    let address = listener.local_addr().map_err(listen_error)?;
+
     let store = start(cfg, log, snapshots, acknowledged, address, opening).await?;
     store.inner.tasks.spawn(run_server(Arc::clone(&store.inner), listener));
     store.inner.tasks.close();
@@ -84,11 +87,15 @@ fn has_log(cfg: &StoreConfig) -> Result<bool, OpenError> {
     Ok(SledEngine::is_in(&log) || SegmentEngine::is_in(&log).map_err(io_error(&log))?)
 }
 
+/// Fails if the owner file shows that this node had a store, and the store's log is gone.
 fn check_owner_file(cfg: &StoreConfig) -> Result<(), OpenError> {
     let (file, owner) = owner_file(cfg);
-    let had = fs::read(&file).is_ok_and(|text| text == owner.as_bytes());
-    let has = has_log(cfg)?;
-    if had && !has { Err(OpenError::StoreMissing { dir: cfg.data_dir.clone() }) } else { Ok(()) }
+    let had_store = fs::read(&file).is_ok_and(|text| text == owner.as_bytes());
+    let has_store = has_log(cfg)?;
+    if had_store && !has_store {
+        return Err(OpenError::StoreMissing { dir: cfg.data_dir.clone() });
+    }
+    Ok(())
 }
 
 fn write_owner_file(cfg: &StoreConfig) -> Result<(), OpenError> {
@@ -107,22 +114,26 @@ fn io_error(dir: &Path) -> impl Fn(io::Error) -> OpenError + use<> {
 /// Loads the storage key, or generates it before any other file so that no store exists without its key.
 pub(super) fn open_vault(cfg: &StoreConfig) -> Result<Arc<Vault>, OpenError> {
     let dir = &cfg.data_dir;
-    let key_file = || cfg.key_file.clone();
     create_dir(dir).map_err(io_error(dir))?;
     let store_exists =
         [LOG_DIR, SNAPSHOT_DIR, MARK_FILE].into_iter().any(|name| fs::exists(dir.join(name)));
-    key_file::load(&cfg.key_file, store_exists).map(Arc::new).map_err(|e| match e {
-        KeyFileError::Missing => OpenError::KeyMissing { key_file: key_file(), dir: dir.clone() },
-        KeyFileError::Unusable(reason) => OpenError::KeyFile { key_file: key_file(), reason },
-        KeyFileError::Io(e) => OpenError::KeyFile { key_file: key_file(), reason: e.to_string() },
+    key_file::load(&cfg.key_file, store_exists).map(Arc::new).map_err(|e| {
+        let key_file = cfg.key_file.clone();
+        match e {
+            KeyFileError::Missing => OpenError::KeyMissing { key_file, dir: dir.clone() },
+            KeyFileError::Unusable(reason) => OpenError::KeyFile { key_file, reason },
+            KeyFileError::Io(e) => OpenError::KeyFile { key_file, reason: e.to_string() },
+        }
     })
 }
 
+/// Opens and verifies the log, or creates it.
 pub(super) fn open_log(cfg: &StoreConfig, vault: &Arc<Vault>) -> Result<Opened, OpenError> {
     let dir = &cfg.data_dir;
-    let (cluster, node) = (&cfg.cluster_id, cfg.node);
-    let opened = LogDir { store: dir, log: &log_dir(dir), vault, cluster, node }.open(cfg.engine);
-    opened.map_err(|e| match e {
+    let log_path = log_dir(dir);
+    let log =
+        LogDir { store: dir, log: &log_path, vault, cluster: &cfg.cluster_id, node: cfg.node };
+    log.open(cfg.engine).map_err(|e| match e {
         LogError::Corrupt(what) => OpenError::Corrupt { dir: dir.clone(), what },
         LogError::Owner { found, expected } => {
             OpenError::Owner { dir: dir.clone(), found, expected }
@@ -154,6 +165,7 @@ fn is_corruption(e: &io::Error) -> bool {
     matches!(e.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof)
 }
 
+/// Opens the snapshot directory, and checks that its newest valid snapshot and the log leave no gap.
 pub(super) fn open_snapshots(
     cfg: &StoreConfig,
     log: &Opened,
@@ -214,6 +226,7 @@ async fn run_server(inner: Arc<Inner>, listener: Box<dyn Listener>) {
     }
 }
 
+/// Starts Raft on the verified log and snapshots, and spawns the store's background tasks.
 async fn start(
     cfg: StoreConfig,
     log: Opened,
@@ -230,7 +243,8 @@ async fn start(
     let peers = Arc::new(peers);
     let engine = Arc::downgrade(&log.engine);
     let (raft, writer) = start_raft(&cfg, log, &published, &snapshots, &peers).await?;
-    let first = status::status(&raft.metrics().borrow_watched().clone());
+
+    let first_status = status::status(&raft.metrics().borrow_watched().clone());
     let (queues, ends) = propose::queues();
     let (reads, read_ends) = mpsc::channel(read::QUEUE_MAX);
     let inner = Arc::new(Inner {
@@ -247,7 +261,7 @@ async fn start(
         clock: Arc::clone(&cfg.clock),
         queues,
         reads,
-        status: watch::Sender::new(first),
+        status: watch::Sender::new(first_status),
         last_heartbeat: Mutex::default(),
         admin_lock: tokio::sync::Mutex::new(()),
         handler: ArcSwapOption::empty(),
@@ -256,6 +270,7 @@ async fn start(
         address,
         tasks: TaskTracker::new(),
     });
+
     let (local, forward) = ends.split();
     spawn_critical(&inner, reverted::save(Arc::clone(&inner), cfg.data_dir.clone()));
     spawn_critical(&inner, reopen::run(Arc::clone(&inner), cfg));
@@ -283,11 +298,14 @@ pub(super) async fn start_raft(
         Arc::clone(snapshots),
         log.last.map_or(0, |p| p.index),
     );
-    log.memberships.iter().for_each(|index| published.membership.add(*index));
+    for index in &log.memberships {
+        published.membership.add(*index);
+    }
+
     let parts = LogStore::parts(&log);
-    let failed = fatal.clone();
-    let failed = Box::new(move |reason| failed.report_with(Remedy::Reopen, reason));
-    let (writer, handle) = Writer::start(log, Arc::clone(&published.counters), failed)
+    let writer_fatal = fatal.clone();
+    let on_write_failure = Box::new(move |reason| writer_fatal.report_with(Remedy::Reopen, reason));
+    let (writer, handle) = Writer::start(log, Arc::clone(&published.counters), on_write_failure)
         .map_err(io_error(&cfg.data_dir))?;
     let factory = Factory {
         peers: Arc::clone(peers),
@@ -297,15 +315,19 @@ pub(super) async fn start_raft(
     };
     let mut log =
         LogStore::new(parts, handle, published.membership.clone(), published.holds.clone());
-    let failed = |e: String| OpenError::Raft(fatal.reason().unwrap_or(e));
     replay(&mut log, &mut machine, snapshots).await.map_err(|e| replay_error(&fatal, &e))?;
+
+    // The quorum lease voter must know every hold that this node has acknowledged, whether it is applied or not.
     let replayed = published.state.load_full();
-    replayed.holds().for_each(|hold| published.holds.add(&hold.request));
+    for hold in replayed.holds() {
+        published.holds.add(&hold.request);
+    }
     let scanned = published.holds.scan(&mut log, replayed.applied().0 + 1).await;
-    scanned.map_err(|e| failed(e.to_string()))?;
+    scanned.map_err(|e| start_error(&fatal, e.to_string()))?;
+
     let raft = Raft::new(cfg.node.0, config, factory, log, machine)
         .await
-        .map_err(|e| failed(e.to_string()))?;
+        .map_err(|e| start_error(&fatal, e.to_string()))?;
     Ok((raft, writer))
 }
 
@@ -326,16 +348,27 @@ async fn replay(
     while from < end {
         let entries = log.try_get_log_entries(from..end.min(from + REPLAY_BATCH)).await?;
         // On a gap, leave it to Raft to report the missing entries.
-        let Some(last) = entries.last().filter(|_| entries[0].log_id.index == from) else { break };
+        let Some(last) = entries.last() else { break };
+        if entries[0].log_id.index != from {
+            break;
+        }
         from = last.log_id.index + 1;
         machine.apply(stream::iter(entries.into_iter().map(|entry| Ok((entry, None))))).await?;
     }
     Ok(())
 }
 
-/// Tells an entry that cannot be applied, which the state machine has reported, from an error of reading the log.
-fn replay_error(fatal: &crate::fatal::Fatal, error: &io::Error) -> OpenError {
-    fatal.reason().map_or_else(|| OpenError::Raft(error.to_string()), OpenError::Entry)
+/// Distinguishes an entry that cannot be applied, which the state machine has reported, from an error reading the log.
+fn replay_error(fatal: &Fatal, error: &io::Error) -> OpenError {
+    match fatal.reason() {
+        Some(reason) => OpenError::Entry(reason),
+        None => OpenError::Raft(error.to_string()),
+    }
+}
+
+/// Returns the error for a failed start of Raft. A failure that the store has reported takes precedence over `error`.
+fn start_error(fatal: &Fatal, error: String) -> OpenError {
+    OpenError::Raft(fatal.reason().unwrap_or(error))
 }
 
 /// Spawns a background task. A panic in it is fatal, because proposals or reads would otherwise hang.

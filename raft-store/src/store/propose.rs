@@ -104,6 +104,8 @@ impl Inner {
         status.leader
     }
 
+    /// Sends a command to the leader, which may be this node, and retries for as long as that is safe and `within` has
+    /// not passed.
     pub(super) async fn propose(
         &self,
         command: Command,
@@ -114,12 +116,15 @@ impl Inner {
         let start = Instant::now();
         let deadline = start + within.min(DEADLINE_MAX);
         add(&self.counters.proposals, 1);
+
         // Join the caller's trace. Proposals without one, such as session setups, are not traced.
         let trace = trace.or_else(|| crate::trace::parent_of(&Span::current()));
         let node = self.node.0;
         let span = span_under!(trace.as_deref(), "raft.propose", node, command = command.label());
         let trace = crate::trace::parent_of(&span).or(trace);
+
         let _slot = self.slot(deadline).await?;
+        // A store of an old release has its level raised before any other write. The raise must not wait for itself.
         if !matches!(command, Command::RaiseLevel { .. }) {
             self.wait_for_oldest_level(deadline).await?;
         }
@@ -127,13 +132,13 @@ impl Inner {
         if !self.has_level_for(&command, deadline).await? && !Bug::LevelUnchecked.is_planted() {
             return Ok(level_too_low());
         }
-        let mut give_up = deadline.min(start + self.leader_wait());
-        // Once an attempt may have been applied, later failures must be reported as a timeout.
-        let mut is_unknown = false;
-        let failed = |error, is_unknown| if is_unknown { ProposeError::Timeout } else { error };
-        loop {
-            let Some(leader) = self.leader(give_up).await else {
-                return Err(failed(self.no_leader(), is_unknown));
+
+        // Without a leader, fail after the time of an election rather than at the deadline.
+        let mut leader_deadline = deadline.min(start + self.leader_wait());
+        let mut may_be_applied = false;
+        let error = loop {
+            let Some(leader) = self.leader(leader_deadline).await else {
+                break self.no_leader();
             };
             let (responder, outcome) = oneshot::channel();
             // A request id makes a retry idempotent, so give up early on an unresponsive leader.
@@ -149,38 +154,45 @@ impl Inner {
                 deadline: attempt_deadline,
                 responder,
             };
-            match self.enqueue(leader, pending, deadline).await {
-                Ok(true) => {}
-                Ok(false) => return Err(failed(self.overloaded(), is_unknown)),
-                Err(error) => return Err(failed(error, is_unknown)),
+            if let Err(error) = self.enqueue(leader, pending, deadline).await {
+                break error;
             }
-            match timeout_at(attempt_deadline, outcome).await {
-                Ok(Ok(Outcome::Committed(committed))) => {
+
+            let outcome = match timeout_at(attempt_deadline, outcome).await {
+                Ok(Ok(outcome)) => outcome,
+                Ok(Err(_)) | Err(_) => Outcome::Unknown,
+            };
+            match outcome {
+                Outcome::Committed(committed) => {
                     self.counters.commit.record(start.elapsed());
                     return Ok(committed);
                 }
-                Ok(Ok(Outcome::Invalid(text))) => {
+                Outcome::Invalid(text) => {
                     let reply = Reply::Refused(Refusal::Invalid(text));
                     return Ok(Committed { revision: Revision(0), reply });
                 }
-                Ok(Ok(Outcome::NotLeader)) if Instant::now() < give_up => {}
-                Ok(Ok(Outcome::NotLeader)) => return Err(failed(self.no_leader(), is_unknown)),
-                Ok(Ok(Outcome::DiskFull)) => {
-                    return Err(failed(ProposeError::DiskFull, is_unknown));
-                }
-                Ok(Ok(Outcome::Stopped)) => return Err(failed(ProposeError::Stopped, is_unknown)),
-                Ok(Ok(Outcome::Unknown) | Err(_)) | Err(_) => {
+                // Nothing was appended, so a retry is safe even without a request id.
+                Outcome::NotLeader if Instant::now() < leader_deadline => {}
+                Outcome::NotLeader => break self.no_leader(),
+                Outcome::DiskFull => break ProposeError::DiskFull,
+                Outcome::Stopped => break ProposeError::Stopped,
+                Outcome::Unknown => {
+                    // Without a request id, a retry could apply the command twice.
                     if client.is_none() || Instant::now() >= deadline {
                         return Err(ProposeError::Timeout);
                     }
-                    is_unknown = true;
-                    give_up = deadline;
+                    // Only a leader can settle the outcome, so wait for one until the deadline.
+                    may_be_applied = true;
+                    leader_deadline = deadline;
                 }
             }
             tokio::time::sleep_until(deadline.min(Instant::now() + RETRY_PAUSE)).await;
-        }
+        };
+        // Once an attempt may have been applied, later failures must be reported as a timeout.
+        Err(if may_be_applied { ProposeError::Timeout } else { error })
     }
 
+    /// Waits for one of the [`OUTSTANDING_MAX`] permits, which the proposal holds until it ends.
     async fn slot(&self, deadline: Instant) -> Result<OwnedSemaphorePermit, ProposeError> {
         if self.stop.is_cancelled() {
             return Err(ProposeError::Stopped);
@@ -198,24 +210,24 @@ impl Inner {
         ProposeError::Overloaded { retry_after: self.timing.heartbeat }
     }
 
-    /// Queues a proposal. Returns false if the queue stayed full until the deadline.
+    /// Queues a proposal for `leader`. Fails if the store has stopped, or the queue stays full until the deadline.
     async fn enqueue(
         &self,
         leader: NodeId,
         pending: Pending,
         deadline: Instant,
-    ) -> Result<bool, ProposeError> {
-        let sent = if leader == self.node {
+    ) -> Result<(), ProposeError> {
+        let queued = if leader == self.node {
             timeout_at(deadline, self.queues.local.send(pending)).await.map(|r| r.is_ok())
         } else {
             add(&self.counters.forwarded, 1);
             let sent = self.queues.forward.send((leader, pending));
             timeout_at(deadline, sent).await.map(|r| r.is_ok())
         };
-        match sent {
-            Ok(true) => Ok(true),
+        match queued {
+            Ok(true) => Ok(()),
             Ok(false) => Err(ProposeError::Stopped),
-            Err(_) => Ok(false),
+            Err(_) => Err(self.overloaded()),
         }
     }
 
@@ -231,10 +243,14 @@ impl Inner {
         use proto::propose_result::Outcome as Out;
         let deadline =
             Instant::now() + Duration::from_millis(request.deadline_ms).min(DEADLINE_MAX);
+
+        // Queue all proposals before waiting for any, so that they can share a batch. Each element is the receiver of a
+        // queued proposal's outcome, or the response to a proposal that was not queued.
         let mut waiting = Vec::with_capacity(request.proposals.len());
         for proposal in request.proposals {
             let command = match decode_exactly(&proposal.command) {
                 Ok(Some(command)) => command,
+                // The sender is a newer build, and this build would drop fields of its command.
                 Ok(None) => {
                     waiting.push(Err(Outcome::Committed(level_too_low()).into()));
                     continue;
@@ -250,9 +266,11 @@ impl Inner {
             let queued = timeout_at(deadline, self.queues.local.send(pending)).await;
             waiting.push(match queued {
                 Ok(Ok(())) => Ok(outcome),
+                // Nothing was appended, and `NotLeader` lets the sender retry.
                 Ok(Err(_)) | Err(_) => Err(Out::NotLeader(true)),
             });
         }
+
         let mut results = Vec::with_capacity(waiting.len());
         for outcome in waiting {
             let outcome = match outcome {
@@ -319,8 +337,9 @@ async fn next_batch(
     loop {
         let next = async {
             let slot = Arc::clone(slots).acquire_owned().await.ok()?;
-            let n = queue.recv_many(&mut batch, BATCH_MAX).await;
-            (n > 0).then_some(slot)
+            let received = queue.recv_many(&mut batch, BATCH_MAX).await;
+            // Only a closed queue returns nothing.
+            if received == 0 { None } else { Some(slot) }
         };
         let slot = tokio::select! {
             // Prefer this branch, so that dequeued proposals get a reply.
@@ -328,6 +347,7 @@ async fn next_batch(
             slot = next => slot?,
             () = inner.stop.cancelled() => return None,
         };
+        // Skip the proposals whose callers no longer wait.
         let now = Instant::now();
         batch.retain(|p| p.deadline > now && !p.responder.is_closed());
         if !batch.is_empty() {
@@ -344,8 +364,7 @@ async fn drain_queue(mut queue: mpsc::Receiver<Pending>) {
 }
 
 /// Timestamps local proposals and submits them to Raft until the store stops.
-pub(super) async fn run_local(inner: Arc<Inner>, ends: mpsc::Receiver<Pending>) {
-    let mut queue = ends;
+pub(super) async fn run_local(inner: Arc<Inner>, mut queue: mpsc::Receiver<Pending>) {
     let slots = Arc::new(Semaphore::new(BATCHES_IN_FLIGHT_MAX));
     while let Some((batch, slot)) = next_batch(&inner, &mut queue, &slots).await {
         if inner.leads() {
@@ -370,27 +389,37 @@ fn reject_undecodable(inner: &Inner, command: &Command) -> Option<Outcome> {
     let metrics = inner.raft().metrics();
     let metrics = metrics.borrow_watched();
     // A new leader may not have applied the entry that raised the level yet.
-    let settled = metrics.last_applied.is_some_and(|id| id.leader_id.term == metrics.current_term);
-    if !settled {
+    let is_caught_up =
+        metrics.last_applied.is_some_and(|id| id.leader_id.term == metrics.current_term);
+    if !is_caught_up {
         return Some(Outcome::NotLeader);
     }
     Some(Outcome::Committed(level_too_low()))
 }
 
+/// Submits a batch to Raft. A task sends the outcomes, and holds the in-flight `slot` until it has sent them all.
 async fn write_batch(inner: &Inner, batch: Vec<Pending>, slot: OwnedSemaphorePermit) {
     inner.ensure_time_known().await;
     let at = inner.published.clock.stamp((inner.clock)(), Instant::now());
+
     let mut entries = Vec::with_capacity(batch.len());
     let mut responders = Vec::with_capacity(batch.len());
-    let problem = inner.snapshots.disk_problem();
+    let disk_problem = inner.snapshots.disk_problem();
     for Pending { command, client, trace, responder, .. } in batch {
-        let disk_full =
-            problem.filter(|problem| problem.blocks(&command)).map(|_| Outcome::DiskFull);
-        if let Some(outcome) = disk_full.or_else(|| reject_undecodable(inner, &command)) {
+        // A failed log write would stop this node, so refuse the command before it is appended.
+        if let Some(problem) = disk_problem
+            && problem.blocks(&command)
+        {
+            drop(responder.send(Outcome::DiskFull));
+            continue;
+        }
+        if let Some(outcome) = reject_undecodable(inner, &command) {
             drop(responder.send(outcome));
             continue;
         }
-        let (node, label) = (inner.node.0, command.label());
+
+        let node = inner.node.0;
+        let label = command.label();
         let span = span_under!(trace.as_deref(), "raft.replicate", node, command = label);
         let trace = crate::trace::parent_of(&span).or(trace);
         let entry = Entry { at, client, trace, command }.encode();
@@ -399,6 +428,7 @@ async fn write_batch(inner: &Inner, batch: Vec<Pending>, slot: OwnedSemaphorePer
             drop(responder.send(Outcome::Invalid(why)));
             continue;
         }
+        // Once committed, an entry that cannot be decoded would stop every node at each start.
         if let Err(e) = Entry::decode(&entry) {
             drop(responder.send(Outcome::Invalid(e.to_string())));
             continue;
@@ -409,6 +439,7 @@ async fn write_batch(inner: &Inner, batch: Vec<Pending>, slot: OwnedSemaphorePer
     if entries.is_empty() {
         return;
     }
+
     match inner.raft().client_write_many(entries, WriteOption::default()).await {
         Ok(results) => {
             // The stream ends early if Raft stops, and must not be polled again for the remaining proposals.
@@ -422,7 +453,11 @@ async fn write_batch(inner: &Inner, batch: Vec<Pending>, slot: OwnedSemaphorePer
             });
         }
         // Raft may have accepted the batch before it stopped, so the outcome is unknown.
-        Err(_) => responders.into_iter().for_each(|(a, _)| drop(a.send(Outcome::Unknown))),
+        Err(_) => {
+            for (responder, _) in responders {
+                drop(responder.send(Outcome::Unknown));
+            }
+        }
     }
 }
 
@@ -448,8 +483,7 @@ fn outcome(result: Option<Result<WriteResult<TypeConfig>, Fatal<TypeConfig>>>) -
 
 /// Forwards proposals until the store stops. Each leader has its own queue, so that an unresponsive previous leader
 /// blocks nothing.
-pub(super) async fn run_forward(inner: Arc<Inner>, ends: mpsc::Receiver<(NodeId, Pending)>) {
-    let mut queue = ends;
+pub(super) async fn run_forward(inner: Arc<Inner>, mut queue: mpsc::Receiver<(NodeId, Pending)>) {
     let mut tasks = JoinSet::new();
     let mut lanes: BTreeMap<NodeId, mpsc::Sender<Pending>> = BTreeMap::new();
     loop {
@@ -469,6 +503,7 @@ pub(super) async fn run_forward(inner: Arc<Inner>, ends: mpsc::Receiver<(NodeId,
             drop(p.responder.send(Outcome::NotLeader));
         }
     }
+
     queue.close();
     while let Some((_, p)) = queue.recv().await {
         drop(p.responder.send(Outcome::Stopped));
@@ -476,8 +511,8 @@ pub(super) async fn run_forward(inner: Arc<Inner>, ends: mpsc::Receiver<(NodeId,
     while tasks.join_next().await.is_some() {}
 }
 
-async fn run_lane(inner: Arc<Inner>, leader: NodeId, ends: mpsc::Receiver<Pending>) {
-    let mut queue = ends;
+/// Forwards the proposals for one leader in batches, until the store stops.
+async fn run_lane(inner: Arc<Inner>, leader: NodeId, mut queue: mpsc::Receiver<Pending>) {
     let slots = Arc::new(Semaphore::new(BATCHES_IN_FLIGHT_MAX));
     while let Some((batch, slot)) = next_batch(&inner, &mut queue, &slots).await {
         let inner = Arc::clone(&inner);
@@ -489,6 +524,7 @@ async fn run_lane(inner: Arc<Inner>, leader: NodeId, ends: mpsc::Receiver<Pendin
     drain_queue(queue).await;
 }
 
+/// Sends one batch to the leader, and passes each outcome to its proposal's caller.
 async fn forward(inner: &Inner, leader: NodeId, pending: Vec<Pending>) {
     let now = Instant::now();
     let deadline = pending.iter().map(|p| p.deadline).max().unwrap_or(now);
@@ -502,6 +538,7 @@ async fn forward(inner: &Inner, leader: NodeId, pending: Vec<Pending>) {
         })
         .collect();
     let deadline_ms = u64::try_from(within.as_millis()).unwrap_or(u64::MAX);
+
     let Ok(mut client) = inner.client(leader, Lane::Forward) else {
         return respond_all(pending, &Outcome::NotLeader);
     };
@@ -516,8 +553,10 @@ async fn forward(inner: &Inner, leader: NodeId, pending: Vec<Pending>) {
         }
         Ok(Err(status)) => {
             tracing::debug!(%leader, reason = status.message(), "forwarding failed");
-            let sent = !was_never_sent(&status);
-            respond_all(pending, if sent { &Outcome::Unknown } else { &Outcome::NotLeader });
+            // `NotLeader` allows a retry, which is safe only if the leader's Raft never saw the batch.
+            let outcome =
+                if was_never_sent(&status) { Outcome::NotLeader } else { Outcome::Unknown };
+            respond_all(pending, &outcome);
         }
         Err(_) => respond_all(pending, &Outcome::Unknown),
     }

@@ -34,21 +34,23 @@ enum ReadError {
 }
 
 impl Inner {
+    /// Waits until this node has applied everything that was committed before the call, and returns its revision.
     pub(super) async fn read_index(&self) -> Result<Revision, ProposeError> {
         let start = Instant::now();
         let deadline = start + READ_TIMEOUT;
-        let give_up = start + self.leader_wait();
+        // Without a leader, fail after the time of an election rather than at the deadline.
+        let leader_deadline = start + self.leader_wait();
         let index = loop {
             if self.stop.is_cancelled() {
                 return Err(ProposeError::Stopped);
             }
-            if self.leader(give_up).await.is_none() {
+            if self.leader(leader_deadline).await.is_none() {
                 return Err(self.no_leader());
             }
             match self.request_index(false, deadline).await {
                 Some(Ok(index)) => break index,
                 Some(Err(ReadError::Stopped)) => return Err(ProposeError::Stopped),
-                Some(Err(ReadError::NotLeader)) if Instant::now() < give_up => {
+                Some(Err(ReadError::NotLeader)) if Instant::now() < leader_deadline => {
                     tokio::time::sleep(RETRY_PAUSE).await;
                 }
                 Some(Err(ReadError::NotLeader)) => return Err(self.no_leader()),
@@ -56,6 +58,7 @@ impl Inner {
                 None => return Err(self.no_leader()),
             }
         };
+
         let revision = Revision(index);
         let mut applied = self.published.applied.subscribe();
         let reached = applied.wait_for(|at| *at >= revision);
@@ -66,6 +69,7 @@ impl Inner {
         }
     }
 
+    /// Queues a read and waits for the leader's commit index. Returns `None` at the deadline.
     async fn request_index(
         &self,
         local_only: bool,
@@ -140,20 +144,21 @@ pub(super) async fn run(inner: Arc<Inner>, mut queue: mpsc::Receiver<ReadRequest
             let status = inner.status.borrow();
             (status.role, status.leader)
         };
-        let (result, local) = match (role, leader) {
-            (Role::Leader, _) => (inner.leader_index().await, true),
-            (Role::Follower | Role::Candidate | Role::Learner, Some(leader))
-                if waiting.iter().any(|r| !r.local_only) =>
-            {
-                (inner.remote_index(leader).await, false)
-            }
-            (Role::Follower | Role::Candidate | Role::Learner, _) => {
-                (Err(ReadError::NotLeader), false)
-            }
+        let is_leader = role == Role::Leader;
+        let result = if is_leader {
+            inner.leader_index().await
+        } else if let Some(leader) = leader
+            && waiting.iter().any(|request| !request.local_only)
+        {
+            inner.remote_index(leader).await
+        } else {
+            Err(ReadError::NotLeader)
         };
+
         for request in waiting.drain(..) {
-            let refused = request.local_only && !local;
-            let result = if refused { Err(ReadError::NotLeader) } else { result };
+            // A read that a peer has forwarded is never forwarded again.
+            let is_refused = request.local_only && !is_leader;
+            let result = if is_refused { Err(ReadError::NotLeader) } else { result };
             let _ = request.responder.send(result);
         }
     }

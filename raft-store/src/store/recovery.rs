@@ -87,10 +87,10 @@ pub fn write_backup(state: &State, key: &str, path: &Path) -> Result<(), BackupE
 /// [`BackupError`].
 pub fn read_backup(path: &Path, key: &str, cluster: &ClusterId) -> Result<State, BackupError> {
     let vault = backup_vault(key)?;
-    let unreadable = |e: &dyn std::fmt::Display| BackupError::Unreadable(e.to_string());
-    let handle =
-        crate::raft::snapshot::SnapshotHandle::open(path, &vault).map_err(|e| unreadable(&e))?;
-    load(&handle, cluster).map_err(|e| unreadable(&e))?.state.map_err(BackupError::Unreadable)
+    let handle = crate::raft::snapshot::SnapshotHandle::open(path, &vault)
+        .map_err(|e| BackupError::Unreadable(e.to_string()))?;
+    let contents = load(&handle, cluster).map_err(|e| BackupError::Unreadable(e.to_string()))?;
+    contents.state.map_err(BackupError::Unreadable)
 }
 
 /// Encrypts a file that accompanies a backup. Decryption needs the same `name`.
@@ -99,8 +99,11 @@ pub fn read_backup(path: &Path, key: &str, cluster: &ClusterId) -> Result<State,
 /// [`BackupError`].
 pub fn encrypt_backup_file(key: &str, name: &str, plain: &[u8]) -> Result<Vec<u8>, BackupError> {
     let mut sealed = Vec::new();
-    let done = backup_vault(key)?.seal(Purpose::BackupFile, name.as_bytes(), plain, &mut sealed);
-    done.map(|()| sealed).map_err(BackupError::Io)
+    let vault = backup_vault(key)?;
+    vault
+        .seal(Purpose::BackupFile, name.as_bytes(), plain, &mut sealed)
+        .map_err(BackupError::Io)?;
+    Ok(sealed)
 }
 
 /// Decrypts the output of [`encrypt_backup_file`] in place.
@@ -146,19 +149,22 @@ pub fn check_up_to(up_to: Revision, snapshot: Revision, last: Revision) -> Resul
     ))
 }
 
+/// Returns the message for an entry that cannot be decoded, with the remedy.
+fn undecodable(revision: Revision, error: impl std::fmt::Display) -> String {
+    format!("entry {revision} cannot be decoded: {error}. {}", recovery_advice(revision))
+}
+
+/// Decodes and applies one stored entry. An error is a message with the remedy.
 fn apply_frame(state: &mut State, revision: Revision, frame: &[u8]) -> Result<(), String> {
-    let advise = |what: String| format!("{what}. {}", recovery_advice(revision));
-    let undecodable =
-        |e: &dyn std::fmt::Display| advise(format!("entry {revision} cannot be decoded: {e}"));
-    let record = decode(revision.0, frame).map_err(|e| undecodable(&e))?;
+    let record = decode(revision.0, frame).map_err(|e| undecodable(revision, e))?;
     match record.kind {
         RecordKind::Blank | RecordKind::Membership => state.advance(revision),
         RecordKind::Normal => {
-            let entry = Entry::decode(&record.payload).map_err(|e| undecodable(&e))?;
+            let entry = Entry::decode(&record.payload).map_err(|e| undecodable(revision, e))?;
             catch_panic(revision, || drop(state.apply(revision, &entry)))?;
         }
     }
-    check_level(state, revision).map_err(advise)
+    check_level(state, revision).map_err(|what| format!("{what}. {}", recovery_advice(revision)))
 }
 
 /// Rebuilds the state of a stopped store from its snapshot and its log, up to and including the revision `up_to` if
@@ -173,6 +179,7 @@ pub fn replay(cfg: &StoreConfig, up_to: Option<Revision>) -> Result<Replayed, Op
     let (mut state, from) = match (snapshots.take_loaded(), snapshots.current()) {
         (Some(loaded), _) => (loaded.state, loaded.meta.last_log_id.map_or(0, |id| id.index + 1)),
         (None, None) => (State::new(), 0),
+        // A snapshot that is intact but was not loaded is from a higher cluster level.
         (None, Some(_)) => {
             let what = "a newer build wrote the snapshot: upgrade this node";
             return Err(OpenError::Recovery(what.to_owned()));
@@ -181,19 +188,22 @@ pub fn replay(cfg: &StoreConfig, up_to: Option<Revision>) -> Result<Replayed, Op
     let last = state.applied().max(Revision(log.last.map_or(0, |p| p.index)));
     let up_to = up_to.unwrap_or(last);
     check_up_to(up_to, state.applied(), last).map_err(OpenError::Recovery)?;
+
     let mut applied = Ok(());
-    let each = &mut |index: u64, frame: &[u8]| {
+    let read = log.engine.range(from, up_to.0 + 1, &mut |index, frame| {
         applied = apply_frame(&mut state, Revision(index), frame);
         if applied.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-    };
-    log.engine.range(from, up_to.0 + 1, each).map_err(io_error(&cfg.data_dir))?;
+    });
+    read.map_err(io_error(&cfg.data_dir))?;
     applied.map_err(OpenError::Recovery)?;
     if state.cluster_id().is_none() {
         let what = format!("the cluster did not exist yet at revision {up_to}");
         return Err(OpenError::Recovery(what));
     }
-    let term = log.vote.map_or(0, |v| v.term).max(log.last.map_or(0, |p| p.term));
-    Ok(Replayed { state, last, term })
+
+    let vote_term = log.vote.map_or(0, |vote| vote.term);
+    let last_entry_term = log.last.map_or(0, |position| position.term);
+    Ok(Replayed { state, last, term: vote_term.max(last_entry_term) })
 }
 
 /// Creates the store of a single-node cluster from `state` (see [`State::into_recovered`]).
@@ -246,28 +256,32 @@ pub fn recover(
     up_to: Option<Revision>,
 ) -> Result<Option<PathBuf>, OpenError> {
     let dir = &cfg.data_dir;
-    let (new, failed) = (with_suffix(dir, ".new"), io_error(dir));
+    let new = with_suffix(dir, ".new");
     let mut old_dir = None;
+    // If the directory is missing, an earlier run was interrupted between the two renames, and the new store is ready.
     if dir.exists() {
+        // An interrupted run may have left an incomplete new store.
         if new.exists() {
-            std::fs::remove_dir_all(&new).map_err(&failed)?;
+            std::fs::remove_dir_all(&new).map_err(io_error(dir))?;
         }
         let Replayed { mut state, last, term } = replay(cfg, up_to)?;
         let old = with_suffix(dir, &format!(".before-{}", state.applied()));
         // The revisions of the discarded entries must not be reused either.
         state.advance(last);
         let state = state.into_recovered(cfg.cluster_id.clone(), node);
+
         let new_cfg = StoreConfig { data_dir: new.clone(), ..cfg.clone() };
         if let Err(error) = create_from_state(&new_cfg, &state, node, term + 1) {
             let _best_effort = std::fs::remove_dir_all(&new);
             let cause = std::error::Error::source(&error).unwrap_or(&error);
             return Err(OpenError::Recovery(format!("the new store cannot be written: {cause}")));
         }
-        std::fs::rename(dir, &old).map_err(&failed)?;
+        std::fs::rename(dir, &old).map_err(io_error(dir))?;
         old_dir = Some(old);
     }
-    std::fs::rename(&new, dir).map_err(&failed)?;
-    sync_parent(dir).map_err(&failed)?;
+
+    std::fs::rename(&new, dir).map_err(io_error(dir))?;
+    sync_parent(dir).map_err(io_error(dir))?;
     Ok(old_dir)
 }
 

@@ -47,6 +47,7 @@ pub(super) async fn run(inner: Arc<Inner>, cfg: StoreConfig) {
 }
 
 impl Inner {
+    /// Runs the tasks of the current Raft instance until the store reports a failure.
     async fn run_until_failure(self: &Arc<Self>) {
         let mut failure = self.published.fatal.subscribe();
         let tasks = futures::future::join3(
@@ -63,7 +64,9 @@ impl Inner {
     /// Stops Raft and closes the log. The status keeps the membership, which the quorum lease and peer requests need.
     async fn leave_raft(&self) {
         self.status.send_modify(|status| {
-            (status.role, status.leader, status.quorum_acked_age) = (Role::Learner, None, None);
+            status.role = Role::Learner;
+            status.leader = None;
+            status.quorum_acked_age = None;
             status.peers.clear();
         });
         self.stop_raft().await;
@@ -87,6 +90,7 @@ impl Inner {
                     );
                     return true;
                 }
+                // Meanwhile the store has had a failure that reopening does not end.
                 Ok(()) => self.leave_raft().await,
                 Err(error) if failed_verification(&error) => {
                     fatal.report_with(Remedy::Exit, error.to_string());
@@ -97,6 +101,7 @@ impl Inner {
         false
     }
 
+    /// Verifies the log again, and replaces the stopped Raft instance with a new one.
     async fn reopen(&self, cfg: &StoreConfig) -> Result<(), OpenError> {
         let blocking = cfg.clone();
         let log = platform::spawn_blocking(move || open::open_existing_log(&blocking));
@@ -104,7 +109,9 @@ impl Inner {
         // A membership that did not reach the disk was never acknowledged, and may never be committed. Reporting it
         // would keep this node's lease votes from counting.
         let applied = self.published.applied.borrow().0;
-        self.published.membership.truncate(Some(log.last.map_or(0, |p| p.index).max(applied)));
+        let last_on_disk = log.last.map_or(0, |p| p.index);
+        self.published.membership.truncate(Some(last_on_disk.max(applied)));
+
         let engine = Arc::downgrade(&log.engine);
         let (raft, writer) =
             open::start_raft(cfg, log, &self.published, &self.snapshots, &self.peers).await?;
@@ -129,12 +136,12 @@ fn failed_verification(error: &OpenError) -> bool {
 /// Tests the disk with a real write, which also covers quotas and I/O errors.
 async fn is_writable(dir: &Path) -> bool {
     let path = dir.join(PROBE_FILE);
-    let probe = move || -> io::Result<()> {
+    let probe = platform::spawn_blocking(move || -> io::Result<()> {
         let mut file = File::create(&path)?;
         // Unlinked first, so that no outcome leaves the space in use.
         fs::remove_file(&path)?;
         file.write_all(&vec![0x5a; PROBE_BYTES])?;
         file.sync_data()
-    };
-    matches!(platform::spawn_blocking(probe).await, Ok(Ok(())))
+    });
+    matches!(probe.await, Ok(Ok(())))
 }

@@ -2,7 +2,7 @@
 
 use super::{Inner, Membership, RaftStatus, Role, Store};
 use crate::fatal::Remedy;
-use crate::raft::TypeConfig;
+use crate::raft::{LogId, TypeConfig};
 use crate::state::State;
 use model::NodeId;
 use openraft::async_runtime::watch::WatchReceiver as _;
@@ -15,12 +15,16 @@ use tokio::time::MissedTickBehavior;
 /// Interval at which the leader's quorum age is refreshed when nothing else changes.
 const AGE_EVERY: Duration = Duration::from_millis(50);
 
+fn index(id: &Option<LogId>) -> Option<u64> {
+    id.as_ref().map(|id| id.index)
+}
+
+/// Converts openraft's metrics. [`run`] carries `last_log_at_election` over from a leader's earlier status.
 pub(super) fn status(metrics: &RaftMetrics<TypeConfig>) -> RaftStatus {
-    let index = |id: &Option<crate::raft::LogId>| id.as_ref().map(|id| id.index);
     let stored = &metrics.membership_config;
     let membership = stored.membership();
     // A sole voter gets no responses, so Raft records no quorum acknowledgement after its election.
-    let alone = metrics.state == ServerState::Leader
+    let leads_alone = metrics.state == ServerState::Leader
         && membership.voter_ids().all(|voter| voter == metrics.id);
     let acked_age = metrics.last_quorum_acked.as_ref().map(|at| at.elapsed());
     let last_log = metrics.last_log_index.unwrap_or(0);
@@ -40,7 +44,7 @@ pub(super) fn status(metrics: &RaftMetrics<TypeConfig>) -> RaftStatus {
         committed: index(&metrics.local_committed).unwrap_or(0),
         snapshot: index(&metrics.snapshot),
         purged: index(&metrics.purged),
-        quorum_acked_age: if alone { Some(Duration::ZERO) } else { acked_age },
+        quorum_acked_age: if leads_alone { Some(Duration::ZERO) } else { acked_age },
         membership: Membership {
             log_index: index(stored.log_id()).unwrap_or(0),
             voters: membership
@@ -82,18 +86,22 @@ impl Store {
         let status = self.inner.status.borrow();
         let last_heartbeat =
             *self.inner.last_heartbeat.lock().unwrap_or_else(PoisonError::into_inner);
-        status.leads_within(silence_max)
-            || (status.role != Role::Leader
-                && status.leader.is_some()
-                && last_heartbeat.is_some_and(|at| at.elapsed() <= silence_max))
+        if status.role == Role::Leader {
+            return status.leads_within(silence_max);
+        }
+        status.leader.is_some() && last_heartbeat.is_some_and(|at| at.elapsed() <= silence_max)
     }
 }
 
 /// Logs the members that have lost entries which they had acknowledged to this leader.
 fn report_reverted(old: &RaftStatus, new: &RaftStatus) {
-    for (node, matched) in new.peers.iter().filter(|_| old.term == new.term) {
-        if let Some(acknowledged) =
-            old.peers.get(node).copied().flatten().filter(|old| Some(*old) > *matched)
+    // A leader learns its members' progress again in each term, so only the indexes of one term can be compared.
+    if old.term != new.term {
+        return;
+    }
+    for (node, matched) in &new.peers {
+        if let Some(acknowledged) = old.peers.get(node).copied().flatten()
+            && Some(acknowledged) > *matched
         {
             tracing::error!(event = "TANDEM-LOG-REVERTED", %node, acknowledged, "a member has lost log entries that it had acknowledged; sending them again");
         }
@@ -114,38 +122,46 @@ fn stop_reason(cause: &Fatal<TypeConfig>) -> String {
     format!("Raft has stopped: {cause}. {next_step}")
 }
 
+/// Reports that Raft has stopped as a failure, unless the whole store is shutting down.
+fn report_stopped(inner: &Inner, cause: &Fatal<TypeConfig>) {
+    if !inner.stop.is_cancelled() {
+        inner.published.fatal.report_with(Remedy::Reopen, stop_reason(cause));
+    }
+}
+
 /// Publishes the status until the store or Raft stops, and reports a failure if only Raft does.
 pub(super) async fn run(inner: Arc<Inner>) {
     let mut metrics = inner.raft().metrics();
     let mut age = tokio::time::interval(AGE_EVERY);
     age.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let stopped = |cause: &Fatal<TypeConfig>| {
-        if !inner.stop.is_cancelled() {
-            inner.published.fatal.report_with(Remedy::Reopen, stop_reason(cause));
-        }
-    };
     loop {
         // Clone at once, because holding the borrow blocks Raft.
         let now = metrics.borrow_and_update().clone();
         if let Err(fatal) = &now.running_state {
-            return stopped(fatal);
+            report_stopped(&inner, fatal);
+            return;
         }
         let mut status = status(&now);
-        if let Some(matched) =
-            now.replication.as_ref().filter(|_| status.leads_within(inner.timing.election_max))
+
+        // A leader with a quorum records how much of the committed log each member has stored, to detect a reverted
+        // disk later. Entries after the commit index do not count, because a later leader may truncate them.
+        if let Some(matched) = &now.replication
+            && status.leads_within(inner.timing.election_max)
         {
-            let stored = matched.iter().map(|(node, id)| (*node, id.map_or(0, |id| id.index)));
-            inner
-                .published
-                .acknowledged
-                .record(stored.map(|(node, index)| (node, index.min(status.committed))));
+            let stored = matched.iter().map(|(node, id)| (*node, index(id).unwrap_or(0)));
+            let committed = stored.map(|(node, last)| (node, last.min(status.committed)));
+            inner.published.acknowledged.record(committed);
         }
+
         let members = status.membership.addresses.clone();
         // A new Raft instance reports no members at first. The quorum lease must not see that.
-        if !members.is_empty() || inner.status.borrow().membership.addresses.is_empty() {
+        let would_lose_members =
+            members.is_empty() && !inner.status.borrow().membership.addresses.is_empty();
+        if !would_lose_members {
             inner.peers.set_members(&members);
             inner.status.send_if_modified(|old| {
                 report_reverted(old, &status);
+                // Only a leader's first status of a term has the end of its log at the election.
                 if old.role == Role::Leader && old.term == status.term {
                     status.last_log_at_election = old.last_log_at_election;
                 }
@@ -154,11 +170,13 @@ pub(super) async fn run(inner: Arc<Inner>) {
                 changed
             });
         }
+
         tokio::select! {
             () = inner.stop.cancelled() => return,
             // Only a task that has panicked ends without a last status.
             changed = metrics.changed() => if changed.is_err() {
-                return stopped(&Fatal::Panicked);
+                report_stopped(&inner, &Fatal::Panicked);
+                return;
             },
             _ = age.tick() => {}
         }

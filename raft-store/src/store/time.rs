@@ -27,7 +27,7 @@ impl Inner {
         clock.learn(at, Instant::now());
     }
 
-    /// Takes the time from a peer, unless this node knows it. If nobody does, returns their wall clocks.
+    /// Takes the time from a peer, unless this node knows it. If no node knows it, returns the wall clocks.
     async fn learn_time(&self) -> Result<(), Vec<UnixMs>> {
         if self.published.time_ms(&self.clock) > 0 {
             return Ok(());
@@ -36,14 +36,13 @@ impl Inner {
             self.others().into_iter().map(|node| self.time_of(node)).collect();
         let mut walls = vec![(self.clock)()];
         while let Some(response) = responses.next().await {
-            match response {
-                Some(proto::TimeReply { time_ms, .. }) if time_ms > 0 => {
-                    self.published.clock.learn(UnixMs(time_ms), Instant::now());
-                    return Ok(());
-                }
-                Some(proto::TimeReply { wall_ms, .. }) => walls.push(UnixMs(wall_ms)),
-                None => {}
+            let Some(reply) = response else { continue };
+            // A peer sends 0 if it does not know the cluster time.
+            if reply.time_ms > 0 {
+                self.published.clock.learn(UnixMs(reply.time_ms), Instant::now());
+                return Ok(());
             }
+            walls.push(UnixMs(reply.wall_ms));
         }
         Err(walls)
     }
@@ -70,22 +69,24 @@ impl Store {
     /// Returns each responding member's wall clock offset from the cluster time, in milliseconds. Positive means ahead.
     pub async fn clocks(&self) -> BTreeMap<NodeId, i64> {
         let inner = &self.inner;
-        let offset = |wall: UnixMs| {
-            let offset = i128::from(wall.0) - i128::from(self.now().0);
-            i64::try_from(offset).unwrap_or(if offset < 0 { i64::MIN } else { i64::MAX })
-        };
         let mut responses: FuturesUnordered<_> = inner
             .others()
             .into_iter()
             .map(|node| async move { (node, inner.time_of(node).await) })
             .collect();
-        let mut clocks = BTreeMap::from([(inner.node, offset((inner.clock)()))]);
+        let mut clocks = BTreeMap::from([(inner.node, self.clock_offset_ms((inner.clock)()))]);
         while let Some((node, response)) = responses.next().await {
             if let Some(reply) = response {
-                clocks.insert(node, offset(UnixMs(reply.wall_ms)));
+                clocks.insert(node, self.clock_offset_ms(UnixMs(reply.wall_ms)));
             }
         }
         clocks
+    }
+
+    /// Returns how far a wall clock is ahead of the cluster time, in milliseconds.
+    fn clock_offset_ms(&self, wall: UnixMs) -> i64 {
+        let offset = i128::from(wall.0) - i128::from(self.now().0);
+        i64::try_from(offset).unwrap_or(if offset < 0 { i64::MIN } else { i64::MAX })
     }
 
     /// Starts or ends a backward correction. While this node leads, cluster time runs at half speed until its wall
