@@ -80,6 +80,7 @@ impl From<&Command> for proto::Command {
     #[expect(clippy::too_many_lines, reason = "one arm per command")]
     fn from(command: &Command) -> Self {
         let kind = match command {
+            // The original message has no level field, so only a higher level needs the newer message.
             Command::Bootstrap(bootstrap) if bootstrap.level == FIRST_LEVEL => {
                 Kind::Bootstrap((&**bootstrap).into())
             }

@@ -55,6 +55,9 @@ impl Field<Option<proto::Range>> for Ipv4Range {
 impl From<&Group> for proto::Group {
     fn from(group: &Group) -> Self {
         let Placement { preempt, hold_down_s, arrival, awaited } = &group.placement;
+        // Omit the default so that the encoding matches older builds.
+        let hold_down_s =
+            if *hold_down_s == Placement::HOLD_DOWN_S { None } else { Some(*hold_down_s) };
         Self {
             id: group.id.to_wire(),
             name: group.name.clone(),
@@ -63,8 +66,7 @@ impl From<&Group> for proto::Group {
             core_prefix_len: group.core_prefix_len.to_wire(),
             preferred: group.preferred.to_wire(),
             preempt: *preempt,
-            // Omit the default so that the encoding matches older builds.
-            hold_down_s: Some(*hold_down_s).filter(|s| *s != Placement::HOLD_DOWN_S),
+            hold_down_s,
             arrival: arrival.to_wire(),
             awaited: awaited.clone(),
             ac_name: group.ac_name.clone(),
@@ -227,9 +229,13 @@ impl Field<u32> for PppTransport {
     }
 
     fn read(wire: u32, field: &'static str) -> Result<Self, CommandError> {
-        Ok(match (u16::read(wire >> 16, field)?, u16::read(wire & 0xffff, field)?) {
-            (0, sid) => Self::Pppoe { sid },
-            (tunnel, session) => Self::L2tp(CallId { tunnel, session }),
-        })
+        let tunnel = u16::read(wire >> 16, field)?;
+        let session = u16::read(wire & 0xffff, field)?;
+        // No L2TP tunnel has the ID 0, so that value stands for PPPoE.
+        if tunnel == 0 {
+            Ok(Self::Pppoe { sid: session })
+        } else {
+            Ok(Self::L2tp(CallId { tunnel, session }))
+        }
     }
 }

@@ -30,7 +30,7 @@ pub struct HostUp {
     pub ipv6: Option<Box<Ipv6Request>>,
     /// The IDs of its access line, in the form of option 82.
     pub relay_info: Vec<u8>,
-    /// The router in front of it.
+    /// MAC address of the router in front of a routed host.
     pub router: Option<model::MacAddr>,
 }
 

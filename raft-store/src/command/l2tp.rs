@@ -79,40 +79,49 @@ impl Field<Option<WirePhase>> for Phase {
 
 impl Field<Vec<proto::TunnelCall>> for OrdMap<u16, Call> {
     fn to_wire(&self) -> Vec<proto::TunnelCall> {
-        let message = |(session, call): (&u16, &Call)| proto::TunnelCall {
-            session: (*session).into(),
-            peer_id: call.peer_id.into(),
-            is_connected: call.is_connected,
-            info: call.info.to_wire(),
-        };
-        self.iter().map(message).collect()
+        self.iter()
+            .map(|(session, call)| proto::TunnelCall {
+                session: (*session).into(),
+                peer_id: call.peer_id.into(),
+                is_connected: call.is_connected,
+                info: call.info.to_wire(),
+            })
+            .collect()
     }
 
     fn read(calls: Vec<proto::TunnelCall>, field: &'static str) -> Result<Self, CommandError> {
-        let read = |proto::TunnelCall { session, peer_id, is_connected, info }| {
-            let (peer_id, info) = (Field::read(peer_id, field)?, Field::read(info, field)?);
-            Ok((u16::read(session, field)?, Call { peer_id, is_connected, info }))
-        };
-        calls.into_iter().map(read).collect()
+        calls
+            .into_iter()
+            .map(|proto::TunnelCall { session, peer_id, is_connected, info }| {
+                let peer_id = Field::read(peer_id, field)?;
+                let info = Field::read(info, field)?;
+                Ok((u16::read(session, field)?, Call { peer_id, is_connected, info }))
+            })
+            .collect()
     }
 }
 
 impl Field<Vec<proto::TunnelMessage>> for OrdMap<u64, Outgoing> {
     fn to_wire(&self) -> Vec<proto::TunnelMessage> {
-        let message = |(number, Outgoing { session, body }): (&u64, &Outgoing)| {
-            proto::TunnelMessage { number: *number, session: (*session).into(), body: body.clone() }
-        };
-        self.iter().map(message).collect()
+        self.iter()
+            .map(|(number, Outgoing { session, body })| proto::TunnelMessage {
+                number: *number,
+                session: (*session).into(),
+                body: body.clone(),
+            })
+            .collect()
     }
 
     fn read(
         messages: Vec<proto::TunnelMessage>,
         field: &'static str,
     ) -> Result<Self, CommandError> {
-        let read = |proto::TunnelMessage { number, session, body }| {
-            Ok((number, Outgoing { session: Field::read(session, field)?, body }))
-        };
-        messages.into_iter().map(read).collect()
+        messages
+            .into_iter()
+            .map(|proto::TunnelMessage { number, session, body }| {
+                Ok((number, Outgoing { session: Field::read(session, field)?, body }))
+            })
+            .collect()
     }
 }
 
@@ -121,9 +130,15 @@ impl Field<Option<proto::TunnelPut>> for Update {
         match self {
             Self::Put { changed, ended } => {
                 let (ended, mut reasons): (Vec<u16>, Vec<_>) = ended.iter().copied().unzip();
-                while reasons.pop_if(|last| *last == DownReason::LostCarrier).is_some() {}
-                let (ended, reasons) = (ended.to_wire(), reasons.to_wire());
-                Some(proto::TunnelPut { changed: changed.to_wire(), ended, reasons })
+                // A missing reason is read as `LostCarrier`, so those at the end of the list are omitted.
+                while reasons.last() == Some(&DownReason::LostCarrier) {
+                    reasons.pop();
+                }
+                Some(proto::TunnelPut {
+                    changed: changed.to_wire(),
+                    ended: ended.to_wire(),
+                    reasons: reasons.to_wire(),
+                })
             }
             Self::Remove => None,
         }

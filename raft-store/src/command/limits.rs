@@ -27,7 +27,10 @@ impl Default for SessionLimits {
 impl Field<Option<proto::SessionLimits>> for SessionLimits {
     /// Omits the default so that the encoding matches older builds.
     fn to_wire(&self) -> Option<proto::SessionLimits> {
-        (*self != Self::default()).then(|| proto::SessionLimits {
+        if *self == Self::default() {
+            return None;
+        }
+        Some(proto::SessionLimits {
             per_host: self.per_host.into(),
             per_line: self.per_line.into(),
             per_user: self.per_user.into(),
@@ -55,7 +58,10 @@ impl Field<Option<proto::AgentIds>> for AgentIds {
     /// Omits empty identifiers so that the encoding matches older builds.
     fn to_wire(&self) -> Option<proto::AgentIds> {
         let Self { circuit_id, remote_id, line, tunnel } = self;
-        (*self != Self::default()).then(|| proto::AgentIds {
+        if *self == Self::default() {
+            return None;
+        }
+        Some(proto::AgentIds {
             circuit_id: circuit_id.clone(),
             remote_id: remote_id.clone(),
             line: line.clone(),

@@ -58,7 +58,8 @@ fn common_prefix(a: &[u8], b: &[u8]) -> usize {
 fn common_suffix(a: &[u8], b: &[u8]) -> usize {
     let blocks = a.rchunks_exact(BLOCK).zip(b.rchunks_exact(BLOCK));
     let same = blocks.take_while(|(a, b)| a == b).count() * BLOCK;
-    let (a, b) = (&a[..a.len() - same], &b[..b.len() - same]);
+    let a = &a[..a.len() - same];
+    let b = &b[..b.len() - same];
     same + a.iter().rev().zip(b.iter().rev()).take_while(|(a, b)| a == b).count()
 }
 
@@ -69,20 +70,25 @@ impl Part {
     /// UTF-8, no insertion splits a character.
     #[must_use]
     pub fn between(old: &[u8], new: &[u8]) -> Vec<Self> {
-        // Most edits are local, so strip the common prefix and suffix before diffing.
+        // Most edits are local, so strip the common prefix and suffix before diffing. Both are shortened to whole
+        // tokens.
         let front = common_prefix(old, new);
         let front = new[..front].iter().rposition(ends_token).map_or(0, |last| last + 1);
         let back = common_suffix(&old[front..], &new[front..]);
         let tail = &new[new.len() - back..];
         let back = tail.iter().position(ends_token).map_or(0, |first| back - first - 1);
-        let (old_middle, new_middle) =
-            (&old[front..old.len() - back], &new[front..new.len() - back]);
+        let old_middle = &old[front..old.len() - back];
+        let new_middle = &new[front..new.len() - back];
 
         let mut input = InternedInput::default();
         input.update_before(old_middle.split_inclusive(ends_token));
         input.update_after(new_middle.split_inclusive(ends_token));
-        let (old_offsets, new_offsets) = (offsets(old_middle), offsets(new_middle));
+
+        let old_offsets = offsets(old_middle);
+        let new_offsets = offsets(new_middle);
         let at = |offsets: &[usize], token: u32| offsets[token as usize];
+
+        // Each hunk keeps the old bytes before it, skips those that it removes, and inserts those that it adds.
         let mut parts = Vec::new();
         let mut kept_to = 0;
         for hunk in Diff::compute(Algorithm::Histogram, &input).hunks() {
@@ -113,11 +119,13 @@ impl Part {
     /// Returns the approximate encoded size of the parts, in bytes.
     #[must_use]
     pub fn cost(parts: &[Self]) -> usize {
-        let bytes = |part: &Self| match part {
-            Self::Keep { .. } => 12,
-            Self::Insert(bytes) => bytes.len() + 6,
-        };
-        parts.iter().map(bytes).sum()
+        parts
+            .iter()
+            .map(|part| match part {
+                Self::Keep { .. } => 12,
+                Self::Insert(bytes) => bytes.len() + 6,
+            })
+            .sum()
     }
 
     /// Applies the delta to `base`. Returns `None` if a part is out of range.
@@ -148,17 +156,19 @@ impl From<&Part> for proto::DocumentPart {
     }
 }
 
+/// Decodes the offset or length of a kept range.
+fn read_size(value: u64) -> Result<usize, CommandError> {
+    usize::try_from(value)
+        .map_err(|_| CommandError::OutOfRange { field: "document_part.keep", value })
+}
+
 impl TryFrom<proto::DocumentPart> for Part {
     type Error = CommandError;
 
     fn try_from(part: proto::DocumentPart) -> Result<Self, CommandError> {
-        let number = |value: u64| {
-            let out_of_range = CommandError::OutOfRange { field: "document_part.keep", value };
-            usize::try_from(value).map_err(|_| out_of_range)
-        };
         Ok(match part.kind.ok_or(CommandError::UnknownVariant("document_part"))? {
             document_part::Kind::Keep(proto::DocumentSpan { from, len }) => {
-                Self::Keep { from: number(from)?, len: number(len)? }
+                Self::Keep { from: read_size(from)?, len: read_size(len)? }
             }
             document_part::Kind::Insert(bytes) => Self::Insert(bytes),
         })

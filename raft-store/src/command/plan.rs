@@ -23,7 +23,10 @@ macro_rules! optional_message {
     ($type:ident, $name:literal { $($field:ident = $at:ident),* }) => {
         impl Field<Option<proto::$type>> for $type {
             fn to_wire(&self) -> Option<proto::$type> {
-                (*self != Self::default()).then(|| proto::$type { $($at: self.$field.to_wire()),* })
+                if *self == Self::default() {
+                    return None;
+                }
+                Some(proto::$type { $($at: self.$field.to_wire()),* })
             }
 
             fn read(message: Option<proto::$type>, _field: &'static str) -> Result<Self, CommandError> {

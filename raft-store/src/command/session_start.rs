@@ -45,8 +45,13 @@ impl PppoeUp {
     /// Returns the link's transport.
     #[must_use]
     pub fn transport(&self) -> PppTransport {
-        let call = self.attachment.l2tp_call().filter(|_| self.agent.tunnel.is_some());
-        call.map_or(PppTransport::Pppoe { sid: self.sid }, PppTransport::L2tp)
+        if let Some(call) = self.attachment.l2tp_call()
+            && self.agent.tunnel.is_some()
+        {
+            PppTransport::L2tp(call)
+        } else {
+            PppTransport::Pppoe { sid: self.sid }
+        }
     }
 
     /// Returns a request with default values and an MTU of 1492, for simulations and tests.

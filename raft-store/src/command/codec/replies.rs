@@ -4,7 +4,7 @@ use super::super::document::collection;
 use super::super::proto::{self, op_reply, reply};
 use super::super::{CommandError, OpReply, Refusal, Reply};
 use super::{decode_all, encode_all};
-use model::{Epoch, GroupId, NodeId, Revision};
+use model::{Collection, Epoch, GroupId, NodeId, Revision};
 use std::sync::Arc;
 
 impl From<&Reply> for proto::Reply {
@@ -82,6 +82,8 @@ impl TryFrom<proto::OpReply> for OpReply {
 impl From<&Refusal> for proto::Refusal {
     fn from(refusal: &Refusal) -> Self {
         use proto::RefusalKind as K;
+
+        // All refusals share one message. Its kind decides what the number, the text and the revision mean.
         let mut modified = None;
         let (kind, number, text) = match refusal {
             Refusal::StaleEpoch { current } => (K::StaleEpoch, current.0, ""),
@@ -132,19 +134,22 @@ impl From<&Refusal> for proto::Refusal {
     }
 }
 
+/// Decodes the collection that a refusal carries in its `number` field.
+fn refused_collection(value: u64) -> Result<Collection, CommandError> {
+    let field = "refusal.number";
+    let number = u32::try_from(value).map_err(|_| CommandError::OutOfRange { field, value })?;
+    collection(number, field)
+}
+
 impl TryFrom<proto::Refusal> for Refusal {
     type Error = CommandError;
 
     fn try_from(refusal: proto::Refusal) -> Result<Self, CommandError> {
         use proto::RefusalKind as K;
         let proto::Refusal { kind: number, number: value, text, revision } = refusal;
-        let to_collection = |number: u64| {
-            let out_of_range = CommandError::OutOfRange { field: "refusal.number", value: number };
-            let number = u32::try_from(number).map_err(|_| out_of_range)?;
-            collection(number, "refusal.number")
-        };
         let unknown = CommandError::UnknownNumber { field: "refusal.kind", number };
         let kind = K::try_from(number).map_err(|_| unknown.clone())?;
+
         Ok(match kind {
             K::Unspecified => return Err(unknown),
             K::StaleEpoch => Self::StaleEpoch { current: Epoch(value) },
@@ -168,14 +173,14 @@ impl TryFrom<proto::Refusal> for Refusal {
             K::SequenceTooOld => Self::SequenceTooOld,
             K::Invalid => Self::Invalid(text),
             K::DocumentConflict => Self::DocumentConflict {
-                collection: to_collection(value)?,
+                collection: refused_collection(value)?,
                 key: text,
                 revision: revision.map(Revision),
             },
             K::DocumentUnknown => {
-                Self::DocumentUnknown { collection: to_collection(value)?, key: text }
+                Self::DocumentUnknown { collection: refused_collection(value)?, key: text }
             }
-            K::CollectionFull => Self::CollectionFull { collection: to_collection(value)? },
+            K::CollectionFull => Self::CollectionFull { collection: refused_collection(value)? },
             K::ApiUserConflict => Self::ApiUserConflict { revision: revision.map(Revision) },
             K::UnknownStatic => Self::UnknownStatic,
             K::UnknownBan => Self::UnknownBan,
