@@ -145,7 +145,7 @@ pub struct State {
     nodes: OrdMap<NodeId, Arc<Node>>,
     /// Ids of removed nodes, which are never reused.
     retired: OrdSet<NodeId>,
-    /// Those of them that a forced recovery has left out, until a node of the same name joins.
+    /// The removed nodes that a forced recovery has left out, until a node of the same name joins.
     lost_members: OrdMap<NodeId, Arc<Node>>,
     /// Members drained for maintenance.
     drained: OrdSet<NodeId>,
@@ -197,7 +197,7 @@ pub struct State {
     by_user: OrdSet<(String, SessionId)>,
     /// PPPoE sessions by accounting user name.
     by_account: OrdSet<(String, SessionId)>,
-    /// The spellings of those two names.
+    /// The spellings of the names in `by_user` and `by_account`.
     login_spellings: Spellings,
     route_claims: RouteClaims,
     kept_leases: KeptLeases,
@@ -288,14 +288,15 @@ impl State {
         *self.session_counter(&session) += 1;
         self.by_address.insert(address, id);
         self.by_attachment.insert((group, attachment, id));
+
         match &session.kind {
             SessionKind::Ppp(ppp) => {
                 self.by_link.insert((group, ppp.transport), id);
                 self.by_user.insert((session.username.clone(), id));
                 self.index_account(&session);
                 self.index_spellings(&session);
-                if let Some((free, sid)) =
-                    self.free_sids.get_mut(&group).zip(session.kind.pppoe_sid())
+                if let Some(free) = self.free_sids.get_mut(&group)
+                    && let Some(sid) = session.kind.pppoe_sid()
                 {
                     free.remove(sid.into());
                 }
@@ -307,6 +308,7 @@ impl State {
                 self.statics.insert(address, id);
             }
         }
+
         if let Some(at) = session.ends_at() {
             self.by_end.insert((at, id));
         }
@@ -318,7 +320,9 @@ impl State {
         }
         self.hold_ipv6(&session);
         self.index_nas_port(&session);
-        self.by_early_id.extend(session.policy.early_id.map(|early| (early, id)));
+        if let Some(early_id) = session.policy.early_id {
+            self.by_early_id.insert((early_id, id));
+        }
         self.route_claims.insert(&session);
         self.lease_policies.index_session(&session);
         self.sessions.insert(id, session);
@@ -333,14 +337,15 @@ impl State {
         *self.session_counter(&session) -= 1;
         self.by_address.remove(&address);
         self.by_attachment.remove(&(group, attachment, id));
+
         match &session.kind {
             SessionKind::Ppp(ppp) => {
                 self.by_link.remove(&(group, ppp.transport));
                 self.by_user.remove(&(session.username.clone(), id));
                 self.unindex_account(&session);
                 self.index_spellings(&session);
-                if let Some((free, sid)) =
-                    self.free_sids.get_mut(&group).zip(session.kind.pppoe_sid())
+                if let Some(free) = self.free_sids.get_mut(&group)
+                    && let Some(sid) = session.kind.pppoe_sid()
                 {
                     free.insert(sid.into());
                 }
@@ -352,6 +357,7 @@ impl State {
                 self.statics.remove(&address);
             }
         }
+
         if let Some(at) = session.ends_at() {
             self.by_end.remove(&(at, id));
         }
@@ -361,7 +367,9 @@ impl State {
         }
         self.release_ipv6(&session);
         self.unindex_nas_port(&session);
-        session.policy.early_id.map(|early| self.by_early_id.remove(&(early, id)));
+        if let Some(early_id) = session.policy.early_id {
+            self.by_early_id.remove(&(early_id, id));
+        }
         self.route_claims.remove(&session);
         self.lease_policies.unindex_session(&session);
         self.refresh_address(address);
@@ -375,16 +383,22 @@ impl State {
         let new_end = session.ends_at();
         self.lease_policies.index_session(session);
         let Some(old) = self.sessions.insert(id, Arc::clone(session)) else { return };
+
         self.route_claims.remove(&old);
         self.route_claims.insert(session);
         if old.ipv6 != session.ipv6 {
             self.release_ipv6(&old);
             self.hold_ipv6(session);
         }
+
         let old_end = old.ends_at();
         if old_end != new_end {
-            old_end.map(|at| self.by_end.remove(&(at, id)));
-            new_end.map(|at| self.by_end.insert((at, id)));
+            if let Some(at) = old_end {
+                self.by_end.remove(&(at, id));
+            }
+            if let Some(at) = new_end {
+                self.by_end.insert((at, id));
+            }
         }
         if let (SessionKind::Dhcp(old_lease), SessionKind::Dhcp(new_lease)) =
             (&old.kind, &session.kind)

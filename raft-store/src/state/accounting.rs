@@ -48,8 +48,10 @@ impl AccountingKey {
     /// Returns the key of the Start record of a session, or of one of its services.
     #[must_use]
     pub fn start(session: &Session, service: Option<&ServiceAccount>) -> Self {
-        let (at, service) =
-            service.map_or((session.started_at, 0), |one| (one.started_at, one.number));
+        let (at, service) = match service {
+            Some(account) => (account.started_at, account.number),
+            None => (session.started_at, 0),
+        };
         Self { at, session: session.id, is_stop: false, service }
     }
 }
@@ -63,7 +65,7 @@ pub struct AccountingRecord {
     pub session: Arc<Session>,
     /// The Stop details; `None` in a Start record.
     pub end: Option<SessionEnd>,
-    /// The service that it is about. Its Stop has the counters of the whole session.
+    /// The service that the record is about. A service's Stop has the counters of the whole session.
     pub service: Option<ServiceAccount>,
 }
 
@@ -86,9 +88,13 @@ impl AccountingRecord {
     /// Returns the record's key.
     #[must_use]
     pub fn key(&self) -> AccountingKey {
-        let (at, session) = (self.at, self.session.id);
-        let service = self.service.as_ref().map_or(0, |one| one.number);
-        AccountingKey { at, session, is_stop: self.end.is_some(), service }
+        let service = self.service.as_ref().map_or(0, |account| account.number);
+        AccountingKey {
+            at: self.at,
+            session: self.session.id,
+            is_stop: self.end.is_some(),
+            service,
+        }
     }
 
     /// Returns whether this is a Stop record that still lacks its final counters.
@@ -109,10 +115,13 @@ impl StopIndex {
         [Self::Host(host), Self::User(model::fold_name(user).into_owned())]
     }
 
+    /// Returns the index entries of a record. Only the Stop of an accounted session has any.
     fn entries(record: &AccountingRecord) -> impl Iterator<Item = (Self, AccountingKey)> + use<> {
-        let (session, key) = (&record.session, record.key());
+        let session = &record.session;
+        let key = record.key();
         let is_indexed = key.is_stop && key.service == 0 && session.is_accounted();
-        let both = is_indexed.then(|| Self::both(session.attachment, session.account()));
+        let both =
+            if is_indexed { Some(Self::both(session.attachment, session.account())) } else { None };
         both.into_iter().flatten().map(move |index| (index, key))
     }
 }
@@ -155,13 +164,20 @@ impl Accounting {
 
     /// Returns the record to drop when the queue is full.
     fn eviction_candidate(&self, level: u32) -> Option<AccountingKey> {
-        let start = self.starts.get_min().filter(|_| level >= LEVEL_ENDS_LAST);
-        start.or_else(|| self.records.get_min().map(|(key, _)| key)).copied()
+        // A Start is the smaller loss, because the Stop repeats its data.
+        if level >= LEVEL_ENDS_LAST
+            && let Some(start) = self.starts.get_min()
+        {
+            return Some(*start);
+        }
+        self.records.get_min().map(|(key, _)| *key)
     }
 
     fn remove(&mut self, key: &AccountingKey) {
-        for entry in self.records.remove(key).iter().flat_map(|record| StopIndex::entries(record)) {
-            self.stops.remove(&entry);
+        if let Some(record) = self.records.remove(key) {
+            for entry in StopIndex::entries(&record) {
+                self.stops.remove(&entry);
+            }
         }
         self.starts.remove(key);
         self.uncounted.remove(key);
@@ -171,9 +187,17 @@ impl Accounting {
     fn count(&mut self, key: &AccountingKey, usage: Usage) -> Option<Arc<AccountingRecord>> {
         self.uncounted.remove(key)?;
         let record = self.records.get_mut(key)?;
-        let counted = Arc::make_mut(record);
-        counted.end = counted.end.map(|end| SessionEnd { usage: Some(usage), ..end });
+        if let Some(end) = &mut Arc::make_mut(record).end {
+            end.usage = Some(usage);
+        }
         Some(Arc::clone(record))
+    }
+
+    /// Returns the key of the newest Stop record of a host or a user.
+    fn newest_stop(&self, index: StopIndex) -> Option<AccountingKey> {
+        let last = (index, AccountingKey::end(UnixMs(u64::MAX), SessionId(u64::MAX)));
+        let (found, key) = self.stops.get_prev(&last)?;
+        (*found == last.0).then_some(*key)
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &Arc<AccountingRecord>> + '_ {
@@ -194,7 +218,8 @@ impl State {
     /// Queues the Start record of a session that uses accounting.
     pub(super) fn queue_start(&mut self, session: &Arc<Session>) {
         if session.is_accounted() {
-            let (at, services) = (session.started_at, session.policy.service_accounts.clone());
+            let at = session.started_at;
+            let services = session.policy.service_accounts.clone();
             let record =
                 AccountingRecord { at, session: Arc::clone(session), end: None, service: None };
             self.queue_services(&record, services);
@@ -233,11 +258,18 @@ impl State {
             let past = PastSession::new(session, reason, self.time);
             self.past_sessions.add(session.account(), past);
         }
+
+        // Daily usage needs the final counters of every session, and they are reported for its Stop record.
         if session.is_accounted() || self.level >= LEVEL_CUSTOMERS {
             let counted_by = self.groups.get(&session.group).and_then(|group| group.owner);
             let end = Some(SessionEnd { reason, usage: None, counted_by });
-            let (at, session) = (self.time, Arc::clone(session));
-            self.accounting.add(AccountingRecord { at, session, end, service: None }, self.level);
+            let record = AccountingRecord {
+                at: self.time,
+                session: Arc::clone(session),
+                end,
+                service: None,
+            };
+            self.accounting.add(record, self.level);
         }
     }
 
@@ -249,9 +281,13 @@ impl State {
             let max = AccountingUpdate::KEYS_MAX;
             return invalid(format!("an update has at most {max} records"));
         }
+
         for (key, usage) in counted {
             let Some(record) = self.accounting.count(key, *usage) else { continue };
+            // The Stops of the services carry the session's final counters, so they are queued only now.
             self.queue_services(&record, record.session.policy.service_accounts.clone());
+
+            // Lower levels keep no daily usage and no history.
             if self.level < LEVEL_CUSTOMERS {
                 continue;
             }
@@ -259,10 +295,13 @@ impl State {
             evict_oldest(&mut self.accounting.final_usage, FINAL_USAGE_MAX);
             self.count_ended(&record, *usage, *day);
             self.past_sessions.count(record.session.account(), (key.at, key.session), *usage);
+
+            // No server will acknowledge this Stop. It was queued only to collect the counters.
             if !record.session.is_accounted() {
                 self.accounting.remove(key);
             }
         }
+
         for key in delivered {
             self.accounting.remove(key);
         }
@@ -306,12 +345,10 @@ impl State {
     /// Returns the newest Stop of a host or a user that no server has acknowledged yet.
     #[must_use]
     pub fn undelivered_stop(&self, host: Attachment, user: &str) -> Option<AccountingKey> {
-        let newest = |index| {
-            let last = (index, AccountingKey::end(UnixMs(u64::MAX), SessionId(u64::MAX)));
-            let (found, key) = self.accounting.stops.get_prev(&last)?;
-            (*found == last.0).then_some(*key)
-        };
-        StopIndex::both(host, user).into_iter().filter_map(newest).max()
+        StopIndex::both(host, user)
+            .into_iter()
+            .filter_map(|index| self.accounting.newest_stop(index))
+            .max()
     }
 
     /// Returns the Stop records that still lack their final counters, oldest first.
@@ -330,18 +367,28 @@ impl State {
     #[must_use]
     pub fn is_ready_to_send(&self, record: &AccountingRecord) -> bool {
         let AccountingRecord { session, end, service, .. } = record;
-        let is_queued = |start| self.has_accounting(&AccountingKey::start(session, start));
-        let has_stop = |one: &ServiceAccount| {
-            self.has_accounting(&AccountingKey { service: one.number, ..record.key() })
-        };
+        let is_start_queued =
+            |service| self.has_accounting(&AccountingKey::start(session, service));
         match (end, service) {
+            // The Start of the session.
             (None, None) => true,
-            (None, Some(_)) => !is_queued(None),
-            (Some(_), Some(service)) => !is_queued(Some(service)),
+            // The Start of a service.
+            (None, Some(_)) => !is_start_queued(None),
+            // The Stop of a service.
+            (Some(_), Some(service)) => !is_start_queued(Some(service)),
+            // The Stop of the session.
             (Some(_), None) => {
-                !record.lacks_usage()
-                    && !is_queued(None)
-                    && !session.policy.service_accounts.iter().any(has_stop)
+                if record.lacks_usage() || is_start_queued(None) {
+                    return false;
+                }
+                let is_service_stop_queued =
+                    session.policy.service_accounts.iter().any(|account| {
+                        self.has_accounting(&AccountingKey {
+                            service: account.number,
+                            ..record.key()
+                        })
+                    });
+                !is_service_stop_queued
             }
         }
     }

@@ -53,6 +53,7 @@ impl State {
         let pools = self.pools_for(scope, request.pool, request.selection);
         let pools: Vec<&PoolState> =
             pools.iter().filter_map(|pool| self.pools.get(&pool.name)).collect();
+
         if let Some(address) = request.address {
             let pool = self.pool_of_fixed(request, &pools, address)?;
             return if self.is_assignable(request, address) {
@@ -61,23 +62,55 @@ impl State {
                 Err(Refusal::AddressTaken)
             };
         }
+
         let Some(first) = pools.first() else { return Err(Refusal::UnknownPool) };
-        let reuse_address = |session: &Session| {
-            let pool = pools.iter().find(|pool| pool.pool.name == session.pool)?;
-            let fits = pool.admits(session.address) && self.is_assignable(request, session.address);
-            fits.then(|| (Arc::clone(&pool.pool), session.address))
-        };
-        let next = |pool: &&PoolState| Some((Arc::clone(&pool.pool), pool.next_free(&|_| false)?));
-        let has_block = |pool: &&&PoolState| {
-            self.level >= LEVEL_SOURCES && self.check_blocks(&pool.pool, request.replaced).is_ok()
-        };
+
+        // A subscriber that reconnects keeps its address.
+        if let Some(predecessor) = request.predecessor
+            && let Some(reused) = self.reuse_address(request, &pools, predecessor)
+        {
+            return Ok(reused);
+        }
+
+        // Prefer a pool that also has a free CGNAT port block, because the session is refused without one. Lower
+        // levels take the first pool with a free address.
+        if self.level >= LEVEL_SOURCES {
+            for pool in &pools {
+                if self.check_blocks(&pool.pool, request.replaced).is_ok()
+                    && let Some(address) = pool.next_free(&|_| false)
+                {
+                    return Ok((Arc::clone(&pool.pool), address));
+                }
+            }
+        }
+        for pool in &pools {
+            if let Some(address) = pool.next_free(&|_| false) {
+                return Ok((Arc::clone(&pool.pool), address));
+            }
+        }
+
+        // The pools are full, but the replaced sessions are about to release their addresses.
         request
-            .predecessor
-            .and_then(reuse_address)
-            .or_else(|| pools.iter().filter(has_block).find_map(next))
-            .or_else(|| pools.iter().find_map(next))
-            .or_else(|| request.replaced.iter().find_map(|session| reuse_address(session)))
+            .replaced
+            .iter()
+            .find_map(|session| self.reuse_address(request, &pools, session))
             .ok_or_else(|| Refusal::PoolExhausted { pool: first.pool.name.clone() })
+    }
+
+    /// Returns the pool and address of an `earlier` session, if that pool is one of `pools` and the request can have
+    /// the address.
+    fn reuse_address(
+        &self,
+        request: &AddressRequest<'_>,
+        pools: &[&PoolState],
+        earlier: &Session,
+    ) -> Option<(Arc<Pool>, Ipv4Addr)> {
+        let pool = pools.iter().find(|pool| pool.pool.name == earlier.pool)?;
+        if pool.admits(earlier.address) && self.is_assignable(request, earlier.address) {
+            Some((Arc::clone(&pool.pool), earlier.address))
+        } else {
+            None
+        }
     }
 
     /// Returns the pool of a session with a required address. `pools` are those that it would otherwise draw from.
@@ -90,8 +123,16 @@ impl State {
         let all: Vec<&PoolState> = self.pool_states_of(request.group, request.service).collect();
         let searched = if request.pool.is_some() { pools } else { &all };
         let first = *pools.first().or(searched.first()).ok_or(Refusal::UnknownPool)?;
-        let external = || (request.is_framed && self.is_external(address)).then_some(first);
-        self.pool_for(searched, address).or_else(external).ok_or(Refusal::AddressOutsidePool)
+        if let Some(pool) = self.pool_for(searched, address) {
+            return Ok(pool);
+        }
+
+        // RADIUS may assign an address outside all pools. The session then belongs to the first pool.
+        if request.is_framed && self.is_external(address) {
+            Ok(first)
+        } else {
+            Err(Refusal::AddressOutsidePool)
+        }
     }
 
     /// Returns the constraints on the address of a new session of this customer.
@@ -100,13 +141,18 @@ impl State {
         draft: &'a NewSession<'_>,
         user: Option<&'a Subscriber>,
     ) -> AddressRequest<'a> {
-        let (group, service) = (draft.group, draft.kind.service());
+        let group = draft.group;
+        let service = draft.kind.service();
         let address = draft.address.or_else(|| user.and_then(|user| user.address));
-        // A fixed address decides the pool, whatever the plan says.
-        let named = || match address {
-            Some(_) => user?.pool.as_deref(),
-            None => self.named_pool((group, service), draft.authorisation, user),
+        let pool = if draft.pool.is_some() {
+            draft.pool
+        } else if address.is_some() {
+            // A fixed address decides the pool, whatever the plan says.
+            user.and_then(|user| user.pool.as_deref())
+        } else {
+            self.named_pool((group, service), draft.authorisation, user)
         };
+
         AddressRequest {
             group,
             service,
@@ -114,7 +160,7 @@ impl State {
             username: user.map_or(draft.username, |user| &user.username),
             client: DhcpClient::at(*draft.attachment, &draft.kind),
             address,
-            pool: draft.pool.or_else(named),
+            pool,
             selection: PoolSelection {
                 vlan: draft.attachment.vlans.outer,
                 service_name: draft.service_name,
@@ -158,14 +204,14 @@ impl State {
 
     /// Returns whether the request can have `address` once the replaced sessions have ended.
     fn is_assignable(&self, request: &AddressRequest<'_>, address: Ipv4Addr) -> bool {
-        let held = self
+        let is_held = self
             .by_address
             .get(&address)
             .is_some_and(|holder| !request.replaced.iter().any(|session| session.id == *holder));
-        let is_fixed =
+        let is_fixed_for_other =
             self.fixed_addresses.get(&address).is_some_and(|user| user != request.username);
-        !held
-            && !is_fixed
+        !is_held
+            && !is_fixed_for_other
             && !self.is_reserved_for_other(address, request.client.as_ref())
             && !self.declined.contains_key(&address)
             && !self.gateways.contains_key(&address)
@@ -175,9 +221,14 @@ impl State {
     /// packets for them may still arrive.
     pub(super) fn allocate_block(&mut self, pool: &Pool, id: SessionId) -> Option<NatBlock> {
         let start = if self.level >= LEVEL_SPREAD_BLOCKS { spread(id) } else { 0 };
-        let log = Some(&self.nat_log).filter(|_| self.level >= LEVEL_BLOCK_REUSE);
+        let avoids_recent = self.level >= LEVEL_BLOCK_REUSE;
+        let log = &self.nat_log;
         let space = self.nat.get_mut(&pool.nat.as_ref()?.public.first)?;
-        space.allocate(start, self.time, |block| log?.released_at(block))
+        space.allocate(
+            start,
+            self.time,
+            |block| if avoids_recent { log.released_at(block) } else { None },
+        )
     }
 
     /// Returns whether a pool has an address, and with CGNAT a port block, for another session.
@@ -194,9 +245,11 @@ impl State {
         replaced: &[Arc<Session>],
     ) -> Result<(), Refusal> {
         let Some(space) = self.nat_space(&pool.name) else { return Ok(()) };
-        let frees_a_block =
-            |session: &Arc<Session>| session.nat.is_some_and(|b| space.is_allocated(b));
-        if space.has_free() || replaced.iter().any(frees_a_block) {
+        let replaced_frees_block = replaced
+            .iter()
+            .filter_map(|session| session.nat)
+            .any(|block| space.is_allocated(block));
+        if space.has_free() || replaced_frees_block {
             return Ok(());
         }
         Err(Refusal::NatExhausted { pool: pool.name.clone() })

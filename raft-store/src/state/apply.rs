@@ -53,6 +53,8 @@ impl State {
         self.advance(revision);
         // Keep time monotonic even if a new leader's clock lags.
         self.time = self.time.max(entry.at);
+
+        // A retried proposal can be in the log more than once, and must be executed only once.
         if let Some(RequestId { client, sequence }) = entry.client {
             match self.clients.look_up(client, sequence) {
                 Lookup::New => {}
@@ -60,15 +62,19 @@ impl State {
                 Lookup::TooOld => return (Reply::Refused(Refusal::SequenceTooOld), Vec::new()),
             }
         }
+
         let mut effects = Effects::new(revision);
         let reply = self.run(&entry.command, &mut effects).unwrap_or_else(Reply::Refused);
         self.update_policies(&mut effects);
+
+        // A node can take over a group only once its data plane has reached the group's revision.
         for id in effects.touched {
             if let Some(group) = self.groups.get_mut(&id) {
                 debug_assert!(group.revision <= revision, "the revision of group {id} decreased");
                 group.revision = revision;
             }
         }
+
         if let Some(RequestId { client, sequence }) = entry.client {
             self.clients.remember(client, sequence, revision, reply.clone());
         }
@@ -79,11 +85,17 @@ impl State {
     /// update of the sessions' terms, which cannot fail and may concern every session.
     #[must_use]
     pub fn refusals<'a>(&self, commands: &'a [Command]) -> Vec<(&'a Command, Refusal)> {
-        let (mut copy, revision) = (self.clone(), Revision(self.applied.0 + 1));
+        let mut copy = self.clone();
+        let revision = Revision(self.applied.0 + 1);
         copy.advance(revision);
         let mut effects = Effects::new(revision);
-        let refusal = |command| Some((command, copy.run(command, &mut effects).err()?));
-        commands.iter().filter_map(refusal).collect()
+        let mut refusals = Vec::new();
+        for command in commands {
+            if let Err(refusal) = copy.run(command, &mut effects) {
+                refusals.push((command, refusal));
+            }
+        }
+        refusals
     }
 
     /// Advances the revision for an entry without a command: a blank entry or a membership change.
@@ -103,9 +115,11 @@ impl State {
         if self.cluster.is_none() {
             return Err(Refusal::NotBootstrapped);
         }
+        // A member that runs the previous release could not apply a command of the newest level.
         if !command.fits_level(self.level) {
             return Err(Refusal::LevelTooLow);
         }
+
         match command {
             Command::Bootstrap(_) => return Err(Refusal::AlreadyBootstrapped),
             Command::PutNode(node) => self.put_node(node, effects)?,

@@ -21,31 +21,53 @@ fn add_coa(session: &mut Session, change: &ChangeTerms, now: UnixMs) {
     let mut terms =
         Terms { down_bps: change.down_bps, up_bps: change.up_bps, ..change.terms.clone() };
     session.resolve_services(&mut terms);
-    if let (SessionKind::Dhcp(lease), Some(left_s)) = (&session.kind, terms.session_timeout_s) {
+
+    // For a DHCP session, a CoA's Session-Timeout is the time that is left. It matters only if it is over before the
+    // lease, whose end also ends the session.
+    if let SessionKind::Dhcp(lease) = &session.kind
+        && let Some(left_s) = terms.session_timeout_s
+    {
+        let timeout_at = now.plus_secs(left_s.into());
         session.policy.times_out_at =
-            Some(now.plus_secs(left_s.into())).filter(|at| *at < lease.expires_at);
+            if timeout_at < lease.expires_at { Some(timeout_at) } else { None };
     }
+
     if let Some(given) = &mut session.authorisation {
-        // It is the lease time too, and the next Access-Accept sets it again.
-        let (old, new) = (given.terms.session_timeout_s, terms.session_timeout_s.take());
-        // In the walled garden it is the time of the next login, which only an Access-Accept may postpone.
-        let is_retry = matches!(given.terms.result, LoginResult::Rejected | LoginResult::Unusable);
-        given.terms.session_timeout_s =
-            if is_retry { old.into_iter().chain(new).min() } else { new.or(old) };
+        // The Session-Timeout is stored with the Access-Accept and not with the CoAs, because it is the lease time too
+        // and the next Access-Accept sets it again.
+        let old = given.terms.session_timeout_s;
+        let new = terms.session_timeout_s.take();
+        // In the walled garden the timeout is the time of the next login, which only an Access-Accept may postpone.
+        let awaits_next_login =
+            matches!(given.terms.result, LoginResult::Rejected | LoginResult::Unusable);
+        given.terms.session_timeout_s = match (old, new) {
+            (Some(old), Some(new)) if awaits_next_login => Some(old.min(new)),
+            _ => new.or(old),
+        };
         if Bug::CoaLiftsReject.is_planted() {
             given.terms.result = LoginResult::Accepted;
         }
     }
+
     let policy = &mut session.policy;
-    let replaces_both = terms.sets_plan() || terms.down_bps.and(terms.up_bps).is_some();
-    policy.own_rate = policy.own_rate.filter(|_| !replaces_both).map(|rate| changed(rate, change));
+    let replaces_both_rates =
+        terms.sets_plan() || (terms.down_bps.is_some() && terms.up_bps.is_some());
+    if replaces_both_rates {
+        policy.own_rate = None;
+    } else if let Some(rate) = policy.own_rate {
+        policy.own_rate = Some(changed(rate, change));
+    }
+
+    // All of the session's traffic counts towards a quota from a CoA.
     if terms.quota.is_some() {
-        (policy.before_quota_down_bytes, policy.before_quota_up_bytes) = (0, 0);
+        policy.before_quota_down_bytes = 0;
+        policy.before_quota_up_bytes = 0;
     }
     policy.coa.get_or_insert_default().change(&terms);
 }
 
 impl State {
+    /// Applies a CoA to a running session.
     pub(super) fn change_terms(
         &mut self,
         change: &ChangeTerms,
@@ -58,14 +80,17 @@ impl State {
         } else {
             self.merge_coa(&mut new, change)?;
         }
+
         check_authorisation(new.current_authorisation().as_deref())?;
-        // An Access-Accept may have activated more.
+        // An Access-Accept may have activated more services than the limit. Such a session can lose services, but
+        // cannot gain any.
         if new.services().len() > Service::ACTIVE_MAX.max(session.services().len()) {
             return Err(Refusal::Invalid(format!(
                 "a session has at most {} services",
                 Service::ACTIVE_MAX
             )));
         }
+
         self.end_own_rate_for_service(&session, &mut new);
         self.derive_policy(&mut new);
         if new != *session {
@@ -75,14 +100,17 @@ impl State {
         Ok(())
     }
 
-    /// Ends an operator's rate if it would hide that of a newly activated service.
+    /// Returns whether a service sets a rate, itself or through its plan.
+    fn service_has_rate(&self, service: &Service) -> bool {
+        service.down_bps.is_some()
+            || service.up_bps.is_some()
+            || self.plans.get(service.name()).is_some_and(model::Plan::has_rate)
+    }
+
+    /// Ends an operator's rate if it would hide the rate of a newly activated service.
     fn end_own_rate_for_service(&self, old: &Session, new: &mut Session) {
-        let has_rate = |service: &Service| {
-            service.down_bps.or(service.up_bps).is_some()
-                || self.plans.get(service.name()).is_some_and(model::Plan::has_rate)
-        };
         let mut added = new.services().iter().filter(|service| !old.services().contains(service));
-        if added.any(|service| service.is_additive && has_rate(service)) {
+        if added.any(|service| service.is_additive && self.service_has_rate(service)) {
             new.policy.own_rate = None;
         }
     }
@@ -90,10 +118,11 @@ impl State {
     /// Applies a CoA as older builds do, which have one set of terms.
     fn merge_coa(&self, session: &mut Session, change: &ChangeTerms) -> Result<(), Refusal> {
         let terms = &mut session.authorisation.as_mut().ok_or(Refusal::UnknownSession)?.terms;
-        let has_rate = change.down_bps.or(change.up_bps).is_some();
+        let has_rate = change.down_bps.is_some() || change.up_bps.is_some();
         let old = session.policy.own_rate.unwrap_or(session.rate);
         if has_rate || change.terms.plan.is_some() {
-            (terms.burst, session.policy.own_rate) = (None, None);
+            terms.burst = None;
+            session.policy.own_rate = None;
         }
         terms.change(&change.terms);
         terms.result = change.terms.result;
@@ -108,17 +137,24 @@ impl State {
         &mut self,
         session: &Arc<Session>,
         rate: Option<Rate>,
-        (given, usage): (&Authorisation, Option<model::Usage>),
+        given: &Authorisation,
+        usage: Option<model::Usage>,
         effects: &mut Effects,
     ) -> Result<OpReply, Refusal> {
         check_authorisation(Some(given))?;
         let mut new = Session::clone(session);
-        let (old, policy) =
-            (new.authorisation.as_mut().ok_or(Refusal::UnknownSession)?, &mut new.policy);
+        let old = new.authorisation.as_mut().ok_or(Refusal::UnknownSession)?;
+        let policy = &mut new.policy;
         let terms = &given.terms;
+
         if self.level >= LEVEL_SOURCES {
-            policy.coa.iter_mut().for_each(|coa| coa.forget_changed(&old.terms, terms));
-            policy.own_rate = rate.or(policy.own_rate.filter(|_| old.terms.has_same_rates(terms)));
+            if let Some(coa) = &mut policy.coa {
+                coa.forget_changed(&old.terms, terms);
+            }
+            // An operator's rate lasts only while the server repeats its earlier rates.
+            if rate.is_some() || !old.terms.has_same_rates(terms) {
+                policy.own_rate = rate;
+            }
             // The server has subtracted the traffic that it knows of, which is at most the last checkpoint.
             if old.terms.quota != terms.quota {
                 let reported = self.checkpoint(session.id);
@@ -126,42 +162,46 @@ impl State {
                 policy.before_quota_up_bytes = reported.octets_up;
             }
         } else {
-            let inherited = self.customer_of(session).and_then(|user| user.rate);
-            let inherited = inherited.or_else(|| Some(self.pool(&session.pool)?.rate));
-            (new.rate, policy.own_rate) = (rate.or(inherited).unwrap_or(session.rate), rate);
+            // Lower levels store the server's rate as the session's own. Without one, the session returns to the rate
+            // of its customer or pool.
+            let inherited = self.inherited_rate(session);
+            new.rate = rate.or(inherited).unwrap_or(session.rate);
+            policy.own_rate = rate;
         }
+
         **old = old.with_answer_of(given);
         policy.is_rejected = false;
-        if let (SessionKind::Ppp(_), Some(timeout_s)) =
-            (&session.kind, &mut old.terms.session_timeout_s)
+
+        // The stored Session-Timeout of a PPP session counts from the session's start, but the new one counts from now.
+        if matches!(session.kind, SessionKind::Ppp(_))
+            && let Some(timeout_s) = &mut old.terms.session_timeout_s
         {
             let online_s = self.time.0.saturating_sub(session.started_at.0).div_ceil(1000);
             *timeout_s = timeout_s.saturating_add(u32::try_from(online_s).unwrap_or(u32::MAX));
         }
+
         self.end_own_rate_for_service(session, &mut new);
         self.derive_policy(&mut new);
-        self.store_with_services(
-            new,
-            usage.unwrap_or_else(|| self.checkpoint(session.id)),
-            effects,
-        );
+        let usage = usage.unwrap_or_else(|| self.checkpoint(session.id));
+        self.store_with_services(new, usage, effects);
         Ok(OpReply::Done)
     }
 
     /// Runs when the cluster reaches [`LEVEL_SOURCES`], and changes no session's rate.
     ///
-    /// The own rate of a DHCP session that is authorised again counts as the server's, so that the next answer replaces it. A
-    /// session that still has a former rate of its customer or pool keeps that as its own.
+    /// The own rate of a DHCP session that is authorised again counts as the server's, so that the next answer replaces
+    /// it. A session that still has a former rate of its customer or pool keeps that rate as its own.
     pub(super) fn separate_sources(&mut self) {
         for session in self.sessions().cloned().collect::<Vec<_>>() {
             let mut new = Session::clone(&session);
-            let renewed = new.authorisation.as_mut().filter(|given| {
-                matches!(session.kind, SessionKind::Dhcp(_))
-                    && given.terms.session_timeout_s.is_some()
-            });
-            if let Some((given, rate)) = renewed.zip(session.policy.own_rate) {
-                (given.terms.down_bps, given.terms.up_bps) =
-                    (Some(rate.down_bps), Some(rate.up_bps));
+            // A DHCP session is authorised again if it has a Session-Timeout.
+            if matches!(session.kind, SessionKind::Dhcp(_))
+                && let Some(given) = &mut new.authorisation
+                && given.terms.session_timeout_s.is_some()
+                && let Some(rate) = session.policy.own_rate
+            {
+                given.terms.down_bps = Some(rate.down_bps);
+                given.terms.up_bps = Some(rate.up_bps);
                 new.policy.own_rate = None;
             }
             if new.policy.plan.is_none()

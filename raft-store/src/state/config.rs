@@ -7,7 +7,7 @@ use super::pool::PoolState;
 use super::ranges::RangeSet;
 use super::{SID_MAX, State, reservations};
 use crate::change::Change;
-use crate::command::Refusal;
+use crate::command::{LEVEL_SOURCES, Refusal};
 use model::{Group, GroupId, GroupService, Ipv4Range, Ipv6Net, NatPool, Placement, Pool, Session};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -72,6 +72,7 @@ fn check_nat(nat: &NatPool) -> Result<(), Refusal> {
 /// Validates a pool's own settings, without reference to the state.
 fn validate_pool(pool: &Pool) -> Result<(), Refusal> {
     check_name(&pool.name, "the pool's name")?;
+
     if pool.options.extra_ranges.len() > LIST_MAX {
         return invalid(format!("a pool has at most {LIST_MAX} further ranges"));
     }
@@ -81,6 +82,7 @@ fn validate_pool(pool: &Pool) -> Result<(), Refusal> {
             return invalid(format!("the range {range} overlaps another of the same pool"));
         }
     }
+
     if !(1..=32).contains(&pool.prefix_len) || pool.dns.len() > LIST_MAX {
         return invalid("the prefix length is 1 to 32, and DNS servers are few");
     }
@@ -88,22 +90,28 @@ fn validate_pool(pool: &Pool) -> Result<(), Refusal> {
         if pool.lease_s == 0 {
             return invalid("a lease lasts at least a second");
         }
+        // A DHCP client reaches its gateway directly, so both must be in one subnet.
         let network = |address| u32::from(address) >> (32 - u32::from(pool.prefix_len));
-        let of_gateway = network(pool.gateway);
-        if pool
-            .ranges()
-            .flat_map(|range| [range.first, range.last])
-            .any(|end| network(end) != of_gateway)
-        {
+        let gateway_network = network(pool.gateway);
+        let is_in_gateway_network = pool.ranges().all(|range| {
+            network(range.first) == gateway_network && network(range.last) == gateway_network
+        });
+        if !is_in_gateway_network {
             return invalid("the gateway's network must hold the whole range");
         }
     }
+
     reservations::check(pool)?;
     check_relays(pool)?;
-    if let Some(Err(wrong)) = pool.ipv6.as_ref().map(|ipv6| ipv6.check()) {
+    if let Some(ipv6) = &pool.ipv6
+        && let Err(wrong) = ipv6.check()
+    {
         return invalid(format!("IPv6: {wrong}"));
     }
-    pool.nat.as_ref().map_or(Ok(()), check_nat)
+    if let Some(nat) = &pool.nat {
+        check_nat(nat)?;
+    }
+    Ok(())
 }
 
 /// Validates a pool's DHCP relay agents.
@@ -115,38 +123,51 @@ fn check_relays(pool: &Pool) -> Result<(), Refusal> {
     if pool.relays.len() > LIST_MAX {
         return invalid(format!("a pool has at most {LIST_MAX} relay agents"));
     }
-    pool.relays.values().try_for_each(|relay| {
-        relay.mac.map_or(Ok(()), check_mac)?;
-        check_vlans(relay.line.vlans)
-    })
+    for relay in pool.relays.values() {
+        if let Some(mac) = relay.mac {
+            check_mac(mac)?;
+        }
+        check_vlans(relay.line.vlans)?;
+    }
+    Ok(())
+}
+
+/// Returns whether one of a pool's ranges overlaps `range`.
+fn overlaps_range(pool: &Pool, range: Ipv4Range) -> bool {
+    pool.ranges().any(|own| own.overlaps(range))
+}
+
+/// Returns whether `pool` reserves an address in a range of `other`.
+fn reserves_address_of(pool: &Pool, other: &Pool) -> bool {
+    other.ranges().any(|range| pool.reservations.range(range.first..=range.last).next().is_some())
+}
+
+/// Returns whether the CGNAT public addresses of `pool` overlap a range of `other`.
+fn has_public_address_in(pool: &Pool, other: &Pool) -> bool {
+    pool.nat.as_ref().is_some_and(|nat| overlaps_range(other, nat.public))
+}
+
+/// Returns a pool's IPv6 networks.
+fn ipv6_networks(pool: &Pool) -> Vec<Ipv6Net> {
+    pool.ipv6.iter().flat_map(|ipv6| ipv6.networks()).collect()
 }
 
 /// Checks that two pools do not conflict.
 fn check_no_conflict(pool: &Pool, other: &Pool) -> Result<(), Refusal> {
     let clash = |what: &str| invalid(format!("{what} of pool {:?}", other.name));
-    let overlaps = |pool: &Pool, range: Ipv4Range| pool.ranges().any(|own| own.overlaps(range));
-    if other.ranges().any(|range| overlaps(pool, range)) {
+    if other.ranges().any(|range| overlaps_range(pool, range)) {
         return clash("the range overlaps that");
     }
-    let reserved_in = |pool: &Pool, other: &Pool| {
-        other
-            .ranges()
-            .any(|range| pool.reservations.range(range.first..=range.last).next().is_some())
-    };
-    if reserved_in(pool, other) || reserved_in(other, pool) {
+    if reserves_address_of(pool, other) || reserves_address_of(other, pool) {
         return clash("a reserved address lies in the range");
     }
-    let ipv6 = |pool: &Pool| -> Vec<Ipv6Net> {
-        pool.ipv6.iter().flat_map(|ipv6| ipv6.networks()).collect()
-    };
-    let others = ipv6(other);
-    if ipv6(pool).iter().any(|net| others.iter().any(|other| other.overlaps(*net))) {
+
+    let others = ipv6_networks(other);
+    if ipv6_networks(pool).iter().any(|net| others.iter().any(|other| other.overlaps(*net))) {
         return clash("IPv6 networks overlap those");
     }
-    let public = |pool: &Pool| pool.nat.as_ref().map(|nat| nat.public);
-    if public(pool).is_some_and(|range| overlaps(other, range))
-        || public(other).is_some_and(|range| overlaps(pool, range))
-    {
+
+    if has_public_address_in(pool, other) || has_public_address_in(other, pool) {
         return clash("public addresses overlap the range");
     }
     // Identical CGNAT pools share their port blocks, but only within a group, because a public address is routed to one
@@ -156,6 +177,21 @@ fn check_no_conflict(pool: &Pool, other: &Pool) -> Result<(), Refusal> {
         && (!a.has_blocks_of(b) || pool.group != other.group)
     {
         return clash("the public range overlaps that");
+    }
+    Ok(())
+}
+
+/// Refuses the `new` version of a pool if a running session of the `old` version does not fit it.
+fn check_still_fits(session: &Session, old: &PoolState, new: &PoolState) -> Result<(), Refusal> {
+    let address_fits = if new.admits(session.address) {
+        // A running session can neither gain nor lose CGNAT.
+        session.nat.is_some() == new.pool.nat.is_some()
+    } else {
+        // RADIUS may have assigned an address that was outside the pool all along.
+        !old.admits(session.address)
+    };
+    if !new.pool.serves((session.group, session.kind.service())) || !address_fits {
+        return Err(Refusal::InUse(format!("session {} would fall out of it", session.id)));
     }
     Ok(())
 }
@@ -180,6 +216,8 @@ impl State {
         {
             return invalid("a list or name is too long");
         }
+
+        // VRIDs are distinct, so there are at most 255 groups and their number needs no limit of its own.
         for other in self.groups.values().filter(|other| other.id != group.id) {
             if other.name == group.name || other.vrid == group.vrid {
                 return invalid(format!("group {} has the same name or VRID", other.id));
@@ -188,13 +226,18 @@ impl State {
         if let Some(pool) = self.pool_containing(group.core_address) {
             return invalid(format!("the core address lies in pool {:?}", pool.pool.name));
         }
-        // VRIDs are distinct, so there are at most 255 groups.
+
+        // The owner, the epoch and how the owner got the group are not settings, so the command cannot change them.
         let old = self.groups.get(&group.id);
         let owner = old.and_then(|old| old.owner);
         let arrival = old.map(|old| old.placement.arrival).unwrap_or_default();
         let placement = Placement { arrival, ..group.placement.clone() };
-        let removed_epoch = || self.removed_groups.get(&group.id).copied().unwrap_or_default();
-        let epoch = old.map_or_else(removed_epoch, |old| old.epoch);
+        let epoch = match old {
+            Some(old) => old.epoch,
+            // A recreated group continues at its last epoch, which the quorum lease voters still remember.
+            None => self.removed_groups.get(&group.id).copied().unwrap_or_default(),
+        };
+
         if old.is_none() {
             self.removed_groups.remove(&group.id);
             self.free_sids.insert(group.id, RangeSet::span(1, SID_MAX.into()));
@@ -229,6 +272,8 @@ impl State {
             return Err(Refusal::UnknownGroup);
         }
         limit(self.pools.len(), self.pools.contains_key(&pool.name), POOLS_MAX, "pools")?;
+
+        // The following steps can refuse after they have changed something, so they work on a copy.
         let mut trial = self.clone();
         let resized = trial.resize_shared_nat(pool)?;
         for other in trial.pools().filter(|other| other.name != pool.name) {
@@ -237,17 +282,20 @@ impl State {
         if let Some(group) = self.groups().find(|group| pool.contains(group.core_address)) {
             return invalid(format!("the range holds the core address of group {:?}", group.name));
         }
+
+        // If the pool moves to other public addresses, its sessions give up their port blocks and get new ones.
         let renumbered = trial.release_blocks(pool);
         let old = trial.detach_pool(&pool.name);
         trial.attach_pool(pool, old.as_ref())?;
         let renumbered = trial.assign_blocks(pool, renumbered)?;
         *self = trial;
+
         for session in renumbered {
             self.store_version(session, effects);
         }
         if let Some(old) = old {
-            let has_new_rate =
-                old.pool.rate != pool.rate && self.level >= crate::command::LEVEL_SOURCES;
+            // Running sessions follow the pool's options. They follow its rate only from `LEVEL_SOURCES` on.
+            let has_new_rate = old.pool.rate != pool.rate && self.level >= LEVEL_SOURCES;
             effects.outdated.is_all |= old.pool.options != pool.options || has_new_rate;
             effects.touch(old.pool.group);
         }
@@ -291,6 +339,8 @@ impl State {
             self.reservations_by_address.remove(address);
         }
         self.remove_ipv6_spaces(pool);
+
+        // Pools can share a gateway address and a port block allocator. Each is removed with its last pool.
         if let Some(count) = self.gateways.get_mut(&pool.gateway) {
             *count -= 1;
             if *count == 0 {
@@ -322,44 +372,47 @@ impl State {
             return Err(Refusal::InUse(format!("a session holds or has reserved {gateway}")));
         }
         *self.gateways.entry(pool.gateway).or_insert(0) += 1;
+
         let mut space_existed = true;
         if let Some(nat) = &pool.nat {
             space_existed = self.nat.contains_key(&nat.public.first);
-            let new = || NatSpace::new(nat.clone());
-            self.nat.entry(nat.public.first).or_insert_with(new).pools += 1;
+            let space =
+                self.nat.entry(nat.public.first).or_insert_with(|| NatSpace::new(nat.clone()));
+            space.pools += 1;
         }
         self.index_reservations(pool)?;
         self.put_ipv6_spaces(pool, old.map(|old| &*old.pool))?;
+
         let mut state = PoolState::new(Arc::new(pool.clone()));
         for address in pool.ranges().flat_map(|range| self.unavailable_in(range)) {
             state.take(address);
         }
-        for (revision, address) in old.into_iter().flat_map(PoolState::freed) {
-            if state.is_free(address) {
-                state.release(address, revision);
+
+        let mut sessions: Vec<Arc<Session>> = Vec::new();
+        if let Some(old) = old {
+            // Released addresses keep their place in the reuse queue.
+            for (revision, address) in old.freed() {
+                if state.is_free(address) {
+                    state.release(address, revision);
+                }
+            }
+
+            sessions.extend(
+                self.sessions.values().filter(|session| session.pool == pool.name).cloned(),
+            );
+            for session in &sessions {
+                check_still_fits(session, old, &state)?;
             }
         }
-        let of_pool = |session: &&Arc<Session>| session.pool == pool.name;
-        let sessions: Vec<_> = match old {
-            None => Vec::new(),
-            Some(_) => self.sessions.values().filter(of_pool).map(Arc::clone).collect(),
-        };
-        for session in &sessions {
-            let was_external = old.is_some_and(|old| !old.admits(session.address));
-            let fits = match state.admits(session.address) {
-                true => session.nat.is_some() == pool.nat.is_some(),
-                false => was_external,
-            };
-            if !pool.serves((session.group, session.kind.service())) || !fits {
-                return Err(Refusal::InUse(format!("session {} would fall out of it", session.id)));
-            }
-        }
+
         state.sessions = u64::try_from(sessions.len()).unwrap_or(u64::MAX);
         self.pools.insert(pool.name.clone(), state);
         self.pools_by_use
             .extend(pool.services().map(|service| (pool.group, service, pool.name.clone())));
         self.pools_by_first.extend(pool.ranges().map(|range| (range.first, pool.name.clone())));
         self.refresh_address(pool.gateway);
+
+        // The sessions of a renumbered pool have no port blocks to retain. The caller assigns new ones.
         if old.is_some_and(|old| self.is_renumbered(&old.pool, pool)) {
             return Ok(());
         }
@@ -390,11 +443,10 @@ impl State {
         let all = range.first..=range.last;
         let held = self.by_address.range(all.clone()).map(|(address, _)| *address);
         let fixed = self.fixed_addresses.range(all.clone()).map(|(address, _)| *address);
-        let reservations_by_address =
-            self.reservations_by_address.range(all.clone()).map(|(address, _)| *address);
+        let reserved = self.reservations_by_address.range(all.clone()).map(|(address, _)| *address);
         let declined = self.declined.range(all.clone()).map(|(address, _)| *address);
-        let held = held.chain(self.kept_leases.addresses_in(all.clone()));
+        let kept = self.kept_leases.addresses_in(all.clone());
         let gateways = self.gateways.range(all).map(|(address, _)| *address);
-        held.chain(fixed).chain(reservations_by_address).chain(declined).chain(gateways).collect()
+        held.chain(kept).chain(fixed).chain(reserved).chain(declined).chain(gateways).collect()
     }
 }

@@ -82,7 +82,8 @@ struct Target<'a> {
 
 impl Target<'_> {
     fn check_length(&self, size: usize) -> Result<(), Refusal> {
-        let (collection, max) = (self.collection, self.collection.limits().value_octets_max);
+        let collection = self.collection;
+        let max = collection.limits().value_octets_max;
         if size > max {
             let why = format!("a document of {collection} has at most {max} octets");
             return Err(Refusal::Invalid(why));
@@ -160,6 +161,16 @@ impl Documents {
         (age_s > u64::from(retention_days) * DAY_S).then_some(key)
     }
 
+    /// Returns the key of the document to evict from a full collection, or `None` if no document may be evicted.
+    fn next_to_evict(&self, collection: Collection, revision: Revision) -> Option<Arc<str>> {
+        let table = self.tables.get(&collection)?;
+        match collection.limits().when_full {
+            WhenFull::Refuse => None,
+            WhenFull::DropOldest => table.oldest(revision),
+            WhenFull::DropFromLargest { .. } => table.shares.next_to_evict(revision),
+        }
+    }
+
     /// Removes expired documents, then evicts until the collection is within its limits, and returns the keys.
     /// Documents written at `revision` are never evicted.
     fn evict(
@@ -176,13 +187,9 @@ impl Documents {
             dropped.push(key);
         }
         while self.exceeds_limits(collection) {
-            let next = |table: &Table| match collection.limits().when_full {
-                WhenFull::Refuse => None,
-                WhenFull::DropOldest => table.oldest(revision),
-                WhenFull::DropFromLargest { .. } => table.shares.next_to_evict(revision),
-            };
-            let key = self.tables.get(&collection).and_then(next);
-            let key = key.ok_or(Refusal::CollectionFull { collection })?;
+            let key = self
+                .next_to_evict(collection, revision)
+                .ok_or(Refusal::CollectionFull { collection })?;
             self.remove(collection, &key);
             dropped.push(key);
         }
@@ -235,7 +242,8 @@ impl Documents {
         value: &[u8],
         effects: &mut Effects,
     ) -> Result<String, Refusal> {
-        let (collection, revision) = (target.collection, effects.revision);
+        let collection = target.collection;
+        let revision = effects.revision;
         let key = match target.key {
             DocKey::Named(name) => name.clone(),
             DocKey::FromRevision => {
@@ -248,6 +256,7 @@ impl Documents {
         check_name(&key, "a document's key")?;
         self.check(collection, &key, target.expect)?;
         target.check_length(value.len())?;
+
         let old = self.get(collection, &key);
         let created = old.map_or(revision, |old| old.created);
         let shared: Arc<str> = Arc::from(key.as_str());
@@ -255,6 +264,7 @@ impl Documents {
             Document { value: Arc::from(value), created, modified: revision, at: target.at };
         self.insert(collection, Arc::clone(&shared), document);
         effects.push(Change::DocumentPut { collection, key: shared });
+
         for key in self.evict(collection, revision, target.at)? {
             effects.push(Change::DocumentDeleted { collection, key });
         }
@@ -276,6 +286,7 @@ impl Documents {
             }
             DocumentOp::Patch { collection, key, base, parts, expect } => {
                 let target = Target { number, collection: *collection, key, expect: *expect, at };
+                // Check the size before assembling, since a short delta can produce a large document.
                 target.check_length(Part::sum(parts))?;
                 let value = self.assemble(base, parts)?;
                 self.write(&target, &value, effects)
@@ -305,10 +316,12 @@ fn check_batch(batch: &DocumentBatch) -> Result<(), Refusal> {
         let why = format!("a batch has at most {} commands", DocumentBatch::ALSO_MAX);
         return Err(Refusal::Invalid(why));
     }
-    // Session ids are derived from the revision, so two would collide.
+
+    // Session ids are derived from the revision, so the ids of two new static subscribers would collide.
     if batch.also.iter().filter(|also| matches!(also, Command::PutStatic(_))).count() > 1 {
         return Err(Refusal::Invalid("a batch has at most one new static subscriber".to_owned()));
     }
+
     let size: usize = batch
         .ops
         .iter()
@@ -366,15 +379,19 @@ impl State {
     ) -> Result<Vec<String>, Refusal> {
         for also in &batch.also {
             // Only commands that reply `Done` are allowed, because other replies would be lost. That also rules out
-            // nested batches. These exceptions have results that can be read from the state.
-            let readable = matches!(also, Command::PutStatic(_) | Command::EditStatic { .. })
-                // The new node id is the revision.
-                || (matches!(also, Command::UseJoinToken { .. }) && self.level >= LEVEL_OPERATIONS);
-            if self.run(also, done)? != Reply::Done && !readable {
+            // nested batches. The exceptions have results that can be read from the state: a static subscriber is found
+            // by its address, and the id of a new node is the revision.
+            let is_static = matches!(also, Command::PutStatic(_) | Command::EditStatic { .. });
+            let is_join =
+                matches!(also, Command::UseJoinToken { .. }) && self.level >= LEVEL_OPERATIONS;
+            let may_lose_reply = is_static || is_join;
+            let reply = self.run(also, done)?;
+            if reply != Reply::Done && !may_lose_reply {
                 let why = format!("{} cannot go with documents", also.label());
                 return Err(Refusal::Invalid(why));
             }
         }
+
         let at = self.time;
         let ops = batch.ops.iter().enumerate();
         ops.map(|(number, op)| self.documents.run(number, op, at, done)).collect()

@@ -29,6 +29,9 @@ impl State {
         let pool = self.pools.get(pool).map(|state| &state.pool);
         let pool = pool.filter(|pool| pool.group == group).ok_or(Refusal::UnknownPool)?;
         let pool = Arc::clone(pool);
+
+        // An address in use can be declined only as a DHCP lease of this group and pool. An unused address must be one
+        // that the pool could allocate.
         match self.session_by_address(address).map(Arc::clone) {
             Some(holder) => {
                 let is_lease = matches!(holder.kind, SessionKind::Dhcp(_));
@@ -40,6 +43,7 @@ impl State {
             None if pool.contains(address) && !self.gateways.contains_key(&address) => {}
             None => return Err(Refusal::AddressOutsidePool),
         }
+
         let quarantined =
             pool.ranges().flat_map(|range| self.declined.range(range.first..=range.last)).count();
         let quarantined = u64::try_from(quarantined).unwrap_or(u64::MAX);
@@ -61,11 +65,16 @@ impl State {
         self.refresh_address(address);
     }
 
-    /// Ends expired sessions, leases, quarantines and join tokens. Anything beyond [`EXPIRE_MAX`] waits for the next `Expire`.
+    /// Ends expired sessions, leases, quarantines and join tokens. Anything beyond [`EXPIRE_MAX`] waits for the next
+    /// `Expire`.
     pub(super) fn expire(&mut self, effects: &mut Effects) {
         let now = self.time;
+
         for _ in 0..EXPIRE_MAX {
-            let Some(&(_, id)) = self.by_end.get_min().filter(|(at, _)| *at <= now) else { break };
+            let Some(&(ends_at, id)) = self.by_end.get_min() else { break };
+            if ends_at > now {
+                break;
+            }
             let lease_is_over = self.session(id).is_some_and(
                 |s| matches!(&s.kind, SessionKind::Dhcp(lease) if lease.expires_at <= now),
             );
@@ -73,20 +82,25 @@ impl State {
                 if lease_is_over { DownReason::Expired } else { DownReason::SessionTimeout };
             self.take_down(id, reason, effects);
         }
+
         for _ in 0..EXPIRE_MAX {
-            let next = self.declined_by_end.get_min().filter(|(at, _)| *at <= now);
-            let Some(&(at, address)) = next else { break };
-            self.declined_by_end.remove(&(at, address));
+            let Some(&(ends_at, address)) = self.declined_by_end.get_min() else { break };
+            if ends_at > now {
+                break;
+            }
+            self.declined_by_end.remove(&(ends_at, address));
             self.declined.remove(&address);
             self.refresh_address(address);
         }
+
         for _ in 0..EXPIRE_MAX {
-            let Some((_, address)) = self.kept_leases.first_end().filter(|(at, _)| *at <= now)
-            else {
+            let Some((ends_at, address)) = self.kept_leases.first_end() else { break };
+            if ends_at > now {
                 break;
-            };
+            }
             self.forget_lease(address);
         }
+
         if self.remove_expired_tokens() {
             effects.push(Change::ClusterChanged);
         }

@@ -12,7 +12,10 @@ impl State {
     #[must_use]
     pub fn next_port_block(&self, session: &Session) -> Option<NatBlock> {
         let allowed = self.pool(&session.pool)?.nat.as_ref()?.extra_blocks;
-        let first = session.nat.filter(|_| session.extra_blocks.len() < allowed.into())?;
+        let first = session.nat?;
+        if session.extra_blocks.len() >= usize::from(allowed) {
+            return None;
+        }
         self.nat_space(&session.pool)?
             .extra_for(first, self.time, |block| self.nat_log.released_at(block))
     }
@@ -23,11 +26,13 @@ impl State {
         effects: &mut Effects,
     ) -> Result<(), Refusal> {
         let session = self.session(id).map(Arc::clone).ok_or(Refusal::UnknownSession)?;
-        let block = self.next_port_block(&session);
-        let block = block.filter(|block| {
-            self.nat_space_mut(&session.pool).is_some_and(|space| space.take(*block))
-        });
-        let block = block.ok_or_else(|| Refusal::NatExhausted { pool: session.pool.clone() })?;
+        let exhausted = || Refusal::NatExhausted { pool: session.pool.clone() };
+        let block = self.next_port_block(&session).ok_or_else(exhausted)?;
+        let space = self.nat_space_mut(&session.pool).ok_or_else(exhausted)?;
+        if !space.take(block) {
+            return Err(exhausted());
+        }
+
         self.by_nat.insert((block.public, block.first_port), id);
         let extra = ExtraBlock { block, since: self.time };
         self.change(&session, effects, |new| new.extra_blocks.push(extra));

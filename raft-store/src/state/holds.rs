@@ -25,10 +25,10 @@ impl State {
         revision: Revision,
     ) -> Result<(), Refusal> {
         let group = self.groups.get(&request.group).ok_or(Refusal::UnknownGroup)?;
-        if (group.owner, group.epoch) != (Some(request.node), request.epoch) {
+        if group.owner != Some(request.node) || group.epoch != request.epoch {
             return Err(Refusal::StaleEpoch { current: group.epoch });
         }
-        // The owner may not learn of this entry and go on using the earlier one, so the wait must not get shorter.
+        // The owner may not learn of this entry and go on using its earlier hold, so the wait must not get shorter.
         let earlier_s = self.hold(request.group).map_or(0, |hold| hold.request.duration_s);
         let request = HoldRequest { duration_s: request.duration_s.max(earlier_s), ..request };
         self.holds.insert(request.group, Hold { request, revision, at: self.time });

@@ -2,7 +2,7 @@
 
 use super::{ClientKey, State};
 use imbl::{OrdMap, OrdSet};
-use model::{Ipv6Net, NatBlock, Session, SessionCounts, SessionId, SessionKind};
+use model::{Ipv6Net, Session, SessionCounts, SessionId, SessionKind};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
@@ -51,10 +51,12 @@ impl State {
 
     fn check_single_holders(&self) -> Checked {
         check_disjoint("IPv4 address", self.per_session(|s| [s.address..=s.address]))?;
-        let addresses = |net: Ipv6Net| net.address()..=net.last();
-        check_disjoint("IPv6 prefix", self.per_session(|s| prefixes(s).map(addresses)))?;
-        let ports = |(b, _): (NatBlock, _)| (b.public, b.first_port)..=(b.public, b.last_port);
-        check_disjoint("port block", self.per_session(|s| s.port_blocks().map(ports)))?;
+        let ipv6_ranges = self.per_session(|s| prefixes(s).map(|net| net.address()..=net.last()));
+        check_disjoint("IPv6 prefix", ipv6_ranges)?;
+        let port_ranges = self.per_session(|s| {
+            s.port_blocks().map(|(b, _)| (b.public, b.first_port)..=(b.public, b.last_port))
+        });
+        check_disjoint("port block", port_ranges)?;
         let sids =
             self.per_session(|s| s.kind.pppoe_sid().map(|sid| (s.group, sid)..=(s.group, sid)));
         check_disjoint("PPPoE session id", sids)
@@ -94,12 +96,8 @@ impl State {
             &self.by_link,
             self.per_session(|s| Some((s.group, s.kind.ppp_transport()?))),
         )?;
-        let is_static = |s: &Session| matches!(s.kind, SessionKind::Static(_));
-        check_map(
-            "statics",
-            &self.statics,
-            self.per_session(|s| is_static(s).then_some(s.address)),
-        )?;
+        let statics = self.sessions().filter(|s| matches!(s.kind, SessionKind::Static(_)));
+        check_map("statics", &self.statics, statics.map(|s| (s.address, s.id)).collect())?;
 
         check_set("by_group", &self.by_group, self.per_session(|s| [s.group]))?;
         check_set("by_end", &self.by_end, self.per_session(Session::ends_at))?;
@@ -113,10 +111,10 @@ impl State {
         check_set("by_early_id", &self.by_early_id, self.per_session(|s| s.policy.early_id))?;
 
         // A newer session may take over a NAS-Port, so not every session has an entry.
-        let has_port = |(port, id): (&u32, &SessionId)| {
+        let holders_have_port = self.by_nas_port.iter().all(|(port, id)| {
             self.session(*id).and_then(|s| s.authorisation.as_ref()?.nas_port) == Some(*port)
-        };
-        check_index("by_nas_port", self.by_nas_port.iter().all(has_port))
+        });
+        check_index("by_nas_port", holders_have_port)
     }
 
     fn check_session_counts(&self) -> Checked {

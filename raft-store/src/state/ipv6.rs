@@ -13,7 +13,7 @@ use super::apply::Effects;
 use super::config::invalid;
 use super::ranges::RangeSet;
 use super::session::{NewSession, OPTION_MAX};
-use crate::command::{HostUp, LeaseIpv6, OpReply, Refusal};
+use crate::command::{HostUp, LEVEL_PLANS, LEVEL_SOURCES, LeaseIpv6, OpReply, Refusal};
 use model::{
     DhcpClient, DhcpSession, GroupId, Ipv6Lease, Ipv6Net, Ipv6Request, Ipv6Subnets, Ipv6Use, Pool,
     Session, SessionId, SessionIpv6, SessionKind, Subscriber,
@@ -58,8 +58,9 @@ impl Ipv6Space {
 
 /// Returns a pool's prefix ranges by kind.
 fn parts_of(pool: &Pool) -> impl Iterator<Item = (Ipv6Use, Ipv6Subnets)> + '_ {
-    let parts = move |purpose| Some((purpose, pool.ipv6.as_ref()?.parts(purpose)?));
-    Ipv6Use::ALL.into_iter().filter_map(parts)
+    Ipv6Use::ALL
+        .into_iter()
+        .filter_map(move |purpose| Some((purpose, pool.ipv6.as_ref()?.parts(purpose)?)))
 }
 
 /// Hashes a name with 64-bit FNV-1a, which is the same on every node and in every build.
@@ -73,11 +74,9 @@ impl State {
     #[must_use]
     pub fn session_by_ipv6(&self, address: Ipv6Addr) -> Option<&Arc<Session>> {
         let (_, id) = self.by_ipv6.get_prev(&address)?;
-        let has = |session: &&Arc<Session>| {
-            let ipv6 = session.ipv6.as_deref();
-            ipv6.is_some_and(|ipv6| ipv6.networks().any(|net| net.contains(address)))
-        };
-        self.session(*id).filter(has)
+        let session = self.session(*id)?;
+        let has_address = session.ipv6.as_deref()?.networks().any(|net| net.contains(address));
+        has_address.then_some(session)
     }
 
     /// Returns `wanted` if it is free, or else the pool's next free prefix, wrapping around. The prefix is not reserved
@@ -88,6 +87,8 @@ impl State {
         let free = &self.ipv6_spaces.get(&parts.net.address())?.free;
         let next = |from: u64| free.at_or_above(from).or_else(|| free.first());
         let candidates = std::iter::successors(next(parts.position(wanted)), |n| next(n + 1));
+        // A customer's fixed prefix is in the free set while no session holds it, and must be skipped. The limit ends
+        // the search, which would otherwise wrap around for ever.
         let mut candidates = candidates.take(self.fixed_prefixes.len() + 1).map(|n| parts.nth(n));
         candidates.find(|net| self.prefix_owner(*net).is_none())
     }
@@ -95,17 +96,26 @@ impl State {
     /// Returns the utilisation of a pool's IPv6 networks.
     #[must_use]
     pub fn ipv6_usage(&self, pool: &str) -> Vec<Ipv6Usage> {
-        let usage = |(purpose, parts): (Ipv6Use, Ipv6Subnets)| {
-            let free = self.ipv6_spaces.get(&parts.net.address())?.free.count();
-            Some(Ipv6Usage { purpose, total: parts.count().saturating_sub(reserved(parts)), free })
-        };
-        self.pool(pool).into_iter().flat_map(parts_of).filter_map(usage).collect()
+        let Some(pool) = self.pool(pool) else { return Vec::new() };
+        parts_of(pool)
+            .filter_map(|(purpose, parts)| {
+                let free = self.ipv6_spaces.get(&parts.net.address())?.free.count();
+                Some(Ipv6Usage {
+                    purpose,
+                    total: parts.count().saturating_sub(reserved(parts)),
+                    free,
+                })
+            })
+            .collect()
     }
 
     /// Returns whether all the prefixes in `ipv6` are unassigned.
     pub(super) fn is_free_ipv6(&self, ipv6: &SessionIpv6) -> bool {
-        let is_external = |net| !self.overlaps_pool(net) && self.holders_of(net).next().is_none();
-        ipv6.held().all(|net| self.is_free_prefix(net) || is_external(net))
+        ipv6.held().all(|net| {
+            // A prefix outside the pools has no allocator, and is free if no session holds a part of it.
+            self.is_free_prefix(net)
+                || (!self.overlaps_pool(net) && self.holders_of(net).next().is_none())
+        })
     }
 
     /// Returns the sessions that hold a part of `net`.
@@ -174,6 +184,24 @@ impl State {
         }
     }
 
+    /// Refuses a pool's `network` if it overlaps a session's prefix that does not come from the `old` version of the
+    /// pool. The pool would assign that prefix a second time.
+    fn check_no_foreign_prefix(&self, network: Ipv6Net, old: Option<&Pool>) -> Result<(), Refusal> {
+        for session in self.holders_of(network).filter_map(|id| self.session(id)) {
+            let Some(ipv6) = &session.ipv6 else { continue };
+            for net in ipv6.held().filter(|net| net.overlaps(network)) {
+                let is_from_old_pool =
+                    old.is_some_and(|old| parts_of(old).any(|(_, own)| own.net.covers(net)));
+                if !is_from_old_pool {
+                    return Err(Refusal::InUse(format!(
+                        "a session has {net}, which lies in {network}"
+                    )));
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Creates a pool's allocators and carries over the assignments of its `old` version. A refusal may leave the state
     /// half changed.
     pub(super) fn put_ipv6_spaces(
@@ -182,28 +210,21 @@ impl State {
         old: Option<&Pool>,
     ) -> Result<(), Refusal> {
         for (_, parts) in parts_of(pool) {
-            let was_own = |net: Ipv6Net| {
-                old.iter().flat_map(|old| parts_of(old)).any(|(_, own)| own.net.covers(net))
-            };
-            let sessions = self.holders_of(parts.net).filter_map(|id| self.session(id));
-            let mut held =
-                sessions.flat_map(|session| session.ipv6.iter().flat_map(|ipv6| ipv6.held()));
-            if let Some(net) = held.find(|net| net.overlaps(parts.net) && !was_own(*net)) {
-                return Err(Refusal::InUse(format!(
-                    "a session has {net}, which lies in {}",
-                    parts.net
-                )));
-            }
-            drop(held);
+            self.check_no_foreign_prefix(parts.net, old)?;
             self.ipv6_spaces.insert(parts.net.address(), Ipv6Space::new(parts));
         }
-        for (purpose, previous) in old.into_iter().flat_map(parts_of) {
-            let now = pool.ipv6.as_ref().and_then(|ipv6| ipv6.parts(purpose));
+
+        // Every prefix in use must remain assignable for the same purpose.
+        let Some(old) = old else { return Ok(()) };
+        for (purpose, previous) in parts_of(old) {
+            let current = pool.ipv6.as_ref().and_then(|ipv6| ipv6.parts(purpose));
             let held: Vec<_> = self.held_in(previous).collect();
             for (net, id) in held {
                 // The prefixes reserved for the router cannot be assigned.
-                let fits = |p: Ipv6Subnets| p.contains(net) && p.position(net) >= reserved(p);
-                if !now.is_some_and(fits) {
+                let fits = current.is_some_and(|parts| {
+                    parts.contains(net) && parts.position(net) >= reserved(parts)
+                });
+                if !fits {
                     return Err(Refusal::InUse(format!("session {id} has {net} of it")));
                 }
                 self.set_free(net, false);
@@ -224,12 +245,18 @@ impl State {
         let parts = parts.filter(|p| p.contains(net)).ok_or(Refusal::AddressOutsidePool)?;
         let space = self.ipv6_spaces.get(&parts.net.address());
         let holder = self.by_ipv6.get(&net.address());
-        let is_replaced = |id: &SessionId| replaced.iter().any(|session| session.id == *id);
-        if space.is_some_and(|space| space.is_free(net)) || holder.is_some_and(is_replaced) {
-            Ok(())
-        } else {
-            Err(Refusal::AddressTaken)
-        }
+        let is_free = space.is_some_and(|space| space.is_free(net));
+        let is_holder_replaced =
+            holder.is_some_and(|id| replaced.iter().any(|session| session.id == *id));
+        if is_free || is_holder_replaced { Ok(()) } else { Err(Refusal::AddressTaken) }
+    }
+
+    /// Returns the pool of `group` that assigns `net` for this purpose.
+    fn pool_with_prefix(&self, group: GroupId, purpose: Ipv6Use, net: Ipv6Net) -> Option<&Pool> {
+        self.pools().find(|pool| {
+            pool.group == group
+                && parts_of(pool).any(|(of, parts)| of == purpose && parts.contains(net))
+        })
     }
 
     /// Like [`State::check_ipv6`], for a prefix from RADIUS or a customer's record. It may lie in another pool of the
@@ -238,35 +265,43 @@ impl State {
         &self,
         pool: &Pool,
         own: &SessionIpv6,
-        (purpose, net): (Ipv6Use, Ipv6Net),
+        purpose: Ipv6Use,
+        net: Ipv6Net,
         user: Option<&Subscriber>,
         replaced: &[Arc<Session>],
     ) -> Result<(), Refusal> {
-        if self
-            .prefix_owner(net)
-            .is_some_and(|owner| user.is_none_or(|user| user.username != owner))
+        // A customer's fixed prefix goes to nobody else, even while the customer is offline.
+        if let Some(owner) = self.prefix_owner(net)
+            && user.is_none_or(|user| user.username != owner)
         {
             return Err(Refusal::AddressTaken);
         }
+
+        // Outside the pools, a link prefix must be a /64 and a delegated prefix must contain one. A prefix that cannot
+        // be used outside the pools must come from a pool.
         let fits_purpose = match purpose {
             Ipv6Use::Link => net.prefix_len() == 64,
             Ipv6Use::Address => true,
             Ipv6Use::Delegated => net.prefix_len() <= 64,
         };
         if !fits_purpose || !self.is_external_prefix(net) {
-            let has = |other: &&Pool| {
-                other.group == pool.group
-                    && parts_of(other).any(|(of, parts)| of == purpose && parts.contains(net))
+            // Below `LEVEL_PLANS`, only the session's own pool counts.
+            let source = if self.level >= LEVEL_PLANS {
+                self.pool_with_prefix(pool.group, purpose, net).unwrap_or(pool)
+            } else {
+                pool
             };
-            let other =
-                self.pools().find(has).filter(|_| self.level >= crate::command::LEVEL_PLANS);
-            return self.check_ipv6(other.unwrap_or(pool), purpose, net, replaced);
+            return self.check_ipv6(source, purpose, net, replaced);
         }
-        let is_replaced = |id: SessionId| replaced.iter().any(|session| session.id == id);
-        let routed = self.session_by_route(net.into()).map(|session| session.id);
-        let is_free = self.holders_of(net).chain(routed).all(is_replaced)
-            && !own.held().any(|held| held.overlaps(net));
-        if is_free { Ok(()) } else { Err(Refusal::AddressTaken) }
+
+        // No allocator tracks a prefix outside the pools, so compare it with the sessions' prefixes and routes.
+        let routed_to = self.session_by_route(net.into()).map(|session| session.id);
+        let are_holders_replaced = self
+            .holders_of(net)
+            .chain(routed_to)
+            .all(|id| replaced.iter().any(|session| session.id == id));
+        let overlaps_own = own.held().any(|held| held.overlaps(net));
+        if are_holders_replaced && !overlaps_own { Ok(()) } else { Err(Refusal::AddressTaken) }
     }
 
     /// Returns the IPv6 state of a new session with only its requested prefixes, or `None` if the pool has no IPv6. An
@@ -274,30 +309,39 @@ impl State {
     pub(super) fn requested_ipv6(
         &self,
         pool: &Pool,
-        wish: Option<&Ipv6Request>,
+        request: Option<&Ipv6Request>,
         user: Option<&Subscriber>,
         replaced: &[Arc<Session>],
     ) -> Result<Option<Box<SessionIpv6>>, Refusal> {
         // Lower levels refuse the session instead.
         let skip_unavailable = self.matches_by_attachment();
-        let pool = match wish.and_then(|wish| wish.pool.as_deref()) {
-            Some(name) => {
-                let named = self.pool(name).filter(|named| named.group == pool.group);
-                named.or(skip_unavailable.then_some(pool)).ok_or(Refusal::UnknownPool)?
-            }
+        let pool = match request.and_then(|request| request.pool.as_deref()) {
+            Some(name) => match self.pool(name) {
+                Some(named) if named.group == pool.group => named,
+                _ if skip_unavailable => pool,
+                _ => return Err(Refusal::UnknownPool),
+            },
             None => pool,
         };
+
         let mut new = SessionIpv6::new(&*pool.name);
         for purpose in Ipv6Use::ALL {
-            let fixed = user.and_then(|user| user.prefix).filter(|_| purpose == Ipv6Use::Delegated);
-            let Some(net) = wish.and_then(|wish| wish.get(purpose)).or(fixed) else { continue };
-            match self.check_assigned(pool, &new, (purpose, net), user, replaced) {
+            // A customer's fixed prefix is a delegated prefix. A requested prefix overrides it.
+            let fixed = if purpose == Ipv6Use::Delegated {
+                user.and_then(|user| user.prefix)
+            } else {
+                None
+            };
+            let Some(net) = request.and_then(|request| request.get(purpose)).or(fixed) else {
+                continue;
+            };
+            match self.check_assigned(pool, &new, purpose, net, user, replaced) {
                 Ok(()) => new.set(purpose, net),
                 Err(_) if skip_unavailable => {}
                 Err(refusal) => return Err(refusal),
             }
         }
-        Ok(pool.ipv6.is_some().then(|| Box::new(new)))
+        if pool.ipv6.is_some() { Ok(Some(Box::new(new))) } else { Ok(None) }
     }
 
     /// Adds the predecessor's prefixes and a link prefix. If none is free, the session starts without one.
@@ -308,6 +352,8 @@ impl State {
         predecessor: Option<&Session>,
     ) -> Box<SessionIpv6> {
         let Some(pool) = self.pool(&new.pool) else { return new };
+
+        // A prefix is inherited only if it is free in this pool, and is not a customer's fixed prefix.
         let previous = predecessor.and_then(|old| old.ipv6.as_deref());
         for purpose in Ipv6Use::ALL {
             if new.get(purpose).is_none()
@@ -318,9 +364,14 @@ impl State {
                 new.set(purpose, net);
             }
         }
-        if let (None, Some(ipv6)) = (new.link, &pool.ipv6) {
-            let first = ipv6.parts(Ipv6Use::Link).map(|parts| parts.nth(hash_name(username)));
-            new.link = first.and_then(|net| self.free_ipv6(&pool.name, Ipv6Use::Link, net));
+
+        // The search starts at a hash of the name, so that a returning subscriber gets the same link prefix.
+        if new.link.is_none()
+            && let Some(ipv6) = &pool.ipv6
+            && let Some(parts) = ipv6.parts(Ipv6Use::Link)
+        {
+            let preferred = parts.nth(hash_name(username));
+            new.link = self.free_ipv6(&pool.name, Ipv6Use::Link, preferred);
         }
         new
     }
@@ -332,6 +383,8 @@ impl State {
         Some(self.complete_ipv6(new, &session.username, None))
     }
 
+    /// Starts the session of an IPoE host that has begun with IPv6. It also gets an IPv4 address, which is held until
+    /// the host requests it by DHCPv4.
     pub(super) fn host_up(
         &mut self,
         group: GroupId,
@@ -340,10 +393,13 @@ impl State {
         effects: &mut Effects,
     ) -> Result<OpReply, Refusal> {
         check_authorisation(host.authorisation.as_deref())?;
+        // A host that already has a session of any kind keeps it, and gets no second one.
         if let Some(session) = self.sessions_by_attachment(group, &host.attachment).next() {
             return Ok(OpReply::Session(Arc::clone(session)));
         }
-        let (attachment, pool) = (&host.attachment, host.pool.as_deref());
+
+        let attachment = &host.attachment;
+        let pool = host.pool.as_deref();
         let kind = SessionKind::Dhcp(DhcpSession {
             client_id: vec![],
             hostname: String::new(),
@@ -388,11 +444,13 @@ impl State {
         Ok(self.change(&session, effects, |session| session.ipv6 = Some(new)))
     }
 
-    /// Returns whether a DHCPv6 lease keeps a session alive. With a Session-Timeout, only the server's answer does.
+    /// Returns whether a DHCPv6 lease keeps a session alive. A session with a Session-Timeout is extended only by
+    /// RADIUS, or else DHCPv6 renewals would keep it online beyond the timeout.
     pub(super) fn is_extended_by_dhcpv6(&self, session: &Session) -> bool {
-        self.level < crate::command::LEVEL_SOURCES || !session.has_timeout()
+        self.level < LEVEL_SOURCES || !session.has_timeout()
     }
 
+    /// Replaces the DHCPv6 bindings of a session.
     pub(super) fn ipv6_lease(
         &mut self,
         group: GroupId,
@@ -406,17 +464,27 @@ impl State {
         let session = Arc::clone(self.group_session(group, lease.session)?);
         let mut new = session.ipv6.clone().ok_or(Refusal::UnknownPool)?;
         let pool = self.pool(&new.pool).ok_or(Refusal::UnknownPool)?;
+
+        // Only a prefix that is new to the session must be free. A prefix without a binding stays with the session.
         let wanted = [(Ipv6Use::Address, lease.address), (Ipv6Use::Delegated, lease.prefix)];
         for (purpose, binding) in wanted {
-            if let Some(binding) = binding.filter(|b| new.get(purpose) != Some(b.net)) {
+            if let Some(binding) = binding
+                && new.get(purpose) != Some(binding.net)
+            {
                 self.check_ipv6(pool, purpose, binding.net, &[])?;
                 new.set(purpose, binding.net);
             }
         }
-        let [address_iaid, prefix_iaid] = [lease.address, lease.prefix].map(|b| b.map(|b| b.iaid));
-        let is_bound = address_iaid.or(prefix_iaid).is_some();
-        let duid = lease.duid.clone();
-        new.lease = is_bound.then_some(Ipv6Lease { duid, address_iaid, prefix_iaid, expires_at });
+
+        let address_iaid = lease.address.map(|binding| binding.iaid);
+        let prefix_iaid = lease.prefix.map(|binding| binding.iaid);
+        let is_bound = address_iaid.is_some() || prefix_iaid.is_some();
+        new.lease = if is_bound {
+            Some(Ipv6Lease { duid: lease.duid.clone(), address_iaid, prefix_iaid, expires_at })
+        } else {
+            None
+        };
+
         let is_extended = is_bound && self.is_extended_by_dhcpv6(&session);
         Ok(self.change(&session, effects, |session| {
             session.ipv6 = Some(new);
@@ -438,8 +506,13 @@ impl State {
         let session = Arc::clone(self.group_session(group, id)?);
         let mut new = session.ipv6.clone().ok_or(Refusal::UnknownPool)?;
         new.declined = Some(new.address.take().ok_or(Refusal::AddressOutsidePool)?);
-        new.lease = new.lease.take().map(|lease| Ipv6Lease { address_iaid: None, ..lease });
-        new.lease = new.lease.take().filter(|lease| lease.prefix_iaid.is_some());
+        // The lease continues only if it also has a delegated prefix.
+        new.lease = match new.lease.take() {
+            Some(lease) if lease.prefix_iaid.is_some() => {
+                Some(Ipv6Lease { address_iaid: None, ..lease })
+            }
+            Some(_) | None => None,
+        };
         Ok(self.change(&session, effects, |session| session.ipv6 = Some(new)))
     }
 }

@@ -42,7 +42,9 @@ impl KeptLeases {
         let Session { id, group, attachment, address, .. } = *lease.session;
         self.by_id.insert(id, address);
         self.by_host.insert((group, attachment), address);
-        self.by_end.extend(lease.session.ends_at().map(|at| (at, address)));
+        if let Some(at) = lease.session.ends_at() {
+            self.by_end.insert((at, address));
+        }
         self.by_address.insert(address, lease);
     }
 
@@ -87,6 +89,7 @@ impl State {
     pub(super) fn keep_lease(&mut self, session: &Arc<Session>, reason: DownReason) {
         let is_valid =
             matches!(&session.kind, SessionKind::Dhcp(lease) if lease.expires_at > self.time);
+        // DHCP does not notify the client when the gateway ends a session for one of these reasons.
         let is_unnoticed = matches!(
             reason,
             DownReason::AdminReset
@@ -101,13 +104,15 @@ impl State {
         }
     }
 
-    /// Forgets the leases that a session supersedes: that of its address, and a DHCP client's own.
+    /// Forgets the leases that a session supersedes: the lease of its address, and its DHCP client's earlier lease.
     pub(super) fn supersede_leases(&mut self, session: &Session) {
-        let own = self.kept_lease_of(session.group, session.attachment);
-        let own = own
-            .filter(|_| matches!(session.kind, SessionKind::Dhcp(_)))
-            .map(|lease| lease.session.address);
-        own.into_iter().chain([session.address]).for_each(|address| self.forget_lease(address));
+        if matches!(session.kind, SessionKind::Dhcp(_))
+            && let Some(earlier) = self.kept_lease_of(session.group, session.attachment)
+        {
+            let address = earlier.session.address;
+            self.forget_lease(address);
+        }
+        self.forget_lease(session.address);
     }
 
     pub(super) fn forget_lease(&mut self, address: Ipv4Addr) {
@@ -115,7 +120,9 @@ impl State {
         if let Some(KeptLease { session, .. }) = leases.by_address.remove(&address) {
             leases.by_id.remove(&session.id);
             leases.by_host.remove(&(session.group, session.attachment));
-            session.ends_at().map(|at| leases.by_end.remove(&(at, address)));
+            if let Some(at) = session.ends_at() {
+                leases.by_end.remove(&(at, address));
+            }
             self.refresh_address(address);
         }
     }
@@ -127,6 +134,7 @@ impl State {
         Ok(())
     }
 
+    /// Notes that RADIUS has rejected the DHCP client with this address, in its session or else in its kept lease.
     pub(super) fn mark_rejected(
         &mut self,
         group: GroupId,
@@ -138,12 +146,12 @@ impl State {
         {
             return Ok(self.change(&session, effects, |new| new.policy.is_rejected = true));
         }
-        let kept = self
-            .kept_leases
-            .by_address
-            .get_mut(&address)
-            .filter(|kept| kept.session.group == group);
-        Arc::make_mut(&mut kept.ok_or(Refusal::UnknownSession)?.session).policy.is_rejected = true;
+
+        let kept = self.kept_leases.by_address.get_mut(&address).ok_or(Refusal::UnknownSession)?;
+        if kept.session.group != group {
+            return Err(Refusal::UnknownSession);
+        }
+        Arc::make_mut(&mut kept.session).policy.is_rejected = true;
         Ok(OpReply::Done)
     }
 

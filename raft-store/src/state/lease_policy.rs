@@ -115,7 +115,7 @@ impl State {
 
     fn reservation_policy(&self, address: Ipv4Addr) -> Option<&LeasePolicy> {
         let is_reserved = self.reservations_by_address.contains_key(&address);
-        is_reserved.then(|| self.policy_of(LeaseHolder::Reserved(address))).flatten()
+        if is_reserved { self.policy_of(LeaseHolder::Reserved(address)) } else { None }
     }
 
     /// Returns whether `client` is blocked when it holds `address`.
@@ -142,21 +142,29 @@ impl State {
         edit: LeaseEdit,
     ) -> Vec<LeaseHolder> {
         let is_reserved = self.reservations_by_address.contains_key(&address);
-        let reserved = is_reserved.then_some(LeaseHolder::Reserved(address));
+        let reserved = if is_reserved { Some(LeaseHolder::Reserved(address)) } else { None };
         let client = lease.map(|lease| LeaseHolder::Client(lease.attachment.mac));
         let mut existing = self.lease_policies.holders_by_address(address);
         match edit {
             // Lift every block set by this address, even if another client holds it now.
             LeaseEdit::Allow(true) => reserved.into_iter().chain(client).chain(existing).collect(),
             LeaseEdit::Allow(false) => {
+                let mut subjects = Vec::from_iter(reserved);
                 // A reservation may match by circuit ID. Block the MAC address too, so that the client stays blocked
-                // without a lease.
+                // without a lease. Spare a client that still holds an address reserved for another client.
                 let dhcp_client = lease.and_then(DhcpClient::of);
-                let own = client.filter(|_| {
-                    !self.is_reserved_for_other(address, dhcp_client.as_ref()) || reserved.is_none()
-                });
-                let all: Vec<_> = reserved.into_iter().chain(own).collect();
-                if all.is_empty() { Vec::from_iter(existing.next()) } else { all }
+                if let Some(client) = client
+                    && (!is_reserved || !self.is_reserved_for_other(address, dhcp_client.as_ref()))
+                {
+                    subjects.push(client);
+                }
+                // Without a reservation or a lease, the address refers to the policy that was set by it earlier.
+                if subjects.is_empty()
+                    && let Some(holder) = existing.next()
+                {
+                    subjects.push(holder);
+                }
+                subjects
             }
             LeaseEdit::Rate(_) => Vec::from_iter(reserved.or(client)),
         }
@@ -169,22 +177,26 @@ impl State {
         edit: LeaseEdit,
         effects: &mut Effects,
     ) -> Result<(), Refusal> {
-        // A rate needs a session, or a reservation to hold it.
-        let fits = |lease: &&Arc<Session>| {
-            !matches!(edit, LeaseEdit::Rate(_)) || self.session(lease.id).is_some()
-        };
-        let lease = self.lease_on(address).filter(fits).map(Arc::clone);
+        // A rate needs a running session, or a reservation to hold it. A kept lease does not count.
+        let needs_session = matches!(edit, LeaseEdit::Rate(_));
+        let lease = self
+            .lease_on(address)
+            .filter(|lease| !needs_session || self.session(lease.id).is_some())
+            .map(Arc::clone);
         let subjects = self.edit_subjects(address, lease.as_deref(), edit);
         if subjects.is_empty() {
             return Err(Refusal::UnknownSession);
         }
-        let adds = edit != LeaseEdit::Allow(true) && self.policy_of(subjects[0]).is_none();
+
+        // The limit applies only to a new policy, so a block can always be lifted.
+        let adds_policy = edit != LeaseEdit::Allow(true) && self.policy_of(subjects[0]).is_none();
         limit(
             self.lease_policies.all.len(),
-            !adds,
+            !adds_policy,
             POLICIES_MAX,
             "DHCP subscribers with a policy",
         )?;
+
         let mut affected: Vec<SessionId> = lease.iter().map(|lease| lease.id).collect();
         for holder in subjects {
             let new = LeasePolicy { holder, address, disallowed: false, rate: None };
@@ -192,17 +204,22 @@ impl State {
             match (edit, holder) {
                 (LeaseEdit::Allow(allowed), _) => policy.disallowed = !allowed,
                 (LeaseEdit::Rate(rate), LeaseHolder::Reserved(_)) => policy.rate = Some(rate),
+                // The rate of a dynamic address ends with the session, so only the session stores it.
                 (LeaseEdit::Rate(_), LeaseHolder::Client(_)) => {}
             }
             self.lease_policies.put(policy);
+            // The client may be blocked on other addresses too.
             if let LeaseHolder::Client(client) = holder {
                 affected.extend(self.blocked_sessions(client));
             }
         }
+
         for id in affected {
             self.enforce_policy(id, effects);
         }
-        if let (LeaseEdit::Rate(rate), Some(lease)) = (edit, lease) {
+        if let LeaseEdit::Rate(rate) = edit
+            && let Some(lease) = lease
+        {
             self.set_rate(lease.id, rate, effects)?;
         }
         Ok(())
@@ -219,7 +236,8 @@ impl State {
     fn enforce_policy(&mut self, id: SessionId, effects: &mut Effects) {
         let Some(session) = self.session(id).map(Arc::clone) else { return };
         let disallowed = self.is_blocked(session.address, session.attachment.mac);
-        if session.kind.is_allowed() == disallowed {
+        let was_disallowed = !session.kind.is_allowed();
+        if disallowed != was_disallowed {
             self.change(&session, effects, |new| {
                 if let SessionKind::Dhcp(lease) = &mut new.kind {
                     lease.disallowed = disallowed;

@@ -34,6 +34,16 @@ impl State {
         all.filter_map(|(_, _, id)| self.sessions.get(id))
     }
 
+    /// Returns whether `session` belongs to the client that sends `up`: the same host, or for L2TP the same caller.
+    fn is_of_same_client(&self, session: &Session, group: GroupId, up: &PppoeUp) -> bool {
+        let is_same_host = session.group == group
+            && session.attachment == up.attachment
+            && self.may_be_same_host(session, &up.agent);
+        // Each L2TP call has another attachment.
+        is_same_host
+            || matches!(&session.kind, SessionKind::Ppp(ppp) if ppp.agent.is_same_caller(&up.agent))
+    }
+
     /// Returns the sessions that a new one replaces. The cost depends only on the limits, since they bound the number
     /// of sessions examined.
     pub(super) fn sessions_to_replace(
@@ -43,15 +53,16 @@ impl State {
     ) -> Result<Vec<Arc<Session>>, Refusal> {
         let PppoeUp { attachment: host, agent, username, limits, authorisation, .. } = up;
         let name = Authorisation::account(authorisation.as_deref(), username);
-        let is_host = |session: &Session| self.may_be_same_host(session, agent);
+
+        // An access node may use one MAC address for all its lines, so the attachment alone does not identify a host.
         let at_host = self.sessions_by_attachment(group, host);
-        let at_host = at_host.filter(|session| is_pppoe(session) && is_host(session));
+        let at_host =
+            at_host.filter(|session| is_pppoe(session) && self.may_be_same_host(session, agent));
         let mut replaced = over_limit(limits.per_host, at_host, &[], &|_| false);
-        // A reconnecting host must not be locked out by its own stale session.
-        let own = |session: &Arc<Session>| {
-            (session.group == group && session.attachment == *host && is_host(session))
-                || matches!(&session.kind, SessionKind::Ppp(ppp) if ppp.agent.is_same_caller(agent))
-        };
+
+        // A reconnecting host must not be locked out by its own stale session. With `deny`, only such a session may be
+        // replaced, so it is chosen before older sessions of other hosts.
+        let own = |session: &Arc<Session>| self.is_of_same_client(session, group, up);
         let first = |session: &Arc<Session>| limits.deny && own(session);
         if limits.per_line > 0 {
             let on_line = self.sessions_on_line(group, host.line()).filter(|s| is_pppoe(s));
@@ -59,6 +70,8 @@ impl State {
             replaced.extend(check_deny(more, limits, &own)?);
         }
         if limits.per_user > 0 {
+            // A RADIUS server may accept several spellings of a name, so sessions are counted by accounting user name.
+            // Lower levels count by PPP user name.
             let candidates: Vec<_> = if self.matches_by_attachment() {
                 self.sessions_by_account(name).collect()
             } else {
@@ -67,6 +80,7 @@ impl State {
             let more = over_limit(limits.per_user, candidates.into_iter(), &replaced, &first);
             replaced.extend(check_deny(more, limits, &own)?);
         }
+
         // A PPPoE host gets IPv6 over PPP and must not keep an IPv6-only IPoE session as a second path.
         let at_host = self.sessions_by_attachment(group, host);
         replaced.extend(at_host.filter(|session| session.waits_for_dhcp()).map(Arc::clone));
@@ -74,6 +88,7 @@ impl State {
     }
 }
 
+/// Returns the `excess` sessions for replacement. With `deny`, refuses unless all of them are the client's `own`.
 fn check_deny(
     excess: Vec<Arc<Session>>,
     limits: &SessionLimits,
@@ -91,9 +106,10 @@ fn over_limit<'a>(
     already_replaced: &[Arc<Session>],
     first: &dyn Fn(&Arc<Session>) -> bool,
 ) -> Vec<Arc<Session>> {
-    let stays =
-        |session: &&Arc<Session>| !already_replaced.iter().any(|other| other.id == session.id);
-    let mut candidates: Vec<_> = sessions.filter(stays).map(Arc::clone).collect();
+    let mut candidates: Vec<_> = sessions
+        .filter(|session| !already_replaced.iter().any(|other| other.id == session.id))
+        .map(Arc::clone)
+        .collect();
     candidates.sort_by_key(|session| (!first(session), session.id));
     let excess = if limit == 0 { 0 } else { (candidates.len() + 1).saturating_sub(limit.into()) };
     candidates.truncate(excess);

@@ -38,14 +38,15 @@ fn normalise_mac(name: &str) -> Option<[u8; 12]> {
 
 /// Derives a NAS-Port from a host's attachment and circuit ID, using 32-bit FNV-1a.
 fn first_nas_port(group: GroupId, host: &Attachment, agent: &AgentIds, username: &str) -> u32 {
-    // Each L2TP call has another MAC address.
-    let number = agent.tunnel.as_ref().map(|call| &call.info.calling_number[..]);
-    let name = match number.filter(|number| !number.is_empty() || !agent.circuit_id.is_empty()) {
-        Some(number) => [number, username.as_bytes()].concat(),
-        None => host.mac.0.to_vec(),
+    // Each L2TP call has another MAC address, so a call is identified by its caller if the LAC names one.
+    let name = match &agent.tunnel {
+        Some(call) if !call.info.calling_number.is_empty() || !agent.circuit_id.is_empty() => {
+            [&call.info.calling_number[..], username.as_bytes()].concat()
+        }
+        Some(_) | None => host.mac.0.to_vec(),
     };
-    let numbers = [host.port.0, host.vlans.outer, host.vlans.inner].map(u16::to_be_bytes);
-    let (group, numbers) = (group.0.to_be_bytes(), numbers.concat());
+    let group = group.0.to_be_bytes();
+    let numbers = [host.port.0, host.vlans.outer, host.vlans.inner].map(u16::to_be_bytes).concat();
     let parts: [&[u8]; 4] = [&group, &numbers, &name, agent.circuit_id.as_bytes()];
     model::fnv::hash32(parts.concat())
 }
@@ -120,6 +121,7 @@ impl State {
     ) -> Vec<Arc<Session>> {
         let own = self.lease_by_client(group, client.client_id, &client.attachment);
         let here = self.sessions_by_attachment(group, &client.attachment);
+        // The lease also replaces the session that RADIUS admitted for this address at the host's first packet.
         let here = here.filter(|session| {
             matches!(session.kind, SessionKind::Dhcp(_))
                 || (session.is_first_packet_login() && Some(session.address) == address)
@@ -137,17 +139,25 @@ impl State {
     /// Returns the local subscriber for a login name. IPoE logins are MAC addresses, so common spellings are tried too.
     #[must_use]
     pub fn subscriber_by_login(&self, name: &str) -> Option<&Subscriber> {
-        self.subscriber(name).or_else(|| {
-            let digits = normalise_mac(name).filter(|_| self.matches_by_attachment())?;
-            let mut with_colons = [b':'; 17];
-            for (to, from) in with_colons.chunks_mut(3).zip(digits.chunks(2)) {
-                to[..2].copy_from_slice(from);
-            }
-            [&with_colons[..], &digits.map(|digit| digit.to_ascii_uppercase()), &digits]
-                .into_iter()
-                .filter(|spelling| *spelling != name.as_bytes())
-                .find_map(|spelling| self.subscriber(str::from_utf8(spelling).ok()?))
-        })
+        if let Some(subscriber) = self.subscriber(name) {
+            return Some(subscriber);
+        }
+        // Lower levels accept only the exact spelling.
+        if !self.matches_by_attachment() {
+            return None;
+        }
+
+        let digits = normalise_mac(name)?;
+        let mut with_colons = [b':'; 17];
+        for (to, from) in with_colons.chunks_mut(3).zip(digits.chunks(2)) {
+            to[..2].copy_from_slice(from);
+        }
+        let upper_case = digits.map(|digit| digit.to_ascii_uppercase());
+        let spellings: [&[u8]; 3] = [&with_colons, &upper_case, &digits];
+        spellings
+            .into_iter()
+            .filter(|spelling| *spelling != name.as_bytes())
+            .find_map(|spelling| self.subscriber(str::from_utf8(spelling).ok()?))
     }
 
     /// Returns a unique NAS-Port for a new session. A host always gets the same value unless another session holds it.
@@ -161,20 +171,31 @@ impl State {
         username: &str,
         replaces: bool,
     ) -> u32 {
-        let is_own = |id: &SessionId| {
-            self.session(*id).is_some_and(|session| {
-                let is_host = session.group == group && session.attachment == *host;
-                replaces && is_host && !session.agent_ids().is_other_line(agent)
-            })
-        };
         let mut port = first_nas_port(group, host, agent, username);
-        while port == 0 || self.by_nas_port.get(&port).is_some_and(|holder| !is_own(holder)) {
+        while port == 0 || self.is_nas_port_taken(port, group, host, agent, replaces) {
             port = port.wrapping_add(1);
         }
         port
     }
 
-    /// Returns the sessions that may have this Acct-Session-Id. Compare with [`Session::accounting_id`] to confirm a match.
+    /// Returns whether a session holds this NAS-Port. With `replaces`, the host's own session does not count.
+    fn is_nas_port_taken(
+        &self,
+        port: u32,
+        group: GroupId,
+        host: &Attachment,
+        agent: &AgentIds,
+        replaces: bool,
+    ) -> bool {
+        let Some(id) = self.by_nas_port.get(&port) else { return false };
+        let Some(holder) = self.session(*id) else { return true };
+        let is_at_host = holder.group == group && holder.attachment == *host;
+        let is_replaced = replaces && is_at_host && !holder.agent_ids().is_other_line(agent);
+        !is_replaced
+    }
+
+    /// Returns the sessions that may have this Acct-Session-Id. Compare with [`Session::accounting_id`] to confirm a
+    /// match.
     pub fn sessions_by_accounting_id(&self, text: &str) -> impl Iterator<Item = &Arc<Session>> {
         let all =
             |early| self.by_early_id.range((early, SessionId(0))..=(early, SessionId(u64::MAX)));

@@ -8,7 +8,7 @@ use crate::command::{
     Bootstrap, Expect, LEVEL_HISTORY, LEVEL_LOST_OWNERS, LEVEL_OPERATIONS, LEVEL_PREFERRED,
     Refusal, Reply,
 };
-use model::{ApiUser, Arrival, Epoch, Group, GroupId, MoveReason, Node, NodeId, NodeRole, UnixMs};
+use model::{ApiUser, Arrival, Epoch, GroupId, MoveReason, Node, NodeId, NodeRole, UnixMs};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -44,6 +44,8 @@ impl State {
         if bootstrap.nodes.is_empty() {
             return Err(Refusal::Invalid("a cluster needs a node".to_owned()));
         }
+
+        // Work on a copy, so that one invalid object leaves the state unchanged.
         let mut trial = self.clone();
         let mut done = Effects::new(effects.revision);
         trial.cluster = Some(Arc::new(Cluster {
@@ -53,11 +55,22 @@ impl State {
         }));
         trial.level = trial.level.max(bootstrap.level);
         done.push(Change::ClusterChanged);
-        bootstrap.nodes.iter().try_for_each(|node| trial.put_node(node, &mut done))?;
-        bootstrap.groups.iter().try_for_each(|group| trial.put_group(group, &mut done))?;
-        bootstrap.pools.iter().try_for_each(|pool| trial.put_pool(pool, &mut done))?;
-        bootstrap.subscribers.iter().try_for_each(|s| trial.put_subscriber(s, &mut done))?;
-        bootstrap.api_users.iter().try_for_each(|user| trial.put_api_user(user, &mut done))?;
+        for node in &bootstrap.nodes {
+            trial.put_node(node, &mut done)?;
+        }
+        for group in &bootstrap.groups {
+            trial.put_group(group, &mut done)?;
+        }
+        for pool in &bootstrap.pools {
+            trial.put_pool(pool, &mut done)?;
+        }
+        for subscriber in &bootstrap.subscribers {
+            trial.put_subscriber(subscriber, &mut done)?;
+        }
+        for user in &bootstrap.api_users {
+            trial.put_api_user(user, &mut done)?;
+        }
+
         *self = trial;
         *effects = done;
         Ok(Reply::Done)
@@ -74,7 +87,9 @@ impl State {
         if node.role == NodeRole::Witness {
             self.check_owns_no_group(node.id)?;
         }
+
         self.nodes.insert(node.id, Arc::new(node.clone()));
+        // A member that a forced recovery has left out is back once a node of its name joins.
         let others = self.lost_members.iter().filter(|(_, lost)| lost.name != node.name);
         self.lost_members = others.map(|(id, lost)| (*id, Arc::clone(lost))).collect();
         effects.push(Change::NodeChanged(node.id));
@@ -86,12 +101,17 @@ impl State {
     fn prefer_awaited(&mut self, name: &str, effects: &mut Effects) {
         let by_name: BTreeMap<&str, NodeId> =
             self.nodes.values().map(|node| (node.name.as_str(), node.id)).collect();
-        let waits = |group: &&Group| group.placement.awaited.iter().any(|other| other == name);
-        let waiting: Vec<GroupId> = self.groups.values().filter(waits).map(|g| g.id).collect();
+        let waiting: Vec<GroupId> = self
+            .groups
+            .values()
+            .filter(|group| group.placement.awaited.iter().any(|other| other == name))
+            .map(|group| group.id)
+            .collect();
         for id in waiting {
             let Some(group) = self.groups.get_mut(&id) else { continue };
             let awaited = &mut group.placement.awaited;
             group.preferred = awaited.iter().filter_map(|n| by_name.get(&**n).copied()).collect();
+            // The names are needed only until all preferred nodes have joined.
             if group.preferred.len() == awaited.len() {
                 awaited.clear();
             }
@@ -107,8 +127,13 @@ impl State {
         if self.level < LEVEL_LOST_OWNERS {
             self.check_owns_no_group(id)?;
         }
-        let owned = |group: &&Group| group.owner == Some(id);
-        let lost: Vec<GroupId> = self.groups.values().filter(owned).map(|group| group.id).collect();
+
+        let lost: Vec<GroupId> = self
+            .groups
+            .values()
+            .filter(|group| group.owner == Some(id))
+            .map(|group| group.id)
+            .collect();
         for id in lost {
             if let Some(group) = self.groups.get_mut(&id) {
                 // Keep the epoch; the next owner must exceed it.
@@ -117,6 +142,7 @@ impl State {
                 effects.push(Change::GroupChanged(id));
             }
         }
+
         self.nodes.remove(&id);
         self.drained.remove(&id);
         self.retired.insert(id);
@@ -153,6 +179,7 @@ impl State {
         }
     }
 
+    /// Makes a node the owner of a group at a new epoch, and records the takeover.
     pub(super) fn acquire(
         &mut self,
         id: GroupId,
@@ -161,6 +188,7 @@ impl State {
         reason: Option<MoveReason>,
         effects: &mut Effects,
     ) -> Result<Reply, Refusal> {
+        // While a hold lasts, the present owner may be forwarding without a quorum.
         self.check_not_on_hold(id)?;
         let tracks_first_owner = self.level >= LEVEL_PREFERRED;
         let group = self.groups.get_mut(&id).ok_or(Refusal::UnknownGroup)?;
@@ -168,11 +196,14 @@ impl State {
         if node.role != NodeRole::Data {
             return Err(Refusal::NotADataNode);
         }
+        // The epoch fences earlier owners, so it must grow.
         if epoch <= group.epoch {
             return Err(Refusal::StaleEpoch { current: group.epoch });
         }
+
         let previous = group.owner.replace(owner);
         group.epoch = epoch;
+        // The arrival decides whether the group may later move to a preferred node automatically.
         group.placement.arrival = if reason == Some(MoveReason::Operator) {
             Arrival::ByHand
         } else if previous.is_none() && tracks_first_owner {
@@ -180,13 +211,21 @@ impl State {
         } else {
             Arrival::Moved
         };
+
         if self.level >= LEVEL_HISTORY {
             let from = previous.and_then(|id| self.nodes.get(&id)).map(|node| node.name.clone());
-            let (group_name, to) = (group.name.clone(), node.name.clone());
-            let (at, gap) = (self.time, None);
-            let new = Takeover { at, group: id, epoch, group_name, from, to, reason, gap };
-            self.takeovers.add(new);
+            self.takeovers.add(Takeover {
+                at: self.time,
+                group: id,
+                epoch,
+                group_name: group.name.clone(),
+                from,
+                to: node.name.clone(),
+                reason,
+                gap: None,
+            });
         }
+
         effects.push(Change::OwnerChanged { group: id, owner, epoch, previous });
         Ok(Reply::Acquired { group: id, owner, epoch, previous })
     }
@@ -216,9 +255,12 @@ impl State {
     /// Removes expired tokens and returns whether there were any.
     pub(super) fn remove_expired_tokens(&mut self) -> bool {
         let now = self.time;
-        let expired =
-            |(hash, token): (&Vec<u8>, &JoinToken)| (token.expires_at <= now).then(|| hash.clone());
-        let expired: Vec<_> = self.join_tokens.iter().filter_map(expired).collect();
+        let expired: Vec<_> = self
+            .join_tokens
+            .iter()
+            .filter(|(_, token)| token.expires_at <= now)
+            .map(|(hash, _)| hash.clone())
+            .collect();
         for hash in &expired {
             self.join_tokens.remove(hash);
         }
@@ -235,6 +277,7 @@ impl State {
         if token.expires_at <= self.time || token.role != node.role {
             return Err(Refusal::InvalidToken);
         }
+
         // The index of a committed entry is unique, but it can collide with an id that an operator chose.
         let id = NodeId(effects.revision.0);
         if self.nodes.contains_key(&id) {
@@ -248,6 +291,7 @@ impl State {
             );
             return Err(Refusal::InUse(why));
         }
+
         self.put_node(&Node { id, ..node.clone() }, effects)?;
         self.join_tokens.remove(hash);
         effects.push(Change::ClusterChanged);
@@ -258,6 +302,8 @@ impl State {
     /// apply it, and the node then stops.
     pub(super) fn raise_level(&mut self, level: u32, effects: &mut Effects) {
         if level > self.level {
+            // `LEVEL_PLANS` and `LEVEL_SOURCES` change how a session's rate is stored, so running sessions are
+            // converted.
             let added = self.level + 1..=level;
             if added.contains(&crate::command::LEVEL_PLANS) {
                 self.mark_own_rates();
@@ -306,6 +352,7 @@ impl State {
         if !met {
             return Err(Refusal::ApiUserConflict { revision });
         }
+
         let Some(user) = user else { return self.remove_api_user(username, effects) };
         if user.username != username {
             return Err(Refusal::Invalid("an API user keeps its name".to_owned()));
@@ -349,11 +396,13 @@ fn is_enabled_admin(user: &ApiUser) -> bool {
 /// Checks the size limits of an API user.
 fn check_api_user(user: &ApiUser) -> Result<(), Refusal> {
     check_name(user.role.as_str(), "the role")?;
-    let totp = user.totp.iter();
-    let size = totp.clone().map(|totp| totp.secret.expose().len()).sum::<usize>()
-        + totp.clone().flat_map(|t| &t.recovery).map(|code| code.expose().len()).sum::<usize>()
-        + user.password_hash.expose().len();
-    let codes = totp.map(|totp| totp.recovery.len()).sum::<usize>();
+    let mut size = user.password_hash.expose().len();
+    let mut codes = 0;
+    if let Some(totp) = &user.totp {
+        size += totp.secret.expose().len();
+        size += totp.recovery.iter().map(|code| code.expose().len()).sum::<usize>();
+        codes = totp.recovery.len();
+    }
     if size > API_USER_BYTES_MAX || codes > RECOVERY_CODES_MAX {
         return Err(Refusal::Invalid("the API user is too large".to_owned()));
     }

@@ -6,7 +6,6 @@ use imbl::OrdSet;
 use model::{MacAddr, Session, SessionId, SessionKind, Subscriber, fold_name};
 use platform::Bug;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 /// The names that differ from their folded form, by that form. Most names need no entry.
 #[derive(Clone, Debug, Default)]
@@ -19,11 +18,15 @@ impl Spellings {
     }
 
     pub(super) fn insert(&mut self, name: &str) {
-        self.0.extend(Self::entry(name));
+        if let Some(entry) = Self::entry(name) {
+            self.0.insert(entry);
+        }
     }
 
     pub(super) fn remove(&mut self, name: &str) {
-        Self::entry(name).map(|entry| self.0.remove(&entry));
+        if let Some(entry) = Self::entry(name) {
+            self.0.remove(&entry);
+        }
     }
 
     /// Returns the folded name, and its known spellings.
@@ -42,8 +45,8 @@ impl State {
         self.customer_spellings.of(&folded).filter_map(|name| self.subscriber(name)).count() > 1
     }
 
-    /// Returns the only record whose name differs from `name` in letter case or surrounding spaces. The caller has found
-    /// none with exactly that name.
+    /// Returns the only record whose name differs from `name` in letter case or surrounding spaces. The caller has
+    /// found none with exactly that name.
     fn customer_in_other_spelling(&self, name: &str) -> Option<&Subscriber> {
         if self.level < LEVEL_SOURCES || Bug::ExactSpelling.is_planted() {
             return None;
@@ -51,7 +54,8 @@ impl State {
         let folded = fold_name(name);
         let others = self.customer_spellings.of(&folded).filter(|other| *other != name);
         let mut records = others.filter_map(|other| self.subscriber(other));
-        records.next().filter(|_| records.next().is_none())
+        let first = records.next()?;
+        if records.next().is_some() { None } else { Some(first) }
     }
 
     /// Returns the customer that a login name stands for.
@@ -73,11 +77,11 @@ impl State {
             .or_else(|| self.customers_of(session).next())
     }
 
-    /// Returns the record of each name of a session that has several.
+    /// Returns the customer record for each of a session's names. Returns nothing if the session has only one name.
     pub(super) fn customers_of(&self, session: &Session) -> impl Iterator<Item = &Subscriber> {
         let has_several = self.level >= LEVEL_SOURCES && session.names().nth(1).is_some();
-        let names = session.names().filter(move |_| has_several);
-        names.filter_map(|name| self.customer(name))
+        let names = if has_several { Some(session.names()) } else { None };
+        names.into_iter().flatten().filter_map(|name| self.customer(name))
     }
 
     /// Returns the PPPoE sessions whose login or accounting name is a spelling of this one.
@@ -99,22 +103,28 @@ impl State {
         let names = CustomerNames::from_iter(exact);
         let mut ids: BTreeSet<_> =
             names.folded.iter().flat_map(|name| self.pppoe_in_any_spelling(name)).collect();
-        // IPoE sessions have no index by name.
-        if !names.folded.is_empty() && self.sessions.len() > self.by_user.len() {
+
+        // IPoE sessions have no index by name, so all sessions are scanned if there are any.
+        let has_ipoe_sessions = self.sessions.len() > self.by_user.len();
+        if !names.folded.is_empty() && has_ipoe_sessions {
             let ipoe =
                 self.sessions().filter(|session| !matches!(session.kind, SessionKind::Ppp(_)));
             ids.extend(ipoe.filter(|session| names.may_own(session)).map(|session| session.id));
         }
-        // An older build would not look at the others, and must come to the same state.
-        let is_exact = |session: &Arc<Session>| match session.kind {
-            SessionKind::Ppp(_) => {
-                exact.contains(&session.username) || exact.contains(session.account())
-            }
-            SessionKind::Dhcp(_) | SessionKind::Static(_) => {
-                names.macs.contains(&session.attachment.mac) || exact.contains(session.account())
-            }
-        };
-        ids.retain(|id| self.level >= LEVEL_SOURCES || self.session(*id).is_some_and(is_exact));
+
+        // An older build finds only the sessions with the exact name, and this build must come to the same state.
+        if self.level < LEVEL_SOURCES {
+            ids.retain(|id| {
+                let Some(session) = self.session(*id) else { return false };
+                let has_login = match session.kind {
+                    SessionKind::Ppp(_) => exact.contains(&session.username),
+                    SessionKind::Dhcp(_) | SessionKind::Static(_) => {
+                        names.macs.contains(&session.attachment.mac)
+                    }
+                };
+                has_login || exact.contains(session.account())
+            });
+        }
         ids
     }
 
@@ -125,10 +135,10 @@ impl State {
                 continue;
             }
             let all = (name.to_owned(), SessionId(0))..=(name.to_owned(), SessionId(u64::MAX));
-            if [&self.by_user, &self.by_account]
+            let is_in_use = [&self.by_user, &self.by_account]
                 .iter()
-                .any(|index| index.range(all.clone()).next().is_some())
-            {
+                .any(|index| index.range(all.clone()).next().is_some());
+            if is_in_use {
                 self.login_spellings.insert(name);
             } else {
                 self.login_spellings.remove(name);
@@ -153,12 +163,12 @@ impl<'a> FromIterator<&'a String> for CustomerNames {
 }
 
 impl CustomerNames {
-    /// Returns those that are MAC addresses.
+    /// Returns the names that are MAC addresses.
     pub fn macs(&self) -> impl Iterator<Item = model::MacAddr> + '_ {
         self.macs.iter().copied()
     }
 
-    /// Returns whether there are none.
+    /// Returns whether there are no names.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.folded.is_empty()

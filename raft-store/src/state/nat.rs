@@ -88,7 +88,7 @@ impl NatSpace {
         let candidates =
             std::iter::successors(Some(first), |n| next(n + 1).filter(|n| *n != first));
         let block = self.longest_free(candidates, now, released_at)?;
-        self.take(block).then_some(block)
+        if self.take(block) { Some(block) } else { None }
     }
 
     /// Returns a free block on the same address as `first`, unless the free blocks are needed for new sessions.
@@ -115,17 +115,18 @@ impl NatSpace {
         now: UnixMs,
         released_at: impl Fn(NatBlock) -> Option<UnixMs>,
     ) -> Option<NatBlock> {
-        let mut oldest = None;
+        let mut oldest: Option<(UnixMs, NatBlock)> = None;
         for n in candidates.take(CANDIDATES_MAX) {
-            let at = released_at(self.block(n)?).filter(|at| at.0 + REUSE_AFTER_MS > now.0);
-            if oldest.is_none_or(|(oldest, _)| at < oldest) {
-                oldest = Some((at, n));
+            let block = self.block(n)?;
+            let Some(at) = released_at(block) else { return Some(block) };
+            if at.0 + REUSE_AFTER_MS <= now.0 {
+                return Some(block);
             }
-            if at.is_none() {
-                break;
+            if oldest.is_none_or(|(oldest_at, _)| at < oldest_at) {
+                oldest = Some((at, block));
             }
         }
-        self.block(oldest?.1)
+        oldest.map(|(_, block)| block)
     }
 
     /// Allocates a specific block. Returns false if it is in use or does not belong to this allocator.

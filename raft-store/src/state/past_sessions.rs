@@ -124,7 +124,8 @@ impl PastSessions {
         let Some(sessions) = self.customers.get_mut(username) else { return };
         if let Ok(at) = sessions.binary_search_by_key(&end, PastSession::end) {
             let past = &mut Arc::make_mut(sessions)[at];
-            (past.octets_up, past.octets_down) = (usage.octets_up, usage.octets_down);
+            past.octets_up = usage.octets_up;
+            past.octets_down = usage.octets_down;
             past.is_counted = true;
         }
     }
@@ -143,15 +144,23 @@ impl PastSessions {
         let sessions: Result<Vec<_>, CommandError> = sessions.collect();
         let mut sessions = sessions.map_err(|source| SnapshotError::Record { kind, source })?;
         share_circuit_ids(&mut sessions);
+
         let name: Arc<str> = message.username.into();
-        let is_new =
-            |past: &PastSession| self.by_end.insert(past.end(), Arc::clone(&name)).is_none();
-        let are_valid = !sessions.is_empty()
-            && sessions.is_sorted_by(|a, b| a.end() < b.end())
-            && sessions.iter().all(is_new);
-        if !are_valid || self.customers.insert(Arc::clone(&name), sessions.into()).is_some() {
-            let what = format!("the ended sessions of {name:?} are inconsistent");
-            return Err(SnapshotError::Contradiction(what));
+        let inconsistent = || {
+            SnapshotError::Contradiction(format!("the ended sessions of {name:?} are inconsistent"))
+        };
+        if sessions.is_empty() || !sessions.is_sorted_by(|a, b| a.end() < b.end()) {
+            return Err(inconsistent());
+        }
+
+        // Neither a session nor a customer may appear twice.
+        for past in &sessions {
+            if self.by_end.insert(past.end(), Arc::clone(&name)).is_some() {
+                return Err(inconsistent());
+            }
+        }
+        if self.customers.insert(Arc::clone(&name), sessions.into()).is_some() {
+            return Err(inconsistent());
         }
         Ok(())
     }

@@ -57,6 +57,42 @@ impl State {
         Ok(())
     }
 
+    /// Returns whether two versions of a customer's record differ in something that a session's policy is derived from.
+    fn affects_policy(&self, old: Option<&Subscriber>, new: Option<&Subscriber>) -> bool {
+        let old_plan = old.and_then(|user| self.plans.get(&user.plan));
+        let new_plan = new.and_then(|user| self.plans.get(&user.plan));
+        // In older builds a running session follows its customer's rate only if there are plans.
+        let follows_rate = self.level >= LEVEL_SOURCES || !self.plans.plans.is_empty();
+        let has_other_rate = old.and_then(|user| user.rate) != new.and_then(|user| user.rate);
+        let was_restricted = old.is_some_and(|user| user.is_restricted);
+        let is_restricted = new.is_some_and(|user| user.is_restricted);
+        let old_routes = old.map(|user| user.routes.as_slice()).unwrap_or_default();
+        let new_routes = new.map(|user| user.routes.as_slice()).unwrap_or_default();
+
+        old_plan != new_plan
+            || (follows_rate && has_other_rate)
+            || was_restricted != is_restricted
+            || old_routes != new_routes
+    }
+
+    /// Returns whether a record that is added or removed has a namesake in another spelling. The record may then take
+    /// sessions from the namesake, or leave them to it.
+    fn has_namesake(
+        &self,
+        username: &str,
+        old: Option<&Subscriber>,
+        new: Option<&Subscriber>,
+    ) -> bool {
+        if self.level < LEVEL_SOURCES {
+            return false;
+        }
+        match (old, new) {
+            (None, _) => self.is_ambiguous(username),
+            (_, None) => self.customer(username).is_some(),
+            (Some(_), Some(_)) => false,
+        }
+    }
+
     /// Notes a change of a customer's record, if it can affect a running session.
     pub(super) fn note_customer(
         &self,
@@ -64,21 +100,8 @@ impl State {
         new: Option<&Subscriber>,
         effects: &mut Effects,
     ) {
-        let inputs = |user: Option<&Subscriber>| {
-            let plan = user.and_then(|user| self.plans.get(&user.plan));
-            let rate = user.and_then(|user| user.rate);
-            let rate = rate.filter(|_| self.level >= LEVEL_SOURCES || !self.plans.plans.is_empty());
-            let routes = user.map(|user| user.routes.clone()).unwrap_or_default();
-            (plan, rate, user.is_some_and(|user| user.is_restricted), routes)
-        };
         let Some(Subscriber { username, .. }) = new.or(old) else { return };
-        // A record that comes or goes may take sessions from one in another spelling, or leave them to it.
-        let has_namesake = || match (old, new) {
-            (None, _) => self.is_ambiguous(username),
-            (_, None) => self.customer(username).is_some(),
-            (Some(_), Some(_)) => false,
-        };
-        if inputs(old) != inputs(new) || (self.level >= LEVEL_SOURCES && has_namesake()) {
+        if self.affects_policy(old, new) || self.has_namesake(username, old, new) {
             effects.outdated.customers.insert(username.clone());
         }
     }
@@ -109,9 +132,15 @@ impl State {
         Some(self.sources(session)?.resolve())
     }
 
+    /// Returns what a session's terms are derived from, or `None` at a cluster level without plans.
     fn sources<'a>(&'a self, session: &'a Session) -> Option<Sources<'a>> {
-        let pool = self.pool(&session.pool).filter(|_| self.level >= LEVEL_PLANS)?;
+        if self.level < LEVEL_PLANS {
+            return None;
+        }
+        let pool = self.pool(&session.pool)?;
         let customer = self.customer_of(session);
+        // The record of any of its names restricts a session, or a restriction would be lost when RADIUS returns
+        // another name.
         let is_restricted =
             customer.into_iter().chain(self.customers_of(session)).any(|one| one.is_restricted);
         Some(Sources { session, customer, is_restricted, pool, plans: &self.plans })
@@ -123,42 +152,56 @@ impl State {
         let Resolved { plan, rate, rate_sources, burst, guaranteed, restriction } =
             sources.resolve();
         let routes = sources.customer.map(|user| user.routes.clone()).unwrap_or_default();
-        let (plan, filters) =
-            plan.map(|(plan, _)| (plan.name.clone(), plan.filters.clone())).unzip();
-        let mut filters = filters.unwrap_or_default();
+
+        // The filters of all plans apply, each once.
+        let mut filters = plan.map(|(plan, _)| plan.filters.clone()).unwrap_or_default();
+        let plan = plan.map(|(plan, _)| plan.name.clone());
         for name in sources.further_plans().flat_map(|plan| &plan.filters) {
             if !filters.contains(name) {
                 filters.push(name.clone());
             }
         }
+
         // In older builds a session without a plan keeps the rate that its customer or pool had at the login.
         let keeps_rate = self.level < LEVEL_SOURCES
-            && plan.as_ref().or(session.policy.plan.as_ref()).is_none()
+            && plan.is_none()
+            && session.policy.plan.is_none()
             && rate_sources[0] != Source::Session;
         if !keeps_rate {
             session.rate = rate;
         }
+
         let policy = &mut session.policy;
-        (policy.plan, policy.filters, policy.routes) = (plan, filters, routes);
-        (policy.burst, policy.guaranteed, policy.restriction) = (burst, guaranteed, restriction);
+        policy.plan = plan;
+        policy.filters = filters;
+        policy.routes = routes;
+        policy.burst = burst;
+        policy.guaranteed = guaranteed;
+        policy.restriction = restriction;
         session.policy.withheld_routes = self.withheld_routes(session);
     }
 
     /// Gives a session rates that override its plan's.
     pub(super) fn set_own_rate(level: u32, session: &mut Session, rate: Rate) {
         session.rate = rate;
-        session.policy.own_rate = Some(rate).filter(|_| level >= LEVEL_PLANS);
+        session.policy.own_rate = if level >= LEVEL_PLANS { Some(rate) } else { None };
+    }
+
+    /// Returns the rate of a session's customer, or else of its pool.
+    pub(super) fn inherited_rate(&self, session: &Session) -> Option<Rate> {
+        let of_customer = self.customer_of(session).and_then(|user| user.rate);
+        of_customer.or_else(|| Some(self.pool(&session.pool)?.rate))
     }
 
     /// Runs when the cluster reaches [`LEVEL_PLANS`]. Older sessions do not record where their rate came from, so one
     /// that differs from the customer's or the pool's counts as their own.
     pub(super) fn mark_own_rates(&mut self) {
-        let has_own_rate = |session: &&Arc<Session>| {
-            let of_pool = || Some(self.pool(&session.pool)?.rate);
-            self.customer_of(session).and_then(|user| user.rate).or_else(of_pool)
-                != Some(session.rate)
-        };
-        for mut session in self.sessions().filter(has_own_rate).cloned().collect::<Vec<_>>() {
+        let with_own_rate: Vec<Arc<Session>> = self
+            .sessions()
+            .filter(|session| self.inherited_rate(session) != Some(session.rate))
+            .cloned()
+            .collect();
+        for mut session in with_own_rate {
             Arc::make_mut(&mut session).policy.own_rate = Some(session.rate);
             self.sessions.insert(session.id, session);
         }

@@ -2,7 +2,8 @@
 //!
 //! A static subscriber is a session created by an operator instead of a protocol. Its address is in the subnet of one
 //! of the group's IPoE pools, either outside the range or inside it and withheld from DHCP. The owner learns its
-//! attachment from its frames. A host that RADIUS admits at its first packet is one too, but its session can end.
+//! attachment from its frames. A host that RADIUS admits at its first packet is a static subscriber too, but its
+//! session can end.
 
 use super::State;
 use super::accounting::check_authorisation;
@@ -38,8 +39,13 @@ pub(super) fn check_vlans(vlans: Vlans) -> Result<(), Refusal> {
 }
 
 fn check_fixed(fixed: &StaticSession) -> Result<(), Refusal> {
-    fixed.mac.map_or(Ok(()), check_mac)?;
-    fixed.line.map_or(Ok(()), |line| check_vlans(line.vlans))
+    if let Some(mac) = fixed.mac {
+        check_mac(mac)?;
+    }
+    if let Some(line) = fixed.line {
+        check_vlans(line.vlans)?;
+    }
+    Ok(())
 }
 
 fn bound_to(attachment: &Attachment) -> StaticSession {
@@ -53,7 +59,11 @@ fn resolve_attachment(
     previous: Attachment,
 ) -> Attachment {
     let fits = |attachment: &Attachment| attachment.is_known() && fixed.admits(attachment);
-    seen.filter(fits).or(Some(previous).filter(fits)).unwrap_or_else(|| fixed.home())
+    match seen {
+        Some(seen) if fits(&seen) => seen,
+        _ if fits(&previous) => previous,
+        _ => fixed.home(),
+    }
 }
 
 impl State {
@@ -65,6 +75,7 @@ impl State {
         }
     }
 
+    /// Adds a static subscriber, or changes the one with that address.
     pub(super) fn put_static(
         &mut self,
         put: &PutStatic,
@@ -78,20 +89,29 @@ impl State {
         if !self.groups.contains_key(&put.group) {
             return Err(Refusal::UnknownGroup);
         }
+
+        // An operator's static subscriber is changed in place. A session that RADIUS has admitted at its first packet
+        // is replaced instead.
         let old = self.static_by_address(put.address).cloned();
-        if let Some(old) = old.clone().filter(|old| !old.is_first_packet_login()) {
+        if let Some(old) = &old
+            && !old.is_first_packet_login()
+        {
             if old.group != put.group {
                 return invalid(format!("{} belongs to group {}", put.address, old.group));
             }
-            let mut new = Session::clone(&old);
+            let mut new = Session::clone(old);
             new.kind = SessionKind::Static(put.fixed);
-            put.rate.into_iter().for_each(|rate| Self::set_own_rate(self.level, &mut new, rate));
+            if let Some(rate) = put.rate {
+                Self::set_own_rate(self.level, &mut new, rate);
+            }
             new.attachment = resolve_attachment(&put.fixed, put.seen, old.attachment);
-            return Ok(Reply::Sessions(vec![self.change_static(&old, new, effects)]));
+            return Ok(Reply::Sessions(vec![self.change_static(old, new, effects)]));
         }
+
+        let attachment = resolve_attachment(&put.fixed, put.seen, Attachment::UNKNOWN);
         let draft = NewSession {
             group: put.group,
-            attachment: &resolve_attachment(&put.fixed, put.seen, Attachment::UNKNOWN),
+            attachment: &attachment,
             kind: SessionKind::Static(put.fixed),
             username: &put.address.to_string(),
             rate: put.rate,
@@ -104,17 +124,18 @@ impl State {
             interface_id: None,
             service_name: "",
         };
-        let (group, attachment) = (put.group, *draft.attachment);
         let reply = self.bring_up(first_id(effects.revision), draft, effects)?;
-        self.end_ipv6_only_sessions(group, &attachment, effects);
+        self.end_ipv6_only_sessions(put.group, &attachment, effects);
         Ok(Reply::Sessions(vec![reply]))
     }
 
     /// Starts the session of a host that RADIUS has admitted, bound to its attachment.
     pub(super) fn source_up(
         &mut self,
-        (group, id): (GroupId, SessionId),
-        (address, attachment): (Ipv4Addr, &Attachment),
+        group: GroupId,
+        id: SessionId,
+        address: Ipv4Addr,
+        attachment: &Attachment,
         authorisation: &Authorisation,
         effects: &mut Effects,
     ) -> Result<OpReply, Refusal> {
@@ -123,6 +144,7 @@ impl State {
         let fixed = bound_to(attachment);
         check_fixed(&fixed)?;
         let pool = self.ipoe_pool_of(address).ok_or(Refusal::AddressOutsidePool)?.name.clone();
+
         let draft = NewSession {
             group,
             attachment,
@@ -175,6 +197,7 @@ impl State {
                 "RADIUS has admitted {address}, and the change would end with its session: suspend the customer, or reject it there"
             ));
         }
+
         let mut new = Session::clone(&old);
         match edit {
             StaticEdit::Allow(allowed) => fixed.allowed = allowed,
@@ -226,9 +249,11 @@ impl State {
         let is_routed =
             matches!(session.kind, SessionKind::Dhcp(DhcpSession { router: Some(_), .. }))
                 || session.is_first_packet_login();
-        let pool = self.pool(&session.pool).filter(|_| is_routed);
-        session.attachment.line() == attachment.line()
-            && pool.is_some_and(|pool| pool.relays.values().any(|router| router.admits(attachment)))
+        if !is_routed || session.attachment.line() != attachment.line() {
+            return false;
+        }
+        let Some(pool) = self.pool(&session.pool) else { return false };
+        pool.relays.values().any(|router| router.admits(attachment))
     }
 
     /// Records where a static subscriber was seen, or the new router of a routed subscriber.
@@ -239,6 +264,7 @@ impl State {
         attachment: Attachment,
         effects: &mut Effects,
     ) -> Result<OpReply, Refusal> {
+        // A routed DHCP subscriber keeps its attachment. Only the router in front of it changes.
         if let Some(session) = self.session_by_address(address).map(Arc::clone)
             && let SessionKind::Dhcp(lease @ DhcpSession { router: Some(_), .. }) = &session.kind
         {
@@ -248,12 +274,15 @@ impl State {
             let lease = DhcpSession { router: Some(attachment.mac), ..lease.clone() };
             return Ok(self.change(&session, effects, |new| new.kind = SessionKind::Dhcp(lease)));
         }
+
         let (old, fixed) = self.find_static(address)?;
         if old.group != group {
             return Err(Refusal::UnknownStatic);
         }
         check_mac(attachment.mac)?;
         check_vlans(attachment.vlans)?;
+
+        // A host that RADIUS has admitted is bound to its router, and may move to another of its pool's routers.
         let fixed =
             if self.is_reachable_via(&old, &attachment) { bound_to(&attachment) } else { fixed };
         if !fixed.admits(&attachment) {
@@ -277,12 +306,16 @@ impl State {
         if self.gateways.contains_key(&address) {
             return None;
         }
-        let is_ipoe = |pool: &&super::PoolState| pool.pool.service == GroupService::Dhcp;
+        // An address in a pool's range belongs to that pool, even if it is also in the subnet of another pool.
         let found = match self.pool_containing(address) {
-            Some(pool) => Some(pool).filter(is_ipoe),
-            None => self.pools.values().filter(is_ipoe).find(|pool| pool.admits(address)),
+            Some(state) if state.pool.service == GroupService::Dhcp => state,
+            Some(_) => return None,
+            None => self
+                .pools
+                .values()
+                .find(|state| state.pool.service == GroupService::Dhcp && state.admits(address))?,
         };
-        found.map(|pool| &*pool.pool)
+        Some(&*found.pool)
     }
 
     pub(super) fn put_ban(

@@ -49,9 +49,14 @@ impl PoolState {
     /// Returns a pool whose addresses are all free.
     pub(super) fn new(pool: Arc<Pool>) -> Self {
         let mut fresh = RangeSet::default();
-        pool.ranges().for_each(|range| fresh.add_span(number(range.first), number(range.last)));
-        let client = |(a, r): (&Ipv4Addr, &model::Reservation)| (r.client.clone(), *a);
-        let clients = pool.reservations.iter().map(client).collect();
+        for range in pool.ranges() {
+            fresh.add_span(number(range.first), number(range.last));
+        }
+        let clients = pool
+            .reservations
+            .iter()
+            .map(|(address, reservation)| (reservation.client.clone(), *address))
+            .collect();
         Self { pool, sessions: 0, fresh, freed: OrdSet::new(), freed_at: OrdMap::new(), clients }
     }
 
@@ -60,7 +65,7 @@ impl PoolState {
         if self.clients.is_empty() {
             return None;
         }
-        client.reservation_keys().find_map(|mark| self.clients.get(&mark).copied())
+        client.reservation_keys().find_map(|key| self.clients.get(&key).copied())
     }
 
     /// Removes a client's reservation.
@@ -126,8 +131,9 @@ pub(super) fn admits(pool: &Pool, address: Ipv4Addr) -> bool {
     }
     let host_bits = 32_u32.saturating_sub(pool.prefix_len.into());
     let mask = u32::MAX.checked_shl(host_bits).unwrap_or(0);
-    let (address, gateway) = (u32::from(address), u32::from(pool.gateway));
-    // Exclude the network and broadcast addresses, except in a /31 or /32.
-    address & mask == gateway & mask
-        && (host_bits < 2 || (address & !mask != 0 && address | mask != u32::MAX))
+    let address = u32::from(address);
+    let is_in_subnet = address & mask == u32::from(pool.gateway) & mask;
+    let is_network_or_broadcast = address & !mask == 0 || address | mask == u32::MAX;
+    // A /31 or /32 has no network or broadcast address.
+    is_in_subnet && (host_bits < 2 || !is_network_or_broadcast)
 }

@@ -19,10 +19,16 @@ impl State {
         authorisation: Option<&Authorisation>,
         user: Option<&'a Subscriber>,
     ) -> Option<&'a str> {
-        let fits =
-            |name: &&String| self.pool(name).is_some_and(|pool| pool.serves((group, service)));
-        let of_plan = || self.named_plan(authorisation, user)?.pools.iter().find(fits);
-        user.and_then(|user| user.pool.as_ref()).or_else(of_plan).map(String::as_str)
+        if let Some(user) = user
+            && let Some(name) = &user.pool
+        {
+            return Some(name.as_str());
+        }
+        let plan = self.named_plan(authorisation, user)?;
+        plan.pools
+            .iter()
+            .map(String::as_str)
+            .find(|name| self.pool(name).is_some_and(|pool| pool.serves((group, service))))
     }
 
     /// Returns the pools for a subscriber, in the order of use: the `named` one, or else those that select the
@@ -42,52 +48,64 @@ impl State {
                 .collect(),
         };
         if first.is_empty() && named.is_none() {
-            let continued: Vec<&String> =
-                all().filter_map(|pool| pool.options.next.as_ref()).collect();
-            first.extend(all().filter(|Pool { name, options, .. }| {
-                !(options.is_on_request
-                    || options.is_restricted
-                    || options.has_selector()
-                    || continued.contains(&name))
-            }));
+            first = self.default_pools(group, service);
         }
+        // Pools that are shared with the other access type come last.
         first.sort_by_key(|pool| (pool.service != service, pool.options.order));
         if first.iter().all(|pool| pool.options.next.is_none()) {
             return first;
         }
+
         let mut pools: Vec<&Pool> = Vec::new();
         for pool in first {
             let mut next = Some(pool);
-            while let Some(pool) =
-                next.filter(|pool| pools.iter().all(|seen| seen.name != pool.name))
-            {
+            while let Some(pool) = next {
+                // Two chains may join, and a chain may loop.
+                if pools.iter().any(|seen| seen.name == pool.name) {
+                    break;
+                }
                 pools.push(pool);
-                next = pool
-                    .options
-                    .next
-                    .as_ref()
-                    .and_then(|name| all().find(|pool| pool.name == *name));
+                let Some(name) = &pool.options.next else { break };
+                next = all().find(|pool| pool.name == *name);
             }
         }
         pools
     }
 
+    /// Returns the pools for subscribers whom no pool selects. A pool that continues another is reached only through
+    /// that other pool.
+    fn default_pools(&self, group: GroupId, service: GroupService) -> Vec<&Pool> {
+        let continuations: Vec<&String> =
+            self.pools_of(group, service).filter_map(|pool| pool.options.next.as_ref()).collect();
+        self.pools_of(group, service)
+            .filter(|Pool { name, options, .. }| {
+                let is_special =
+                    options.is_on_request || options.is_restricted || options.has_selector();
+                !is_special && !continuations.contains(&name)
+            })
+            .collect()
+    }
+
     /// Whether RADIUS may assign this address although no pool has it: it belongs to none of the cluster's networks.
     #[must_use]
     pub fn is_external(&self, address: Ipv4Addr) -> bool {
-        let of_pool = |pool: &Pool| {
+        if self.level < LEVEL_PLANS {
+            return false;
+        }
+        let is_of_pool = self.pools().any(|pool| {
             pool.leads_to(address.into())
                 || pool.contains(address)
                 || pool.gateway == address
                 || pool.nat.as_ref().is_some_and(|nat| nat.public.contains(address))
-        };
-        let mut cores = self
+        });
+        let is_in_core_network = self
             .groups()
-            .filter_map(|group| Ipv4Net::around(group.core_address, group.core_prefix_len));
-        self.level >= LEVEL_PLANS
-            && !self.pools().any(of_pool)
-            && !cores.any(|core| core.contains(address))
-            && self.nodes().all(|node| node.raft_addr.ip() != address)
+            .filter_map(|group| Ipv4Net::around(group.core_address, group.core_prefix_len))
+            .any(|core| core.contains(address));
+        let is_of_member = self.nodes().any(|node| node.raft_addr.ip() == address);
+        !is_of_pool
+            && !is_in_core_network
+            && !is_of_member
             && !self.has_tunnel_in(model::IpNet::V4(address.into()))
     }
 
@@ -103,9 +121,12 @@ impl State {
         let has_member = self.nodes().any(
             |node| matches!(node.raft_addr.ip(), std::net::IpAddr::V6(own) if net.contains(own)),
         );
+        // Global unicast addresses are 2000::/3, and unique local addresses fc00::/7.
+        let is_global_or_unique_local =
+            matches!(net.address().octets()[0], 0x20..=0x3f | 0xfc | 0xfd);
         self.level >= LEVEL_PLANS
             && net.prefix_len() >= EXTERNAL_PREFIX_LEN_MIN
-            && matches!(net.address().octets()[0], 0x20..=0x3f | 0xfc | 0xfd)
+            && is_global_or_unique_local
             && !self.overlaps_pool(net)
             && !has_member
     }

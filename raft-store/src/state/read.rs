@@ -13,6 +13,19 @@ use std::net::Ipv4Addr;
 use std::ops::Bound;
 use std::sync::Arc;
 
+/// Returns the lowest PPPoE SESSION_ID in `from..=to` that is free and not skipped.
+fn first_free_sid(free: &RangeSet, from: u64, to: u64, skip: &dyn Fn(u16) -> bool) -> Option<u16> {
+    let mut at = free.at_or_above(from)?;
+    while at <= to {
+        let sid = u16::try_from(at).ok()?;
+        if !skip(sid) {
+            return Some(sid);
+        }
+        at = free.at_or_above(at + 1)?;
+    }
+    None
+}
+
 impl State {
     /// Returns the index of the last applied entry.
     #[must_use]
@@ -89,7 +102,7 @@ impl State {
         self.lost_members.get(&id).map(|node| &**node)
     }
 
-    /// Returns all such former members that have not rejoined.
+    /// Returns the members that a forced recovery has left out and that have not rejoined.
     pub fn lost_members(&self) -> impl Iterator<Item = &Node> + '_ {
         self.lost_members.values().map(|node| &**node)
     }
@@ -231,16 +244,25 @@ impl State {
     /// Returns the access lines on which a group has sessions. The cost depends on the number of lines, not of
     /// sessions.
     pub fn lines_of(&self, group: GroupId) -> impl Iterator<Item = Line> + '_ {
-        let next = move |after: Bound<(GroupId, Attachment, SessionId)>| {
-            let (of, at, _) = self.by_attachment.range((after, Bound::Unbounded)).next()?;
-            (*of == group).then(|| at.line())
-        };
-        let at = |line: Line, mac| Attachment { port: line.port, vlans: line.vlans, mac };
-        let first = Line { port: PortId(0), vlans: Vlans::NONE };
-        let least = (group, at(first, MacAddr([0; 6])), SessionId(0));
-        std::iter::successors(next(Bound::Included(least)), move |line| {
-            next(Bound::Excluded((group, at(*line, MacAddr([0xff; 6])), SessionId(u64::MAX))))
+        let lowest = Attachment { port: PortId(0), vlans: Vlans::NONE, mac: MacAddr([0; 6]) };
+        let first = self.first_line(group, Bound::Included((group, lowest, SessionId(0))));
+        std::iter::successors(first, move |line| {
+            // Skip the other sessions on this line.
+            let highest =
+                Attachment { port: line.port, vlans: line.vlans, mac: MacAddr([0xff; 6]) };
+            self.first_line(group, Bound::Excluded((group, highest, SessionId(u64::MAX))))
         })
+    }
+
+    /// Returns the line of a group's first session from a position in `by_attachment` on.
+    fn first_line(
+        &self,
+        group: GroupId,
+        from: Bound<(GroupId, Attachment, SessionId)>,
+    ) -> Option<Line> {
+        let (found_group, attachment, _) =
+            self.by_attachment.range((from, Bound::Unbounded)).next()?;
+        (*found_group == group).then(|| attachment.line())
     }
 
     /// Returns the sessions at an attachment, oldest first. At most one of them has a DHCP lease.
@@ -263,11 +285,10 @@ impl State {
         attachment: &Attachment,
     ) -> Option<&Arc<Session>> {
         let here = || self.sessions_by_attachment(group, attachment);
-        let has_dhcp_lease = |session: &&Arc<Session>| {
-            matches!(session.kind, SessionKind::Dhcp(_)) && !session.waits_for_dhcp()
-        };
         let lease = if self.matches_by_attachment() {
-            here().find(has_dhcp_lease)
+            here().find(|session| {
+                matches!(session.kind, SessionKind::Dhcp(_)) && !session.waits_for_dhcp()
+            })
         } else {
             self.by_identifier(ClientKey::new(group, client_id, attachment))
         };
@@ -374,14 +395,15 @@ impl State {
         self.join_tokens.get(hash).copied()
     }
 
-    /// Returns when the next session, lease, address quarantine or join token expires. An earlier `Expire` has no effect.
+    /// Returns when the next session, lease, address quarantine or join token expires. An earlier `Expire` has no
+    /// effect.
     #[must_use]
     pub fn next_expiry(&self) -> Option<UnixMs> {
         let session = self.by_end.get_min().map(|&(at, _)| at);
         let quarantine = self.declined_by_end.get_min().map(|&(at, _)| at);
         let token = self.join_tokens.values().map(|token| token.expires_at).min();
         let lease = self.kept_leases.first_end().map(|(at, _)| at);
-        session.into_iter().chain(lease).chain(quarantine).chain(token).min()
+        [session, lease, quarantine, token].into_iter().flatten().min()
     }
 
     /// Returns an address to offer: `wanted` if it is free, or else the one that `apply` would allocate.
@@ -396,9 +418,13 @@ impl State {
         skip: &dyn Fn(Ipv4Addr) -> bool,
     ) -> Option<Ipv4Addr> {
         let pool = self.pools.get(pool)?;
-        wanted
-            .filter(|&address| pool.is_free(address) && !skip(address))
-            .or_else(|| pool.next_free(skip))
+        if let Some(address) = wanted
+            && pool.is_free(address)
+            && !skip(address)
+        {
+            return Some(address);
+        }
+        pool.next_free(skip)
     }
 
     /// Returns a group's sessions on the port of `first`, ordered by attachment and starting at `first`.
@@ -444,17 +470,7 @@ impl State {
     #[must_use]
     pub fn next_sid(&self, group: GroupId, after: u16, skip: &dyn Fn(u16) -> bool) -> Option<u16> {
         let free = self.free_sids.get(&group)?;
-        let find = |from: u64, to: u64| {
-            let mut at = free.at_or_above(from)?;
-            while at <= to {
-                let sid = u16::try_from(at).ok()?;
-                if !skip(sid) {
-                    return Some(sid);
-                }
-                at = free.at_or_above(at + 1)?;
-            }
-            None
-        };
-        find(u64::from(after) + 1, SID_MAX.into()).or_else(|| find(1, after.into()))
+        first_free_sid(free, u64::from(after) + 1, SID_MAX.into(), skip)
+            .or_else(|| first_free_sid(free, 1, after.into(), skip))
     }
 }

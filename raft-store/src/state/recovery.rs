@@ -22,6 +22,7 @@ impl State {
             // No other member is left that could need the old level.
             self.raise_level(LEVEL_SUPPORTED, &mut Effects::new(self.applied));
         }
+
         let bump = |epoch: Epoch| Epoch(epoch.0 + Self::RECOVERY_OFFSET);
         let same_name: Vec<NodeId> =
             self.nodes.values().filter(|n| n.name == node.name).map(|n| n.id).collect();
@@ -30,6 +31,9 @@ impl State {
             if let Some(group) = self.groups.get_mut(&id) {
                 group.owner = None;
                 group.epoch = bump(group.epoch);
+
+                // The other preferred nodes will rejoin with new ids, so their names are remembered. A group that
+                // already awaits nodes has all the names.
                 if group.placement.awaited.is_empty() {
                     let preferred = group.preferred.iter().filter_map(|id| self.nodes.get(id));
                     let names: Vec<String> = preferred.map(|n| n.name.clone()).collect();
@@ -37,18 +41,22 @@ impl State {
                         group.placement.awaited = names;
                     }
                 }
+                // Until then, only this node can be preferred. It may have had another id.
                 let is_preferred = group.preferred.iter().any(|id| same_name.contains(id));
                 group.preferred = if is_preferred { vec![node.id] } else { vec![] };
             }
         }
         self.removed_groups =
             self.removed_groups.iter().map(|(id, epoch)| (*id, bump(*epoch))).collect();
+
+        // The other members' ids are never reused. Those members may rejoin only if the cluster keeps its id.
         self.retired.extend(self.nodes.keys().copied().filter(|id| *id != node.id));
         if self.cluster_id() == Some(&cluster) {
             self.lost_members = self.lost_members.clone().union(self.nodes.without(&node.id));
         } else {
             self.lost_members.clear();
         }
+
         self.nodes = [(node.id, Arc::new(node.clone()))].into_iter().collect();
         self.drained.clear();
         self.holds.clear();

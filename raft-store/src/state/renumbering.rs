@@ -9,36 +9,47 @@ use std::sync::Arc;
 impl State {
     /// Whether a pool's new version has none of its former public addresses.
     pub(super) fn is_renumbered(&self, old: &Pool, new: &Pool) -> bool {
-        let both = old.nat.as_ref().zip(new.nat.as_ref());
-        self.level >= LEVEL_RENUMBERING
-            && both.is_some_and(|(old, new)| !old.public.overlaps(new.public))
+        let Some(old) = &old.nat else { return false };
+        let Some(new) = &new.nat else { return false };
+        self.level >= LEVEL_RENUMBERING && !old.public.overlaps(new.public)
     }
 
-    /// If a pool shares its public addresses and changes their range or blocks in place, gives all the sharing pools that
-    /// change, and returns their names. Every session keeps its ports. A refusal leaves the state half changed.
+    /// If a pool shares its public addresses and changes their range or blocks in place, applies the change to all the
+    /// sharing pools, and returns their names. Every session keeps its ports. A refusal leaves the state half changed.
     pub(super) fn resize_shared_nat(&mut self, pool: &Pool) -> Result<Vec<String>, Refusal> {
-        let old = self.pool(&pool.name).and_then(|old| old.nat.clone());
-        let Some((old, new)) = old.zip(pool.nat.as_ref()).filter(|(old, new)| {
-            self.level >= LEVEL_RENUMBERING
-                && old.public.overlaps(new.public)
-                && !old.has_blocks_of(new)
-        }) else {
+        let Some(old) = self.pool(&pool.name).and_then(|old| old.nat.clone()) else {
             return Ok(Vec::new());
         };
-        let shares = |pool: &&Pool| pool.nat.as_ref().is_some_and(|nat| nat.has_blocks_of(&old));
-        let names = Vec::from_iter(self.pools().filter(shares).map(|pool| pool.name.clone()));
+        let Some(new) = &pool.nat else { return Ok(Vec::new()) };
+        // Without an overlap, the pool is renumbered instead.
+        let is_resized = old.public.overlaps(new.public) && !old.has_blocks_of(new);
+        if self.level < LEVEL_RENUMBERING || !is_resized {
+            return Ok(Vec::new());
+        }
+
+        let names: Vec<String> = self
+            .pools()
+            .filter(|pool| pool.nat.as_ref().is_some_and(|nat| nat.has_blocks_of(&old)))
+            .map(|pool| pool.name.clone())
+            .collect();
+        // A pool that shares with no other gets its new allocator when it is attached.
         if names.len() < 2 {
             return Ok(Vec::new());
         }
+
+        // Every block in use must also be a block of the new allocator.
         let mut space = NatSpace::new(new.clone());
         for session in self.sessions.values().filter(|session| names.contains(&session.pool)) {
             if !session.port_blocks().all(|(block, _)| space.take(block)) {
                 return Err(Refusal::InUse(format!("session {} would lose its ports", session.id)));
             }
         }
+
         for name in &names {
-            let pool = self.pools.get_mut(name).map(|state| Arc::make_mut(&mut state.pool));
-            if let Some(nat) = pool.and_then(|pool| pool.nat.as_mut()) {
+            if let Some(state) = self.pools.get_mut(name)
+                && let Some(nat) = &mut Arc::make_mut(&mut state.pool).nat
+            {
+                // Each pool keeps its own limit of extra blocks.
                 *nat = NatPool { extra_blocks: nat.extra_blocks, ..new.clone() };
                 space.pools += 1;
             }
@@ -53,9 +64,15 @@ impl State {
         if !self.pool(&new.name).is_some_and(|old| self.is_renumbered(old, new)) {
             return Vec::new();
         }
-        let has_block = |session: &&Arc<Session>| session.pool == new.name && session.nat.is_some();
-        let sessions = Vec::from_iter(self.sessions.values().filter(has_block).cloned());
-        sessions.iter().for_each(|session| self.release_port_blocks(session));
+        let sessions: Vec<Arc<Session>> = self
+            .sessions
+            .values()
+            .filter(|session| session.pool == new.name && session.nat.is_some())
+            .cloned()
+            .collect();
+        for session in &sessions {
+            self.release_port_blocks(session);
+        }
         sessions
     }
 
@@ -79,13 +96,18 @@ impl State {
         pool: &Pool,
         sessions: Vec<Arc<Session>>,
     ) -> Result<Vec<Session>, Refusal> {
-        let assign = |session: Arc<Session>| {
+        let mut renumbered = Vec::with_capacity(sessions.len());
+        for session in sessions {
             let block = self.allocate_block(pool, session.id);
             let block = block.ok_or_else(|| Refusal::NatExhausted { pool: pool.name.clone() })?;
             self.by_nat.insert((block.public, block.first_port), session.id);
-            let (nat, nat_since) = (Some(block), Some(self.time));
-            Ok(Session { nat, nat_since, extra_blocks: Vec::new(), ..Session::clone(&session) })
-        };
-        sessions.into_iter().map(assign).collect()
+            renumbered.push(Session {
+                nat: Some(block),
+                nat_since: Some(self.time),
+                extra_blocks: Vec::new(),
+                ..Session::clone(&session)
+            });
+        }
+        Ok(renumbered)
     }
 }

@@ -72,10 +72,10 @@ impl State {
     }
 
     fn index_reservation(&mut self, address: Ipv4Addr, pool: &str) -> Result<(), Refusal> {
-        if self.gateways.contains_key(&address)
+        let has_other_use = self.gateways.contains_key(&address)
             || self.fixed_addresses.contains_key(&address)
-            || self.static_by_address(address).is_some()
-            || self.reservations_by_address.insert(address, pool.to_owned()).is_some()
+            || self.static_by_address(address).is_some();
+        if has_other_use || self.reservations_by_address.insert(address, pool.to_owned()).is_some()
         {
             return Err(Refusal::InUse(format!("{address} is a gateway, or somebody's for good")));
         }
@@ -95,15 +95,19 @@ impl State {
         let mut reservations = std::mem::take(&mut old.reservations);
         let settings = Pool { reservations: OrdMap::new(), ..edit.clone() };
         let settings_changed = settings != old;
+
         let changed: BTreeSet<_> =
             removed.iter().chain(edit.reservations.keys()).copied().collect();
         let before: Vec<_> =
             changed.iter().filter_map(|address| reservations.remove_with_key(address)).collect();
         reservations.extend(edit.reservations.clone());
         let pool = Pool { reservations, ..settings };
+
         if settings_changed {
             return self.put_pool(&pool, effects);
         }
+
+        // Only reservations change, so the pool and its other reservations need not be checked and indexed again.
         let mut trial = self.clone();
         trial.swap_reservations(pool, &before, &edit.reservations)?;
         *self = trial;
@@ -123,6 +127,8 @@ impl State {
         check_count(&pool, pool.reservations.len())?;
         let name = pool.name.clone();
         let Some(state) = self.pools.get_mut(&name) else { return Err(Refusal::UnknownPool) };
+
+        // Remove the old reservations first, so that a client can move to another address.
         for (address, reservation) in before {
             state.remove_reservation(&reservation.client);
             self.reservations_by_address.remove(address);
@@ -134,9 +140,10 @@ impl State {
             }
         }
         state.pool = Arc::new(pool);
+
         for address in after.keys() {
-            if let Some(other) =
-                self.pool_containing(*address).filter(|other| other.pool.name != name)
+            if let Some(other) = self.pool_containing(*address)
+                && other.pool.name != name
             {
                 let other = &other.pool.name;
                 return invalid(format!("a reserved address lies in the range of pool {other:?}"));
@@ -157,10 +164,10 @@ impl State {
         client: Option<&DhcpClient<'_>>,
     ) -> bool {
         let pool = self.reservations_by_address.get(&address).and_then(|name| self.pools.get(name));
-        pool.is_some_and(|state| {
-            let known = client.map(|client| self.with_relay_info(state.pool.group, client));
-            known.and_then(|client| state.reserved_for(&client)) != Some(address)
-        })
+        let Some(state) = pool else { return false };
+        let Some(client) = client else { return true };
+        let client = self.with_relay_info(state.pool.group, client);
+        state.reserved_for(&client) != Some(address)
     }
 
     /// Fills in the client's option 82 from its lease, because a unicast renewal bypasses the relay agent.
@@ -188,19 +195,21 @@ impl State {
             .pool_states_of(group, GroupService::Dhcp)
             .filter(|state| pool.is_none_or(|name| state.pool.name == name))
             .find_map(|state| state.reserved_for(client))?;
-        let holder = self.session_by_address(address);
-        let is_available = holder
-            .is_none_or(|holder| self.would_be_replaced(holder, group, client))
-            && !self.declined.contains_key(&address);
-        is_available.then_some(address)
+        let is_held_by_other = self
+            .session_by_address(address)
+            .is_some_and(|holder| !self.would_be_replaced(holder, group, client));
+        if is_held_by_other || self.declined.contains_key(&address) { None } else { Some(address) }
     }
 
     /// Returns whether granting `client` a lease would replace the session `holder`.
     fn would_be_replaced(&self, holder: &Session, group: GroupId, client: &DhcpClient<'_>) -> bool {
         let known = self.lease_by_client(group, client.client_id, &client.attachment);
-        known.is_some_and(|lease| lease.id == holder.id)
-            || (DhcpClient::of(holder).is_some()
-                && (holder.group, holder.attachment) == (group, client.attachment))
+        let is_own_lease = known.is_some_and(|lease| lease.id == holder.id);
+        let is_lease_of_same_host = DhcpClient::of(holder).is_some()
+            && holder.group == group
+            && holder.attachment == client.attachment;
+        is_own_lease
+            || is_lease_of_same_host
             || self.stale_lease_on_line(holder.address, client).is_some()
     }
 

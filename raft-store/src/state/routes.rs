@@ -1,13 +1,13 @@
 //! Gives each routed network to one session.
 //!
-//! A network stays with the session that has it, unless a newer session of the same account asks for it. When it becomes
-//! free, the oldest session that waits for it gets it.
+//! A network stays with the session that has it, unless a newer session of the same account asks for it. When it
+//! becomes free, the oldest session that waits for it gets it.
 
 use super::State;
 use super::apply::Effects;
 use crate::command::LEVEL_SOURCES;
 use imbl::OrdSet;
-use model::{Group, IpNet, Session, SessionId};
+use model::{IpNet, Session, SessionId};
 use platform::Bug;
 
 /// Each session's networks, and whether it only waits for them.
@@ -25,7 +25,9 @@ impl RouteClaims {
     }
 
     pub(super) fn remove(&mut self, session: &Session) {
-        claims(session).for_each(|claim| _ = self.0.remove(&claim));
+        for claim in claims(session) {
+            self.0.remove(&claim);
+        }
     }
 
     fn sessions(&self, route: IpNet, is_waiting: bool) -> impl Iterator<Item = SessionId> + '_ {
@@ -41,36 +43,38 @@ impl State {
         self.route_claims.sessions(route, false).find_map(|id| Some(&**self.session(id)?))
     }
 
-    /// Returns whether a network has an address of a member, a core network, a CGNAT range or an L2TP tunnel. Its session
-    /// could send as them.
+    /// Returns whether a network has an address of a member, a core network, a CGNAT range or an L2TP tunnel. A session
+    /// with that network could send from those addresses.
     fn overlaps_cluster(&self, route: IpNet) -> bool {
         let IpNet::V4(net) = route else { return false };
-        let overlaps = |first, last| first <= net.broadcast() && net.network() <= last;
-        let core =
-            |group: &Group| IpNet::new(group.core_address.into(), group.core_prefix_len).ok();
-        self.pools()
+        let has_public_address = self
+            .pools()
             .filter_map(|pool| pool.nat.as_ref())
-            .any(|nat| overlaps(nat.public.first, nat.public.last))
-            || self
-                .groups()
-                .filter_map(core)
-                .any(|core| core.contains(&route) || route.contains(&core))
-            || self.nodes().any(|node| route.contains(&node.raft_addr.ip()))
-            || self.has_tunnel_in(route)
+            .any(|nat| nat.public.first <= net.broadcast() && net.network() <= nat.public.last);
+        let overlaps_core = self
+            .groups()
+            .filter_map(|group| IpNet::new(group.core_address.into(), group.core_prefix_len).ok())
+            .any(|core| core.contains(&route) || route.contains(&core));
+        let has_member = self.nodes().any(|node| route.contains(&node.raft_addr.ip()));
+        has_public_address || overlaps_core || has_member || self.has_tunnel_in(route)
     }
 
     /// Returns those of a session's networks that another session or the cluster has.
     pub(super) fn withheld_routes(&self, session: &Session) -> Vec<IpNet> {
-        let is_taken = |route: &IpNet| {
-            let mut holders =
-                self.route_claims.sessions(*route, false).filter_map(|id| self.session(id));
-            holders.any(|other| other.id > session.id || other.account() != session.account())
-        };
-        let is_checked = self.level >= LEVEL_SOURCES && !Bug::RouteGivenTwice.is_planted();
+        if self.level < LEVEL_SOURCES || Bug::RouteGivenTwice.is_planted() {
+            return Vec::new();
+        }
         session
             .claimed_routes()
-            .filter(|route| is_checked && (is_taken(route) || self.overlaps_cluster(*route)))
+            .filter(|route| self.is_route_taken(*route, session) || self.overlaps_cluster(*route))
             .collect()
+    }
+
+    /// Returns whether another session has a network and keeps it. Only an older session of the same account gives way.
+    fn is_route_taken(&self, route: IpNet, session: &Session) -> bool {
+        let mut holders =
+            self.route_claims.sessions(route, false).filter_map(|id| self.session(id));
+        holders.any(|other| other.id > session.id || other.account() != session.account())
     }
 
     /// Marks the sessions that gain or lose a network, after this version of a session has been added or removed.
@@ -81,10 +85,14 @@ impl State {
         for route in session.routes() {
             let holders: Vec<SessionId> = self.route_claims.sessions(route, false).collect();
             match holders[..] {
+                // The network is free, and goes to the oldest session that waits for it.
                 [] => {
-                    effects.outdated.sessions.extend(self.route_claims.sessions(route, true).next())
+                    if let Some(waiting) = self.route_claims.sessions(route, true).next() {
+                        effects.outdated.sessions.insert(waiting);
+                    }
                 }
                 [_] => {}
+                // A newer session has taken the network, and the older holder must give it up.
                 _ => effects.outdated.sessions.extend(holders),
             }
         }

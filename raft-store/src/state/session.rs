@@ -53,11 +53,14 @@ fn authorisation_changed(
     authorisation: Option<&Authorisation>,
     rate: Option<Rate>,
 ) -> bool {
-    let stored = || authorisation.map(|given| Authorisation { early_id: None, ..given.clone() });
-    session.waits_for_dhcp()
-        && authorisation.is_some()
-        && (session.authorisation.as_deref() != stored().as_ref()
-            || rate.is_some_and(|rate| rate != session.rate))
+    if !session.waits_for_dhcp() {
+        return false;
+    }
+    let Some(given) = authorisation else { return false };
+    // A session stores the Acct-Session-Id in its policy, so the stored authorisation has none.
+    let as_stored = Authorisation { early_id: None, ..given.clone() };
+    session.authorisation.as_deref() != Some(&as_stored)
+        || rate.is_some_and(|rate| rate != session.rate)
 }
 
 impl State {
@@ -105,13 +108,15 @@ impl State {
             SessionOp::LeaseRenew { session, lease_s } => {
                 self.lease_renew(group, *session, *lease_s, effects)
             }
+            // A DHCPRELEASE also ends a lease that has outlived its session. The client has left, and must not get a
+            // new session.
             SessionOp::Down { session, reason: DownReason::UserRequest }
                 if self.session(*session).is_none() =>
             {
                 self.forget_lease_of(*session).map(|()| OpReply::Done)
             }
             SessionOp::Down { session, reason } => {
-                // Only an operator can end a static subscriber.
+                // Only an operator can end a static subscriber, unless RADIUS has admitted it at its first packet.
                 let ending = self.group_session(group, *session)?;
                 if matches!(ending.kind, SessionKind::Static(_)) && !ending.is_first_packet_login()
                 {
@@ -135,10 +140,10 @@ impl State {
             }
             SessionOp::Reauthorise { session, rate, authorisation, usage } => {
                 let session = Arc::clone(self.group_session(group, *session)?);
-                self.reauthorise(&session, *rate, (authorisation, *usage), effects)
+                self.reauthorise(&session, *rate, authorisation, *usage, effects)
             }
             SessionOp::SourceUp { address, attachment, authorisation } => {
-                self.source_up((group, id), (*address, attachment), authorisation, effects)
+                self.source_up(group, id, *address, attachment, authorisation, effects)
             }
             SessionOp::Tunnel(change) => self.change_tunnel(group, change, effects),
             SessionOp::MarkRejected { address } => self.mark_rejected(group, *address, effects),
@@ -163,6 +168,7 @@ impl State {
         self.session(id).filter(|session| session.group == group).ok_or(Refusal::UnknownSession)
     }
 
+    /// Starts the session of an authenticated PPP client, and ends the sessions that it replaces.
     fn pppoe_up(
         &mut self,
         group: GroupId,
@@ -178,6 +184,7 @@ impl State {
             PppTransport::Pppoe { sid } if !(1..=SID_MAX).contains(&sid) => {
                 return Err(Refusal::Invalid(format!("{sid} is no PPPoE session id")));
             }
+            // A session exists only while its call does, and the call may have ended during the login.
             PppTransport::L2tp(call) if !self.has_call(group, call) => {
                 return Err(Refusal::Invalid("the L2TP call has ended".to_owned()));
             }
@@ -186,16 +193,23 @@ impl State {
         if agent.circuit_id.len().max(agent.remote_id.len()).max(agent.line.len()) > OPTION_MAX {
             return Err(Refusal::Invalid(format!("a line's name has at most {OPTION_MAX} octets")));
         }
+
         let mut replaced = self.sessions_to_replace(group, up)?;
-        let stale = self.stale_session_of_user(username, authorisation.as_deref(), *address);
-        let is_new = |stale: &&Arc<Session>| replaced.iter().all(|other| other.id != stale.id);
-        let stale: Option<_> = stale.filter(is_new).map(Arc::clone);
-        replaced.extend(stale);
+        // Whatever the limits, a user's fixed address moves to that user's newest session.
+        if let Some(stale) =
+            self.stale_session_of_user(username, authorisation.as_deref(), *address)
+            && replaced.iter().all(|other| other.id != stale.id)
+        {
+            replaced.push(Arc::clone(stale));
+        }
+        // The SESSION_ID or call may be in use only by a session that is about to end.
         if let Some(holder) = self.session_by_link(group, transport)
             && !replaced.iter().any(|session| session.id == holder.id)
         {
             return Err(Refusal::SessionIdTaken);
         }
+
+        // The new session inherits the address and prefixes of a replaced session of the same user.
         let predecessor = replaced.iter().find(|session| session.username == *username);
         let draft = NewSession {
             group,
@@ -222,6 +236,7 @@ impl State {
         self.bring_up(id, draft, effects)
     }
 
+    /// Extends a DHCP client's lease if its session can continue, and otherwise starts a new session.
     fn lease_grant(
         &mut self,
         group: GroupId,
@@ -246,6 +261,7 @@ impl State {
         if client_id.len().max(hostname.len()).max(relay_info.len()) > OPTION_MAX {
             return Err(Refusal::Invalid(format!("an option has at most {OPTION_MAX} octets")));
         }
+
         let mut lease = DhcpSession {
             client_id: client_id.clone(),
             hostname: hostname.clone(),
@@ -257,6 +273,10 @@ impl State {
         let client = DhcpClient { attachment: *attachment, client_id, relay_info };
         let address = self.lease_address(group, pool.as_deref(), &client, *address)?;
         let username = attachment.mac.to_string();
+
+        // A session cannot move to another attachment, address or pool, so such a request starts a new session. So
+        // does the first DHCPv4 request of an IPv6-only host if RADIUS has answered it differently, and a request for
+        // an address that has since been reserved for another client.
         let known = self.lease_by_client(group, client_id, attachment).map(Arc::clone);
         if let Some(session) = &known
             && !authorisation_changed(session, authorisation.as_deref(), *rate)
@@ -273,7 +293,9 @@ impl State {
             }
             return Ok(self.extend_lease(session, lease, None, effects));
         }
+
         let replaced = self.leases_to_replace(group, address, &client);
+        // A client whose lease has outlived its session still uses that address, and gets it again.
         let kept = self.kept_lease_of(group, *attachment).map(|kept| Arc::clone(&kept.session));
         let draft = NewSession {
             group,
@@ -322,11 +344,15 @@ impl State {
         mut draft: NewSession<'_>,
         effects: &mut Effects,
     ) -> Result<OpReply, Refusal> {
+        // A session that replaces another needs no further room.
         if self.is_full() && draft.replaced.is_empty() {
             return Err(Refusal::ClusterFull);
         }
+
+        // Choose the resources. Nothing changes yet, so every step may refuse.
         let user: Option<&Subscriber> = self.subscriber_by_login(draft.username);
         let (pool, address) = self.select_address(&self.address_request(&draft, user))?;
+        // An address that RADIUS assigns outside the pool gets no CGNAT.
         let is_in_pool = super::pool::admits(&pool, address);
         if let SessionKind::Dhcp(lease) = &mut draft.kind {
             lease.disallowed = self.is_blocked(address, draft.attachment.mac);
@@ -340,21 +366,30 @@ impl State {
             }
             SessionKind::Static(_) => None,
         };
+        // An IPv6-only host has no use for a pool without IPv6.
         if draft.interface_id.is_some() && ipv6.is_none() {
             return Err(Refusal::UnknownPool);
         }
+
+        // The rate of a reserved address applies only if neither the request nor RADIUS sets one.
         let has_radius_rate = draft.authorisation.is_some_and(|given| given.terms.has_rate());
-        let own_rate =
-            draft.rate.or_else(|| self.reserved_rate(address).filter(|_| !has_radius_rate));
+        let own_rate = if draft.rate.is_some() || has_radius_rate {
+            draft.rate
+        } else {
+            self.reserved_rate(address)
+        };
         let rate = own_rate.or_else(|| user.and_then(|user| user.rate)).unwrap_or(pool.rate);
+
+        // Nothing is refused from here on. The replaced sessions end first, so that their resources can be reused.
         for old in draft.replaced {
             self.take_down(old.id, DownReason::Replaced, effects);
         }
-        let nat = is_in_pool.then(|| self.allocate_block(&pool, id)).flatten();
+        let nat = if is_in_pool { self.allocate_block(&pool, id) } else { None };
         let ipv6 = ipv6.map(|mut new| {
             new.interface_id = draft.interface_id;
             self.complete_ipv6(new, draft.username, draft.predecessor)
         });
+
         let mut session = Session {
             id,
             group: draft.group,
@@ -374,11 +409,16 @@ impl State {
             modified: effects.revision,
             policy: Default::default(),
         };
-        session.policy.early_id =
-            session.authorisation.as_mut().and_then(|given| given.early_id.take());
-        own_rate.into_iter().for_each(|rate| Self::set_own_rate(self.level, &mut session, rate));
+        // The Acct-Session-Id moves to the policy, so that no successor inherits it with the authorisation.
+        if let Some(given) = &mut session.authorisation {
+            session.policy.early_id = given.early_id.take();
+        }
+        if let Some(rate) = own_rate {
+            Self::set_own_rate(self.level, &mut session, rate);
+        }
         self.derive_policy(&mut session);
         session.update_service_accounts(self.time, Default::default());
+
         let session = Arc::new(session);
         self.attach(Arc::clone(&session));
         self.supersede_leases(&session);
@@ -405,14 +445,22 @@ impl State {
         if let Some(ipv6) = &mut ipv6 {
             ipv6.interface_id = interface_id;
         }
-        // The DHCPv6 lease may last longer.
-        let ipv6_until = ipv6.iter().find_map(|ipv6| Some(ipv6.lease.as_ref()?.expires_at));
-        let ipv6_until = ipv6_until.filter(|_| self.is_extended_by_dhcpv6(session));
-        let expires_at = lease.expires_at.max(ipv6_until.unwrap_or_default());
+
+        // The session lasts as long as the longer of its DHCPv4 and DHCPv6 leases.
+        let mut expires_at = lease.expires_at;
+        if let Some(ipv6) = &ipv6
+            && let Some(ipv6_lease) = &ipv6.lease
+            && self.is_extended_by_dhcpv6(session)
+        {
+            expires_at = expires_at.max(ipv6_lease.expires_at);
+        }
+
         let disallowed = self.is_blocked(session.address, session.attachment.mac);
         self.change(session, effects, |new| {
             new.kind = SessionKind::Dhcp(DhcpSession { expires_at, disallowed, ..lease });
-            (new.ipv6, new.policy.times_out_at) = (ipv6, None);
+            new.ipv6 = ipv6;
+            // A renewal cancels the Session-Timeout of a CoA.
+            new.policy.times_out_at = None;
         })
     }
 
@@ -435,11 +483,14 @@ impl State {
         debug_assert!(new.modified <= effects.revision, "a session's revision decreased");
         new.modified = effects.revision;
         let new = Arc::new(new);
-        let old = self.session(new.id).filter(|old| !old.routes().eq(new.routes())).cloned();
+        let old_with_other_routes =
+            self.session(new.id).filter(|old| !old.routes().eq(new.routes())).cloned();
         self.replace(&new);
-        old.iter()
-            .flat_map(|old| [old, &new])
-            .for_each(|version| self.note_routes(version, effects));
+        // Other sessions may gain the networks of the old version, or lose those of the new version.
+        if let Some(old) = old_with_other_routes {
+            self.note_routes(&old, effects);
+            self.note_routes(&new, effects);
+        }
         effects.touch(new.group);
         effects.push(Change::SessionChanged(Arc::clone(&new)));
         OpReply::Session(new)
@@ -484,11 +535,18 @@ impl State {
         let session = self.session(id).map(Arc::clone).ok_or(Refusal::UnknownSession)?;
         let mut new = Session::clone(&session);
         Self::set_own_rate(self.level, &mut new, rate);
-        // An own rate that equals a CoA's counts as that of a later CoA, and would lose to a service.
+        // An own rate that equals a CoA's rate counts as set by that CoA, and would lose to a service. Forget the CoA's
+        // rate in such a direction, so that the operator's rate takes effect.
         let sources = self.resolve(&new).map(|terms| terms.rate_sources);
-        if let (Some([down, up]), Some(coa)) = (sources, &mut new.policy.coa) {
-            coa.down_bps.take_if(|_| down == Source::Service);
-            coa.up_bps.take_if(|_| up == Source::Service);
+        if let Some([down, up]) = sources
+            && let Some(coa) = &mut new.policy.coa
+        {
+            if down == Source::Service {
+                coa.down_bps = None;
+            }
+            if up == Source::Service {
+                coa.up_bps = None;
+            }
         }
         self.change(&session, effects, |session| *session = new);
         Ok(())

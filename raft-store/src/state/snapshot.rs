@@ -127,6 +127,7 @@ fn records<'a, T: 'a, M: Message>(
 impl State {
     /// Serialises the state lazily, in a fixed order.
     pub fn sections(&self) -> impl Iterator<Item = Section> + '_ {
+        // A cluster without plans has no record for them.
         let plans = Some(self.plans()).filter(|plans| **plans != model::PlanSet::default());
         let mut kinds = [
             (META, records(std::iter::once(self), State::meta_message)),
@@ -177,6 +178,8 @@ impl State {
         ]
         .into_iter()
         .peekable();
+
+        // Each kind fills as many sections as it needs. A kind without records has no section.
         std::iter::from_fn(move || {
             while let Some((kind, records)) = kinds.peek_mut() {
                 let chunk: Vec<_> = records.by_ref().take(RECORDS_PER_SECTION).collect();
@@ -290,7 +293,8 @@ impl State {
     /// Restores a session, unless another session holds one of its resources.
     fn load_session(&mut self, session: Session) -> Result<(), SnapshotError> {
         let id = session.id;
-        let free = match &session.kind {
+        // No two sessions have the same PPP link or DHCP client.
+        let is_client_free = match &session.kind {
             SessionKind::Ppp(ppp) => match ppp.transport {
                 PppTransport::Pppoe { sid } => self.sid_free(session.group, sid),
                 PppTransport::L2tp(call) => {
@@ -304,13 +308,14 @@ impl State {
             }
             SessionKind::Static(_) => true, // its address is checked below
         };
-        let pool = self.pools.get(&session.pool);
-        let matches_pool = pool.is_some_and(|state| {
+        let is_ipv6_free = session.ipv6.as_deref().is_none_or(|ipv6| self.is_free_ipv6(ipv6));
+        let matches_pool = self.pools.get(&session.pool).is_some_and(|state| {
+            // An address that RADIUS has assigned outside the pool has no CGNAT.
             let has_nat = state.pool.nat.is_some() && state.admits(session.address);
             state.pool.group == session.group && has_nat == session.nat.is_some()
         });
-        let free = free && session.ipv6.iter().all(|ipv6| self.is_free_ipv6(ipv6));
-        if !free
+        if !is_client_free
+            || !is_ipv6_free
             || !matches_pool
             || self.sessions.contains_key(&id)
             || self.by_address.contains_key(&session.address)
@@ -319,6 +324,7 @@ impl State {
                 "session {id} conflicts with another session or with its pool"
             ));
         }
+
         for (block, _) in session.port_blocks() {
             let space = self.nat_space_mut(&session.pool);
             if !space.is_some_and(|space| space.take(block)) {
@@ -362,19 +368,25 @@ impl State {
     }
 
     fn load_usage_mark(&mut self, mark: proto::SnapshotMark) {
-        let (octets_up, octets_down) = (mark.octets_up, mark.octets_down);
-        let restored = UsageMark { octets_up, octets_down, at: UnixMs(mark.at_ms) };
+        let restored = UsageMark {
+            octets_up: mark.octets_up,
+            octets_down: mark.octets_down,
+            at: UnixMs(mark.at_ms),
+        };
         self.usage.marks.insert(SessionId(mark.session), restored);
     }
 
     fn load_usage(&mut self, message: proto::SnapshotUsage) -> Result<(), SnapshotError> {
-        let day = |day: &proto::DayUsage| DayUsage {
-            day: day.day,
-            octets_up: day.octets_up,
-            octets_down: day.octets_down,
-            seconds: day.seconds,
-        };
-        let days: Vec<DayUsage> = message.days.iter().map(day).collect();
+        let days: Vec<DayUsage> = message
+            .days
+            .iter()
+            .map(|day| DayUsage {
+                day: day.day,
+                octets_up: day.octets_up,
+                octets_down: day.octets_down,
+                seconds: day.seconds,
+            })
+            .collect();
         let are_in_order = days.is_sorted_by(|a, b| a.day < b.day);
         if !are_in_order || days.is_empty() || !self.usage_of(&message.username).is_empty() {
             return contradiction(format!("the daily usage of {:?} is invalid", message.username));
@@ -438,13 +450,13 @@ fn document_message(
 }
 
 fn usage_message((username, days): (&Arc<str>, &Arc<[DayUsage]>)) -> proto::SnapshotUsage {
-    let day = |day: &DayUsage| proto::DayUsage {
+    let days = days.iter().map(|day| proto::DayUsage {
         day: day.day,
         octets_up: day.octets_up,
         octets_down: day.octets_down,
         seconds: day.seconds,
-    };
-    proto::SnapshotUsage { username: username.to_string(), days: days.iter().map(day).collect() }
+    });
+    proto::SnapshotUsage { username: username.to_string(), days: days.collect() }
 }
 
 fn mark_message((session, mark): (&SessionId, &UsageMark)) -> proto::SnapshotMark {
@@ -477,6 +489,7 @@ struct Loader {
 }
 
 impl Loader {
+    /// Decodes one record, and adds it to the state or keeps it for [`Loader::finish`].
     fn read(&mut self, kind: u32, bytes: &[u8]) -> Result<(), SnapshotError> {
         let state = &mut self.state;
         match kind {
@@ -548,6 +561,7 @@ impl Loader {
         Ok(())
     }
 
+    /// Adds the records that depend on others, in the order of their dependencies.
     fn finish(self) -> Result<State, SnapshotError> {
         let Self { mut state, meta, pools, sessions, declined } = self;
         let [meta] =

@@ -26,12 +26,15 @@ impl State {
         if user.routes.len() > ROUTES_MAX {
             return invalid(format!("a subscriber has at most {ROUTES_MAX} routes"));
         }
+
         let Some(prefix) = user.prefix else { return Ok(()) };
+        // Fixed prefixes are disjoint, so those that overlap this prefix are the last ones before its end.
         let candidates = self.fixed_prefixes.range(..=Ipv6Net::host(prefix.last())).rev();
         let mut overlapping = candidates.take_while(|(fixed, _)| fixed.overlaps(prefix));
         if let Some((fixed, owner)) = overlapping.find(|(_, owner)| **owner != user.username) {
             return Err(Refusal::InUse(format!("{fixed} is the prefix of {owner:?}")));
         }
+
         let mut delegated =
             self.pools().filter_map(|pool| pool.ipv6.as_ref()?.parts(model::Ipv6Use::Delegated));
         if !delegated.any(|parts| parts.contains(prefix)) && !self.is_external_prefix(prefix) {
@@ -66,7 +69,8 @@ impl State {
                 return invalid(format!("{what} has at most {TEXT_MAX} octets"));
             }
         }
-        let old = self.subscribers.get(username).and_then(|old| old.address);
+
+        let old_address = self.subscribers.get(username).and_then(|old| old.address);
         let known = self.subscribers.contains_key(username);
         limit(self.subscribers.len(), known, SUBSCRIBERS_MAX, "subscribers")?;
         if let Some(pool) = &subscriber.pool
@@ -74,6 +78,7 @@ impl State {
         {
             return Err(Refusal::UnknownPool);
         }
+        // The address must not be another subscriber's fixed address, or reserved for a DHCP client.
         if let Some(address) = subscriber.address
             && (self.fixed_addresses.get(&address).is_some_and(|holder| holder != username)
                 || self.reservations_by_address.contains_key(&address))
@@ -81,6 +86,8 @@ impl State {
             return Err(Refusal::AddressTaken);
         }
         self.check_fixed_networks(subscriber)?;
+
+        // An update with an empty password keeps the stored password.
         let mut new = subscriber.clone();
         if new.password.expose().is_empty()
             && self.level >= LEVEL_KEPT_PASSWORDS
@@ -88,7 +95,8 @@ impl State {
         {
             new.password = known.password.clone();
         }
-        self.reserve(username, old, subscriber.address);
+
+        self.move_fixed_address(username, old_address, subscriber.address);
         let old = self.subscribers.insert(username.clone(), Arc::new(new));
         self.move_fixed_prefix(old.as_deref(), Some(subscriber));
         self.customer_spellings.insert(username);
@@ -103,12 +111,16 @@ impl State {
         all: &[Subscriber],
         effects: &mut Effects,
     ) -> Result<(), Refusal> {
-        let (mut trial, mut done) = (self.clone(), Effects::new(effects.revision));
+        let mut trial = self.clone();
+        let mut done = Effects::new(effects.revision);
+
         // Release their fixed addresses first, so that addresses can move between them.
         for user in all {
-            let old = trial.subscribers.get(&user.username).filter(|old| old.address.is_some());
-            if let Some(old) = old.map(|old| Subscriber::clone(old)) {
-                trial.reserve(&user.username, old.address, None);
+            if let Some(old) = trial.subscribers.get(&user.username)
+                && old.address.is_some()
+            {
+                let old = Subscriber::clone(old);
+                trial.move_fixed_address(&user.username, old.address, None);
                 let without = Arc::new(Subscriber { address: None, ..old });
                 trial.subscribers.insert(user.username.clone(), without);
             }
@@ -129,7 +141,7 @@ impl State {
         effects: &mut Effects,
     ) -> Result<(), Refusal> {
         let old = self.subscribers.remove(username).ok_or(Refusal::UnknownSubscriber)?;
-        self.reserve(username, old.address, None);
+        self.move_fixed_address(username, old.address, None);
         self.move_fixed_prefix(Some(&old), None);
         self.customer_spellings.remove(username);
         self.note_customer(Some(&old), None, effects);
@@ -138,7 +150,7 @@ impl State {
     }
 
     /// Changes a subscriber's fixed address.
-    fn reserve(&mut self, username: &str, old: Option<Ipv4Addr>, new: Option<Ipv4Addr>) {
+    fn move_fixed_address(&mut self, username: &str, old: Option<Ipv4Addr>, new: Option<Ipv4Addr>) {
         if old == new {
             return;
         }

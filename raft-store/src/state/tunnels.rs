@@ -64,7 +64,7 @@ impl State {
         self.tunnels.get(&(group, id))
     }
 
-    /// Whether a network has an end of an established tunnel. Routed to a session, it would cut off the tunnel.
+    /// Whether a network has an end of an established tunnel. Routing it to a session would cut off the tunnel.
     pub(super) fn has_tunnel_in(&self, network: IpNet) -> bool {
         self.tunnels().any(|Tunnel { address, saved: Saved { head, .. }, .. }| {
             head.phase.is_open()
@@ -85,6 +85,7 @@ impl State {
         tunnel.saved.calls.extend(record.saved.calls);
     }
 
+    /// Creates, updates or removes a tunnel, and ends the sessions of its ended calls.
     pub(super) fn change_tunnel(
         &mut self,
         group: GroupId,
@@ -93,16 +94,24 @@ impl State {
     ) -> Result<OpReply, Refusal> {
         let TunnelChange { id, address, after, version, .. } = *change;
         let old = self.tunnel(group, id).cloned();
+
+        // The owner may propose a change any number of times. A tunnel that does not exist has version 0.
         match old.as_ref().map_or(0, |old| old.version) {
+            // The change is the next one.
             stored if stored == after => {}
+            // The change has been applied already.
             stored if stored == version => return Ok(OpReply::Done),
             0 if change.update == Update::Remove => return Ok(OpReply::Done),
             0 => return Err(Refusal::UnknownSession),
             _other => return Err(Refusal::Invalid(format!("tunnel {id} has changed meanwhile"))),
         }
-        let (address, since, end) = old
-            .as_ref()
-            .map_or((address, self.time, None), |old| (old.address, old.since, old.end));
+
+        // An existing tunnel keeps its address, its start and an operator's request to end it.
+        let (address, since, end) = match &old {
+            Some(old) => (old.address, old.since, old.end),
+            None => (address, self.time, None),
+        };
+
         let ended = match &change.update {
             Update::Put { ended, .. } => ended.clone(),
             Update::Remove => {
@@ -116,12 +125,16 @@ impl State {
                 self.take_down(session, reason, effects);
             }
         }
+
         match change.update.clone().applied_to(old.map(|old| old.saved)) {
-            Some(saved) => self
-                .tunnels
-                .insert((group, id), Tunnel { group, id, address, version, since, end, saved }),
-            None => self.tunnels.remove(&(group, id)),
-        };
+            Some(saved) => {
+                let tunnel = Tunnel { group, id, address, version, since, end, saved };
+                self.tunnels.insert((group, id), tunnel);
+            }
+            None => {
+                self.tunnels.remove(&(group, id));
+            }
+        }
         Ok(OpReply::Done)
     }
 
@@ -129,8 +142,9 @@ impl State {
         &mut self,
         EndTunnel { group, id, how }: EndTunnel,
     ) -> Result<(), Refusal> {
-        let unknown = || Refusal::Invalid(format!("there is no tunnel {id}"));
-        let tunnel = self.tunnels.get_mut(&(group, id)).ok_or_else(unknown)?;
+        let Some(tunnel) = self.tunnels.get_mut(&(group, id)) else {
+            return Err(Refusal::Invalid(format!("there is no tunnel {id}")));
+        };
         tunnel.end = tunnel.end.max(Some(how));
         Ok(())
     }

@@ -125,7 +125,8 @@ impl UsageLedger {
         }
         // A row is never empty. If its last day is too old, `age` removes it.
         let aged = days.partition_point(|day| day.day < first_day).min(days.len() - 1);
-        days.drain(..aged.max(days.len().saturating_sub(DayUsage::KEPT)));
+        let excess = days.len().saturating_sub(DayUsage::KEPT);
+        days.drain(..aged.max(excess));
         self.put(name, last, days.into());
     }
 
@@ -154,7 +155,9 @@ impl UsageLedger {
     pub(super) fn put(&mut self, name: Arc<str>, before: Option<u32>, days: Arc<[DayUsage]>) {
         let Some(last) = days.last().map(|last| last.day) else { return };
         if before != Some(last) {
-            before.map(|before| self.by_last_day.remove(&(before, Arc::clone(&name))));
+            if let Some(before) = before {
+                self.by_last_day.remove(&(before, Arc::clone(&name)));
+            }
             self.by_last_day.insert((last, Arc::clone(&name)));
         }
         self.spellings.insert(&name);
@@ -200,8 +203,8 @@ impl State {
         }
     }
 
-    /// Returns the oldest day that is kept. Local days differ from UTC by at most one, so [`DayUsage::KEPT`] days remain
-    /// in every time zone.
+    /// Returns the oldest day that is kept. Local days differ from UTC by at most one, so [`DayUsage::KEPT`] days
+    /// remain in every time zone.
     fn first_usage_day(&self) -> u32 {
         if self.level < LEVEL_CHECKPOINTS {
             return 0;
@@ -234,7 +237,8 @@ impl State {
         if note.totals.len() > AccountingUpdate::KEYS_MAX {
             return invalid(format!("a note has at most {} sessions", AccountingUpdate::KEYS_MAX));
         }
-        let (at, first_day) = (self.time, self.first_usage_day());
+        let at = self.time;
+        let first_day = self.first_usage_day();
         for (id, usage) in &note.totals {
             let Some(session) = self.session(*id).map(Arc::clone) else { continue };
             let mark = self.usage_mark(&session);
