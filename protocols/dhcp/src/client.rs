@@ -202,6 +202,7 @@ impl Client {
                 actions
             }
             Event::Message(octets) => self.on_message(octets, now),
+            // The driver's timer may fire early.
             Event::Deadline if self.deadline().is_none_or(|at| now < at) => vec![],
             Event::Deadline => self.on_deadline(now),
             Event::Renew => match self.lease().cloned() {
@@ -227,7 +228,7 @@ impl Client {
 
     /// Returns `Lost` if the client has a lease.
     fn lost(&self) -> Vec<Action> {
-        self.lease().map(|_| Action::Lost).into_iter().collect()
+        if self.lease().is_some() { vec![Action::Lost] } else { vec![] }
     }
 
     /// INIT, or INIT-REBOOT with a remembered address.
@@ -243,6 +244,7 @@ impl Client {
         vec![self.discover(now)]
     }
 
+    /// Retransmits, starts over once a REQUEST has been sent too often, or extends the lease.
     fn on_deadline(&mut self, now: Tick) -> Vec<Action> {
         match self.state.clone() {
             State::Idle { .. } => self.start(now),
@@ -265,6 +267,7 @@ impl Client {
             }
             State::Bound { lease } => self.extend(lease, true, now),
             State::Renewing { lease, .. } => {
+                // At T2 the client begins to rebind, which is a new exchange.
                 let is_first = now >= lease.t2_at;
                 self.extend(lease, is_first, now)
             }
@@ -273,7 +276,7 @@ impl Client {
     }
 
     /// Sends a REQUEST to extend the lease: unicast from T1, broadcast from T2. On expiry the address is lost. RFC 2131
-    /// §4.4.5.
+    /// §4.4.5. `is_first` starts a new exchange; otherwise the REQUEST is a retransmission.
     fn extend(&mut self, lease: Bound, is_first: bool, now: Tick) -> Vec<Action> {
         if now >= lease.expires_at {
             let mut actions = self.lost();
@@ -284,22 +287,24 @@ impl Client {
             self.new_exchange(now);
             self.requested_at = now;
         }
+
         let is_rebinding = now >= lease.t2_at;
         let until = if is_rebinding { lease.expires_at } else { lease.t2_at };
-        // Half of the remaining time, but no shorter than the minimum.
+        // The client retransmits after half of the remaining time, but no sooner than the minimum.
         let retry_at = now + (until.since(now) / 2).max(self.cfg.renew_retry_min);
+
         let mut message = self.message(MessageType::Request, now);
         message.ciaddr = lease.address;
         self.push_request_options(&mut message);
-        let (broadcast, dst_ip) =
-            if is_rebinding { (true, Ipv4Addr::BROADCAST) } else { (false, lease.server) };
         let src_ip = lease.address;
+        let dst_ip = if is_rebinding { Ipv4Addr::BROADCAST } else { lease.server };
+
         self.state = if is_rebinding {
             State::Rebinding { lease, retry_at }
         } else {
             State::Renewing { lease, retry_at }
         };
-        vec![Action::Send { payload: message.encode(), broadcast, src_ip, dst_ip }]
+        vec![Action::Send { payload: message.encode(), broadcast: is_rebinding, src_ip, dst_ip }]
     }
 
     /// Handles a message. Malformed ones, and those for another client or exchange, are dropped.
@@ -335,6 +340,7 @@ impl Client {
         vec![self.request_by_option(address, Some(server), now)]
     }
 
+    /// Binds the lease if the ACK is for the requested address and, after an offer, from the selected server.
     fn on_ack(&mut self, message: &Message) -> Vec<Action> {
         let (address, server) = match &self.state {
             State::Idle { .. } | State::Selecting { .. } | State::Bound { .. } => return vec![],
@@ -343,7 +349,8 @@ impl Client {
             State::Renewing { lease, .. } | State::Rebinding { lease, .. } => (lease.address, None),
         };
         let Some((lease, bound)) = accept(message, self.requested_at) else { return vec![] };
-        if lease.address != address || server.is_some_and(|server| server != lease.server) {
+        let is_other_server = server.is_some_and(|server| server != lease.server);
+        if lease.address != address || is_other_server {
             return vec![];
         }
         self.state = State::Bound { lease };

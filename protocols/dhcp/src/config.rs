@@ -90,21 +90,29 @@ impl PoolConfig {
 
     /// Returns the `n`-th address, counting through the ranges in order.
     pub(crate) fn nth(&self, mut n: u64) -> Option<Ipv4Addr> {
-        self.ranges().find_map(|range| {
-            let address = range.nth(n);
+        for range in self.ranges() {
+            if let Some(address) = range.nth(n) {
+                return Some(address);
+            }
             n = n.saturating_sub(range.count());
-            address
-        })
+        }
+        None
     }
 
     /// Returns the configured value of an option for the client that holds `address`.
     pub(crate) fn custom_option(&self, code: u8, address: Ipv4Addr) -> Option<&[u8]> {
-        let own = self
-            .custom_options
-            .by_address
-            .get(&address)
-            .and_then(|custom_options| custom_options.get(&code));
-        own.or_else(|| self.custom_options.all.get(&code)).map(Vec::as_slice)
+        if let Some(own) = self.custom_options.by_address.get(&address)
+            && let Some(data) = own.get(&code)
+        {
+            return Some(data.as_slice());
+        }
+        self.custom_options.all.get(&code).map(Vec::as_slice)
+    }
+
+    /// Returns the configured seconds of a timer option; `None` unless the value has four octets.
+    fn custom_timer_s(&self, code: u8, address: Ipv4Addr) -> Option<u32> {
+        let octets: [u8; 4] = self.custom_option(code, address)?.try_into().ok()?;
+        Some(u32::from_be_bytes(octets))
     }
 
     /// Returns T1 and T2 in seconds for the client that holds `address`. Configured values apply only if they fit the
@@ -112,10 +120,8 @@ impl PoolConfig {
     #[must_use]
     pub(crate) fn timers(&self, address: Ipv4Addr) -> (u32, u32) {
         let default = lease_timers(self.lease_s);
-        let configured =
-            |code| self.custom_option(code, address)?.try_into().ok().map(u32::from_be_bytes);
-        let (t1, t2) =
-            (configured(code::T1).unwrap_or(default.0), configured(code::T2).unwrap_or(default.1));
+        let t1 = self.custom_timer_s(code::T1, address).unwrap_or(default.0);
+        let t2 = self.custom_timer_s(code::T2, address).unwrap_or(default.1);
         if t1 < t2 && t2 < self.lease_s { (t1, t2) } else { default }
     }
 }

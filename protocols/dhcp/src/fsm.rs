@@ -170,16 +170,20 @@ impl Server {
         cfg: &PoolConfig,
     ) -> Vec<Action> {
         self.step(now);
-        let action = Request::parse(message, from, dst_ip, cfg).and_then(|r| match r.kind {
-            MessageType::Discover => self.on_discover(leases, &r, now, cfg),
-            MessageType::Request => self.on_request(leases, r, now, cfg),
-            MessageType::Decline => self.on_decline(leases, &r, now, cfg),
-            MessageType::Release => self.on_release(leases, &r, now, cfg),
-            MessageType::Inform => Self::on_inform(&r, cfg),
+        let request = match Request::parse(message, from, dst_ip, cfg) {
+            Ok(request) => request,
+            Err(reason) => return vec![Action::Drop(reason)],
+        };
+        let action = match request.kind {
+            MessageType::Discover => self.on_discover(leases, &request, now, cfg),
+            MessageType::Request => self.on_request(leases, request, now, cfg),
+            MessageType::Decline => self.on_decline(leases, &request, now, cfg),
+            MessageType::Release => self.on_release(leases, &request, now, cfg),
+            MessageType::Inform => Self::on_inform(&request, cfg),
             MessageType::Offer | MessageType::Ack | MessageType::Nak | MessageType::ForceRenew => {
                 Err(DropReason::ServerMessage)
             }
-        });
+        };
         vec![action.unwrap_or_else(Action::Drop)]
     }
 
@@ -193,15 +197,19 @@ impl Server {
         cfg: &PoolConfig,
     ) -> Vec<Action> {
         self.step(now);
+        // A RELEASE or DECLINE gets no reply, and neither does a request that has timed out or was replaced.
         let Some(PendingOp::Lease { address, lease_s, request, .. }) = self.pending.remove(token)
         else {
             return vec![];
         };
+
         // Reply with the committed lease time, even if the settings have changed since.
-        let cfg = &*match cfg.lease_s == lease_s {
-            true => Cow::Borrowed(cfg),
-            false => Cow::Owned(PoolConfig { lease_s, ..cfg.clone() }),
+        let committed = if cfg.lease_s == lease_s {
+            Cow::Borrowed(cfg)
+        } else {
+            Cow::Owned(PoolConfig { lease_s, ..cfg.clone() })
         };
+        let cfg = &*committed;
         match outcome {
             Outcome::Granted { address: granted, .. } if granted != address => {
                 // The client's lease is on another address, which its next DISCOVER will be offered.
@@ -287,11 +295,14 @@ impl Server {
             return Some(address);
         }
         let hints = [self.offers.address_of(client), request.requested];
-        if let Some(address) =
-            hints.into_iter().flatten().find(|&a| self.is_free(leases, a, client, cfg))
-        {
-            return Some(address);
+        for address in hints.into_iter().flatten() {
+            if self.is_free(leases, address, client, cfg) {
+                return Some(address);
+            }
         }
+
+        // The hash is equal on every node, so a client is offered the same address after a failover. `leases` does not
+        // know our offers and pending grants, so the search goes on until it finds an address that none of them holds.
         let count = cfg.size();
         let mut at = request.key.hash() % count;
         for _ in 0..PROBES_MAX.min(usize::try_from(count).unwrap_or(PROBES_MAX)) {
@@ -304,15 +315,15 @@ impl Server {
             let skip = u64::from(u32::from(found).saturating_sub(u32::from(wanted)));
             at = (at + skip + 1) % count;
         }
-        // Clients that never accept their offers must not block the last free addresses.
-        let is_free = |&address: &Ipv4Addr| {
+
+        // Clients that never accept their offers must not block the last free addresses. An offer is skipped if its
+        // address has meanwhile been leased or reserved, or is being granted.
+        self.offers.by_age().take(EVICTION_SCAN_MAX).find(|&address| {
             leases.free(Some(address)) == Some(address) && self.pending.client_of(address).is_none()
-        };
-        // Skip offers of addresses that are already leased or reserved.
-        self.offers.by_age().take(EVICTION_SCAN_MAX).find(is_free)
+        })
     }
 
-    /// RFC 2131 §4.3.2.
+    /// Handles a REQUEST: proposes a grant or renewal, sends a NAK, or stays silent. RFC 2131 §4.3.2.
     fn on_request(
         &mut self,
         leases: &impl Leases,
@@ -327,21 +338,23 @@ impl Server {
             return Err(DropReason::OtherServer(other));
         }
         let (client_state, address) = classify(leases, &request, cfg)?;
+
+        // A client has one commit at a time, so a retransmitted REQUEST does not commit again.
         if let Some(op) = self.pending.of_client(&client) {
-            match op {
-                // Reply to the newest request, whose transaction ID may differ.
-                PendingOp::Lease { address: awaited, request: latest, .. }
-                    if *awaited == address && latest.key == request.key =>
-                {
-                    **latest = request;
-                }
-                PendingOp::Lease { .. } | PendingOp::End => {}
+            // The reply goes to the newest request for the same lease, whose transaction ID may differ.
+            if let PendingOp::Lease { address: awaited, request: latest, .. } = op
+                && *awaited == address
+                && latest.key == request.key
+            {
+                **latest = request;
             }
             return Err(DropReason::CommitPending);
         }
+
         if !cfg.in_network(address) {
             return Ok(reply::nak(&request, NakReason::WrongNetwork, cfg));
         }
+        // A client with a reservation gets no other address, and no other client gets the reserved one.
         let reserved = leases.reserved(&request.client());
         if reserved.is_some_and(|own| own != address) {
             return Ok(reply::nak(&request, NakReason::NotYourAddress, cfg));
@@ -349,6 +362,7 @@ impl Server {
         if leases.is_reserved_for_other(address, &request.client()) {
             return Ok(reply::nak(&request, NakReason::Reserved, cfg));
         }
+
         match lease_of(leases, &request, cfg) {
             Some(lease) if lease.address == address => {
                 self.extend(&lease, &client, request, now, cfg)
@@ -358,28 +372,32 @@ impl Server {
                 let lease_s = Self::new_lease_s(&request, cfg);
                 self.grant(address, &client, request, lease_s, now)
             }
-            // A client may accept an offer of another address made before this one was pre-allocated to it.
+            // The client's lease is on another address. That is a NAK, with one exception: the lease was only
+            // pre-allocated, and the client accepts an offer that it got before the pre-allocation.
             Some(lease) if lease.is_acked || client_state != ClientState::Selecting => {
                 Ok(reply::nak(&request, NakReason::NotYourAddress, cfg))
             }
             Some(_) | None => match client_state {
+                // The offer may have expired, so the address is granted whenever it is still free.
                 ClientState::Selecting if self.is_free(leases, address, &client, cfg) => {
                     let lease_s = Self::new_lease_s(&request, cfg);
                     self.grant(address, &client, request, lease_s, now)
                 }
                 ClientState::Selecting => Ok(reply::nak(&request, NakReason::AddressInUse, cfg)),
-                // Unicast to us, so the lease was ours and has ended.
+                // The client renews by unicast to us, so the lease was ours and has ended.
                 ClientState::Renewing => Ok(reply::nak(&request, NakReason::NoLease, cfg)),
+                // The address is leased to another client.
                 ClientState::InitReboot | ClientState::Rebinding
                     if leases.by_address(address).is_some() =>
                 {
                     Ok(reply::nak(&request, NakReason::AddressInUse, cfg))
                 }
                 // After a network boot, the OS uses a different client identifier than the boot ROM, whose lease has
-                // replaced its own. Without a NAK it would wait for a reply in vain.
+                // replaced the OS's lease. Without a NAK the OS would wait for a reply in vain.
                 ClientState::InitReboot if leases.by_host(&request.key.attachment).is_some() => {
                     Ok(reply::nak(&request, NakReason::NoLease, cfg))
                 }
+                // A server without a record of the client must stay silent: the lease may be another server's.
                 ClientState::InitReboot | ClientState::Rebinding => Err(DropReason::UnknownClient),
             },
         }
@@ -388,8 +406,10 @@ impl Server {
     /// Returns the time of a new lease. It is short for a client without FORCERENEW support, so that the client picks
     /// up early changes soon.
     fn new_lease_s(request: &Request, cfg: &PoolConfig) -> u32 {
-        let first = cfg.first_lease_s.filter(|_| !request.accepts_force_renew);
-        first.map_or(cfg.lease_s, |first| first.min(cfg.lease_s))
+        match cfg.first_lease_s {
+            Some(first) if !request.accepts_force_renew => first.min(cfg.lease_s),
+            Some(_) | None => cfg.lease_s,
+        }
     }
 
     /// Extends a lease. It is granted again instead if the client's MAC address or router changed, since the data plane
@@ -402,19 +422,25 @@ impl Server {
         now: Tick,
         cfg: &PoolConfig,
     ) -> Result<Action, DropReason> {
-        let line = (request.key.attachment, request.router);
-        if (lease.key.attachment, lease.router) != line || !lease.is_acked {
+        let has_moved =
+            lease.key.attachment != request.key.attachment || lease.router != request.router;
+        if has_moved || !lease.is_acked {
             let lease_s =
                 if lease.is_acked { cfg.lease_s } else { Self::new_lease_s(&request, cfg) };
             return self.grant(lease.address, client, request, lease_s, now);
         }
         let commit = Commit::Renew { session: lease.session, lease_s: cfg.lease_s };
         let request = Box::new(request);
-        let (address, lease_s) = (lease.address, cfg.lease_s);
-        let op = PendingOp::Lease { address, lease_s, is_new: false, request };
+        let op = PendingOp::Lease {
+            address: lease.address,
+            lease_s: cfg.lease_s,
+            is_new: false,
+            request,
+        };
         self.propose(client, op, commit, now)
     }
 
+    /// Proposes a new lease. The ACK is sent once the lease is committed.
     fn grant(
         &mut self,
         address: Ipv4Addr,
@@ -466,8 +492,9 @@ impl Server {
         now: Tick,
         cfg: &PoolConfig,
     ) -> Result<Action, DropReason> {
-        let other = request.other_server(cfg);
-        if let Some(other) = other.filter(|&other| !is_former_gateway(leases, request, other, cfg))
+        // A client whose lease predates a change of the gateway address still names the former address.
+        if let Some(other) = request.other_server(cfg)
+            && !is_former_gateway(leases, request, other, cfg)
         {
             return Err(DropReason::OtherServer(other));
         }
@@ -498,6 +525,7 @@ impl Server {
         self.propose(client, PendingOp::End, commit, now)
     }
 
+    /// Records the pending operation, which takes the place of the client's offer, and emits its command.
     fn propose(
         &mut self,
         client: &ClientKey,
@@ -536,26 +564,31 @@ fn classify(
     request: &Request,
     cfg: &PoolConfig,
 ) -> Result<(ClientState, Ipv4Addr), DropReason> {
-    let ciaddr = Some(request.ciaddr).filter(|a| !a.is_unspecified());
+    let ciaddr = if request.ciaddr.is_unspecified() { None } else { Some(request.ciaddr) };
+
+    // Only a client that accepts an offer names a server.
     if request.server_id.is_some() {
         // `ciaddr` must be zero here, but some clients set it instead of option 50.
         let address = request.requested.or(ciaddr).ok_or(DropReason::NoAddress)?;
         return Ok((ClientState::Selecting, address));
     }
-    match ciaddr {
-        None => {
-            request.requested.map(|a| (ClientState::InitReboot, a)).ok_or(DropReason::NoAddress)
-        }
-        Some(address) if request.is_relayed() || request.dst_ip.is_broadcast() => {
-            Ok((ClientState::Rebinding, address))
-        }
-        Some(address)
-            if request.dst_ip == request.our_address(cfg)
-                || is_former_gateway(leases, request, request.dst_ip, cfg) =>
-        {
-            Ok((ClientState::Renewing, address))
-        }
-        Some(_) => Err(DropReason::OtherServer(request.dst_ip)),
+
+    // A client that has restarted does not use its address yet, and names it in option 50.
+    let Some(address) = ciaddr else {
+        let address = request.requested.ok_or(DropReason::NoAddress)?;
+        return Ok((ClientState::InitReboot, address));
+    };
+
+    // A rebinding client broadcasts, and a relay agent forwards that broadcast by unicast.
+    if request.is_relayed() || request.dst_ip.is_broadcast() {
+        return Ok((ClientState::Rebinding, address));
+    }
+    let is_sent_to_us = request.dst_ip == request.our_address(cfg)
+        || is_former_gateway(leases, request, request.dst_ip, cfg);
+    if is_sent_to_us {
+        Ok((ClientState::Renewing, address))
+    } else {
+        Err(DropReason::OtherServer(request.dst_ip))
     }
 }
 
@@ -574,17 +607,17 @@ fn is_former_gateway(
 /// Returns the client's lease, unless the pool has moved to another network or the address is now reserved for another
 /// client.
 fn lease_of(leases: &impl Leases, request: &Request, cfg: &PoolConfig) -> Option<Lease> {
-    let is_valid = |lease: &Lease| {
-        cfg.in_network(lease.address)
-            && !leases.is_reserved_for_other(lease.address, &request.client())
-    };
-    leases.by_client(&request.key).filter(is_valid)
+    let lease = leases.by_client(&request.key)?;
+    let is_valid = cfg.in_network(lease.address)
+        && !leases.is_reserved_for_other(lease.address, &request.client());
+    is_valid.then_some(lease)
 }
 
 /// Returns the client's lease on `address`, if it was ACKed to the same attachment.
 fn held(leases: &impl Leases, key: &ClientKey, address: Ipv4Addr) -> Option<Lease> {
-    let is_own = |lease: &Lease| lease.is_acked && lease.key.attachment == key.attachment;
-    leases.by_client(key).filter(|lease| lease.address == address && is_own(lease))
+    let lease = leases.by_client(key)?;
+    let is_own = lease.is_acked && lease.key.attachment == key.attachment;
+    if is_own && lease.address == address { Some(lease) } else { None }
 }
 
 #[cfg(test)]

@@ -27,8 +27,7 @@ pub(crate) struct Offers<A> {
 
 impl<A> Default for Offers<A> {
     fn default() -> Self {
-        let (by_client, by_address) = (BTreeMap::new(), BTreeMap::new());
-        Self { by_client, by_address, by_expiry: BTreeSet::new() }
+        Self { by_client: BTreeMap::new(), by_address: BTreeMap::new(), by_expiry: BTreeSet::new() }
     }
 }
 
@@ -57,6 +56,7 @@ impl<A: Copy + Ord> Offers<A> {
 
     /// Returns the address offered to a host, whichever client identifier it used.
     pub(crate) fn address_at(&self, attachment: Attachment) -> Option<A> {
+        // Keys are ordered by attachment first, and the empty identifier is the lowest.
         let (client, offer) =
             self.by_client.range(ClientKey { attachment, client_id: Vec::new() }..).next()?;
         (client.attachment == attachment).then_some(offer.address)

@@ -45,8 +45,12 @@ pub(crate) struct Pending<O: Operation> {
 
 impl<O: Operation> Default for Pending<O> {
     fn default() -> Self {
-        let (entries, by_client) = (BTreeMap::new(), BTreeMap::new());
-        Self { entries, by_client, new_addresses: BTreeMap::new(), last_token: 0 }
+        Self {
+            entries: BTreeMap::new(),
+            by_client: BTreeMap::new(),
+            new_addresses: BTreeMap::new(),
+            last_token: 0,
+        }
     }
 }
 

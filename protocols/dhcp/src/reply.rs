@@ -128,26 +128,42 @@ fn reply_options(
     if let Some(lease_s) = lease_s {
         options.push(code::LEASE_TIME, &lease_s.to_be_bytes());
     }
+
     // Reserve room for message type, end, and the client identifier, which must be echoed.
     let mut used = OPTIONS_AT + Options::encoded_octets(1) + 1;
     used += options.iter().map(|(_, data)| Options::encoded_octets(data.len())).sum::<usize>();
     if !request.key.client_id.is_empty() {
         used += Options::encoded_octets(request.key.client_id.len());
     }
-    let is_ack = request.kind == MessageType::Request && request.accepts_force_renew;
-    let key = cfg.signer.as_ref().filter(|_| is_ack);
-    let key = key.map(|signer| signer.key_option(request.key.attachment.mac));
-    used += key.as_ref().map_or(0, |key| Options::encoded_octets(key.len()));
-    let own = cfg.custom_options.by_address.get(&address);
-    let unrequested = own
-        .into_iter()
-        .chain([&cfg.custom_options.all])
-        .flat_map(|custom_options| custom_options.keys());
-    let unrequested = unrequested.filter(|_| request.parameters.is_empty());
+    // A client that supports FORCERENEW gets its key with the ACK of a lease, so reserve room for the key too.
+    let mut key = None;
+    if request.kind == MessageType::Request
+        && request.accepts_force_renew
+        && let Some(signer) = &cfg.signer
+    {
+        let option = signer.key_option(request.key.attachment.mac);
+        used += Options::encoded_octets(option.len());
+        key = Some(option);
+    }
+
+    // A client without a parameter request list gets all configured options.
+    let mut unrequested: Vec<u8> = Vec::new();
+    if request.parameters.is_empty() {
+        if let Some(own) = cfg.custom_options.by_address.get(&address) {
+            unrequested.extend(own.keys());
+        }
+        unrequested.extend(cfg.custom_options.all.keys());
+    }
+
+    // Choose options in order of priority, and leave out each option that does not fit.
     let mut chosen: Vec<(u8, Vec<u8>)> = vec![];
-    for &code in NEEDED.iter().chain(&request.parameters).chain(unrequested) {
+    for &code in NEEDED.iter().chain(&request.parameters).chain(&unrequested) {
+        if chosen.iter().any(|(have, _)| *have == code) {
+            continue;
+        }
+        // The reply to an INFORM has no lease, and so no T1 and T2.
         let is_timer = matches!(code, code::T1 | code::T2);
-        if chosen.iter().any(|(have, _)| *have == code) || (is_timer && lease_s.is_none()) {
+        if is_timer && lease_s.is_none() {
             continue;
         }
         // RFC 3442: omit classful routes for a client that requests classless ones.
@@ -161,6 +177,8 @@ fn reply_options(
             used = total;
         }
     }
+
+    // Send the options in the order of the client's list, and the unrequested ones last.
     chosen.sort_by_key(|(code, _)| {
         request.parameters.iter().position(|requested| requested == code).unwrap_or(usize::MAX)
     });
@@ -176,8 +194,9 @@ fn reply_options(
 
 /// Returns the value of an option for `address`, if it has one.
 fn option_value(code: u8, address: Ipv4Addr, cfg: &PoolConfig) -> Option<Vec<u8>> {
+    // A configured value overrides the server's own. `PoolConfig::timers` checks first that T1 and T2 fit the lease.
     let is_timer = matches!(code, code::T1 | code::T2);
-    if let Some(data) = cfg.custom_option(code, address).filter(|_| !is_timer) {
+    if !is_timer && let Some(data) = cfg.custom_option(code, address) {
         return Some(data.to_vec());
     }
     match code {
@@ -185,11 +204,13 @@ fn option_value(code: u8, address: Ipv4Addr, cfg: &PoolConfig) -> Option<Vec<u8>
         code::ROUTER => Some(cfg.gateway.octets().to_vec()),
         code::DNS => {
             let dns = cfg.dns.iter().take(PoolConfig::DNS_MAX).flat_map(Ipv4Addr::octets);
-            Some(dns.collect::<Vec<_>>()).filter(|data| !data.is_empty())
+            let data: Vec<u8> = dns.collect();
+            if data.is_empty() { None } else { Some(data) }
         }
         code::DOMAIN_NAME => {
             let domain = cfg.domain.as_bytes();
-            (!domain.is_empty() && domain.len() <= usize::from(u8::MAX)).then(|| domain.to_vec())
+            let fits_one_option = domain.len() <= usize::from(u8::MAX);
+            if !domain.is_empty() && fits_one_option { Some(domain.to_vec()) } else { None }
         }
         code::MTU => Some(cfg.mtu.to_be_bytes().to_vec()),
         code::BROADCAST => Some(cfg.broadcast().octets().to_vec()),

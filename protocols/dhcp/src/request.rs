@@ -56,15 +56,20 @@ impl Request {
         let message = Message::decode(octets)?;
         let router = check_source(&message, from, cfg)?;
         let options = &message.options;
+
+        // Both values are stored in the Raft log with the lease, so their length is bounded.
         let client_id = options.get(code::CLIENT_ID).unwrap_or_default().to_vec();
         if client_id.len() > OPTION_OCTETS_MAX {
             return Err(DropReason::ClientIdTooLong(client_id.len()));
         }
         let relay_info = options.get(code::RELAY_INFO).map(<[u8]>::to_vec);
-        if let Some(relay_info) = relay_info.as_ref().filter(|info| info.len() > OPTION_OCTETS_MAX)
+        if let Some(relay_info) = &relay_info
+            && relay_info.len() > OPTION_OCTETS_MAX
         {
             return Err(DropReason::RelayInfoTooLong(relay_info.len()));
         }
+
+        // A client that sends no maximum size accepts the minimum.
         let size = options.array(code::MAX_MESSAGE_SIZE)?.map_or(0, u16::from_be_bytes);
         let size = usize::from(size).clamp(DATAGRAM_OCTETS_MIN, DATAGRAM_OCTETS_MAX);
         Ok(Self {
@@ -138,20 +143,33 @@ fn check_source(
     if message.chaddr.is_multicast() || message.chaddr == MacAddr::default() {
         return Err(DropReason::BadHardwareAddress);
     }
+
     let link = message.link();
-    if let Some(link) = link.filter(|link| !cfg.in_network(*link)) {
+    if let Some(link) = link
+        && !cfg.in_network(link)
+    {
         // RFC 2131 §4.3.1: a relayed client needs an address from its own subnet.
         return Err(DropReason::ForeignRelay(link));
     }
-    if !cfg.relays.is_empty() {
+
+    let is_routed = !cfg.relays.is_empty();
+    if is_routed {
         let is_trusted = if message.giaddr.is_unspecified() {
-            !message.ciaddr.is_unspecified() && cfg.relays.values().any(|r| r.admits(&from))
+            // Only a client that has an address can bypass the relay agent.
+            !message.ciaddr.is_unspecified() && cfg.relays.values().any(|relay| relay.admits(&from))
         } else {
             cfg.relays.get(&message.giaddr).is_some_and(|relay| relay.admits(&from))
         };
-        return is_trusted.then_some(Some(from.mac)).ok_or(DropReason::UntrustedRelay);
+        if !is_trusted {
+            return Err(DropReason::UntrustedRelay);
+        }
+        return Ok(Some(from.mac));
     }
-    if link.is_none() && message.chaddr != from.mac && message.ciaddr.is_unspecified() {
+
+    // The frame's source differs from `chaddr` if a relay agent forwarded the message, or if a client that has an
+    // address sent the message through a router.
+    let may_be_forwarded = link.is_some() || !message.ciaddr.is_unspecified();
+    if message.chaddr != from.mac && !may_be_forwarded {
         return Err(DropReason::HardwareAddressMismatch);
     }
     Ok(None)

@@ -178,11 +178,11 @@ impl Options {
     /// # Errors
     /// [`WireError::OptionLength`] when it has another length.
     pub fn array<const N: usize>(&self, code: u8) -> Result<Option<[u8; N]>, WireError> {
-        self.get(code)
-            .map(|data| {
-                data.try_into().map_err(|_| WireError::OptionLength { code, len: data.len() })
-            })
-            .transpose()
+        let Some(data) = self.get(code) else { return Ok(None) };
+        match <[u8; N]>::try_from(data) {
+            Ok(array) => Ok(Some(array)),
+            Err(_) => Err(WireError::OptionLength { code, len: data.len() }),
+        }
     }
 
     /// An option that is one address.
@@ -312,17 +312,24 @@ impl Message {
         algorithms.contains(&crate::reconfigure::ALGORITHM)
     }
 
+    /// Returns the address in a sub-option of option 82. Sub-options count only in a message from a relay agent.
     fn relay_address(&self, sub_option: u8) -> Option<Ipv4Addr> {
-        let info = self.options.get(code::RELAY_INFO).filter(|_| !self.giaddr.is_unspecified())?;
+        if self.giaddr.is_unspecified() {
+            return None;
+        }
+        let info = self.options.get(code::RELAY_INFO)?;
         let octets: [u8; 4] = model::relay_sub_option(info, sub_option)?.try_into().ok()?;
-        Some(Ipv4Addr::from(octets)).filter(|address| !address.is_unspecified())
+        let address = Ipv4Addr::from(octets);
+        if address.is_unspecified() { None } else { Some(address) }
     }
 
     /// Returns an address in a relayed client's subnet; `None` if not relayed. RFC 2131 §4.3.1, RFC 3527.
     #[must_use]
     pub fn link(&self) -> Option<Ipv4Addr> {
-        let relay = Some(self.giaddr).filter(|address| !address.is_unspecified());
-        self.relay_address(relay::LINK_SELECTION).or(relay)
+        if self.giaddr.is_unspecified() {
+            return None;
+        }
+        Some(self.relay_address(relay::LINK_SELECTION).unwrap_or(self.giaddr))
     }
 
     /// Returns the server identifier override from the relay agent. RFC 5107 §4.
@@ -351,6 +358,7 @@ impl Message {
             2 => Op::Reply,
             other => return Err(WireError::Op(other)),
         };
+        // Ethernet is hardware type 1, with addresses of 6 octets.
         if (fixed[1], fixed[2]) != (1, 6) {
             return Err(WireError::Hardware { htype: fixed[1], hlen: fixed[2] });
         }
@@ -358,6 +366,7 @@ impl Message {
         if word(236) != COOKIE {
             return Err(WireError::Cookie(word(236)));
         }
+
         let mut options = read_options(fixed, field)?;
         let kind = match options.take(code::MESSAGE_TYPE).as_deref() {
             None => return Err(WireError::NoMessageType),
@@ -368,6 +377,8 @@ impl Message {
                 return Err(WireError::OptionLength { code: code::MESSAGE_TYPE, len: data.len() });
             }
         };
+
+        // The module's documentation shows the offsets.
         let [c0, c1, c2, c3] = word(28);
         let [c4, c5, _, _] = word(32);
         let [s0, s1, f0, f1] = word(8);
@@ -450,7 +461,11 @@ impl Origin {
         let chaddr = MacAddr([28, 29, 30, 31, 32, 33].map(|at| fixed[at]));
         // Most messages are not relayed and need no full decoding.
         let is_relayed = !address(24).is_unspecified();
-        let link = is_relayed.then(|| Message::decode(octets).ok()?.link()).flatten();
+        let link = if is_relayed && let Ok(message) = Message::decode(octets) {
+            message.link()
+        } else {
+            None
+        };
         Self { chaddr, ciaddr: address(12), link }
     }
 }

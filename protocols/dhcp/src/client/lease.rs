@@ -1,7 +1,7 @@
 //! Lease state of the DHCPv4 client.
 
 use super::Action;
-use crate::wire::{Message, code};
+use crate::wire::{Message, Options, code};
 use model::Tick;
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -27,8 +27,8 @@ pub(super) fn accept(ack: &Message, from: Tick) -> Option<(Bound, Action)> {
     if address.is_unspecified() {
         return None;
     }
-    let timer = |code| options.array(code).ok().flatten().map(u32::from_be_bytes);
-    let (t1_s, t2_s) = match (timer(code::T1), timer(code::T2)) {
+
+    let (t1_s, t2_s) = match (timer_s(options, code::T1), timer_s(options, code::T2)) {
         (Some(t1_s), Some(t2_s)) if t1_s <= t2_s && t2_s <= lease_s => (t1_s, t2_s),
         _ => (lease_s / 2, lease_s - lease_s.div_ceil(8)),
     };
@@ -40,6 +40,7 @@ pub(super) fn accept(ack: &Message, from: Tick) -> Option<(Bound, Action)> {
         t2_at: after(t2_s),
         expires_at: after(lease_s),
     };
+
     let mask = options.ipv4(code::SUBNET_MASK).ok().flatten();
     let bound = Action::Bound {
         address,
@@ -50,6 +51,11 @@ pub(super) fn accept(ack: &Message, from: Tick) -> Option<(Bound, Action)> {
         server,
     };
     Some((lease, bound))
+}
+
+/// Returns the seconds of a timer option; `None` if the option is missing or malformed.
+fn timer_s(options: &Options, code: u8) -> Option<u32> {
+    options.array(code).ok().flatten().map(u32::from_be_bytes)
 }
 
 /// Returns the number of leading ones in a netmask.

@@ -66,8 +66,14 @@ impl Advertiser {
     /// An engine that waits for [`Event::Start`] or [`Event::Resume`]. Its jitter comes from `seed`.
     #[must_use]
     pub fn new(prefix: Option<Ipv6Net>, seed: u64) -> Self {
-        let (withdrawn, next_at, initial_left, answered_at) = (vec![], None, 0, None);
-        Self { prefix, withdrawn, next_at, initial_left, answered_at, random: seed }
+        Self {
+            prefix,
+            withdrawn: vec![],
+            next_at: None,
+            initial_left: 0,
+            answered_at: None,
+            random: seed,
+        }
     }
 
     /// Returns when [`Event::Deadline`] is due. Early or repeated events are harmless.
@@ -83,6 +89,8 @@ impl Advertiser {
             Event::Start => self.start_advertising(now, cfg),
             Event::Resume => {
                 self.initial_left = 0;
+                // The next advertisement is due at a random phase of the interval. The phase is fixed on the clock,
+                // not counted from now, so that repeated takeovers cannot postpone the advertisement.
                 let ms = u64::try_from(cfg.interval.as_millis()).unwrap_or(u64::MAX).max(1);
                 let phase = (now.as_ms() + backoff::next(&mut self.random) % ms) % ms;
                 self.next_at = Some(now + Duration::from_millis(ms - phase));
@@ -91,6 +99,7 @@ impl Advertiser {
             Event::Packet(octets) => {
                 vec![self.on_packet(octets, now, cfg).unwrap_or_else(Action::Drop)]
             }
+            // The advertiser is stopped, or the driver's timer fired early.
             Event::Deadline if self.next_at.is_none_or(|at| now < at) => vec![],
             Event::Deadline => {
                 self.initial_left = self.initial_left.saturating_sub(1);
@@ -100,18 +109,21 @@ impl Advertiser {
             Event::Prefix(prefix) if prefix == self.prefix => vec![],
             Event::Prefix(prefix) => {
                 self.replace_prefix(prefix, now, cfg);
+                // Unless the advertiser is stopped, hosts learn of the change at once.
                 if self.next_at.is_none() { vec![] } else { self.start_advertising(now, cfg) }
             }
             Event::Stop if self.next_at.is_none() => vec![],
             Event::Stop => {
                 self.replace_prefix(None, now, cfg);
                 self.next_at = None;
+                // A Router Lifetime of zero withdraws the default route.
                 let cfg = RouterConfig { lifetime: Duration::ZERO, ..cfg.clone() };
                 vec![self.advertisement(now, &cfg)]
             }
         }
     }
 
+    /// Sets the subscriber's prefix. The former prefix is advertised as deprecated for a while.
     fn replace_prefix(&mut self, prefix: Option<Ipv6Net>, now: Tick, cfg: &RouterConfig) {
         if let Some(old) = std::mem::replace(&mut self.prefix, prefix) {
             let valid = WITHDRAWN_VALID.min(Duration::from_secs(cfg.valid_s.into()));
@@ -141,6 +153,7 @@ impl Advertiser {
         Duration::from_millis(backoff::next(&mut self.random) % ms)
     }
 
+    /// Answers a Router Solicitation, or a Neighbor Solicitation for the router's own address.
     fn on_packet(
         &mut self,
         octets: &[u8],
@@ -149,6 +162,7 @@ impl Advertiser {
     ) -> Result<Action, DropReason> {
         let packet = Packet::decode(octets)?.ok_or(DropReason::NotForRouter)?;
         match packet.message {
+            // A stopped advertiser does not offer itself as a router.
             Message::RouterSolicitation { .. } if self.next_at.is_none() => {
                 Err(DropReason::NotForRouter)
             }
@@ -162,10 +176,15 @@ impl Advertiser {
             // RFC 4861 §7.2.4. An unspecified source means duplicate address detection.
             Message::NeighborSolicitation { target, .. } if target == cfg.router => {
                 let solicited = !packet.src.is_unspecified();
-                let (router, overrides, mac) = (true, true, cfg.mac);
-                let message =
-                    Message::NeighborAdvertisement { target, router, solicited, overrides, mac };
-                Ok(send(cfg, if solicited { packet.src } else { ALL_NODES }, message))
+                let message = Message::NeighborAdvertisement {
+                    target,
+                    router: true,
+                    solicited,
+                    overrides: true,
+                    mac: cfg.mac,
+                };
+                let dst = if solicited { packet.src } else { ALL_NODES };
+                Ok(send(cfg, dst, message))
             }
             Message::NeighborSolicitation { .. }
             | Message::NeighborAdvertisement { .. }
@@ -173,17 +192,20 @@ impl Advertiser {
         }
     }
 
+    /// Builds an advertisement of the current prefix and the withdrawn ones.
     fn advertisement(&mut self, now: Tick, cfg: &RouterConfig) -> Action {
         self.withdrawn.retain(|(_, until)| *until > now);
-        // L is never set: the subscriber's hosts reach each other through their own router or through us.
-        let (on_link, autonomous) = (false, cfg.autonomous);
-        let (valid_s, preferred_s) = (cfg.valid_s, cfg.preferred_s.min(cfg.valid_s));
-        let prefix =
-            |net, valid_s, preferred_s| Prefix { net, on_link, autonomous, valid_s, preferred_s };
-        let current = self.prefix.iter().map(|net| prefix(*net, valid_s, preferred_s));
-        let former = self.withdrawn.iter().map(|(net, until)| {
-            prefix(*net, u32::try_from(until.since(now).as_secs()).unwrap_or(u32::MAX), 0)
-        });
+
+        let mut prefixes = Vec::new();
+        if let Some(net) = self.prefix {
+            prefixes.push(prefix_option(net, cfg.valid_s, cfg.preferred_s.min(cfg.valid_s), cfg));
+        }
+        for &(net, until) in &self.withdrawn {
+            // A preferred lifetime of zero deprecates the prefix.
+            let valid_s = u32::try_from(until.since(now).as_secs()).unwrap_or(u32::MAX);
+            prefixes.push(prefix_option(net, valid_s, 0, cfg));
+        }
+
         let lifetime_s = u16::try_from(cfg.lifetime.as_secs()).unwrap_or(u16::MAX);
         let lifetime_s = lifetime_s.min(LIFETIME_S_MAX);
         let message = Message::RouterAdvertisement(Advertisement {
@@ -193,13 +215,19 @@ impl Advertiser {
             lifetime_s,
             mac: cfg.mac,
             mtu_octets: cfg.mtu_octets,
-            prefixes: current.chain(former).collect(),
+            prefixes,
             dns: cfg.dns.iter().take(RouterConfig::DNS_MAX).copied().collect(),
             dns_lifetime_s: lifetime_s.into(),
             captive_portal: cfg.captive_portal.clone(),
         });
         send(cfg, ALL_NODES, message)
     }
+}
+
+/// Builds a Prefix Information option.
+fn prefix_option(net: Ipv6Net, valid_s: u32, preferred_s: u32, cfg: &RouterConfig) -> Prefix {
+    // L is never set: the subscriber's hosts reach each other through their own router or through us.
+    Prefix { net, on_link: false, autonomous: cfg.autonomous, valid_s, preferred_s }
 }
 
 fn send(cfg: &RouterConfig, dst: Ipv6Addr, message: Message) -> Action {

@@ -120,20 +120,22 @@ impl Packet {
     /// [`WireError`] if the packet is malformed and must be dropped.
     pub fn decode(octets: &[u8]) -> Result<Option<Self>, WireError> {
         let ip = Ipv6::parse(octets)?;
-        let kind = match ip.payload.first() {
-            Some(&kind @ ROUTER_SOLICITATION..=NEIGHBOR_ADVERTISEMENT)
-                if ip.next_header == ip_protocol::ICMPV6 =>
-            {
-                kind
-            }
-            Some(_) | None => return Ok(None),
+        if ip.next_header != ip_protocol::ICMPV6 {
+            return Ok(None);
+        }
+        let Some(&kind @ ROUTER_SOLICITATION..=NEIGHBOR_ADVERTISEMENT) = ip.payload.first() else {
+            return Ok(None);
         };
+
+        // A lower hop limit shows that the packet comes from another link. RFC 4861 §6.1, §7.1.
         if ip.hop_limit != HOP_LIMIT {
             return Err(WireError::HopLimit(ip.hop_limit));
         }
         if ip.payload_checksum() != 0 {
             return Err(WireError::Checksum);
         }
+
+        // Each type has a fixed part of its own length, which the options follow.
         let need = match kind {
             ROUTER_SOLICITATION => 8,
             ROUTER_ADVERTISEMENT => 16,
@@ -152,8 +154,9 @@ impl Packet {
                 if neighbor == NEIGHBOR_SOLICITATION {
                     Message::NeighborSolicitation { target, mac: mac(options, SOURCE_MAC)? }
                 } else {
-                    let [router, solicited, overrides] =
-                        [0x80, 0x40, 0x20].map(|flag| fixed[4] & flag != 0);
+                    let router = fixed[4] & 0x80 != 0;
+                    let solicited = fixed[4] & 0x40 != 0;
+                    let overrides = fixed[4] & 0x20 != 0;
                     let mac = mac(options, TARGET_MAC)?;
                     Message::NeighborAdvertisement { target, router, solicited, overrides, mac }
                 }
@@ -193,12 +196,39 @@ impl Packet {
     }
 
     fn ip_packet<'a>(&self, payload: &'a [u8]) -> Ipv6<'a> {
-        let (src, dst, next_header) = (self.src, self.dst, ip_protocol::ICMPV6);
-        Ipv6 { src, dst, next_header, hop_limit: HOP_LIMIT, payload }
+        Ipv6 {
+            src: self.src,
+            dst: self.dst,
+            next_header: ip_protocol::ICMPV6,
+            hop_limit: HOP_LIMIT,
+            payload,
+        }
     }
 }
 
+impl Prefix {
+    /// Reads a Prefix Information option after its type and length; `None` if it is malformed.
+    fn decode(data: &[u8]) -> Option<Self> {
+        let &[len, flags] = data.first_chunk::<2>()?;
+        let address = <[u8; 16]>::try_from(data.get(14..30)?).ok()?;
+        Some(Self {
+            net: Ipv6Net::around(Ipv6Addr::from(address), len)?,
+            on_link: flags & 0x80 != 0,
+            autonomous: flags & 0x40 != 0,
+            valid_s: u32_at(data, 2)?,
+            preferred_s: u32_at(data, 6)?,
+        })
+    }
+}
+
+/// Reads the big-endian number at offset `at`; `None` if `data` is too short.
+fn u32_at(data: &[u8], at: usize) -> Option<u32> {
+    let octets = data.get(at..)?.first_chunk::<4>()?;
+    Some(u32::from_be_bytes(*octets))
+}
+
 impl Advertisement {
+    /// Reads an advertisement from its 16 fixed octets and its options field.
     fn decode(fixed: &[u8], field: &[u8]) -> Result<Self, WireError> {
         let mut advertisement = Self {
             hop_limit: fixed[4],
@@ -208,33 +238,17 @@ impl Advertisement {
             mac: mac(field, SOURCE_MAC)?,
             ..Self::default()
         };
+
         for option in Options(field) {
             let (kind, data) = option?;
             let units = u8::try_from((data.len() + 2) / UNIT_OCTETS).unwrap_or(u8::MAX);
             let bad = WireError::OptionLength { kind, units };
-            let word = |at: usize| {
-                let octets = data.get(at..).and_then(|rest| rest.first_chunk::<4>());
-                octets.copied().map(u32::from_be_bytes).ok_or(bad)
-            };
             match kind {
-                MTU => advertisement.mtu_octets = Some(word(2)?),
-                PREFIX => {
-                    let (&[len, flags], address) =
-                        (data.first_chunk::<2>().ok_or(bad)?, data.get(14..30).ok_or(bad)?);
-                    let address = Ipv6Addr::from(<[u8; 16]>::try_from(address).map_err(|_| bad)?);
-                    let net = Ipv6Net::around(address, len).ok_or(bad)?;
-                    let (on_link, autonomous) = (flags & 0x80 != 0, flags & 0x40 != 0);
-                    let (valid_s, preferred_s) = (word(2)?, word(6)?);
-                    advertisement.prefixes.push(Prefix {
-                        net,
-                        on_link,
-                        autonomous,
-                        valid_s,
-                        preferred_s,
-                    });
-                }
+                // In the MTU and DNS options, two reserved octets precede the value.
+                MTU => advertisement.mtu_octets = Some(u32_at(data, 2).ok_or(bad)?),
+                PREFIX => advertisement.prefixes.push(Prefix::decode(data).ok_or(bad)?),
                 DNS => {
-                    let lifetime_s = word(2)?;
+                    let lifetime_s = u32_at(data, 2).ok_or(bad)?;
                     let (addresses, _) = data.get(6..).ok_or(bad)?.as_chunks::<16>();
                     if !addresses.is_empty() {
                         advertisement.dns_lifetime_s = lifetime_s;
@@ -244,6 +258,7 @@ impl Advertisement {
                     }
                 }
                 CAPTIVE_PORTAL => {
+                    // The URL is padded with NULs to the option's length.
                     let url = str::from_utf8(data).unwrap_or_default();
                     url.trim_end_matches('\0').clone_into(&mut advertisement.captive_portal);
                 }
@@ -251,18 +266,21 @@ impl Advertisement {
                 _ => {}
             }
         }
+
         if advertisement.prefixes.len().max(advertisement.dns.len()) > ENTRIES_MAX {
             return Err(WireError::TooMany);
         }
         Ok(advertisement)
     }
 
+    /// Writes the ICMPv6 message with a checksum of zero. An option's length counts units of 8 octets.
     fn encode(&self) -> Vec<u8> {
         let flags = u8::from(self.managed) << 7 | u8::from(self.other) << 6;
         let mut out = vec![ROUTER_ADVERTISEMENT, 0, 0, 0, self.hop_limit, flags];
         out.extend(self.lifetime_s.to_be_bytes());
         // Reachable Time and Retrans Timer: unspecified.
         out.extend([0; 8]);
+
         for prefix in self.prefixes.iter().take(ENTRIES_MAX) {
             let flags = u8::from(prefix.on_link) << 7 | u8::from(prefix.autonomous) << 6;
             out.extend([PREFIX, 4, prefix.net.prefix_len(), flags]);
@@ -271,6 +289,7 @@ impl Advertisement {
             out.extend([0; 4]);
             out.extend(prefix.net.address().octets());
         }
+
         let dns = &self.dns[..self.dns.len().min(ENTRIES_MAX)];
         if !dns.is_empty() {
             let units = u8::try_from(1 + 2 * dns.len()).expect("ENTRIES_MAX bounds the list");
@@ -278,15 +297,18 @@ impl Advertisement {
             out.extend(self.dns_lifetime_s.to_be_bytes());
             out.extend(dns.iter().flat_map(Ipv6Addr::octets));
         }
+
+        // The URL is padded with NULs to whole units. A URL that is too long for the length field is left out.
         let url = self.captive_portal.as_bytes();
-        if let Some(units) =
-            u8::try_from((2 + url.len()).div_ceil(8)).ok().filter(|_| !url.is_empty())
+        if !url.is_empty()
+            && let Ok(units) = u8::try_from((2 + url.len()).div_ceil(UNIT_OCTETS))
         {
-            let end = out.len() + 8 * usize::from(units);
+            let end = out.len() + UNIT_OCTETS * usize::from(units);
             out.extend([CAPTIVE_PORTAL, units]);
             out.extend(url);
             out.resize(end, 0);
         }
+
         if let Some(mtu_octets) = self.mtu_octets {
             out.extend([MTU, 1, 0, 0]);
             out.extend(mtu_octets.to_be_bytes());
@@ -314,10 +336,12 @@ impl<'a> Iterator for Options<'a> {
         let field = std::mem::take(&mut self.0);
         let (&kind, rest) = field.split_first()?;
         let units = rest.first().copied().unwrap_or(0);
-        let split = field.split_at_checked(usize::from(units) * UNIT_OCTETS);
-        let Some((option, rest)) = split.filter(|_| units > 0) else {
+        let length = usize::from(units) * UNIT_OCTETS;
+        // A length of zero is invalid (RFC 4861 §4.6), and the iterator would never advance past it.
+        if length == 0 || length > field.len() {
             return Some(Err(WireError::OptionLength { kind, units }));
-        };
+        }
+        let (option, rest) = field.split_at(length);
         self.0 = rest;
         Some(Ok((kind, &option[2..])))
     }

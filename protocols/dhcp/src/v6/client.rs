@@ -154,6 +154,7 @@ impl Client {
         match event {
             Event::Start => self.start(now),
             Event::Message(octets) => self.on_message(octets, now),
+            // The driver's timer may fire early.
             Event::Deadline if self.deadline().is_none_or(|at| now < at) => vec![],
             Event::Deadline => self.on_deadline(now),
             Event::Release => self.on_release(now),
@@ -167,12 +168,18 @@ impl Client {
         }
     }
 
+    /// Returns `Lost` if the client has a lease.
+    fn lost(&self) -> Vec<Action> {
+        if self.is_bound() { vec![Action::Lost] } else { vec![] }
+    }
+
     /// Drops any lease and starts soliciting.
     fn start(&mut self, now: Tick) -> Vec<Action> {
-        let lost = self.lease().map(|_| Action::Lost);
+        let mut actions = self.lost();
         self.new_exchange(now);
         self.state = State::Soliciting { retry: self.first_retry(now) };
-        lost.into_iter().chain([self.solicit(now)]).collect()
+        actions.push(self.solicit(now));
+        actions
     }
 
     fn on_deadline(&mut self, now: Tick) -> Vec<Action> {
@@ -202,8 +209,9 @@ impl Client {
         let is_rebinding = now >= lease.t2_at;
         let until = if is_rebinding { lease.expires_at } else { lease.t2_at };
         // A new message type starts a new exchange; retransmissions keep their transaction ID.
-        if !matches!(self.state, State::Extending { is_rebinding: was, .. } if was == is_rebinding)
-        {
+        let is_retransmission =
+            matches!(self.state, State::Extending { is_rebinding: was, .. } if was == is_rebinding);
+        if !is_retransmission {
             self.new_exchange(now);
         }
         let wait = (until.since(now) / 2).max(self.cfg.renew_retry_min);
@@ -221,15 +229,19 @@ impl Client {
     fn on_message(&mut self, octets: &[u8], now: Tick) -> Vec<Action> {
         let Ok(message) = Message::decode(octets) else { return vec![] };
         let is_ours = message.options.get(code::CLIENT_ID) == Some(&self.cfg.duid[..]);
-        let server = message.options.get(code::SERVER_ID).map(<[u8]>::to_vec);
-        let (Some(server), Ok(mut ias)) = (server, message.options.ias()) else { return vec![] };
         if message.xid != self.xid || !is_ours {
             return vec![];
         }
+        let Some(server) = message.options.get(code::SERVER_ID) else { return vec![] };
+        let server = server.to_vec();
+        let Ok(mut ias) = message.options.ias() else { return vec![] };
+
+        // A valid lifetime of zero withdraws a lease. Only IAs that still have a lease are of use.
         for ia in &mut ias {
             ia.leases.retain(|lease| lease.valid_s > 0);
         }
         ias.retain(|ia| !ia.leases.is_empty());
+
         let is_soliciting = matches!(self.state, State::Soliciting { .. });
         match message.kind {
             MessageType::Advertise if is_soliciting && !ias.is_empty() => {
@@ -267,10 +279,10 @@ impl Client {
                 if !ias.is_empty() {
                     return self.bind(server, ias, options);
                 }
-                let lost = self.lease().map(|_| Action::Lost);
-                // Pause to avoid a tight request loop.
+                let actions = self.lost();
+                // The server granted nothing. Pause to avoid a tight request loop.
                 self.state = State::Idle { start_at: Some(self.first_retry(now).at) };
-                lost.into_iter().collect()
+                actions
             }
         }
     }
@@ -278,22 +290,25 @@ impl Client {
     /// Binds the lease. It counts from the start of the exchange, since a REPLY does not identify which retransmission
     /// it answers.
     fn bind(&mut self, server: Vec<u8>, ias: Vec<Ia>, options: &Options) -> Vec<Action> {
-        let after = |s: u32| self.began_at + Duration::from_secs(s.into());
-        let leases = || ias.iter().flat_map(|ia| &ia.leases);
-        let valid_s = leases().map(|lease| lease.valid_s).min().unwrap_or(0);
-        let preferred_s = leases().map(|lease| lease.preferred_s).min().unwrap_or(0);
-        // 0 lets the client choose the timers. RFC 8415 §21.4.
-        let timer = |time: fn(&Ia) -> u32| ias.iter().map(time).filter(|s| *s > 0).min();
-        let t1_s = timer(|ia| ia.t1_s).unwrap_or(preferred_s / 2);
-        let t2_s = timer(|ia| ia.t2_s).unwrap_or(preferred_s - preferred_s.div_ceil(5)).max(t1_s);
-        let net = |kind| ias.iter().find(|ia| ia.kind == kind).map(|ia| ia.leases[0].net);
+        let leases = ias.iter().flat_map(|ia| &ia.leases);
+        let valid_s = leases.clone().map(|lease| lease.valid_s).min().unwrap_or(0);
+        let preferred_s = leases.map(|lease| lease.preferred_s).min().unwrap_or(0);
+
+        // A timer of 0 lets the client choose. It takes 1/2 and 4/5 of the preferred lifetime. RFC 8415 §21.4.
+        let t1_s = ias.iter().map(|ia| ia.t1_s).filter(|s| *s > 0).min();
+        let t2_s = ias.iter().map(|ia| ia.t2_s).filter(|s| *s > 0).min();
+        let t1_s = t1_s.unwrap_or(preferred_s / 2);
+        let t2_s = t2_s.unwrap_or(preferred_s - preferred_s.div_ceil(5)).max(t1_s);
+
         let bound = Action::Bound {
-            address: net(IaKind::Address).map(Ipv6Net::address),
-            prefix: net(IaKind::Prefix),
+            address: first_net(&ias, IaKind::Address).map(Ipv6Net::address),
+            prefix: first_net(&ias, IaKind::Prefix),
             dns: options.addresses(code::DNS).unwrap_or_default(),
             valid_s,
         };
-        let (t1_at, t2_at, expires_at) = (after(t1_s), after(t2_s), after(valid_s));
+        let t1_at = self.began_at + Duration::from_secs(t1_s.into());
+        let t2_at = self.began_at + Duration::from_secs(t2_s.into());
+        let expires_at = self.began_at + Duration::from_secs(valid_s.into());
         self.state = State::Bound { lease: Bound { server, ias, t1_at, t2_at, expires_at } };
         vec![bound]
     }
@@ -308,12 +323,13 @@ impl Client {
     }
 
     fn solicit(&self, now: Tick) -> Action {
-        let kinds = [(self.cfg.address, IaKind::Address), (self.cfg.prefix, IaKind::Prefix)];
-        let ias: Vec<Ia> = kinds
-            .into_iter()
-            .filter(|(is_requested, _)| *is_requested)
-            .map(|(_, kind)| Ia::new(kind, 1))
-            .collect();
+        let mut ias = Vec::new();
+        if self.cfg.address {
+            ias.push(Ia::new(IaKind::Address, 1));
+        }
+        if self.cfg.prefix {
+            ias.push(Ia::new(IaKind::Prefix, 1));
+        }
         self.message(MessageType::Solicit, None, &ias, now)
     }
 
@@ -350,4 +366,9 @@ impl Client {
     fn first_retry(&mut self, now: Tick) -> Backoff {
         Backoff::first(self.cfg.initial_retry, &mut self.random, now)
     }
+}
+
+/// Returns the first address or prefix of a kind. Every IA must contain a lease.
+fn first_net(ias: &[Ia], kind: IaKind) -> Option<Ipv6Net> {
+    ias.iter().find(|ia| ia.kind == kind).map(|ia| ia.leases[0].net)
 }

@@ -131,19 +131,29 @@ impl Server {
         cfg: &LinkConfig,
     ) -> Vec<Action> {
         self.step(now);
-        let action = Request::parse(datagram, cfg).and_then(|r| match r.kind {
-            // RFC 8415 §18.4.
-            _ if r.is_unicast => Ok(reply::status(&r, StatusCode::UseMulticast, &[], cfg)),
-            MessageType::Solicit => self.on_solicit(leases, r, now, cfg),
-            MessageType::Request => self.on_request(leases, r, now, cfg),
-            MessageType::Renew | MessageType::Rebind => self.on_renew(leases, r, now, cfg),
-            MessageType::Release | MessageType::Decline => self.on_release(leases, r, now, cfg),
-            MessageType::Confirm => on_confirm(&r, cfg),
-            MessageType::InformationRequest => Ok(reply::leases(&r, MessageType::Reply, &[], cfg)),
+        let request = match Request::parse(datagram, cfg) {
+            Ok(request) => request,
+            Err(reason) => return vec![Action::Drop(reason)],
+        };
+        // This server never permits unicast, so the client must repeat its message by multicast. RFC 8415 §18.4.
+        if request.is_unicast {
+            return vec![reply::status(&request, StatusCode::UseMulticast, &[], cfg)];
+        }
+        let action = match request.kind {
+            MessageType::Solicit => self.on_solicit(leases, request, now, cfg),
+            MessageType::Request => self.on_request(leases, request, now, cfg),
+            MessageType::Renew | MessageType::Rebind => self.on_renew(leases, request, now, cfg),
+            MessageType::Release | MessageType::Decline => {
+                self.on_release(leases, request, now, cfg)
+            }
+            MessageType::Confirm => on_confirm(&request, cfg),
+            MessageType::InformationRequest => {
+                Ok(reply::leases(&request, MessageType::Reply, &[], cfg))
+            }
             MessageType::Advertise | MessageType::Reply | MessageType::Reconfigure => {
                 Err(DropReason::ServerMessage)
             }
-        });
+        };
         vec![action.unwrap_or_else(Action::Drop)]
     }
 
@@ -168,6 +178,8 @@ impl Server {
             }
             Outcome::Done => {}
             Outcome::Refused => {
+                // A refused extension means that the lease has ended. A refused grant means that the address or prefix
+                // is taken.
                 let is_extension = matches!(request.kind, MessageType::Renew | MessageType::Rebind);
                 for ia in &mut ias {
                     let code =
@@ -221,16 +233,16 @@ impl Server {
         cfg: &LinkConfig,
     ) -> Result<Action, DropReason> {
         let (ias, holding) = self.assign(leases, &request, cfg);
+        // Rapid Commit grants the leases at once, but only if both ends want it.
         if request.rapid_commit && cfg.rapid_commit && !holding.is_empty() {
             return self.grant(leases, request, ias, holding, now, cfg);
         }
         let client = request.key.identity();
-        for (offers, binding) in
-            [(&mut self.addresses, holding.address), (&mut self.prefixes, holding.prefix)]
-        {
-            if let Some(binding) = binding {
-                offers.put(client.clone(), binding.net, now);
-            }
+        if let Some(binding) = holding.address {
+            self.addresses.put(client.clone(), binding.net, now);
+        }
+        if let Some(binding) = holding.prefix {
+            self.prefixes.put(client, binding.net, now);
         }
         Ok(reply::leases(&request, MessageType::Advertise, &ias, cfg))
     }
@@ -262,13 +274,13 @@ impl Server {
         let mut holding = Holding::default();
         let mut ias = vec![];
         for ia in &request.ias {
-            let binding = lease.as_ref().and_then(|lease| lease.holding.get(ia.kind));
-            let Some(binding) = binding.filter(|binding| binding.iaid == ia.iaid) else {
+            let Some(binding) = binding_of(lease.as_ref(), ia) else {
                 ias.push(Ia::refused(ia.kind, ia.iaid, StatusCode::NoBinding));
                 continue;
             };
             holding.set(ia.kind, binding);
             let mut answer = reply::granted(ia.kind, binding, cfg);
+            // Whatever else the client lists in this IA is withdrawn. An unspecified address is only a hint.
             let others = ia.leases.iter().map(|lease| lease.net);
             let others =
                 others.filter(|net| *net != binding.net && !net.address().is_unspecified());
@@ -276,13 +288,15 @@ impl Server {
             answer.leases.extend(others.take(IAS_MAX - 1).map(reply::withdrawn));
             ias.push(answer);
         }
+
+        // Without a binding there is nothing to commit.
         if holding.is_empty() {
             return Ok(reply::leases(&request, MessageType::Reply, &ias, cfg));
         }
         self.grant(leases, request, ias, holding, now, cfg)
     }
 
-    /// RFC 8415 §18.3.7, §18.3.8. Only the attachment that holds a lease may end it.
+    /// Handles a RELEASE or DECLINE. RFC 8415 §18.3.7, §18.3.8. Only the attachment that holds a lease may end it.
     fn on_release(
         &mut self,
         leases: &impl Leases,
@@ -294,23 +308,27 @@ impl Server {
         let lease = leases
             .by_client(&request.key)
             .filter(|lease| lease.key.attachment == request.key.attachment);
+
+        // Collect the bindings that end. The REPLY lists only the other IAs, each with NoBinding.
         let mut holding = Holding::default();
         let mut ias = vec![];
         for ia in &request.ias {
-            let binding =
-                lease.as_ref().and_then(|lease| lease.holding.get(ia.kind)).filter(|binding| {
-                    binding.iaid == ia.iaid
-                        && ia.leases.iter().any(|lease| lease.net == binding.net)
-                });
-            match binding {
-                Some(binding) if !is_decline || ia.kind == IaKind::Address => {
-                    holding.set(ia.kind, binding);
-                }
-                Some(_) | None => ias.push(Ia::refused(ia.kind, ia.iaid, StatusCode::NoBinding)),
+            // A client can decline only an address, not a delegated prefix.
+            let may_end = !is_decline || ia.kind == IaKind::Address;
+            if may_end
+                && let Some(binding) = binding_of(lease.as_ref(), ia)
+                && ia.leases.iter().any(|listed| listed.net == binding.net)
+            {
+                holding.set(ia.kind, binding);
+            } else {
+                ias.push(Ia::refused(ia.kind, ia.iaid, StatusCode::NoBinding));
             }
         }
-        let Some(Lease { session, .. }) = lease.filter(|_| !holding.is_empty()) else {
-            return Ok(reply::status(&request, StatusCode::Success, &ias, cfg));
+
+        let session = match lease {
+            Some(lease) if !holding.is_empty() => lease.session,
+            // No binding ends, so there is nothing to commit. The message as a whole still succeeds.
+            Some(_) | None => return Ok(reply::status(&request, StatusCode::Success, &ias, cfg)),
         };
         let commit = match holding.address {
             Some(binding) if is_decline => {
@@ -333,25 +351,31 @@ impl Server {
         let mut holding = Holding::default();
         let mut ias = vec![];
         for ia in &request.ias {
-            let answer = if request.kind == MessageType::Request && is_foreign(ia, cfg) {
-                Err(StatusCode::NotOnLink)
-            } else if holding.get(ia.kind).is_some() {
-                Err(ia.kind.exhausted())
+            // A REQUEST for an address of another link is refused. In a SOLICIT, that address is only a hint.
+            if request.kind == MessageType::Request && is_foreign(ia, cfg) {
+                ias.push(Ia::refused(ia.kind, ia.iaid, StatusCode::NotOnLink));
+                continue;
+            }
+
+            let net = if holding.get(ia.kind).is_some() {
+                // An earlier IA of this message got the client's one lease of this kind.
+                None
+            } else if let Some(lease) = &lease
+                && let Some(binding) = lease.holding.get(ia.kind)
+            {
+                // The client keeps what it has, even under a new IAID.
+                Some(binding.net)
             } else {
-                let binding = lease.as_ref().and_then(|lease| lease.holding.get(ia.kind));
-                binding
-                    .map(|binding| binding.net)
-                    .or_else(|| self.choose(leases, request, ia, cfg))
-                    .ok_or(ia.kind.exhausted())
+                self.choose(leases, request, ia, cfg)
             };
-            ias.push(match answer {
-                Ok(net) => {
-                    let binding = Binding { iaid: ia.iaid, net };
-                    holding.set(ia.kind, binding);
-                    reply::granted(ia.kind, binding, cfg)
-                }
-                Err(code) => Ia::refused(ia.kind, ia.iaid, code),
-            });
+            let Some(net) = net else {
+                ias.push(Ia::refused(ia.kind, ia.iaid, ia.kind.exhausted()));
+                continue;
+            };
+
+            let binding = Binding { iaid: ia.iaid, net };
+            holding.set(ia.kind, binding);
+            ias.push(reply::granted(ia.kind, binding, cfg));
         }
         (ias, holding)
     }
@@ -365,7 +389,8 @@ impl Server {
         ia: &Ia,
         cfg: &LinkConfig,
     ) -> Option<Ipv6Net> {
-        let (key, client) = (&request.key, request.key.identity());
+        let key = &request.key;
+        let client = key.identity();
         let [address, prefix] = self.pending.new_addresses_of(&client);
         let (pool, granting, offers) = match ia.kind {
             IaKind::Address => (cfg.addresses?, address, &self.addresses),
@@ -374,21 +399,23 @@ impl Server {
         if granting.is_some() {
             return granting;
         }
-        let is_held_for_other = |net| {
-            let holders = [offers.client_of(net), self.pending.client_of(net)];
-            holders.into_iter().flatten().any(|holder| *holder != client)
-        };
+
         let hints = ia.leases.iter().map(|lease| lease.net).filter(|net| pool.contains(*net));
-        let hint = hints
-            .chain(offers.address_of(&client))
-            .find(|net| !is_held_for_other(*net) && leases.free(key, ia.kind, *net) == Some(*net));
-        if hint.is_some() {
-            return hint;
+        for net in hints.chain(offers.address_of(&client)) {
+            if !self.is_held_for_other(offers, net, &client)
+                && leases.free(key, ia.kind, net) == Some(net)
+            {
+                return Some(net);
+            }
         }
-        let (mut at, mut first) = (leases.first_position(key), None);
+
+        // `leases` does not know our offers and pending grants, so the search goes on until it finds an entry that
+        // none of them holds.
+        let mut at = leases.first_position(key);
+        let mut first = None;
         for _ in 0..PROBES_MAX {
             let found = leases.free(key, ia.kind, pool.nth(at))?;
-            if !is_held_for_other(found) {
+            if !self.is_held_for_other(offers, found, &client) {
                 return Some(found);
             }
             // The search wrapped around, or this is the client's only permitted choice.
@@ -399,6 +426,17 @@ impl Server {
             at = pool.position(found).wrapping_add(1);
         }
         None
+    }
+
+    /// Whether an address or prefix is offered or being granted to another client.
+    fn is_held_for_other(
+        &self,
+        offers: &Offers<Ipv6Net>,
+        net: Ipv6Net,
+        client: &ClientKey,
+    ) -> bool {
+        let holders = [offers.client_of(net), self.pending.client_of(net)];
+        holders.into_iter().flatten().any(|holder| holder != client)
     }
 
     /// Proposes `holding` for the client, keeping any binding of the other kind.
@@ -418,26 +456,30 @@ impl Server {
             let previous = lease.holding;
             holding.address = holding.address.or(previous.address);
             holding.prefix = holding.prefix.or(previous.prefix);
-            let is_new = |binding: &Binding| !previous.nets().contains(&Some(binding.net));
-            new =
-                Holding { address: new.address.filter(is_new), prefix: new.prefix.filter(is_new) };
+            // Only what the client does not hold yet must be kept from other clients during the commit.
+            let held = previous.nets();
+            new.address = new.address.filter(|binding| !held.contains(&Some(binding.net)));
+            new.prefix = new.prefix.filter(|binding| !held.contains(&Some(binding.net)));
         }
+
         let commit = match lease {
-            // If the client's MAC address changed, grant the lease again: the data plane would drop its packets under
-            // the old one.
+            // An unchanged lease is renewed. If the client's MAC address changed, the lease is granted again, since the
+            // data plane would drop the client's packets under the old address.
             Some(Lease { session, key, holding: previous })
                 if previous == holding && key.attachment == request.key.attachment =>
             {
                 Commit::Renew { session, valid_s }
             }
             Some(_) | None => {
-                let (key, relay_info) = (request.key.clone(), request.relay_info.clone());
+                let key = request.key.clone();
+                let relay_info = request.relay_info.clone();
                 Commit::Grant { key, holding, relay_info, valid_s }
             }
         };
         self.propose(request, ias, new, commit, now)
     }
 
+    /// Records the pending operation, which takes the place of the client's offers, and emits its command.
     fn propose(
         &mut self,
         request: Request,
@@ -478,18 +520,25 @@ fn is_foreign(ia: &Ia, cfg: &LinkConfig) -> bool {
         && cfg.on_link.is_some_and(|link| ia.leases.iter().any(|lease| !link.covers(lease.net)))
 }
 
+/// Returns the binding of `lease` that has the kind and the IAID of `ia`.
+fn binding_of(lease: Option<&Lease>, ia: &Ia) -> Option<Binding> {
+    lease?.holding.get(ia.kind).filter(|binding| binding.iaid == ia.iaid)
+}
+
 /// Returns the client's lease without bindings that are neither in a pool nor reserved for the client.
 fn lease_of(leases: &impl Leases, key: &ClientKey, cfg: &LinkConfig) -> Option<Lease> {
     let mut lease = leases.by_client(key)?;
-    let is_valid = |kind, pool: Option<super::Pool>, binding: &Binding| {
-        pool.is_some_and(|pool| pool.contains(binding.net))
-            || leases.free(key, kind, binding.net) == Some(binding.net)
-    };
-    let Holding { address, prefix } = lease.holding;
-    lease.holding = Holding {
-        address: address.filter(|binding| is_valid(IaKind::Address, cfg.addresses, binding)),
-        prefix: prefix.filter(|binding| is_valid(IaKind::Prefix, cfg.prefixes, binding)),
-    };
+    for (kind, pool, slot) in [
+        (IaKind::Address, cfg.addresses, &mut lease.holding.address),
+        (IaKind::Prefix, cfg.prefixes, &mut lease.holding.prefix),
+    ] {
+        let Some(binding) = *slot else { continue };
+        let is_in_pool = pool.is_some_and(|pool| pool.contains(binding.net));
+        // Outside the pool, `free` returns an address or prefix only if it is the client's reservation.
+        if !is_in_pool && leases.free(key, kind, binding.net) != Some(binding.net) {
+            *slot = None;
+        }
+    }
     Some(lease)
 }
 

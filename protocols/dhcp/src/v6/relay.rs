@@ -57,19 +57,22 @@ impl Relayed {
             if relays.len() == RELAYS_MAX {
                 return Err(WireError::TooManyRelays);
             }
-            let Some((h, options)) = octets.split_first_chunk::<HEADER_OCTETS>() else {
-                let (have, need) = (octets.len(), HEADER_OCTETS);
-                return Err(WireError::Truncated { what: "relay agent's message", have, need });
+            let Some((header, options)) = octets.split_first_chunk::<HEADER_OCTETS>() else {
+                return Err(WireError::Truncated {
+                    what: "relay agent's message",
+                    have: octets.len(),
+                    need: HEADER_OCTETS,
+                });
             };
-            let address =
-                |at: usize| Ipv6Addr::from(std::array::from_fn::<u8, 16, _>(|n| h[at + n]));
             let all = Options::decode(options)?;
             let inner = all.get(code::RELAY_MESSAGE).ok_or(WireError::NothingRelayed)?.to_vec();
             let mut options = Options::default();
             for (code, data) in all.iter().filter(|(code, _)| *code != code::RELAY_MESSAGE) {
                 options.push(code, data);
             }
-            relays.push(Relay { hop_count: h[1], link: address(2), peer: address(18), options });
+            let link = address_at(header, 2);
+            let peer = address_at(header, 18);
+            relays.push(Relay { hop_count: header[1], link, peer, options });
             octets = inner;
         }
         Ok(Self { relays, message: Message::decode(&octets)? })
@@ -105,9 +108,10 @@ impl Relayed {
     #[must_use]
     pub fn info(&self) -> RelayInfo {
         let Some(relay) = self.relays.last() else { return RelayInfo::default() };
-        let option = |code| relay.options.get(code).unwrap_or_default().to_vec();
-        let (interface_id, remote_id) = (option(code::INTERFACE_ID), option(code::REMOTE_ID));
-        RelayInfo { interface_id, remote_id }
+        RelayInfo {
+            interface_id: relay.options.get(code::INTERFACE_ID).unwrap_or_default().to_vec(),
+            remote_id: relay.options.get(code::REMOTE_ID).unwrap_or_default().to_vec(),
+        }
     }
 
     /// Returns the MAC addresses that a relayed client may have, the most reliable first.
@@ -117,22 +121,26 @@ impl Relayed {
     #[must_use]
     pub fn client_macs(&self) -> Vec<MacAddr> {
         let Some(first_hop) = self.relays.last() else { return vec![] };
-        let mac = |octets: &[u8]| octets.try_into().ok().map(MacAddr);
         if let Some(stated) = first_hop.options.get(code::CLIENT_LINK_LAYER) {
-            return stated.strip_prefix(&[0, ETHERNET]).and_then(mac).into_iter().collect();
+            return match stated {
+                &[0, ETHERNET, a, b, c, d, e, f] => vec![MacAddr([a, b, c, d, e, f])],
+                _other_hardware => vec![],
+            };
         }
-        let of_address = match first_hop.peer.octets() {
-            [.., a, b, c, 0xff, 0xfe, d, e, f] => Some(MacAddr([a ^ 0x02, b, c, d, e, f])),
-            _other => None,
-        };
-        // RFC 8415 §11.2 and §11.4.
-        let of_duid = match self.message.options.get(code::CLIENT_ID) {
-            Some([0, 1, 0, ETHERNET, _, _, _, _, rest @ ..] | [0, 3, 0, ETHERNET, rest @ ..]) => {
-                mac(rest)
-            }
-            Some(_) | None => None,
-        };
-        of_address.into_iter().chain(of_duid).collect()
+
+        let mut macs = Vec::new();
+        // A modified EUI-64 is a MAC address with ff:fe in the middle and the universal/local bit inverted.
+        if let [.., a, b, c, 0xff, 0xfe, d, e, f] = first_hop.peer.octets() {
+            macs.push(MacAddr([a ^ 0x02, b, c, d, e, f]));
+        }
+        // A DUID-LLT (type 1) and a DUID-LL (type 3) end with the link-layer address. RFC 8415 §11.2 and §11.4.
+        if let Some([0, 1, 0, ETHERNET, _, _, _, _, rest @ ..] | [0, 3, 0, ETHERNET, rest @ ..]) =
+            self.message.options.get(code::CLIENT_ID)
+            && let Ok(octets) = <[u8; 6]>::try_from(rest)
+        {
+            macs.push(MacAddr(octets));
+        }
+        macs
     }
 
     /// Returns the link address from the relay agent nearest to the client that supplies one.
@@ -140,4 +148,9 @@ impl Relayed {
     pub fn link(&self) -> Option<Ipv6Addr> {
         self.relays.iter().rev().map(|relay| relay.link).find(|link| !link.is_unspecified())
     }
+}
+
+/// Returns the address at offset `at` of a relay message's header.
+fn address_at(header: &[u8; HEADER_OCTETS], at: usize) -> Ipv6Addr {
+    Ipv6Addr::from(std::array::from_fn::<u8, 16, _>(|n| header[at + n]))
 }

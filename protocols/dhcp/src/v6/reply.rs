@@ -27,8 +27,8 @@ pub struct Destination {
 
 /// An identity association with a lease in it.
 pub(crate) fn granted(kind: IaKind, binding: Binding, cfg: &LinkConfig) -> Ia {
-    let (preferred_s, valid_s) = (cfg.preferred_s.min(cfg.valid_s), cfg.valid_s);
-    let lease = IaLease { net: binding.net, preferred_s, valid_s };
+    let preferred_s = cfg.preferred_s.min(cfg.valid_s);
+    let lease = IaLease { net: binding.net, preferred_s, valid_s: cfg.valid_s };
     Ia { t1_s: cfg.t1_s(), t2_s: cfg.t2_s(), leases: vec![lease], ..Ia::new(kind, binding.iaid) }
 }
 
@@ -40,10 +40,14 @@ pub(crate) fn withdrawn(net: Ipv6Net) -> IaLease {
 /// Builds an ADVERTISE or REPLY with these IAs and the options that the client requested.
 pub(crate) fn leases(request: &Request, kind: MessageType, ias: &[Ia], cfg: &LinkConfig) -> Action {
     let mut options = identifiers(request, cfg);
+    // A REPLY to a SOLICIT must have the Rapid Commit option, or the client discards it.
     if kind == MessageType::Reply && request.kind == MessageType::Solicit {
         options.push(code::RAPID_COMMIT, &[]);
     }
-    if let Some(signer) = cfg.signer.as_ref().filter(|_| request.accepts_reconfigure) {
+    // An ADVERTISE only announces Reconfigure. The key for it comes with the REPLY.
+    if request.accepts_reconfigure
+        && let Some(signer) = &cfg.signer
+    {
         options.push(code::RECONFIGURE_ACCEPT, &[]);
         if kind == MessageType::Reply {
             options.push(code::AUTHENTICATION, &signer.key_option(request.from.mac));

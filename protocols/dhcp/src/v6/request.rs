@@ -49,36 +49,46 @@ pub(crate) struct Request {
 
 impl Request {
     /// Reads and checks a client's message.
-    pub(crate) fn parse(d: &Datagram<'_>, cfg: &LinkConfig) -> Result<Self, DropReason> {
-        let relayed = Relayed::decode(d.payload)?;
-        let (kind, options) = (relayed.message.kind, &relayed.message.options);
+    pub(crate) fn parse(datagram: &Datagram<'_>, cfg: &LinkConfig) -> Result<Self, DropReason> {
+        let relayed = Relayed::decode(datagram.payload)?;
+        let kind = relayed.message.kind;
+        let options = &relayed.message.options;
         let client_id = options.get(code::CLIENT_ID).unwrap_or_default().to_vec();
         check_identifiers(kind, &client_id, options.get(code::SERVER_ID), cfg)?;
-        let is_unicast = relayed.relays.is_empty() && !d.dst.is_multicast();
+
+        // A message for all servers must not arrive by unicast (RFC 8415 §16). A message for one server passes here,
+        // and is answered with UseMulticast.
+        let is_unicast = relayed.relays.is_empty() && !datagram.dst.is_multicast();
         if is_unicast && !needs_server_id(kind) {
             return Err(DropReason::Unicast);
         }
-        if let (Some(link), Some(on_link)) = (relayed.link(), cfg.on_link)
-            && !cfg.is_routed
+
+        // A relay agent must be on the link that we serve. Only the trusted agents of a routed link need not be.
+        if !cfg.is_routed
+            && let Some(link) = relayed.link()
+            && let Some(on_link) = cfg.on_link
             && !on_link.contains(link)
         {
             return Err(DropReason::ForeignRelay(link));
         }
+        // The agent's identifiers are stored in the Raft log, so their length is bounded.
         let relay_info = relayed.info();
         let octets = relay_info.interface_id.len().max(relay_info.remote_id.len());
         if octets > RELAY_INFO_OCTETS_MAX {
             return Err(DropReason::RelayInfoTooLong(octets));
         }
+
+        // An INFORMATION-REQUEST is for settings only, and must not contain an IA. RFC 8415 §16.12.
         let ias = options.ias()?;
         if kind == MessageType::InformationRequest && !ias.is_empty() {
             return Err(DropReason::UnexpectedLease);
         }
         Ok(Self {
             kind,
-            from: d.from,
-            src: d.src,
-            dst: d.dst,
-            key: ClientKey { attachment: d.from, client_id },
+            from: datagram.from,
+            src: datagram.src,
+            dst: datagram.dst,
+            key: ClientKey { attachment: datagram.from, client_id },
             relay_info,
             ias,
             requested_options: options.requested()?,
@@ -112,7 +122,7 @@ fn needs_server_id(kind: MessageType) -> bool {
     }
 }
 
-/// RFC 8415 §16.2 to §16.13.
+/// Checks that a message has the client and server identifiers that its type requires. RFC 8415 §16.2 to §16.13.
 fn check_identifiers(
     kind: MessageType,
     client_id: &[u8],
@@ -132,10 +142,15 @@ fn check_identifiers(
         | MessageType::Release
         | MessageType::Decline => false,
     };
-    if client_id.is_empty() && !is_information_request || client_id.len() > DUID_OCTETS_MAX {
+
+    // Only an INFORMATION-REQUEST may be anonymous.
+    let lacks_client_id = client_id.is_empty() && !is_information_request;
+    if lacks_client_id || client_id.len() > DUID_OCTETS_MAX {
         return Err(DropReason::ClientId(client_id.len()));
     }
+
     match server_id {
+        // SOLICIT, CONFIRM and REBIND go to all servers and must not name one. An INFORMATION-REQUEST may do either.
         Some(_) if !needs_server_id(kind) && !is_information_request => Err(DropReason::ServerId),
         Some(id) if id != cfg.server_id => Err(DropReason::OtherServer),
         None if needs_server_id(kind) => Err(DropReason::ServerId),

@@ -191,8 +191,11 @@ impl Options {
         let mut options = Self::default();
         while !field.is_empty() {
             let Some((&[c0, c1, l0, l1], rest)) = field.split_first_chunk::<4>() else {
-                let (have, need) = (field.len(), OPTION_HEADER_OCTETS);
-                return Err(WireError::Truncated { what: "option", have, need });
+                return Err(WireError::Truncated {
+                    what: "option",
+                    have: field.len(),
+                    need: OPTION_HEADER_OCTETS,
+                });
             };
             let code = u16::from_be_bytes([c0, c1]);
             let need = usize::from(u16::from_be_bytes([l0, l1]));
@@ -239,8 +242,11 @@ impl Message {
     pub fn decode(octets: &[u8]) -> Result<Self, WireError> {
         let Some((&[kind, x0, x1, x2], options)) = octets.split_first_chunk::<HEADER_OCTETS>()
         else {
-            let (have, need) = (octets.len(), HEADER_OCTETS);
-            return Err(WireError::Truncated { what: "message", have, need });
+            return Err(WireError::Truncated {
+                what: "message",
+                have: octets.len(),
+                need: HEADER_OCTETS,
+            });
         };
         let kind = MessageType::from_octet(kind).ok_or(WireError::MessageType(kind))?;
         let xid = u32::from_be_bytes([0, x0, x1, x2]);

@@ -132,9 +132,10 @@ fn prefix(data: &[u8]) -> Result<IaLease, WireError> {
     Ok(lease(net, *times))
 }
 
+/// Builds a lease from the octets of its preferred and valid lifetime.
 fn lease(net: Ipv6Net, [a, b, c, d, e, f, g, h]: [u8; 8]) -> IaLease {
-    let (preferred_s, valid_s) =
-        (u32::from_be_bytes([a, b, c, d]), u32::from_be_bytes([e, f, g, h]));
+    let preferred_s = u32::from_be_bytes([a, b, c, d]);
+    let valid_s = u32::from_be_bytes([e, f, g, h]);
     IaLease { net, preferred_s, valid_s }
 }
 
