@@ -108,16 +108,21 @@ impl Record {
         attributes.push(attr::ACCT_STATUS_TYPE, &self.status.number());
         self.identity.push_to(&mut attributes);
         self.addresses.push_to(&mut attributes);
+
+        // A session's record lists its port blocks. A service's record names the service instead, in the attributes of
+        // the vendor that activated it.
         match &self.service {
-            None => self
-                .addresses
-                .push_port_blocks(&mut attributes, matches!(self.status, Status::Stop(..))),
+            None => {
+                let is_released = matches!(self.status, Status::Stop(..));
+                self.addresses.push_port_blocks(&mut attributes, is_released);
+            }
             Some((service, session)) if service.is_cisco => {
                 attributes.push(attr::CISCO_SERVICE_INFO, &format!("N{}", service.text));
                 attributes.push(attr::CISCO_AVPAIR, &format!("parent-session-id={session}"));
             }
             Some((service, _)) => attributes.push(attr::ERX_SERVICE_SESSION, &service.text),
         }
+
         for class in &self.class {
             attributes.push(attr::CLASS, class);
         }

@@ -146,13 +146,14 @@ impl Answer {
         let attributes = &packet.attributes;
         match (request, packet.code) {
             (Code::AccessRequest, Code::AccessAccept) => {
-                let service = Reader::new(attributes).one(attr::SERVICE_TYPE);
-                let other_service = service.filter(|number| *number != SERVICE_FRAMED);
-                Some(if other_service.is_some() {
-                    Self::Reject(Reject { other_service, ..Reject::default() })
-                } else {
-                    Self::Accept(Box::new(Accept::read_with(attributes, table)))
-                })
+                // An accept for a service that the NAS does not offer counts as a reject. RFC 2865 §5.6.
+                if let Some(service) = Reader::new(attributes).one::<u32>(attr::SERVICE_TYPE)
+                    && service != SERVICE_FRAMED
+                {
+                    let reject = Reject { other_service: Some(service), ..Reject::default() };
+                    return Some(Self::Reject(reject));
+                }
+                Some(Self::Accept(Box::new(Accept::read_with(attributes, table))))
             }
             (Code::AccessRequest, Code::AccessReject | Code::AccessChallenge) => {
                 Some(Self::Reject(Reject::read(attributes)))
@@ -205,14 +206,14 @@ impl Accept {
             dns_v6: r.all(attr::DNS_SERVER_IPV6_ADDRESS),
             mtu: r.number(attr::FRAMED_MTU, MTU_RANGE.0, MTU_RANGE.1),
             limits,
-            next_state: (r.number(attr::TERMINATION_ACTION, 0, RADIUS_REQUEST)
-                == Some(RADIUS_REQUEST))
-            .then(|| r.one(attr::STATE).unwrap_or_default()),
+            next_state: next_state(r),
             message: r.all::<String>(attr::REPLY_MESSAGE).concat(),
             ms_chap2_success: r.one_with(attr::MS_CHAP2_SUCCESS, after_id),
             problems: vec![],
         };
-        crate::rates::report_doubtful(r);
+
+        crate::rates::report_mikrotik_warnings(r);
+        // Every attribute that nothing has read is reported, except the harmless ones.
         r.report_unread(|id, _| IGNORED.contains(&id));
         Self { problems: reader.problems, ..accept }
     }
@@ -230,6 +231,14 @@ impl Reject {
     }
 }
 
+/// Returns the State for the next Access-Request, which may be empty; `None` unless Termination-Action asks for one.
+fn next_state(reader: &mut Reader<'_>) -> Option<Vec<u8>> {
+    if reader.number(attr::TERMINATION_ACTION, 0, RADIUS_REQUEST) != Some(RADIUS_REQUEST) {
+        return None;
+    }
+    Some(reader.one(attr::STATE).unwrap_or_default())
+}
+
 /// RFC 2865 §5.8. Rejects addresses that are not valid for a host.
 fn framed_ip(address: Ipv4Addr) -> Result<FramedIp, BadValue> {
     match address.octets() {
@@ -242,8 +251,9 @@ fn framed_ip(address: Ipv4Addr) -> Result<FramedIp, BadValue> {
 /// Returns the prefix length of a dotted netmask. `0.0.0.0` is none, since it names the subscriber as the gateway.
 fn mask_len(word: &str) -> Option<u32> {
     let mask = word.parse::<Ipv4Addr>().ok()?.to_bits();
-    (mask.leading_ones() >= 8 && mask.leading_ones() == mask.count_ones())
-        .then(|| mask.count_ones())
+    let len = mask.leading_ones();
+    let is_contiguous = len == mask.count_ones();
+    if is_contiguous && len >= 8 { Some(len) } else { None }
 }
 
 /// Returns the classful prefix length of a network. RFC 2865 §5.22.
@@ -259,24 +269,26 @@ fn classful_len(address: &str) -> Option<u32> {
 /// `NETWORK [GATEWAY [METRIC]]`, RFC 2865 §5.22; the unspecified address means the subscriber. A dotted
 /// netmask may follow the address, after a slash or a space.
 fn route(text: String) -> Result<Route, BadValue> {
-    let parse = || {
-        let mut words = text.split_whitespace().peekable();
-        let first = words.next()?;
-        let (address, len) = match first.split_once('/') {
-            Some((address, len)) => (address, mask_len(len).or_else(|| len.parse().ok())),
-            None => (
-                first,
-                words
-                    .next_if(|word| mask_len(word).is_some())
-                    .map_or_else(|| classful_len(first), mask_len),
-            ),
-        };
-        let network = format!("{address}/{}", len?).parse().ok()?;
-        let gateway = words.next().map(str::parse::<IpAddr>).transpose().ok()?;
-        let metric = words.next().map(str::parse).transpose().ok()?;
-        Some(Route { network, gateway: gateway.filter(|a| !a.is_unspecified()), metric })
+    parse_route(&text).ok_or(BadValue::Syntax(text))
+}
+
+/// Parses the text of a Framed-Route; `None` if it is malformed.
+fn parse_route(text: &str) -> Option<Route> {
+    let mut words = text.split_whitespace().peekable();
+    let first = words.next()?;
+    let (address, len) = if let Some((address, len)) = first.split_once('/') {
+        (address, mask_len(len).or_else(|| len.parse().ok())?)
+    } else if let Some(mask) = words.next_if(|word| mask_len(word).is_some()) {
+        (first, mask_len(mask)?)
+    } else {
+        (first, classful_len(first)?)
     };
-    parse().ok_or(BadValue::Syntax(text))
+    let network = format!("{address}/{len}").parse().ok()?;
+
+    // The gateway and the metric may be absent, but must be valid if they are present.
+    let gateway = words.next().map(str::parse::<IpAddr>).transpose().ok()?;
+    let metric = words.next().map(str::parse).transpose().ok()?;
+    Some(Route { network, gateway: gateway.filter(|address| !address.is_unspecified()), metric })
 }
 
 /// `PREFIX [GATEWAY [METRIC...]]`, RFC 3162 §2.5. An address without a length is a host.

@@ -106,15 +106,18 @@ impl Value for Ipv6Net {
     fn read(octets: &[u8]) -> Result<Self, BadValue> {
         let bad = BadValue::Length(octets.len());
         let [_, bits, prefix @ ..] = octets else { return Err(bad) };
-        if prefix.len() > 16 || prefix.len() < usize::from(bits.div_ceil(8)).min(16) {
+        let significant = usize::from(bits.div_ceil(8)).min(16);
+        if !(significant..=16).contains(&prefix.len()) {
             return Err(bad);
         }
         let mut address = [0; 16];
         address[..prefix.len()].copy_from_slice(prefix);
         let address = Ipv6Addr::from(address);
-        Self::around(address, *bits)
-            .filter(|net| net.address() == address)
-            .ok_or(BadValue::Prefix(*bits))
+        match Self::around(address, *bits) {
+            // The bits beyond the prefix length must be zero.
+            Some(net) if net.address() == address => Ok(net),
+            Some(_) | None => Err(BadValue::Prefix(*bits)),
+        }
     }
 
     /// Writes all 16 octets of the address, as common servers do.

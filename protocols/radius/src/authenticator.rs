@@ -27,14 +27,18 @@ const MESSAGE_AUTHENTICATOR_AT: usize = HEADER_OCTETS + 2;
 /// Returns the HMAC-MD5 of the concatenated parts.
 pub(crate) fn hmac_md5(key: &[u8], parts: &[&[u8]]) -> CtOutput<Hmac<Md5>> {
     let mut hmac = Hmac::<Md5>::new_from_slice(key).expect("HMAC takes a key of any length");
-    parts.iter().for_each(|part| hmac.update(part));
+    for part in parts {
+        hmac.update(part);
+    }
     hmac.finalize()
 }
 
 /// Returns the MD5 of the concatenated parts, in a type that compares in constant time.
 fn md5(parts: &[&[u8]]) -> CtOutput<Md5> {
     let mut md5 = Md5::new();
-    parts.iter().for_each(|part| md5.update(part));
+    for part in parts {
+        md5.update(part);
+    }
     CtOutput::new(md5.finalize())
 }
 
@@ -73,6 +77,7 @@ pub(crate) fn sign_response(
     sign(code, id, request, Field::Digest, attributes, secret).map(|(octets, _)| octets)
 }
 
+/// Encodes a packet with `seed` in its authenticator field, then fills in the digests as the module's table shows.
 fn sign(
     code: Code,
     id: u8,
@@ -81,6 +86,7 @@ fn sign(
     attributes: &Attributes,
     secret: &Secret,
 ) -> Result<(Vec<u8>, Authenticator), EncodeError> {
+    // Every packet but accounting begins with a Message-Authenticator, which is zero while it is being computed.
     let is_accounting = matches!(code, Code::AccountingRequest | Code::AccountingResponse);
     let mut all = Attributes::default();
     if !is_accounting {
@@ -90,6 +96,8 @@ fn sign(
         all.push_raw(id, value);
     }
     let mut octets = Packet { code, id, authenticator: *seed, attributes: all }.encode()?;
+
+    // The Message-Authenticator is filled in first, since the digest in the authenticator field covers it.
     let secret = secret.expose().as_bytes();
     if !is_accounting {
         let proof = hmac_md5(secret, &[&octets]).into_bytes();
@@ -137,6 +145,7 @@ pub(crate) fn verify_response(
     check_message_authenticator(octets, request, secret, require_ma)
 }
 
+/// Checks the MD5 in the authenticator field, which the sender computed with `seed` in that field.
 fn check_authenticator(
     octets: &[u8],
     seed: &Authenticator,
@@ -149,6 +158,8 @@ fn check_authenticator(
     if want == CtOutput::new(have.into()) { Ok(()) } else { Err(DropReason::Forged) }
 }
 
+/// Checks the Message-Authenticator, which the sender computed with `seed` in the authenticator field and zeros in the
+/// attribute's own value. A packet without the attribute passes unless `require_ma` is set.
 fn check_message_authenticator(
     octets: &[u8],
     seed: &[u8],
@@ -162,15 +173,17 @@ fn check_message_authenticator(
         if (AttributeId { vendor: 0, number }) == attr::MESSAGE_AUTHENTICATOR {
             let end = octets.len() - after.len();
             // A second Message-Authenticator would be ambiguous.
-            if found.replace((end - value.len(), end)).is_some() {
+            if found.is_some() {
                 return Err(DropReason::BadMessageAuthenticator);
             }
+            found = Some((end - value.len(), end));
         }
         rest = after;
     }
     let Some((from, to)) = found else {
         return if require_ma { Err(DropReason::NoMessageAuthenticator) } else { Ok(()) };
     };
+
     let have = <Authenticator>::try_from(&octets[from..to])
         .map_err(|_| DropReason::BadMessageAuthenticator)?;
     let parts = [&octets[..4], seed, &octets[HEADER_OCTETS..from], &ZEROS, &octets[to..]];
@@ -224,9 +237,12 @@ pub(crate) fn reveal_password(
     Some(octets)
 }
 
+/// XORs a block of a password with the MD5 of the secret and the previous hidden block. RFC 2865 §5.2.
 fn mask(block: &mut Authenticator, previous: &Authenticator, secret: &Secret) {
     let key = md5(&[secret.expose().as_bytes(), previous]).into_bytes();
-    block.iter_mut().zip(key).for_each(|(octet, k)| *octet ^= k);
+    for (octet, key_octet) in block.iter_mut().zip(key) {
+        *octet ^= key_octet;
+    }
 }
 
 /// Whether a CHAP-Password (identifier and response) matches the password. RFC 2865 §5.3.

@@ -129,21 +129,27 @@ impl Selector {
             && same(self.delegated_prefix.as_ref(), addresses.delegated_prefix.as_ref())
             && same(self.port.as_ref(), identity.port.as_ref())
             && same(self.port_id.as_ref(), Some(&identity.port_id))
-            && self
-                .calling_station
-                .as_ref()
-                .is_none_or(|wanted| is_same_station(wanted, &identity.calling_station))
+            && self.matches_calling_station(identity)
             && same(self.called_station.as_ref(), Some(&identity.called_station))
             && same(self.ipv6.as_ref(), addresses.ipv6.as_ref())
             && same(self.circuit_id.as_ref(), Some(&identity.circuit_id))
             && same(self.remote_id.as_ref(), Some(&identity.remote_id))
     }
+
+    /// Whether Calling-Station-Id is absent, or names the session's station.
+    fn matches_calling_station(&self, identity: &Identity) -> bool {
+        let Some(wanted) = &self.calling_station else { return true };
+        is_same_station(wanted, &identity.calling_station)
+    }
 }
 
 /// Whether two station IDs are equal, or are the same MAC address in different notations.
 fn is_same_station(a: &str, b: &str) -> bool {
-    let mac = |text: &str| text.parse::<MacAddr>().ok();
-    a == b || mac(a).is_some_and(|a| Some(a) == mac(b))
+    if a == b {
+        return true;
+    }
+    let Ok(mac) = a.parse::<MacAddr>() else { return false };
+    b.parse::<MacAddr>().is_ok_and(|other| other == mac)
 }
 
 /// The requested operation.
@@ -277,6 +283,7 @@ impl Server {
         self.receive(from, octets, now, wall, cfg).unwrap_or_else(Action::Drop)
     }
 
+    /// Authenticates a request, answers a duplicate from the cache, and otherwise starts the request's command.
     fn receive(
         &mut self,
         from: SocketAddr,
@@ -286,6 +293,7 @@ impl Server {
         cfg: &Config,
     ) -> Result<Action, DropReason> {
         self.evict(now, cfg);
+
         let sender = cfg.senders.iter().find(|sender| sender.address == from.ip());
         let secret = &sender.ok_or(DropReason::UnknownSource(from))?.secret;
         let request = Received::open(octets, secret)?;
@@ -293,22 +301,27 @@ impl Server {
         if !matches!(code, Code::CoaRequest | Code::DisconnectRequest) {
             return Err(DropReason::UnexpectedCode(*code));
         }
+
+        // A retransmitted request must not be executed again. The identifier has only eight bits, so without a
+        // timestamp an identical request counts as a retransmission only for a short time.
         let key = (from, *authenticator);
-        // The identifier has only eight bits, so without a timestamp an identical request may soon be a new one.
         let has_timestamp = Reader::new(attributes).one::<u32>(attr::EVENT_TIMESTAMP).is_some();
-        let is_same =
-            |entry: &&CacheEntry| has_timestamp || now.since(entry.seen_at) <= DUPLICATE_WINDOW;
-        let entry = self.by_request.get(&key).and_then(|token| self.cache.get(token));
-        if let Some(entry) = entry.filter(is_same) {
+        if let Some(token) = self.by_request.get(&key)
+            && let Some(entry) = self.cache.get(token)
+            && (has_timestamp || now.since(entry.seen_at) <= DUPLICATE_WINDOW)
+        {
             return match &entry.state {
                 State::InProgress { .. } => Err(DropReason::InProgress),
                 State::Answered(signed) => Ok(Action::Reply { to: from, payload: signed.clone()? }),
             };
         }
+
         check_time(attributes, wall, cfg)?;
         if self.in_progress >= IN_PROGRESS_MAX {
             return Err(DropReason::Busy);
         }
+
+        // An invalid request is cached too, so that its retransmission gets the same NAK.
         let command = read_command(*code, attributes, cfg);
         self.received += 1;
         let token = Token(self.received);
@@ -326,11 +339,11 @@ impl Server {
     /// Handles the outcome of a command and returns the response; `None` if the request is no longer in progress.
     #[must_use]
     pub fn on_outcome(&mut self, token: Token, outcome: Result<(), ErrorCause>) -> Option<Action> {
-        let is_in_progress =
-            self.cache.get(&token).is_some_and(|k| matches!(k.state, State::InProgress { .. }));
-        is_in_progress.then(|| self.answer(token, outcome).unwrap_or_else(Action::Drop))
+        let State::InProgress { .. } = self.cache.get(&token)?.state else { return None };
+        Some(self.answer(token, outcome).unwrap_or_else(Action::Drop))
     }
 
+    /// Signs the ACK or NAK of a request in progress, and caches it for retransmissions.
     fn answer(
         &mut self,
         token: Token,
@@ -350,7 +363,8 @@ impl Server {
                 if is_disconnect { Code::DisconnectNak } else { Code::CoaNak }
             }
         };
-        let (to, signed) = (*from, request.answer(code, &attributes, secret));
+        let to = *from;
+        let signed = request.answer(code, &attributes, secret);
         self.in_progress -= 1;
         entry.state = State::Answered(signed.clone());
         Ok(Action::Reply { to, payload: signed? })
@@ -362,6 +376,7 @@ impl Server {
             && (now.since(oldest.get().seen_at) > cfg.window || self.by_request.len() >= CACHE_MAX)
         {
             let (token, entry) = oldest.remove_entry();
+            // The index may already point to a newer, identical request.
             if self.by_request.get(&entry.key) == Some(&token) {
                 self.by_request.remove(&entry.key);
             }
@@ -372,7 +387,7 @@ impl Server {
     }
 }
 
-/// RFC 5176 §6.3.
+/// Rejects a request whose Event-Timestamp is outside the window, since it may be a replay. RFC 5176 §6.3.
 fn check_time(attributes: &Attributes, wall: UnixMs, cfg: &Config) -> Result<(), DropReason> {
     match Reader::new(attributes).one::<u32>(attr::EVENT_TIMESTAMP) {
         None if cfg.needs_timestamp => Err(DropReason::NoTimestamp),
@@ -433,44 +448,60 @@ const CHANGEABLE: &[AttributeId] = &[
 /// The value of Cisco-AVPair with which a CoA-Request ends a session.
 const CISCO_LOGOFF: &[u8] = b"subscriber:command=account-logoff";
 
-/// Parses the command. A request is executed completely or not at all (§2.2).
+/// Whether an attribute is Cisco's command to end the session.
+fn is_logoff(id: AttributeId, octets: &[u8]) -> bool {
+    id == attr::CISCO_AVPAIR && octets == CISCO_LOGOFF
+}
+
+/// Whether a request that ends a session, or else one that changes a session, may contain an attribute.
+fn is_supported(id: AttributeId, is_disconnect: bool) -> bool {
+    if COMMON.contains(&id) {
+        true
+    } else if is_disconnect {
+        INFORMATIONAL.contains(&id)
+    } else {
+        CHANGEABLE.contains(&id) || is_rate(id) || has_meaning(id)
+    }
+}
+
+/// Parses the command. A request is executed completely or not at all (RFC 5176 §2.2).
 fn read_command(code: Code, attributes: &Attributes, cfg: &Config) -> Result<Command, ErrorCause> {
-    let is_logoff = |id, octets: &[u8]| id == attr::CISCO_AVPAIR && octets == CISCO_LOGOFF;
+    // A CoA-Request with Cisco's logoff command is treated like a Disconnect-Request.
     let is_disconnect = code == Code::DisconnectRequest
         || attributes.iter().any(|(id, octets)| is_logoff(id, octets));
     let attributes = &attributes.filtered(|id, octets| !is_logoff(id, octets));
-    let others = if is_disconnect { INFORMATIONAL } else { CHANGEABLE };
-    let is_known = |id| {
-        COMMON.contains(&id)
-            || others.contains(&id)
-            || (!is_disconnect && (is_rate(id) || has_meaning(id)))
-    };
     let (configured, problems, attributes) = read_configured(attributes, &cfg.table);
     let mut reader = Reader::new(&attributes);
     reader.problems = problems;
+
+    // A request may name the service and the protocol, but only those that sessions have here.
     let service = reader.one::<u32>(attr::SERVICE_TYPE).unwrap_or(SERVICE_FRAMED);
     let protocol = reader.one::<u32>(attr::FRAMED_PROTOCOL).unwrap_or(PROTOCOL_PPP);
-    if (service, protocol) != (SERVICE_FRAMED, PROTOCOL_PPP) {
+    if service != SERVICE_FRAMED || protocol != PROTOCOL_PPP {
         return Err(ErrorCause::UnsupportedService);
     }
-    if !attributes.iter().all(|(id, _)| is_known(id)) {
+    if !attributes.iter().all(|(id, _)| is_supported(id, is_disconnect)) {
         return Err(ErrorCause::UnsupportedAttribute);
     }
     if !matches_nas(cfg, &mut reader) {
         return Err(ErrorCause::NasIdentificationMismatch);
     }
+
     let selector = Selector::read(&mut reader);
     let limits =
         if is_disconnect { Limits::default() } else { Limits::read(&mut reader, configured) };
+    // A single attribute that cannot be applied rejects the whole request.
     if reader.problems.iter().any(|problem| problem.why == BadValue::NoEffect) {
         return Err(ErrorCause::UnsupportedAttribute);
     }
     if !reader.problems.is_empty() {
         return Err(ErrorCause::InvalidAttributeValue);
     }
-    if selector.is_ambiguous() || (!is_disconnect && limits == Limits::default()) {
+    let changes_nothing = !is_disconnect && limits == Limits::default();
+    if selector.is_ambiguous() || changes_nothing {
         return Err(ErrorCause::MissingAttribute);
     }
+
     if is_disconnect {
         Ok(Command::Disconnect(selector))
     } else {
@@ -478,14 +509,22 @@ fn read_command(code: Code, attributes: &Attributes, cfg: &Config) -> Result<Com
     }
 }
 
-/// Whether the request's NAS identification matches ours.
-fn matches_nas(Config { nas, other_addresses, .. }: &Config, reader: &mut Reader<'_>) -> bool {
-    let address = reader.one(attr::NAS_IP_ADDRESS);
-    let address_v6 = reader.one(attr::NAS_IPV6_ADDRESS);
+/// Whether each NAS identification attribute that the request contains matches ours.
+fn matches_nas(cfg: &Config, reader: &mut Reader<'_>) -> bool {
+    let address = reader.one::<Ipv4Addr>(attr::NAS_IP_ADDRESS);
+    let address_v6 = reader.one::<Ipv6Addr>(attr::NAS_IPV6_ADDRESS);
     let identifier = reader.one::<String>(attr::NAS_IDENTIFIER);
-    address.is_none_or(|address| Some(address) == nas.address || other_addresses.contains(&address))
-        && (address_v6.is_none() || address_v6 == nas.address_v6)
-        && identifier.is_none_or(|name| name == nas.identifier)
+
+    if let Some(address) = address
+        && Some(address) != cfg.nas.address
+        && !cfg.other_addresses.contains(&address)
+    {
+        return false;
+    }
+    if address_v6.is_some() && address_v6 != cfg.nas.address_v6 {
+        return false;
+    }
+    identifier.is_none_or(|name| name == cfg.nas.identifier)
 }
 
 #[cfg(test)]

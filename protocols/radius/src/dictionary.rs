@@ -278,8 +278,8 @@ pub fn by_name(name: &str) -> Option<&'static Definition> {
     DICTIONARY.iter().find(|row| row.name.eq_ignore_ascii_case(name))
 }
 
-/// Formats a value for display according to its type, or in hexadecimal if it is invalid, or unknown and not text. Passwords and
-/// password hashes are shown as `***`.
+/// Formats a value for display according to its type, or in hexadecimal if it is invalid, or unknown and not text.
+/// Passwords and password hashes are shown as `***`.
 #[must_use]
 pub fn describe(id: AttributeId, octets: &[u8]) -> String {
     let is_printable = octets.iter().all(|octet| (b' '..=b'~').contains(octet));

@@ -141,14 +141,14 @@ impl Client {
     #[must_use]
     pub fn new(mut cfg: Config) -> Self {
         cfg.servers.truncate(SERVERS_MAX);
-        let peer = || Peer {
+        let peer = Peer {
             health: Health::default(),
             identifiers: Identifiers::new(cfg.sockets),
             in_flight: 0,
             probe: None,
         };
         Self {
-            peers: cfg.servers.iter().map(|_| peer()).collect(),
+            peers: vec![peer; cfg.servers.len()],
             cfg,
             open: BTreeMap::new(),
             waiting: BTreeMap::new(),
@@ -200,9 +200,11 @@ impl Client {
         out
     }
 
+    /// Queues a request, and sends it at once if a server has room.
     fn submit(&mut self, token: Token, request: Request, now: Tick, out: &mut Vec<Action>) {
         if self.peers.is_empty() {
-            return out.push(Action::GaveUp { token, why: GiveUp::NoServer });
+            out.push(Action::GaveUp { token, why: GiveUp::NoServer });
+            return;
         }
         self.submitted += 1;
         let give_up_at = now + self.cfg.give_up_after;
@@ -219,14 +221,17 @@ impl Client {
         self.waiting.insert(self.submitted, token);
         self.timers.insert((give_up_at, token));
         self.send_waiting(now, out);
-        if self.waiting.len() > self.cfg.queue_max && self.waiting.contains_key(&self.submitted) {
+
+        // The queue's bound applies only to a request that could not be sent at once.
+        let is_queued = self.waiting.contains_key(&self.submitted);
+        if is_queued && self.waiting.len() > self.cfg.queue_max {
             self.give_up(token, GiveUp::QueueFull, out);
         }
     }
 
     /// Sends queued requests, oldest first, until their server reaches its in-flight limit.
     fn send_waiting(&mut self, now: Tick, out: &mut Vec<Action>) {
-        while let Some((position, token)) = self.waiting.first_key_value().map(|(p, t)| (*p, *t)) {
+        while let Some((&position, &token)) = self.waiting.first_key_value() {
             let Some(pending) = self.open.get_mut(&token) else { return };
             let Some(server) = choose(&self.peers, pending.tried) else { return };
             if self.peers[server].in_flight >= self.cfg.in_flight() {
@@ -256,6 +261,8 @@ impl Client {
         let peer = &mut self.peers[flight.server];
         let server = &self.cfg.servers[flight.server];
         let random = self.random.draw();
+
+        // `Config::in_flight` is capped so that an identifier is always free.
         let is_new = flight.attempts == 0 || pending.request.has_delay_time();
         if is_new && let Some(slot) = peer.identifiers.free() {
             let (socket, id) = peer.identifiers.socket_and_id(slot);
@@ -269,6 +276,8 @@ impl Client {
                 Err(error) => return self.give_up(token, error.into(), out),
             }
         }
+
+        // Each retransmission doubles the timeout.
         if flight.attempts > 0 {
             flight.timeout = (flight.timeout * 2).min(self.cfg.timeout_max);
         }
@@ -276,14 +285,18 @@ impl Client {
         flight.sent_at = now;
         let (socket, payload) = flight.packet.clone();
         out.push(Action::Send { socket, to: server.address, payload });
+
         let due = now + jitter(flight.timeout, &random);
         self.timers.remove(&(pending.due, token));
         self.timers.insert((due, token));
         pending.due = due;
     }
 
+    /// Handles the requests that have timed out, and probes the dead servers that are due.
     fn expire(&mut self, now: Tick, out: &mut Vec<Action>) {
-        while let Some((at, token)) = self.timers.first().copied().filter(|(at, _)| *at <= now) {
+        while let Some((at, token)) = self.timers.first().copied()
+            && at <= now
+        {
             self.timers.remove(&(at, token));
             self.on_timeout(token, now, out);
         }
@@ -306,15 +319,20 @@ impl Client {
         if self.peers[server].health.on_no_response(flight.sent_at, now, &self.cfg) {
             out.push(Action::ServerDown(self.cfg.servers[server].address));
         }
+
+        // A request leaves a dead server before it has used up its attempts there, but only if another server is left.
         let tried = pending.tried | 1 << server;
         let has_next = choose(&self.peers, tried).is_some();
-        let retry_here = flight.attempts < self.cfg.attempts
-            && !(has_next && self.peers[server].health.is_down());
-        if now >= pending.give_up_at || !(retry_here || has_next) {
+        let fails_over_early = has_next && self.peers[server].health.is_down();
+        let retry_here = flight.attempts < self.cfg.attempts && !fails_over_early;
+        let is_exhausted = !retry_here && !has_next;
+
+        if now >= pending.give_up_at || is_exhausted {
             self.give_up(token, GiveUp::NoAnswer, out);
         } else if retry_here {
             self.transmit(token, now, out);
         } else {
+            // The request waits for the next server at its original position in the queue.
             pending.tried = tried;
             pending.due = pending.give_up_at;
             self.timers.insert((pending.due, token));
@@ -323,6 +341,7 @@ impl Client {
         }
     }
 
+    /// Sends a Status-Server probe to a dead server, abandoning the previous probe.
     fn probe(&mut self, server: usize, out: &mut Vec<Action>) {
         let peer = &mut self.peers[server];
         if let Some(old) = peer.probe.take() {
@@ -331,14 +350,15 @@ impl Client {
         let Some(slot) = peer.identifiers.free() else { return };
         let (socket, id) = peer.identifiers.socket_and_id(slot);
         let Server { address: to, secret } = &self.cfg.servers[server];
-        let (random, none) = (self.random.draw(), Attributes::default());
-        let signed = sign_request(Code::StatusServer, id, &random, &none, secret);
+        let random = self.random.draw();
+        let signed = sign_request(Code::StatusServer, id, &random, &Attributes::default(), secret);
         let Ok((payload, authenticator)) = signed else { return };
         peer.identifiers.set(slot, SlotState::Probe(authenticator));
         peer.probe = Some(slot);
         out.push(Action::Send { socket, to: *to, payload });
     }
 
+    /// Matches a response to its request or probe by server, socket and identifier, and verifies it.
     fn on_datagram(
         &mut self,
         socket: u8,
@@ -350,6 +370,7 @@ impl Client {
         let server = self.cfg.servers.iter().position(|server| server.address == from);
         let server = server.ok_or(DropReason::UnknownSource(from))?;
         let packet = Packet::decode(octets)?;
+
         let peer = &mut self.peers[server];
         let found = peer.identifiers.find(socket, packet.id);
         let (slot, found) = found.ok_or(DropReason::UnknownId(packet.id))?;
@@ -369,12 +390,15 @@ impl Client {
                 out.push(Action::Answered { token, answer });
             }
         }
+
+        // Only a verified response shows that the server is alive.
         if self.peers[server].health.on_response(now) {
             out.push(Action::ServerUp(from));
         }
         Ok(())
     }
 
+    /// Verifies and interprets the response to an open request.
     fn read_answer(
         &self,
         server: usize,
@@ -385,6 +409,7 @@ impl Client {
     ) -> Result<Answer, DropReason> {
         let pending = self.open.get(&token).ok_or(DropReason::Late(packet.id))?;
         let code = pending.request.code();
+        // Without a Message-Authenticator, a response to an Access-Request can be forged (CVE-2024-3596).
         let require_ma = code == Code::AccessRequest && !self.cfg.unsigned;
         verify_response(octets, request, &self.cfg.servers[server].secret, require_ma)?;
         Answer::read(code, packet, &self.cfg.table).ok_or(DropReason::UnexpectedCode(packet.code))
@@ -404,6 +429,7 @@ impl Client {
         }
     }
 
+    /// Ends a request's flight, if it has one, and leaves its identifiers in the given state.
     fn leave_server(&mut self, token: Token, identifiers: SlotState) {
         let Some(flight) = self.open.get_mut(&token).and_then(|p| p.flight.take()) else { return };
         let peer = &mut self.peers[flight.server];
@@ -416,9 +442,10 @@ impl Client {
 
 /// Selects the first usable server that the request has not tried, or failing that the first untried one.
 fn choose(peers: &[Peer], tried: u16) -> Option<usize> {
-    let untried = || (0..peers.len()).filter(|server| tried & 1 << server == 0);
-    let is_usable = |server: &usize| peers[*server].health.is_usable(peers[*server].in_flight);
-    untried().find(is_usable).or_else(|| untried().next())
+    let mut untried = (0..peers.len()).filter(|server| tried & 1 << server == 0);
+    let usable =
+        untried.clone().find(|&server| peers[server].health.is_usable(peers[server].in_flight));
+    usable.or_else(|| untried.next())
 }
 
 /// Adds ±10 % jitter, so that retransmissions do not synchronise. RFC 5080 §2.2.1.

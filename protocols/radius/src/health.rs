@@ -28,6 +28,7 @@ pub(crate) enum Due {
 impl Health {
     /// Whether the server may get another request, given `in_flight` outstanding ones.
     pub(crate) fn is_usable(&self, in_flight: usize) -> bool {
+        // After its dead time, a dead server gets one trial request at a time.
         !self.is_down || (self.avoid_until.is_none() && in_flight == 0)
     }
 
@@ -53,13 +54,16 @@ impl Health {
             return false;
         }
         self.avoid_until = Some(now + cfg.dead_for);
-        !std::mem::replace(&mut self.is_down, true)
+        let was_down = self.is_down;
+        self.is_down = true;
+        !was_down
     }
 
     pub(crate) fn deadline(&self) -> Option<Tick> {
         self.avoid_until
     }
 
+    /// Ends the dead time if it is over. A server that is probed stays avoided until it responds.
     pub(crate) fn expire(&mut self, now: Tick, cfg: &Config) -> Due {
         if self.avoid_until.is_none_or(|at| now < at) {
             return Due::Nothing;

@@ -66,6 +66,6 @@ impl Identifiers {
     pub(crate) fn find(&self, socket: u8, id: u8) -> Option<(Slot, SlotState)> {
         let socket = usize::from(socket);
         let slot = usize::from(id) * self.sockets + socket;
-        (socket < self.sockets).then(|| (slot, self.states[slot]))
+        if socket < self.sockets { Some((slot, self.states[slot])) } else { None }
     }
 }

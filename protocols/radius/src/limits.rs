@@ -49,7 +49,7 @@ pub struct Limits {
     pub class: Vec<Vec<u8>>,
 }
 
-/// Tells which names the configuration knows.
+/// Looks up names in the configuration.
 #[derive(Clone, Copy)]
 pub struct Names<'a> {
     /// Whether a name is a firewall alias or a filter of the walled garden.
@@ -86,52 +86,80 @@ impl Limits {
     /// Interprets the names. A Filter-Id is a filter, else a plan, else a rate. Afterwards all filters are in `filters`.
     /// Returns the names that mean nothing; they stay, since the configuration may get them later.
     pub fn resolve(&mut self, Names { is_filter, is_plan }: Names<'_>) -> Vec<Problem> {
-        let mut named = Vec::new();
+        let mut filters = Vec::new();
         for name in std::mem::take(&mut self.filters) {
-            match rates::filter_id(&name) {
-                _ if is_filter(&name) => named.push((attr::FILTER_ID, name)),
-                _ if is_plan(&name) => self.plans.push((attr::FILTER_ID, name)),
-                Some(rate) => self.rate = self.rate.or(rate),
-                None => named.push((attr::FILTER_ID, name)),
+            if is_filter(&name) {
+                filters.push((attr::FILTER_ID, name));
+            } else if is_plan(&name) {
+                self.plans.push((attr::FILTER_ID, name));
+            } else if let Some(rate) = rates::filter_id(&name) {
+                self.rate = self.rate.or(rate);
+            } else {
+                filters.push((attr::FILTER_ID, name));
             }
         }
-        named.append(&mut self.lists);
+        filters.append(&mut self.lists);
+
         self.policy_names_as_rates(is_plan);
-        let mut unmet = Vec::new();
-        if let Some(plan) = self.plans.iter().find(|(_, name)| is_plan(name)).cloned() {
-            let others = self.plans.iter().filter(|other| other.1 != plan.1);
-            let why_unmet = |other: &(AttributeId, String)| match is_plan(&other.1) {
-                true if self.upload_plan.as_ref() == Some(&other.1) => None,
-                true => Some(BadValue::Inactive),
-                false if self.applies_beside(other, &plan) => Some(BadValue::NoPlan),
-                false => Some(BadValue::OtherPlan),
-            };
-            unmet = others.filter_map(|other| Some((other.clone(), why_unmet(other)?))).collect();
-            self.plans = vec![plan];
-        }
+        let unused_plans = self.select_plan(is_plan);
         self.upload_plan.take_if(|name| !is_plan(name));
-        let problem = |(attribute, name): &(AttributeId, String), why| Problem {
-            attribute: *attribute,
-            value: format!("{name:?}"),
-            why,
-        };
-        let filters = named.iter().filter(|(_, name)| !is_filter(name)).map(|one| {
-            let is_rate = one.0 == attr::FILTER_ID
-                && one.1.starts_with(|c: char| c.is_ascii_digit())
-                && one.1.contains('/');
-            problem(one, if is_rate { BadValue::Syntax(one.1.clone()) } else { BadValue::NoAlias })
-        });
-        let plans = self
-            .plans
-            .iter()
-            .filter(|(_, name)| !is_plan(name))
-            .map(|one| problem(one, BadValue::NoPlan));
-        let unmet = unmet.into_iter().map(|(one, why)| problem(&one, why));
-        let problems = filters.chain(plans).chain(unmet).collect();
-        self.filters = named.into_iter().map(|(_, name)| name).collect();
+
+        let mut problems = Vec::new();
+        for (attribute, name) in &filters {
+            if is_filter(name) {
+                continue;
+            }
+            // A Filter-Id that looks like `DOWN/UP` is reported as a malformed rate, not as an unknown alias.
+            let looks_like_rate = *attribute == attr::FILTER_ID
+                && name.starts_with(|c: char| c.is_ascii_digit())
+                && name.contains('/');
+            let why =
+                if looks_like_rate { BadValue::Syntax(name.clone()) } else { BadValue::NoAlias };
+            problems.push(name_problem(*attribute, name, why));
+        }
+        // Unknown plan names are left only if none of the names is a plan.
+        for (attribute, name) in &self.plans {
+            if !is_plan(name) {
+                problems.push(name_problem(*attribute, name, BadValue::NoPlan));
+            }
+        }
+        problems.extend(unused_plans);
+
+        self.filters = filters.into_iter().map(|(_, name)| name).collect();
         problems
     }
 
+    /// Reduces `plans` to the first name that is a plan, and returns why each other name is not used. If no name is a
+    /// plan, all names stay.
+    fn select_plan(&mut self, is_plan: &dyn Fn(&str) -> bool) -> Vec<Problem> {
+        let Some(plan) = self.plans.iter().find(|(_, name)| is_plan(name)).cloned() else {
+            return Vec::new();
+        };
+        let mut problems = Vec::new();
+        for other in &self.plans {
+            let (attribute, name) = other;
+            // Several attributes may name the same plan.
+            if *name == plan.1 {
+                continue;
+            }
+            let why = if is_plan(name) {
+                // The plan for the upload applies beside the session's plan.
+                if self.upload_plan.as_ref() == Some(name) {
+                    continue;
+                }
+                BadValue::Inactive
+            } else if self.applies_beside(other, &plan) {
+                BadValue::NoPlan
+            } else {
+                BadValue::OtherPlan
+            };
+            problems.push(name_problem(*attribute, name, why));
+        }
+        self.plans = vec![plan];
+        problems
+    }
+
+    /// Returns whether an entry of `plans` is the name of a service to activate.
     fn is_service(&self, (attribute, name): &(AttributeId, String)) -> bool {
         self.services.iter().any(|(from, service)| from == attribute && service.name() == name)
     }
@@ -143,8 +171,8 @@ impl Limits {
         all.contains(&entry.0) && !self.is_service(entry)
     }
 
-    /// Returns whether a name is meant to apply beside `plan`: it is a service of the same vendor, or both are its policies.
-    /// Others are alternatives, since a server may answer in several vendors' attributes.
+    /// Returns whether a name is meant to apply beside `plan`: the name is a service of the same vendor, or both are
+    /// policies of one vendor. Other names are alternatives, since a server may answer in several vendors' attributes.
     fn applies_beside(&self, name: &(AttributeId, String), plan: &(AttributeId, String)) -> bool {
         name.0.vendor == plan.0.vendor
             && (self.is_service(name) || (self.is_policy(name) && self.is_policy(plan)))
@@ -154,30 +182,39 @@ impl Limits {
     pub fn mark_additive(&mut self, is_additive: impl Fn(&str) -> bool) {
         for (attribute, service) in &mut self.services {
             service.is_additive = is_additive(service.name());
-            self.plans.retain(|(from, name)| {
-                !(service.is_additive && (from, &**name) == (attribute, service.name()))
-            });
+            // An additive service is no candidate for the session's plan.
+            if service.is_additive {
+                self.plans.retain(|(from, name)| *from != *attribute || name != service.name());
+            }
         }
     }
 
-    /// Keeps the services that become active and reads their rates, after [`Limits::resolve`]. `meanings` returns those of a
-    /// plan's parameters.
+    /// Keeps the services that become active and reads their rates, after [`Limits::resolve`]. `meanings` returns
+    /// the meanings of a plan's parameters.
     pub fn read_services(&mut self, meanings: impl Fn(&str) -> Vec<Meaning>) -> Vec<Problem> {
         let mut problems = Vec::new();
         for (attribute, mut service) in std::mem::take(&mut self.services) {
             let value = format!("{:?}", service.text);
             let mut report = |why| problems.push(Problem { attribute, value: value.clone(), why });
+
+            // Of two services with one name, the first is used. The second is reported if its parameters differ.
             if let Some((_, first)) =
                 self.services.iter().find(|(_, other)| other.name() == service.name())
             {
-                (first.text != service.text).then(|| report(BadValue::Inactive));
-                continue;
-            } else if !service.is_additive && self.plan() != Some(service.name()) {
+                if first.text != service.text {
+                    report(BadValue::Inactive);
+                }
                 continue;
             }
-            let (mut rate, meanings) = (RateLimit::default(), meanings(service.name()));
+            // A service becomes active only as the session's plan, or as an additive service beside that plan.
+            if !service.is_additive && self.plan() != Some(service.name()) {
+                continue;
+            }
+
+            let parameter_meanings = meanings(service.name());
+            let mut rate = RateLimit::default();
             for (at, text) in service.parameters().enumerate() {
-                match meanings.get(at) {
+                match parameter_meanings.get(at) {
                     None => report(BadValue::Parameter(at + 1)),
                     Some(Meaning::Ignore) => {}
                     Some(meaning) => match table::row(attribute, "", *meaning).rate(text) {
@@ -186,8 +223,11 @@ impl Limits {
                     },
                 }
             }
+
+            // An additive service keeps its own rates. The plan's parameters yield to the rate attributes.
             if service.is_additive {
-                (service.down_bps, service.up_bps) = (rate.down_bps, rate.up_bps);
+                service.down_bps = rate.down_bps;
+                service.up_bps = rate.up_bps;
             } else {
                 self.rate = self.rate.or(rate);
             }
@@ -198,29 +238,39 @@ impl Limits {
 
     /// Takes Juniper's policy names for rates if they are written like `20M`.
     fn policy_names_as_rates(&mut self, is_plan: &dyn Fn(&str) -> bool) {
-        // Beside a plan from another attribute, they are for another gateway.
-        if self.plans.iter().any(|one| is_plan(&one.1) && !self.is_policy(one)) {
+        // If another attribute names a plan, the policy names are meant for another gateway.
+        if self.plans.iter().any(|entry| is_plan(&entry.1) && !self.is_policy(entry)) {
             return;
         }
         self.plans.retain(|(attribute, name)| {
-            let bps = parse_rate(name)
-                .ok()
-                .filter(|_| name.ends_with(char::is_alphabetic) && !is_plan(name));
-            let rate = RateLimit {
-                down_bps: bps.filter(|_| *attribute == attr::ERX_EGRESS_POLICY_NAME),
-                up_bps: bps.filter(|_| *attribute == attr::ERX_INGRESS_POLICY_NAME),
+            let has_unit = name.ends_with(char::is_alphabetic);
+            if !has_unit || is_plan(name) {
+                return true;
+            }
+            let Ok(bps) = parse_rate(name) else { return true };
+            let rate = match *attribute {
+                attr::ERX_EGRESS_POLICY_NAME => RateLimit { down_bps: Some(bps), up_bps: None },
+                attr::ERX_INGRESS_POLICY_NAME => RateLimit { down_bps: None, up_bps: Some(bps) },
+                _ => return true,
             };
             self.rate = self.rate.or(rate);
-            rate == RateLimit::default()
+            false
         });
     }
 }
 
+/// Builds the problem of an attribute whose value is a name.
+fn name_problem(attribute: AttributeId, name: &str, why: BadValue) -> Problem {
+    Problem { attribute, value: format!("{name:?}"), why }
+}
+
+/// Reads Acct-Interim-Interval. 0 turns updates off; another value below the minimum is reported and raised.
 fn interim(reader: &mut Reader<'_>) -> Option<u32> {
     let value = reader.one(attr::ACCT_INTERIM_INTERVAL)?;
     if value == 0 {
         return Some(0);
-    } else if value < INTERIM_S_MIN {
+    }
+    if value < INTERIM_S_MIN {
         let why = BadValue::Range { value, min: INTERIM_S_MIN, max: u32::MAX };
         reader.report(attr::ACCT_INTERIM_INTERVAL, why);
     }

@@ -12,7 +12,7 @@ const LOGIN: u32 = 1;
 const ADMINISTRATIVE: u32 = 6;
 const NAS_PROMPT: u32 = 7;
 const PORT_VIRTUAL: u32 = 5;
-/// Only subscribers' accounts have these.
+/// Attributes that only subscribers' accounts have.
 const OF_SUBSCRIBERS: [AttributeId; 14] = [
     attr::FRAMED_PROTOCOL,
     attr::FRAMED_IP_ADDRESS,
@@ -110,21 +110,24 @@ impl Exchange {
         if code == Code::AccessAccept {
             return Ok(Response::Accept(attributes));
         }
-        (code == Code::AccessReject)
-            .then_some(Response::Reject)
-            .ok_or(DropReason::UnexpectedCode(code))
+        if code == Code::AccessReject {
+            return Ok(Response::Reject);
+        }
+        Err(DropReason::UnexpectedCode(code))
     }
 }
 
 /// Returns an attribute of an Access-Accept which shows that the account is not an operator's.
 #[must_use]
 pub fn subscriber_attribute(accept: &Attributes) -> Option<AttributeId> {
-    let is_other_service =
-        |value| !matches!(u32::read(value), Ok(LOGIN | ADMINISTRATIVE | NAS_PROMPT));
-    let found = accept.iter().find(|&(id, value)| {
-        OF_SUBSCRIBERS.contains(&id) || (id == attr::SERVICE_TYPE && is_other_service(value))
-    });
-    found.map(|(id, _)| id)
+    for (id, value) in accept.iter() {
+        let is_other_service = id == attr::SERVICE_TYPE
+            && !matches!(u32::read(value), Ok(LOGIN | ADMINISTRATIVE | NAS_PROMPT));
+        if is_other_service || OF_SUBSCRIBERS.contains(&id) {
+            return Some(id);
+        }
+    }
+    None
 }
 
 /// Whether [`has_value`] can ever hold: the dictionary has no names for an integer's values.
@@ -138,7 +141,7 @@ pub fn is_possible_value(id: AttributeId, wanted: &str) -> bool {
 #[must_use]
 pub fn has_value(accept: &Attributes, id: AttributeId, wanted: &str) -> bool {
     let may_be_integer = definition(id).is_none_or(|row| row.value == ValueType::Integer);
-    let number = wanted.parse::<u32>().ok().filter(|_| may_be_integer);
+    let number = if may_be_integer { wanted.parse::<u32>().ok() } else { None };
     accept.all(id).any(|value| {
         value == wanted.as_bytes() || number.is_some_and(|number| value == number.to_be_bytes())
     })

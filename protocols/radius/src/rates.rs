@@ -74,22 +74,28 @@ pub fn is_rate(id: AttributeId) -> bool {
 }
 
 impl RateLimit {
+    /// Reads the rates by the priority of [`SOURCES`]. All sources are read, so that each bad value is reported.
     pub(crate) fn read(reader: &mut Reader<'_>) -> Self {
-        let read = |source: &Source| match *source {
-            Source::Pair { down, up, unit } => {
-                Self { down_bps: unit.read(reader, down), up_bps: unit.read(reader, up) }
-            }
-            Source::Text(id, parse) => {
-                reader.one_with(id, |text: String| parse(&text)).unwrap_or_default()
-            }
-            Source::Texts(id, parse) => reader
-                .all_with(id, |text: String| parse(&text))
-                .into_iter()
-                .fold(Self::default(), Self::or),
-        };
-        SOURCES.iter().map(read).fold(Self::default(), Self::or)
+        let mut rate = Self::default();
+        for source in SOURCES {
+            let found = match *source {
+                Source::Pair { down, up, unit } => {
+                    Self { down_bps: unit.read(reader, down), up_bps: unit.read(reader, up) }
+                }
+                Source::Text(id, parse) => {
+                    reader.one_with(id, |text: String| parse(&text)).unwrap_or_default()
+                }
+                Source::Texts(id, parse) => {
+                    let rates = reader.all_with(id, |text: String| parse(&text));
+                    rates.into_iter().fold(Self::default(), Self::or)
+                }
+            };
+            rate = rate.or(found);
+        }
+        rate
     }
 
+    /// Takes each direction that `self` does not specify from `other`.
     pub(crate) fn or(self, other: Self) -> Self {
         Self { down_bps: self.down_bps.or(other.down_bps), up_bps: self.up_bps.or(other.up_bps) }
     }
@@ -115,6 +121,7 @@ pub(crate) fn plausible(bps: u64) -> Result<u64, BadValue> {
     if (1..BPS_MIN).contains(&bps) { Err(BadValue::Slow(bps)) } else { Ok(bps) }
 }
 
+/// Parses the rates of a Mikrotik-Rate-Limit.
 fn mikrotik(text: &str) -> Result<RateLimit, BadValue> {
     let DownAndUp { down, up } = RouterOsRateLimit::new(text).rates;
     Ok(RateLimit::both(parse_rate(&down)?, parse_rate(&up)?))
@@ -153,12 +160,13 @@ fn mikrotik_peak(
     }
 }
 
-/// Returns the guaranteed rates of a Mikrotik-Rate-Limit. RouterOS guarantees the whole rate if they are absent, which would
-/// keep a shared limit from slowing anybody.
+/// Returns the guaranteed rates of a Mikrotik-Rate-Limit. RouterOS guarantees the whole rate if they are absent,
+/// which would keep a shared limit from slowing anybody.
 pub(crate) fn mikrotik_guaranteed(text: &str) -> Result<Option<Rate>, BadValue> {
     let Some(field) = RouterOsRateLimit::new(text).guaranteed else { return Ok(None) };
     let [down, up] = [field.down, field.up].map(|text| text.parse().or_else(|_| parse_rate(&text)));
-    Ok(Some(Rate { down_bps: down?, up_bps: up? }).filter(|rate| *rate != Rate::default()))
+    let rate = Rate { down_bps: down?, up_bps: up? };
+    if rate == Rate::default() { Ok(None) } else { Ok(Some(rate)) }
 }
 
 /// Returns a further part of a Mikrotik-Rate-Limit, if that attribute has given `rate`.
@@ -168,24 +176,34 @@ pub(crate) fn read_mikrotik<T>(
     parse: impl FnOnce(&str) -> Result<Option<T>, BadValue>,
 ) -> Option<T> {
     let text = str::from_utf8(reader.peek(attr::MIKROTIK_RATE_LIMIT)?).ok()?;
-    mikrotik(text).ok().filter(|own| *own == rate)?;
-    parse(text).map_err(|why| reader.report(attr::MIKROTIK_RATE_LIMIT, why)).ok()?
+    if mikrotik(text).ok()? != rate {
+        return None;
+    }
+    match parse(text) {
+        Ok(part) => part,
+        Err(why) => {
+            reader.report(attr::MIKROTIK_RATE_LIMIT, why);
+            None
+        }
+    }
 }
 
 /// Reports a Mikrotik-Rate-Limit that is valid, but probably lacks its unit, or that asks for a priority.
-pub(crate) fn report_doubtful(reader: &mut Reader<'_>) {
-    let text =
-        reader.peek(attr::MIKROTIK_RATE_LIMIT).and_then(|octets| str::from_utf8(octets).ok());
-    let priority = text.and_then(|text| RouterOsRateLimit::new(text).priority);
+pub(crate) fn report_mikrotik_warnings(reader: &mut Reader<'_>) {
+    let Some(octets) = reader.peek(attr::MIKROTIK_RATE_LIMIT) else { return };
+    let Ok(text) = str::from_utf8(octets) else { return };
+
     // 8 is the default priority.
+    let priority = RouterOsRateLimit::new(text).priority;
     if priority.is_some_and(|priority| priority != "8") {
         reader.report(attr::MIKROTIK_RATE_LIMIT, BadValue::Priority);
     }
-    let rate = text
-        .filter(|text| !text.contains(char::is_alphabetic))
-        .and_then(|text| mikrotik(text).ok());
-    if let Some(bps) =
-        rate.and_then(|rate| rate.down_bps).filter(|bps| (1..UNITLESS_BPS_MIN).contains(bps))
+
+    let has_unit = text.contains(char::is_alphabetic);
+    if !has_unit
+        && let Ok(rate) = mikrotik(text)
+        && let Some(bps) = rate.down_bps
+        && (1..UNITLESS_BPS_MIN).contains(&bps)
     {
         reader.report(attr::MIKROTIK_RATE_LIMIT, BadValue::Slow(bps));
     }
@@ -193,20 +211,27 @@ pub(crate) fn report_doubtful(reader: &mut Reader<'_>) {
 
 /// Parses a Filter-Id as accel-ppp and VyOS do: `DOWN/UP` or one rate for both, in kbit/s unless it has a unit.
 pub(crate) fn filter_id(text: &str) -> Option<RateLimit> {
-    let rate = |text: &str| {
-        let text = text.trim();
-        let unit = if text.ends_with(|c: char| c.is_ascii_digit()) { "k" } else { "" };
-        // A comma would introduce a time range.
-        let is_number = text.starts_with(|c: char| c.is_ascii_digit()) && !text.contains(',');
-        parse_rate(&format!("{text}{unit}")).ok().filter(|_| is_number)
-    };
     let (down, up) = text.split_once(['/', '\\', ':']).unwrap_or((text, text));
-    Some(RateLimit::both(rate(down)?, rate(up)?))
+    Some(RateLimit::both(filter_id_bps(down)?, filter_id_bps(up)?))
 }
 
+/// Parses one direction of a Filter-Id; `None` if the text is no rate.
+fn filter_id_bps(text: &str) -> Option<u64> {
+    let text = text.trim();
+    // A comma would introduce a time range.
+    if !text.starts_with(|c: char| c.is_ascii_digit()) || text.contains(',') {
+        return None;
+    }
+    let unit = if text.ends_with(|c: char| c.is_ascii_digit()) { "k" } else { "" };
+    parse_rate(&format!("{text}{unit}")).ok()
+}
+
+/// Parses a word of digits as bits per second. `text` is the attribute's whole value, for the error.
 fn bps(word: Option<&str>, text: &str) -> Result<u64, BadValue> {
-    let word = word.filter(|word| word.bytes().all(|c| c.is_ascii_digit()));
-    Ok(parse_rate(word.ok_or_else(|| BadValue::Syntax(text.to_owned()))?)?)
+    match word {
+        Some(word) if word.bytes().all(|c| c.is_ascii_digit()) => Ok(parse_rate(word)?),
+        Some(_) | None => Err(BadValue::Syntax(text.to_owned())),
+    }
 }
 
 /// Accepts a value that is no rate if the table gives it another meaning.
@@ -236,12 +261,20 @@ fn cisco_qos(text: &str) -> Result<RateLimit, BadValue> {
     let Some(fields) = text.strip_prefix('Q') else {
         return no_rate(attr::CISCO_ACCOUNT_INFO, text);
     };
-    let after = |direction| {
-        let mut rest = fields.split(';').skip_while(move |field| *field != direction);
-        rest.next().map(|_| bps(rest.next(), text)).transpose()
+    let rate = RateLimit {
+        down_bps: cisco_qos_bps(fields, "D", text)?,
+        up_bps: cisco_qos_bps(fields, "U", text)?,
     };
-    let rate = RateLimit { down_bps: after("D")?, up_bps: after("U")? };
     if rate == RateLimit::default() { Err(BadValue::Syntax(text.to_owned())) } else { Ok(rate) }
+}
+
+/// Returns the rate in the field after `direction`; `None` if the direction is absent.
+fn cisco_qos_bps(fields: &str, direction: &str, text: &str) -> Result<Option<u64>, BadValue> {
+    let mut rest = fields.split(';').skip_while(|field| *field != direction);
+    if rest.next().is_none() {
+        return Ok(None);
+    }
+    bps(rest.next(), text).map(Some)
 }
 
 #[cfg(test)]

@@ -79,7 +79,7 @@ pub struct Identity {
     pub circuit_id: Vec<u8>,
     /// ADSL-Agent-Remote-Id, likewise.
     pub remote_id: Vec<u8>,
-    /// Whether the two are also sent as AccelCircuitId and AccelRemoteId.
+    /// Whether the circuit ID and the remote ID are also sent as AccelCircuitId and AccelRemoteId.
     pub has_accel_ids: bool,
     /// The access line's characteristics, by their attribute numbers in RFC 4679.
     pub line: Vec<(u8, Vec<u8>)>,
@@ -160,16 +160,19 @@ impl Addresses {
     /// Adds an IP-Port-Range for each port block. RFC 8045 §3.1.2.
     pub(crate) fn push_port_blocks(&self, attributes: &mut Attributes, is_released: bool) {
         for block in &self.port_blocks {
-            let fields = [
+            // IP-Port-Alloc is 1 for an allocation and 2 for a release.
+            let fields: [(u8, u32); 4] = [
                 (PORT_ALLOC, 1 + u32::from(is_released)),
                 (PORT_RANGE_START, block.first_port.into()),
                 (PORT_RANGE_END, block.last_port.into()),
                 (PORT_EXT_IPV4_ADDR, block.public.into()),
             ];
-            let tlv =
-                |(number, value): (u8, u32)| [number, 6].into_iter().chain(value.to_be_bytes());
-            let value: Vec<u8> =
-                [IP_PORT_RANGE].into_iter().chain(fields.into_iter().flat_map(tlv)).collect();
+            let mut value = vec![IP_PORT_RANGE];
+            for (number, field) in fields {
+                // Each TLV has 6 octets: type, length and a 32-bit value.
+                value.extend([number, 6]);
+                value.extend(field.to_be_bytes());
+            }
             attributes.push(EXTENDED_TYPE_1, &value);
         }
     }

@@ -136,15 +136,13 @@ pub(crate) fn read_configured(
     rows: &[Mapping],
 ) -> (Limits, Vec<Problem>, Attributes) {
     let mut limits = Limits::default();
-    let problems = rows
-        .iter()
-        .flat_map(|row| row.read_all(attributes.all(row.attribute), &mut limits))
-        .collect();
-    (
-        limits,
-        problems,
-        attributes.filtered(|id, octets| rows.iter().all(|row| row.value(id, octets).is_none())),
-    )
+    let mut problems = Vec::new();
+    for row in rows {
+        problems.extend(row.read_all(attributes.all(row.attribute), &mut limits));
+    }
+    let others =
+        attributes.filtered(|id, octets| rows.iter().all(|row| row.value(id, octets).is_none()));
+    (limits, problems, others)
 }
 
 /// Adds the built-in meanings to `limits`, where it has no value yet.
@@ -152,6 +150,7 @@ pub(crate) fn read_built_in(reader: &mut Reader<'_>, limits: &mut Limits) {
     let deactivates =
         reader.peek_all(attr::CISCO_AVPAIR).any(|value| value == CISCO_DEACTIVATE.as_bytes());
     for row in BUILT_IN {
+        // Cisco names a service in the same way to activate and to deactivate it. A separate command says which.
         let is_reversed = deactivates && row.prefix == "subscriber:service-name=";
         let row = &Mapping {
             meaning: if is_reversed { Meaning::Deactivate } else { row.meaning },
@@ -159,7 +158,7 @@ pub(crate) fn read_built_in(reader: &mut Reader<'_>, limits: &mut Limits) {
         };
         let problems = row.read_all(reader.peek_all(row.attribute), limits);
         reader.problems.extend(problems);
-        // This marks it as read.
+        // Mark the attribute as read, so that it is not reported as having no effect.
         reader.all::<Vec<u8>>(row.attribute);
     }
     limits.quota = limits.quota.or(octets_limit(reader)).or(mikrotik_quota(reader));
@@ -179,49 +178,72 @@ fn octets_limit(reader: &mut Reader<'_>) -> Option<Quota> {
     })
 }
 
+/// Reads MikroTik's volume limits; `None` if all are absent.
 fn mikrotik_quota(reader: &mut Reader<'_>) -> Option<Quota> {
-    let limits = MIKROTIK_LIMITS.map(|(low, high)| {
-        let [low, high] = [low, high].map(|id| reader.one::<u32>(id).map(u64::from));
-        low.or(high).map(|_| high.unwrap_or(0) << 32 | low.unwrap_or(0))
-    });
+    let limits = MIKROTIK_LIMITS.map(|(low, high)| mikrotik_bytes(reader, low, high));
+    if limits.iter().all(Option::is_none) {
+        return None;
+    }
     let [total_bytes, down_bytes, up_bytes] = limits.map(Option::unwrap_or_default);
-    limits.iter().any(Option::is_some).then_some(Quota { total_bytes, down_bytes, up_bytes })
+    Some(Quota { total_bytes, down_bytes, up_bytes })
+}
+
+/// Joins the lower and upper 32 bits of one volume limit; `None` if both attributes are absent.
+fn mikrotik_bytes(reader: &mut Reader<'_>, low: AttributeId, high: AttributeId) -> Option<u64> {
+    let low = reader.one::<u32>(low);
+    let high = reader.one::<u32>(high);
+    if low.is_none() && high.is_none() {
+        return None;
+    }
+    Some(u64::from(high.unwrap_or(0)) << 32 | u64::from(low.unwrap_or(0)))
 }
 
 impl Mapping {
     /// Returns the value without the row's prefix, if the row applies to it.
     fn value<'a>(&self, id: AttributeId, octets: &'a [u8]) -> Option<&'a [u8]> {
+        if id != self.attribute {
+            return None;
+        }
         let is_tagged = [attr::ERX_SERVICE_ACTIVATE, attr::ERX_SERVICE_DEACTIVATE].contains(&id);
         let octets = if is_tagged { untagged(octets) } else { octets };
-        octets.strip_prefix(self.prefix.as_bytes()).filter(|_| id == self.attribute)
+        octets.strip_prefix(self.prefix.as_bytes())
     }
 
+    /// Applies the row to each value that has its prefix, and returns the problems.
     fn read_all<'a>(
         &self,
         values: impl Iterator<Item = &'a [u8]>,
         limits: &mut Limits,
     ) -> Vec<Problem> {
         let attribute = self.attribute;
-        let problem = |octets| {
-            let why = self.read(self.value(attribute, octets)?, limits).err()?;
-            Some(Problem { attribute, value: describe(attribute, octets), why })
-        };
-        values.filter_map(problem).collect()
+        let mut problems = Vec::new();
+        for octets in values {
+            if let Some(value) = self.value(attribute, octets)
+                && let Err(why) = self.read(value, limits)
+            {
+                problems.push(Problem { attribute, value: describe(attribute, octets), why });
+            }
+        }
+        problems
     }
 
+    /// Stores one value in `limits` by the row's meaning. Where `limits` holds a single value, the first one stays.
     fn read(&self, octets: &[u8], limits: &mut Limits) -> Result<(), BadValue> {
         let DhcpSettings { gateway, prefix_len, lease_s } = &mut limits.dhcp;
         match self.meaning {
             Meaning::RateDown | Meaning::RateUp | Meaning::RateDownUp | Meaning::RateUpDown => {
                 limits.rate = limits.rate.or(self.rate(&self.text(octets)?)?);
             }
+            // ERX-Service-Activate carries a service with parameters even if its row says `Plan`; see below.
             Meaning::Plan if self.attribute != attr::ERX_SERVICE_ACTIVATE => {
                 limits.plans.push((self.attribute, self.name(octets)?));
             }
+            // The upload plan is also a candidate for the session's plan.
             Meaning::UploadPlan => {
                 limits.plans.push((self.attribute, self.name(octets)?));
                 limits.upload_plan.get_or_insert(self.name(octets)?);
             }
+            // A service's name is a candidate for the session's plan.
             Meaning::Plan | Meaning::Activate => {
                 let is_cisco = self.attribute.vendor == vendor::CISCO;
                 let service =
@@ -231,7 +253,9 @@ impl Mapping {
             }
             Meaning::Deactivate => limits.deactivated.push(String::read(octets)?),
             Meaning::Filter => limits.lists.push((self.attribute, self.name(octets)?)),
-            Meaning::Pool => _ = limits.pool.get_or_insert(self.name(octets)?),
+            Meaning::Pool => {
+                limits.pool.get_or_insert(self.name(octets)?);
+            }
             Meaning::Limit => {
                 limits.shared_limit.get_or_insert((self.attribute, self.name(octets)?));
             }
@@ -239,24 +263,33 @@ impl Mapping {
                 let total_bytes = self.number::<u64>(octets)?.saturating_mul(self.factor);
                 limits.quota.get_or_insert(Quota { total_bytes, ..Quota::default() });
             }
-            Meaning::Gateway => _ = gateway.get_or_insert(address(octets)?),
-            // Servers send a host mask out of habit.
-            Meaning::Netmask => {
-                *prefix_len = prefix_len.or(Some(mask_len(octets)?).filter(|len| *len < 32))
+            Meaning::Gateway => {
+                gateway.get_or_insert(address(octets)?);
             }
-            Meaning::LeaseTime => _ = lease_s.get_or_insert(self.number(octets)?),
+            Meaning::Netmask => {
+                // Servers send a host mask out of habit, so a /32 is ignored.
+                let len = mask_len(octets)?;
+                if len < 32 {
+                    prefix_len.get_or_insert(len);
+                }
+            }
+            Meaning::LeaseTime => {
+                lease_s.get_or_insert(self.number(octets)?);
+            }
             Meaning::Ignore => {}
         }
         Ok(())
     }
 
-    /// Returns a value as text, and an integer in decimal. Without a dictionary entry, a value of four or eight octets is
-    /// an integer unless it reads as a number.
+    /// Returns a value as text, and an integer in decimal. Without a dictionary entry, a value of four or eight octets
+    /// is an integer unless it reads as a number.
     fn text(&self, octets: &[u8]) -> Result<String, BadValue> {
         let reads_as_number = octets.first().is_some_and(u8::is_ascii_digit)
             && octets.iter().all(|octet| octet.is_ascii_digit() || b"./kKmMgG".contains(octet));
-        let is_text =
-            definition(self.attribute).map_or(reads_as_number, |row| row.value == ValueType::Text);
+        let is_text = match definition(self.attribute) {
+            Some(row) => row.value == ValueType::Text,
+            None => reads_as_number,
+        };
         match octets.len() {
             4 if !is_text => u32::read(octets).map(|number| number.to_string()),
             8 if !is_text => u64::read(octets).map(|number| number.to_string()),
@@ -271,64 +304,85 @@ impl Mapping {
 
     /// Returns a name without the tag of RFC 2868 and without a service's parameters. An integer is a name too.
     fn name(&self, octets: &[u8]) -> Result<String, BadValue> {
-        let is_integer = definition(self.attribute)
-            .map_or(matches!(octets, [0, 0, _, _]), |row| row.value == ValueType::Integer);
+        let is_integer = match definition(self.attribute) {
+            Some(row) => row.value == ValueType::Integer,
+            // Text never contains a NUL.
+            None => matches!(octets, [0, 0, _, _]),
+        };
         if is_integer {
             return self.text(octets);
         }
         let text = String::read(untagged(octets))?;
-        let has_parameters = self.attribute == attr::ERX_SERVICE_ACTIVATE;
-        Ok(text
-            .split_once('(')
-            .filter(|_| has_parameters)
-            .map_or(&*text, |(name, _)| name)
-            .to_owned())
+        if self.attribute == attr::ERX_SERVICE_ACTIVATE
+            && let Some((name, _parameters)) = text.split_once('(')
+        {
+            return Ok(name.to_owned());
+        }
+        Ok(text)
     }
 
+    /// Parses the rate or rates in `text`, for the directions that the row's meaning names.
     pub(crate) fn rate(&self, text: &str) -> Result<RateLimit, BadValue> {
-        // A burst may follow the rates.
+        // In a Mikrotik-Rate-Limit, a burst may follow the rates. Only the first field is used.
         let fields = match self.attribute {
             attr::MIKROTIK_RATE_LIMIT => model::RouterOsRateLimit::split(text),
             _ => Vec::new(),
         };
         let text = fields.first().map_or(text, String::as_str);
-        let bps = |text: &str| match text.trim().parse::<u64>() {
-            Ok(number) => {
-                Ok(parse_rate(&format!("{}bit", plausible(number.saturating_mul(self.factor))?))?)
-            }
-            Err(_) => parse_rate(text).map_err(BadValue::Rate),
+
+        // A single rate applies to both directions.
+        let (down, up) = match text.split_once('/') {
+            Some((down, up)) if self.meaning == Meaning::RateDownUp => (down, up),
+            Some((up, down)) if self.meaning == Meaning::RateUpDown => (down, up),
+            Some(_) | None => (text, text),
         };
-        let is_pair = matches!(self.meaning, Meaning::RateDownUp | Meaning::RateUpDown);
-        let (first, second) = text.split_once('/').filter(|_| is_pair).unwrap_or((text, text));
-        let (down, up) =
-            if self.meaning == Meaning::RateUpDown { (second, first) } else { (first, second) };
+        let down_bps = self.bps(down)?;
+        let up_bps = self.bps(up)?;
         Ok(RateLimit {
-            down_bps: Some(bps(down)?).filter(|_| self.meaning != Meaning::RateUp),
-            up_bps: Some(bps(up)?).filter(|_| self.meaning != Meaning::RateDown),
+            down_bps: if self.meaning == Meaning::RateUp { None } else { Some(down_bps) },
+            up_bps: if self.meaning == Meaning::RateDown { None } else { Some(up_bps) },
         })
+    }
+
+    /// Parses one rate. A number without a unit is multiplied by the row's factor.
+    fn bps(&self, text: &str) -> Result<u64, BadValue> {
+        let Ok(number) = text.trim().parse::<u64>() else {
+            return parse_rate(text).map_err(BadValue::Rate);
+        };
+        let bps = plausible(number.saturating_mul(self.factor))?;
+        // `parse_rate` enforces the maximum rate.
+        Ok(parse_rate(&format!("{bps}bit"))?)
     }
 }
 
-/// Returns a text without the tag of RFC 2868.
+/// Returns a text without the tag of RFC 2868, which is a first octet below 0x20.
 fn untagged(octets: &[u8]) -> &[u8] {
-    octets.split_first().filter(|(tag, _)| **tag < 0x20).map_or(octets, |(_, rest)| rest)
+    match octets {
+        [tag, rest @ ..] if *tag < 0x20 => rest,
+        _ => octets,
+    }
 }
 
 /// Reads an IPv4 address in binary or as text.
 fn address(octets: &[u8]) -> Result<Ipv4Addr, BadValue> {
-    let text = || str::from_utf8(octets).ok()?.trim().parse().ok();
-    Ipv4Addr::read(octets).or_else(|error| text().ok_or(error))
+    if let Ok(text) = str::from_utf8(octets)
+        && let Ok(address) = text.trim().parse::<Ipv4Addr>()
+    {
+        return Ok(address);
+    }
+    Ipv4Addr::read(octets)
 }
 
 /// Reads a netmask or a prefix length.
 fn mask_len(octets: &[u8]) -> Result<u8, BadValue> {
     let mask = address(octets)?;
     let bits = mask.to_bits();
+    // A value that is no contiguous mask is read as a length.
     let len = if bits.leading_ones() == bits.count_ones() { bits.count_ones() } else { bits };
-    u8::try_from(len)
-        .ok()
-        .filter(|len| (8..=32).contains(len))
-        .ok_or_else(|| BadValue::Syntax(mask.to_string()))
+    match u8::try_from(len) {
+        Ok(len @ 8..=32) => Ok(len),
+        Ok(_) | Err(_) => Err(BadValue::Syntax(mask.to_string())),
+    }
 }
 
 #[cfg(test)]

@@ -108,7 +108,9 @@ impl Packet {
         let mut rest = &octets[HEADER_OCTETS..];
         while !rest.is_empty() {
             let (number, value, after) = split_attribute(rest)?;
-            if number != attr::VENDOR_SPECIFIC.number || !read_vendor(value, &mut attributes) {
+            let is_flattened =
+                number == attr::VENDOR_SPECIFIC.number && read_vendor(value, &mut attributes);
+            if !is_flattened {
                 attributes.push_raw(AttributeId { vendor: 0, number }, value);
             }
             rest = after;
@@ -126,8 +128,10 @@ impl Packet {
         for (id, value) in self.attributes.iter() {
             write_attribute(&mut out, id, value)?;
         }
-        let length = u16::try_from(out.len()).ok().filter(|_| out.len() <= PACKET_OCTETS_MAX);
-        let length = length.ok_or(EncodeError::PacketTooLong(out.len()))?;
+        let length = match u16::try_from(out.len()) {
+            Ok(length) if out.len() <= PACKET_OCTETS_MAX => length,
+            Ok(_) | Err(_) => return Err(EncodeError::PacketTooLong(out.len())),
+        };
         out[2..4].copy_from_slice(&length.to_be_bytes());
         Ok(out)
     }
@@ -182,12 +186,13 @@ fn read_vendor(value: &[u8], attributes: &mut Attributes) -> bool {
     true
 }
 
+/// Appends an attribute. A vendor's attribute is wrapped in an attribute 26 of its own.
 fn write_attribute(out: &mut Vec<u8>, id: AttributeId, value: &[u8]) -> Result<(), EncodeError> {
     let too_long = EncodeError::ValueTooLong { attribute: id, octets: value.len() };
-    let length = |octets: usize| u8::try_from(octets + ATTRIBUTE_HEADER_OCTETS).ok();
-    let own = length(value.len()).ok_or(too_long)?;
+    let own = u8::try_from(ATTRIBUTE_HEADER_OCTETS + value.len()).map_err(|_| too_long)?;
     if id.vendor != 0 {
-        let outer = length(VENDOR_HEADER_OCTETS + usize::from(own)).ok_or(too_long)?;
+        let outer = ATTRIBUTE_HEADER_OCTETS + VENDOR_HEADER_OCTETS + usize::from(own);
+        let outer = u8::try_from(outer).map_err(|_| too_long)?;
         out.extend([attr::VENDOR_SPECIFIC.number, outer]);
         out.extend(id.vendor.to_be_bytes());
     }
