@@ -134,7 +134,8 @@ impl Timing {
         if self.margin < needed {
             return Err(TimingError::MarginTooSmall { margin: self.margin, needed });
         }
-        let (open, needed) = (self.open_for(), self.renew.saturating_mul(RENEWALS_PER_LEASE));
+        let open = self.open_for();
+        let needed = self.renew.saturating_mul(RENEWALS_PER_LEASE);
         if open < needed {
             return Err(TimingError::LeaseTooShort { open, needed });
         }

@@ -228,12 +228,17 @@ impl Holder {
     /// `now` counts as their send time and must be read before they are sent, never after.
     pub fn step(&mut self, now: Tick) -> Vec<Message> {
         self.start_settling(now);
-        while self.sent.front().is_some_and(|&(_, at)| at + self.timing.lease <= now) {
+        // An acknowledgement of a renewal that is a whole lease old could not advance a fence any more.
+        while let Some(&(_, sent_at)) = self.sent.front()
+            && sent_at + self.timing.lease <= now
+        {
             self.sent.pop_front();
         }
         if !self.held.values().any(|held| !held.lost && held.due <= now) {
             return Vec::new();
         }
+
+        // Renewals follow the voter that needs them most often. Groups that are nearly due join the same message.
         let renew = self.intervals.values().copied().fold(self.timing.renew, Duration::min);
         let early = now + renew / EARLY_DIVISOR;
         let mut due = Vec::new();
@@ -241,9 +246,11 @@ impl Holder {
             if held.lost || held.due > early {
                 continue;
             }
+            // A newly acquired group is renewed eagerly until a quorum has opened its fence. The fence may also be open
+            // from this node's previous epoch, while no voter has granted the new epoch yet.
             let eager_until = held.acquired_at + self.timing.quarantine() * EAGER_QUARANTINES;
-            let eager = held.acked.is_empty() || !held.is_open(now);
-            let pause = if eager && now < eager_until {
+            let awaits_quorum = held.acked.is_empty() || !held.is_open(now);
+            let pause = if awaits_quorum && now < eager_until {
                 Timing { renew, ..self.timing }.eager()
             } else {
                 renew
@@ -251,20 +258,22 @@ impl Holder {
             held.due = now + pause;
             due.push((group, held.epoch));
         }
-        due.chunks(GRANTS_MAX)
-            .map(|grants| {
-                let seq = self.next_seq(now);
-                if self.sent.len() >= SENT_MAX {
-                    self.sent.pop_front();
-                }
-                debug_assert!(
-                    self.sent.back().is_none_or(|&(last, _)| last <= seq),
-                    "`sent` must stay sorted for `on_ack`"
-                );
-                self.sent.push_back((seq, now));
-                Message::Renew { seq, grants: grants.to_vec() }
-            })
-            .collect()
+
+        due.chunks(GRANTS_MAX).map(|grants| self.renewal(grants, now)).collect()
+    }
+
+    /// Builds one renewal and records its send time, from which the fence deadline will count.
+    fn renewal(&mut self, grants: &[(GroupId, Epoch)], now: Tick) -> Message {
+        let seq = self.next_seq(now);
+        if self.sent.len() >= SENT_MAX {
+            self.sent.pop_front();
+        }
+        debug_assert!(
+            self.sent.back().is_none_or(|&(last, _)| last <= seq),
+            "`sent` must stay sorted for `on_ack`"
+        );
+        self.sent.push_back((seq, now));
+        Message::Renew { seq, grants: grants.to_vec() }
     }
 
     /// Processes a voter's acknowledgement. Late, duplicate and unrelated ones have no effect.
@@ -278,10 +287,13 @@ impl Holder {
         if !self.membership.contains(from) {
             return Vec::new();
         }
+
+        // A promise counts from the renewal's send time, for the shorter of the voter's timing and ours.
         let terms = terms.unwrap_or(self.timing.terms());
         let granted =
             Granted { sent_at, until: sent_at + terms.open_for.min(self.timing.open_for()) };
         self.follow_interval(from, terms.renew.max(RENEW_MIN), sent_at);
+
         // A voter that knows a newer membership may be part of a majority that is disjoint from ours.
         let counts = *membership_index <= self.membership.log_index;
         let settled = self.settled_at.is_some_and(|at| at <= now);
@@ -289,6 +301,7 @@ impl Holder {
         let mut events = Vec::new();
         for &(group, epoch, answer) in results {
             let Some(held) = self.held.get_mut(&group) else { continue };
+            // The answer belongs to an earlier ownership of the group.
             if held.epoch != epoch || sent_at < held.acquired_at {
                 continue;
             }
@@ -297,24 +310,35 @@ impl Holder {
                     let newest = held.acked.entry(from).or_insert(granted);
                     *newest = granted.max(*newest);
                     let until = self.membership.quorum_best(|n| Some(held.acked.get(&n)?.until));
-                    if let Some(until) = until
-                        && until > now
-                        && held.deadline < Some(until)
-                        && (settled || held.is_open(now))
-                        && (is_announced || now < held.fence())
-                    {
-                        let before = held.fence();
-                        held.deadline = Some(until);
-                        let newest =
-                            self.membership.quorum_best(|n| Some(held.acked.get(&n)?.sent_at));
-                        held.hold.iter_mut().for_each(|hold| hold.on_quorum(newest));
-                        // A hold or continuation may have moved the fence further already.
-                        if until > before {
-                            events.push(Event::Deadline { group, epoch, until });
-                        }
+                    let Some(until) = until else { continue };
+                    // The quorum's promises have expired, or cover no more than the current deadline.
+                    if until <= now || held.deadline >= Some(until) {
+                        continue;
+                    }
+                    // A closed fence stays closed for one quarantine after this node has learned a membership, since
+                    // another owner may still act on a membership that shares no voter with ours.
+                    if !settled && !held.is_open(now) {
+                        continue;
+                    }
+                    // With continuation, another owner may forward without a quorum. A closed fence stays closed until
+                    // this node has answered port probes for long enough to have stopped that owner.
+                    let before = held.fence();
+                    if !is_announced && before <= now {
+                        continue;
+                    }
+
+                    held.deadline = Some(until);
+                    let newest = self.membership.quorum_best(|n| Some(held.acked.get(&n)?.sent_at));
+                    if let Some(hold) = &mut held.hold {
+                        hold.on_quorum(newest);
+                    }
+                    // A hold or continuation may have moved the fence further already.
+                    if until > before {
+                        events.push(Event::Deadline { group, epoch, until });
                     }
                 }
                 Answer::EpochTooLow { seen } => {
+                    // This refusal is final. The group is lost once the remaining voters cannot form a quorum.
                     held.refused.insert(from, seen);
                     let possible = self.membership.has_quorum(|n| !held.refused.contains_key(&n));
                     if !possible && !held.lost {
@@ -323,6 +347,7 @@ impl Holder {
                         events.push(Event::Lost { group, reason: LostReason::Superseded { seen } });
                     }
                 }
+                // These refusals are temporary, and a promise under a newer membership does not count.
                 Answer::Promised | Answer::HeldByOther | Answer::Quarantined => {}
             }
         }
@@ -334,7 +359,9 @@ impl Holder {
         if interval >= self.timing.renew {
             self.intervals.remove(&voter);
         } else if self.intervals.insert(voter, interval) != Some(interval) {
-            self.held.values_mut().for_each(|held| held.due = held.due.min(sent_at + interval));
+            for held in self.held.values_mut() {
+                held.due = held.due.min(sent_at + interval);
+            }
         }
     }
 
@@ -346,10 +373,13 @@ impl Holder {
     pub fn snoop(&mut self, from: NodeId, msg: &Message, now: Tick) -> Vec<GroupId> {
         match msg {
             Message::Renew { grants, .. } if from != self.me => {
-                let is_newer = |(group, epoch): &&(GroupId, Epoch)| {
-                    self.epoch(*group).is_some_and(|own| own < *epoch)
-                };
-                return grants.iter().filter(is_newer).map(|(group, _)| *group).collect();
+                let mut superseded = Vec::new();
+                for &(group, epoch) in grants {
+                    if self.epoch(group).is_some_and(|own| own < epoch) {
+                        superseded.push(group);
+                    }
+                }
+                return superseded;
             }
             Message::Release { group, epoch, .. } => {
                 if let Some(held) = self.held.get_mut(group)
@@ -385,8 +415,10 @@ impl Holder {
         let last_promises = self.held.values().flat_map(move |held| {
             // A voter that has just joined has had no chance to answer.
             let start = held.acquired_at.max(self.settled_at.unwrap_or(now));
-            let last = move |node: &NodeId| held.acked.get(node).map_or(start, |last| last.sent_at);
-            self.membership.voters.iter().flatten().map(move |node| (*node, last(node)))
+            self.membership.voters.iter().flatten().map(move |node| {
+                let last = held.acked.get(node).map_or(start, |granted| granted.sent_at);
+                (*node, last)
+            })
         });
         last_promises.filter(move |(_, at)| *at + self.timing.lease <= now)
     }
@@ -414,6 +446,7 @@ impl Holder {
         self.held.values().filter(|held| !held.lost).map(|held| held.due).min()
     }
 
+    /// Starts the quarantine of a new membership, unless it has started already.
     fn start_settling(&mut self, now: Tick) {
         self.settled_at.get_or_insert(now + self.timing.quarantine());
     }
@@ -428,12 +461,14 @@ impl Holder {
 impl Holder {
     /// Drops the times that have no effect from `now` on, for the model check. Renewals must not be in flight.
     pub(crate) fn forget_expired(&mut self, now: Tick) {
-        (self.sent, self.last_seq) = Default::default();
+        self.sent.clear();
+        self.last_seq = 0;
         self.settled_at = self.settled_at.max(Some(now));
         for held in self.held.values_mut() {
             held.acked.retain(|_, last| now < last.sent_at + self.timing.lease);
             held.deadline = held.deadline.filter(|until| now < *until);
-            (held.acquired_at, held.due) = (now, now);
+            held.acquired_at = now;
+            held.due = now;
         }
     }
 }

@@ -61,8 +61,8 @@
 //! # Continuation
 //!
 //! As an option, an owner keeps its fence open without promises while no other data node replies to its port probes
-//! ([`Holder::on_probe_round`]). This rests on an assumption about the network: *between two running data nodes, a request
-//! and its reply pass on some port within one renewal interval*. No other fence is open meanwhile:
+//! ([`Holder::on_probe_round`]). This rests on an assumption about the network: *between two running data nodes, a
+//! request and its reply pass on some port within one renewal interval*. No other fence is open meanwhile:
 //!
 //! 1. *Continuation never opens a closed fence*, and advances an open one by no more than a lease.
 //! 2. *A node opens a closed fence only after it has replied for long enough* that the owner has seen a reply, or has

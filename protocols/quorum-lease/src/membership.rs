@@ -39,15 +39,14 @@ impl Membership {
 
     /// Returns the greatest value such that all nodes of some quorum have at least that value.
     pub(crate) fn quorum_best<T: Ord>(&self, value: impl Fn(NodeId) -> Option<T>) -> Option<T> {
-        let best_of_set = |set: &Vec<NodeId>| {
-            let distinct: BTreeSet<NodeId> = set.iter().copied().collect();
-            let mut values: Vec<T> = distinct.iter().filter_map(|&node| value(node)).collect();
-            values.sort_unstable_by(|a, b| b.cmp(a));
-            values.into_iter().nth(distinct.len() / 2)
-        };
+        // In joint consensus a quorum needs a majority of each set, so the set with the lower value decides.
         let mut worst = None;
         for set in &self.voters {
-            let best = best_of_set(set)?;
+            let distinct: BTreeSet<NodeId> = set.iter().copied().collect();
+            let mut values: Vec<T> = distinct.iter().filter_map(|&node| value(node)).collect();
+            // In descending order, the values up to the middle index belong to a majority.
+            values.sort_unstable_by(|a, b| b.cmp(a));
+            let best = values.into_iter().nth(distinct.len() / 2)?;
             worst = Some(match worst {
                 Some(w) if w < best => w,
                 Some(_) | None => best,

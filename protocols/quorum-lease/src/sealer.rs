@@ -86,6 +86,7 @@ impl Sealer {
     pub fn on_ack(&mut self, from: NodeId, msg: &Message, now: Tick) -> SealState {
         if let Message::SealAck { seq, group, epoch, outcome } = msg
             && (*group, *epoch) == (self.group, self.epoch)
+            // The sequence number is one that this sealer has sent.
             && seq.wrapping_sub(self.first_seq) < self.sent
             && self.membership.contains(from)
         {
@@ -117,15 +118,20 @@ impl Sealer {
     ///
     /// The old owner's fence also needs a quorum, which includes one of these voters, so it is closed by then.
     fn free_at(&self) -> Option<Tick> {
-        let free_at = |node| self.free_at.get(&node).map(|&at| Reverse(at));
-        self.membership.quorum_best(free_at).map(|Reverse(at)| at)
+        // `quorum_best` prefers greater values, and here the earlier time is the better one.
+        let best =
+            self.membership.quorum_best(|node| self.free_at.get(&node).map(|&at| Reverse(at)));
+        best.map(|Reverse(at)| at)
     }
 
     /// The voters that have not sealed yet.
     #[must_use]
     pub fn unanswered(&self) -> Vec<NodeId> {
-        let sealed = |node: &NodeId| self.free_at.contains_key(node);
-        self.membership.nodes().into_iter().filter(|node| !sealed(node)).collect()
+        self.membership
+            .nodes()
+            .into_iter()
+            .filter(|node| !self.free_at.contains_key(node))
+            .collect()
     }
 
     /// Returns the group being sealed.
@@ -143,8 +149,13 @@ impl Sealer {
     /// Returns when [`Sealer::step`] is next due or [`Sealer::state`] changes by timeout.
     #[must_use]
     pub fn next_wakeup(&self) -> Option<Tick> {
-        let resend = (!self.unanswered().is_empty()).then_some(self.due);
-        resend.into_iter().chain(self.free_at()).min()
+        if self.unanswered().is_empty() {
+            return self.free_at();
+        }
+        match self.free_at() {
+            Some(free_at) => Some(free_at.min(self.due)),
+            None => Some(self.due),
+        }
     }
 }
 

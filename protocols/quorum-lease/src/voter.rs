@@ -93,10 +93,12 @@ impl Voter {
     pub fn on_message(&mut self, from: NodeId, msg: &Message, now: Tick) -> Option<Message> {
         match msg {
             Message::Renew { seq, grants } => {
-                let answer = |&(group, epoch): &(GroupId, Epoch)| {
-                    Some((group, epoch, self.renew(from, *seq, group, epoch, now)?))
-                };
-                let results = grants.iter().filter_map(answer).collect();
+                let mut results = Vec::new();
+                for &(group, epoch) in grants {
+                    if let Some(answer) = self.renew(from, *seq, group, epoch, now) {
+                        results.push((group, epoch, answer));
+                    }
+                }
                 let membership_index = self.membership_index;
                 let terms = Some(self.timing.terms());
                 Some(Message::RenewAck { seq: *seq, membership_index, results, terms })
@@ -128,16 +130,21 @@ impl Voter {
         if epoch < slot.highest {
             return Some(Answer::EpochTooLow { seen: slot.highest });
         }
-        // Recorded even if rejected below: this epoch was committed, so older ones have ended.
+
+        // The epoch is recorded even if the renewal is rejected below: it was committed, so older epochs have ended.
         slot.observe_epoch(epoch);
         slot.renewed = slot.renewed.max(Some(epoch));
+
+        // A restarted voter may have forgotten a promise that is still live.
         if quarantined {
             return Some(Answer::Quarantined);
         }
+        // A voter never has live promises to two nodes, whatever their epochs.
         let live = slot.live(now);
         if live.is_some_and(|p| p.holder != from) {
             return Some(Answer::HeldByOther);
         }
+
         // Renewals may be reordered; a release must be newer than the latest one sent.
         slot.promise_seq = if live.is_some() { slot.promise_seq.max(seq) } else { seq };
         debug_assert!(
@@ -152,7 +159,9 @@ impl Voter {
     fn seal(&mut self, group: GroupId, epoch: Epoch, now: Tick) -> Option<SealOutcome> {
         let quarantined = now < self.quarantined_until;
         let slot = self.slot(group, now)?;
-        if epoch < slot.highest || slot.renewed.is_some_and(|renewed| epoch <= renewed) {
+        // A retransmitted seal may repeat the highest epoch, but an epoch that was renewed already has an owner.
+        let has_owner = slot.renewed.is_some_and(|renewed| epoch <= renewed);
+        if epoch < slot.highest || has_owner {
             return Some(SealOutcome::Refused { seen: slot.highest });
         }
         slot.observe_epoch(epoch);
@@ -163,6 +172,7 @@ impl Voter {
         Some(SealOutcome::Sealed { left })
     }
 
+    /// Handles a release: ends the epoch, and expires the sender's promise.
     fn release(&mut self, from: NodeId, seq: u64, group: GroupId, epoch: Epoch, now: Tick) {
         let Some(slot) = self.slot(group, now) else { return };
         // End the epoch, so that a delayed renewal cannot revive the promise.
@@ -171,7 +181,7 @@ impl Voter {
         if let Some(promise) = &mut slot.promise
             && promise.holder == from
             && promise.epoch <= epoch
-            // Otherwise an earlier process of the holder sent it, and the current one has renewed since.
+            // A release that is older than the last renewal comes from an earlier process of the holder.
             && promise_seq < seq
         {
             promise.expires_at = promise.expires_at.min(now);
@@ -182,11 +192,10 @@ impl Voter {
     /// its epoch, as in a restart, which affects ordering but not safety.
     fn slot(&mut self, group: GroupId, now: Tick) -> Option<&mut Slot> {
         if !self.slots.contains_key(&group) && self.slots.len() >= GROUPS_MAX {
-            let expired = |(g, s): (&GroupId, &Slot)| match s.live(now) {
-                Some(_) => None,
-                None => Some((s.promise.map_or(Tick::ZERO, |p| p.expires_at), *g)),
-            };
-            let (_, oldest) = self.slots.iter().filter_map(expired).min()?;
+            let expired = self.slots.iter().filter(|(_, slot)| slot.live(now).is_none());
+            let (_, oldest) = expired
+                .map(|(id, slot)| (slot.promise.map_or(Tick::ZERO, |p| p.expires_at), *id))
+                .min()?;
             self.slots.remove(&oldest);
         }
         debug_assert!(self.slots.len() <= GROUPS_MAX, "the group table is bounded");
@@ -232,9 +241,11 @@ impl Voter {
 impl Voter {
     /// Drops the times that have no effect from `now` on, for the model check. Renewals must not be in flight.
     pub(crate) fn forget_expired(&mut self, now: Tick) {
-        (self.started_at, self.quarantined_until) = (Tick::ZERO, self.quarantined_until.max(now));
+        self.started_at = Tick::ZERO;
+        self.quarantined_until = self.quarantined_until.max(now);
         for slot in self.slots.values_mut() {
-            (slot.promise, slot.promise_seq) = (slot.live(now), 0);
+            slot.promise = slot.live(now);
+            slot.promise_seq = 0;
         }
     }
 }

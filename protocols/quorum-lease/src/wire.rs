@@ -142,10 +142,11 @@ impl Message {
                 }
             }
             Self::RenewAck { seq, membership_index, results, terms } => {
-                out.push(if terms.is_some() { RENEW_ACK_WITH_TERMS } else { RENEW_ACK });
-                // Round down: the holder must never overestimate them.
-                for time in terms.iter().flat_map(|terms| [terms.open_for, terms.renew]) {
-                    out.extend(u32::try_from(time.as_micros()).unwrap_or(u32::MAX).to_be_bytes());
+                if let Some(terms) = terms {
+                    out.push(RENEW_ACK_WITH_TERMS);
+                    put_terms(&mut out, *terms);
+                } else {
+                    out.push(RENEW_ACK);
                 }
                 out.extend(seq.to_be_bytes());
                 out.extend(membership_index.to_be_bytes());
@@ -192,8 +193,9 @@ impl Message {
                 Self::Renew { seq, grants }
             }
             kind @ (RENEW_ACK | RENEW_ACK_WITH_TERMS) => {
-                let terms = (kind == RENEW_ACK_WITH_TERMS).then(|| r.terms()).transpose()?;
-                let (seq, membership_index) = (r.u64()?, r.u64()?);
+                let terms = if kind == RENEW_ACK_WITH_TERMS { Some(r.terms()?) } else { None };
+                let seq = r.u64()?;
+                let membership_index = r.u64()?;
                 let results = (0..r.count()?)
                     .map(|_| {
                         let (group, epoch) = r.group()?;
@@ -245,6 +247,13 @@ fn put_count(out: &mut Vec<u8>, len: usize) {
 fn put_group(out: &mut Vec<u8>, group: GroupId, epoch: Epoch) {
     out.extend(group.0.to_be_bytes());
     out.extend(epoch.0.to_be_bytes());
+}
+
+fn put_terms(out: &mut Vec<u8>, terms: Terms) {
+    // Round down: the holder must never overestimate the terms.
+    for time in [terms.open_for, terms.renew] {
+        out.extend(u32::try_from(time.as_micros()).unwrap_or(u32::MAX).to_be_bytes());
+    }
 }
 
 fn put_answer(out: &mut Vec<u8>, answer: Answer) {
@@ -314,8 +323,9 @@ impl Reader<'_> {
     }
 
     fn terms(&mut self) -> Result<Terms, WireError> {
-        let mut time = || self.u32().map(|us| Duration::from_micros(us.into()));
-        Ok(Terms { open_for: time()?, renew: time()? })
+        let open_for = Duration::from_micros(self.u32()?.into());
+        let renew = Duration::from_micros(self.u32()?.into());
+        Ok(Terms { open_for, renew })
     }
 
     fn answer(&mut self) -> Result<Answer, WireError> {

@@ -1,4 +1,5 @@
-//! Continuation: an owner keeps an open fence open without a quorum, while no other data node replies to its port probes.
+//! Continuation: an owner keeps an open fence open without a quorum, while no other data node replies to its port
+//! probes.
 //!
 //! The crate documentation explains why this is safe.
 
@@ -12,21 +13,21 @@ use std::time::Duration;
 pub enum Others {
     /// No data node that may take over has replied, and each would have.
     Silent,
-    /// One has replied, or it is not known that each would.
+    /// A data node has replied, or it is not known that each data node would reply.
     Present,
 }
 
-/// One round of probes, which the driver makes every [`Timing::renew`]: it reads all probes, replies to the requests, and
-/// sends its own.
+/// One round of probes, which the driver makes every [`Timing::renew`]: it reads all probes, replies to the requests,
+/// and sends its own requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProbeRound {
-    /// A time before it began to read.
+    /// A time before the driver began to read.
     pub began_at: Tick,
-    /// A time after it sent its last frame.
+    /// A time after the driver sent its last frame.
     pub ended_at: Tick,
-    /// Whether its replies said that this node may take over.
+    /// Whether the driver's replies said that this node may take over.
     pub is_announced: bool,
-    /// Whether it has read replies from other data nodes.
+    /// Whether the driver has read replies from other data nodes.
     pub others: Others,
 }
 
@@ -51,12 +52,13 @@ fn reply_timeout(timing: &Timing) -> Duration {
 }
 
 impl Continuation {
-    /// Returns whether any other node's continuation has ended. Its next request may be one lease away, and its fence may
-    /// stay open for another lease after the timeout.
+    /// Returns whether any other node's continuation has ended. That node's next request may be one lease away, and its
+    /// fence may stay open for another lease after the timeout.
     pub(super) fn may_open(&self, timing: &Timing, now: Tick) -> bool {
         let wait = timing.with_drift(2 * timing.lease + reply_timeout(timing));
-        self.announced_since.is_some_and(|since| since + wait <= now)
-            && self.last_round.is_some_and(|at| now <= at + gap_max(timing))
+        let has_waited = self.announced_since.is_some_and(|since| since + wait <= now);
+        let is_still_replying = self.last_round.is_some_and(|at| now <= at + gap_max(timing));
+        has_waited && is_still_replying
     }
 }
 
@@ -74,25 +76,39 @@ impl Holder {
 
     /// Advances the open fences if the other data nodes are silent, and moves them back if they are not.
     pub fn on_probe_round(&mut self, round: ProbeRound, now: Tick) -> Vec<Event> {
-        let (timing, ProbeRound { began_at, ended_at, is_announced, others }) =
-            (self.timing, round);
+        let ProbeRound { began_at, ended_at, is_announced, others } = round;
+        let timing = self.timing;
         let Some(own) = &mut self.continuation else { return Vec::new() };
-        let gap = own.last_round.replace(began_at).map_or(Duration::MAX, |at| ended_at.since(at));
-        let unbroken = own.announced_since.filter(|_| gap <= gap_max(&timing));
-        own.announced_since = is_announced.then(|| unbroken.unwrap_or(ended_at));
+        let gap = match own.last_round {
+            Some(at) => ended_at.since(at),
+            None => Duration::MAX,
+        };
+        own.last_round = Some(began_at);
+
+        // After a long gap, another owner may have missed our replies, so the announcement starts again.
+        if !is_announced {
+            own.announced_since = None;
+        } else if own.announced_since.is_none() || gap > gap_max(&timing) {
+            own.announced_since = Some(ended_at);
+        }
+
+        // Silence counts from the last reply. It also starts again after a stall, in which no requests were sent.
         if others == Others::Present || gap > timing.lease {
             own.unanswered_since = ended_at;
         }
         let is_alone = began_at >= own.unanswered_since + reply_timeout(&timing);
+
         let mut events = Vec::new();
         for (&group, held) in self.held.iter_mut().filter(|(_, held)| !held.lost) {
             let before = held.fence();
-            if is_alone && now < before {
+            // Continuation never opens a closed fence.
+            let is_open = now < before;
+            if is_alone && is_open {
                 held.continued_until = began_at + timing.open_for();
             } else if others == Others::Present {
                 held.continued_until = Tick::ZERO;
             }
-            if now < before && held.fence() != before {
+            if is_open && held.fence() != before {
                 events.push(Event::Deadline { group, epoch: held.epoch, until: held.fence() });
             }
         }

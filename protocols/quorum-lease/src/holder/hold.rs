@@ -47,14 +47,17 @@ impl Holder {
     pub fn hold(&mut self, grant: HoldGrant, now: Tick) {
         let HoldGrant { group, epoch, revision, proposed_at, duration } = grant;
         let is_ended = self.holds_ended.get(&group).is_some_and(|ended| revision <= *ended);
-        let Some(held) = self.held.get_mut(&group).filter(|h| h.epoch == epoch && !is_ended) else {
+        let Some(held) = self.held.get_mut(&group) else { return };
+        if held.epoch != epoch || is_ended {
             return;
-        };
-        // Shortened like a lease, so that it ends before the fastest clock has counted `duration`.
+        }
+
+        // The hold is shortened like a lease, so that it ends before the fastest clock has counted `duration`.
         let drift = self.timing.with_drift(duration).saturating_sub(duration);
         let until = proposed_at + duration.saturating_sub(drift + self.timing.margin);
         let fence = held.hold.map_or(Tick::ZERO, |hold| hold.fence);
         held.hold = Some(match held.hold {
+            // A hold that is renewed in time stays confirmed. A forced hold confirms nothing, as the log never had it.
             Some(hold) if now < hold.until && !hold.forced => Hold { revision, until, ..hold },
             // The log may have had no hold for a while, so this one must be confirmed again.
             Some(_) | None => {
@@ -68,8 +71,8 @@ impl Holder {
     /// The log has not agreed to this. It is safe only if the other nodes are down, which an operator must know.
     pub fn force_hold(&mut self, group: GroupId, until: Tick, now: Tick) -> bool {
         let Some(held) = self.held.get_mut(&group) else { return false };
-        let (revision, fence) =
-            held.hold.map_or((Revision(0), Tick::ZERO), |hold| (hold.revision, hold.fence));
+        let revision = held.hold.map_or(Revision(0), |hold| hold.revision);
+        let fence = held.hold.map_or(Tick::ZERO, |hold| hold.fence);
         held.hold =
             Some(Hold { revision, since: now, confirmed: true, forced: true, until, fence });
         true
@@ -87,7 +90,10 @@ impl Holder {
     pub fn end_hold(&mut self, group: GroupId, revision: Revision) -> Revision {
         let in_use = self.held.get_mut(&group).and_then(|held| held.hold.take());
         let ended = self.holds_ended.entry(group).or_insert(revision);
-        *ended = in_use.map_or(revision, |hold| hold.revision).max(revision).max(*ended);
+        *ended = revision.max(*ended);
+        if let Some(hold) = in_use {
+            *ended = hold.revision.max(*ended);
+        }
         *ended
     }
 
@@ -105,7 +111,10 @@ impl Holder {
         let mut events = Vec::new();
         for (&group, held) in self.held.iter_mut().filter(|(_, held)| !held.lost) {
             let before = held.fence();
-            let Some(hold) = held.hold.as_mut().filter(|hold| hold.confirmed) else { continue };
+            let Some(hold) = &mut held.hold else { continue };
+            if !hold.confirmed {
+                continue;
+            }
             let until = hold.until.min(now + self.timing.open_for());
             if until > now.max(before) {
                 hold.fence = until;
