@@ -13,6 +13,6 @@ pub struct Config {
     pub endpoint: Endpoint,
     /// The key that all members share, and no other cluster.
     pub key: Vec<u8>,
-    /// A random number for each process, so that replies to an earlier one are stale.
+    /// A random number for each process, so that replies to an earlier process are stale.
     pub nonce: u64,
 }

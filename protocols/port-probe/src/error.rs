@@ -3,13 +3,13 @@
 /// A frame that is dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
-    /// It is too short, or not of this protocol and version.
+    /// The frame is too short, or not of this protocol and version.
     #[error("not a probe of this version")]
     Malformed,
-    /// It was not made with this cluster's key.
+    /// The frame was not signed with this cluster's key.
     #[error("the authenticator is wrong")]
     Forged,
-    /// It replies to no recent request of this process.
+    /// The frame replies to no recent request of this process.
     #[error("the reply matches no recent request")]
     Stale,
 }

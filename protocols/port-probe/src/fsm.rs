@@ -10,15 +10,15 @@ use model::{MacAddr, NodeId, Tick, Vlans};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Rounds without a reply after which a peer is lost, and rounds of unanswered questions after which a port is silent.
+/// Rounds without a reply after which a peer is lost, and rounds of unanswered host queries before a port is silent.
 const MISSES_MAX: u32 = 3;
-/// Rounds for which broadcasts and questions are sent in every round after a change.
+/// Rounds after a change during which broadcasts and host queries are sent in every round.
 const EAGER_ROUNDS: u32 = 10;
-/// After that, they are sent once in this many rounds.
+/// After the eager rounds, broadcasts and host queries are sent once in this many rounds.
 const SLOW_DIVISOR: u32 = 5;
-/// Rounds for which a frame from a subscriber counts as evidence. Subscribers are asked again after a third of them.
+/// Rounds for which a frame from a subscriber counts as evidence. Subscribers are queried again after a third of them.
 const HEARD_ROUNDS: u32 = 120;
-/// The same on a port that must answer: the core port, or one that has been confirmed and so is not isolated.
+/// Replaces [`HEARD_ROUNDS`] on the core port, and on a port that was once confirmed and so is not isolated.
 const STRICT_HEARD_ROUNDS: u32 = 7;
 /// Unanswered requests in a row after which a VLAN is reported.
 const VLAN_MISSES_MAX: u8 = 5;
@@ -30,7 +30,7 @@ const PEERS_MAX: usize = 16;
 /// The state of a port's network, according to the probes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Evidence {
-    /// Nothing: the switch may isolate the nodes' ports from each other.
+    /// Nothing is known: the switch may isolate the nodes' ports from each other.
     #[default]
     Unverified,
     /// Another data node replies on its port of the same number.
@@ -99,6 +99,13 @@ struct Peer {
     misses: u32,
 }
 
+impl Peer {
+    /// Returns whether the peer has replied recently enough not to count as lost.
+    fn is_answering(&self) -> bool {
+        self.misses < MISSES_MAX
+    }
+}
+
 /// The prober of one port.
 pub struct Prober {
     config: Config,
@@ -108,10 +115,12 @@ pub struct Prober {
     age: u32,
     /// Frames that were heard up to this time have been taken into account.
     heard_until: Tick,
+    /// Whether a host has been heard since the port last had no carrier.
     was_heard: bool,
+    /// Whether the port has ever been confirmed by other data nodes.
     was_confirmed: bool,
-    /// Rounds in a row in which hosts that must answer were asked.
-    questions: u32,
+    /// Rounds in a row in which hosts that must answer were queried.
+    unanswered_queries: u32,
     peers: BTreeMap<NodeId, Peer>,
     /// The last port of another number that replied, and the round in which it did.
     other_port: Option<(Endpoint, u32)>,
@@ -133,7 +142,7 @@ impl Prober {
             heard_until: now,
             was_heard: false,
             was_confirmed: false,
-            questions: 0,
+            unanswered_queries: 0,
             peers: BTreeMap::new(),
             other_port: None,
             s_tag: None,
@@ -147,7 +156,7 @@ impl Prober {
         self.evidence
     }
 
-    /// Returns whether this node has ever replied.
+    /// Returns whether `node` has ever replied.
     #[must_use]
     pub fn knows(&self, node: NodeId) -> bool {
         self.peers.contains_key(&node)
@@ -159,11 +168,16 @@ impl Prober {
         self.was_confirmed
     }
 
-    /// Returns the port of another number that replies in place of the right one: a mistake in the cabling or numbering.
+    /// Returns the port of another number that replies in place of the right port: a cabling or numbering mistake.
     #[must_use]
     pub fn miswired_to(&self) -> Option<Endpoint> {
-        let (port, round) = self.other_port.filter(|_| self.evidence != Evidence::Confirmed)?;
-        (self.rounds.wrapping_sub(round) <= 2 * SLOW_DIVISOR).then_some(port)
+        if self.evidence == Evidence::Confirmed {
+            return None;
+        }
+        let (port, round) = self.other_port?;
+        // The reply must be to one of the last two slow broadcasts.
+        let is_recent = self.rounds.wrapping_sub(round) <= 2 * SLOW_DIVISOR;
+        is_recent.then_some(port)
     }
 
     /// Returns the outer VLANs in which a peer does not reply, although it does in others.
@@ -178,7 +192,7 @@ impl Prober {
         self.s_tag
     }
 
-    /// Handles a frame that arrived on the port. `standing` gives this node's towards a requester.
+    /// Handles a frame that arrived on the port. `standing` returns this node's standing towards a requester.
     ///
     /// # Errors
     /// [`WireError`]; the frame then has no effect.
@@ -199,16 +213,23 @@ impl Prober {
             let reply = Probe { kind: Kind::Reply, from: self.config.endpoint, standing, ..probe };
             return Ok(Received::Request(self.frame(&reply, mac, path)));
         }
+
+        // A token is this process's nonce plus the request's send time, so a replayed reply shows its age.
         if Duration::from_nanos(self.token(now).wrapping_sub(probe.token)) > REPLY_AGE_MAX {
             return Err(WireError::Stale);
         }
+
+        // A reply from a port of another number confirms nothing, and is kept only to report the miswiring.
         if probe.from.access != self.config.endpoint.access {
             self.other_port = Some((probe.from, self.rounds));
         } else if self.peers.len() < PEERS_MAX || self.peers.contains_key(&probe.from.node) {
             self.peers.insert(probe.from.node, Peer { path, misses: 0 });
             self.vlan_misses.remove(&path.vlans.outer);
-            // A switch may pass both. Subscribers then get an S-tag, as from the data plane.
-            self.s_tag = Some(path.s_tag).filter(|_| path.vlans.inner != 0).max(self.s_tag);
+            // Only a QinQ reply shows the outer TPID. If the switch passes both TPIDs, the S-tag wins, because the
+            // data plane sends an S-tag to subscribers too.
+            if path.vlans.inner != 0 {
+                self.s_tag = self.s_tag.max(Some(path.s_tag));
+            }
         }
         Ok(Received::Reply(probe.from.node, probe.standing))
     }
@@ -221,77 +242,109 @@ impl Prober {
 
     /// Forgets the evidence, since the link may come back in another network. Call it in each round without carrier.
     pub fn on_carrier_loss(&mut self) {
-        (self.evidence, self.was_heard, self.age) = (Evidence::Unverified, false, 0);
-        self.peers.values_mut().for_each(|peer| peer.misses = MISSES_MAX);
+        self.evidence = Evidence::Unverified;
+        self.was_heard = false;
+        self.age = 0;
+        for peer in self.peers.values_mut() {
+            peer.misses = MISSES_MAX;
+        }
     }
 
-    /// Returns a request for each peer that has ever replied, in the VLAN of that reply. A lost peer may come back with another
-    /// address, so its request is broadcast.
+    /// Returns a request for each peer that has ever replied, in the VLAN of that reply. A lost peer may come back with
+    /// another address, so its request is broadcast.
     #[must_use]
     pub fn requests(&self, mac: MacAddr, standing: Standing, now: Tick) -> Vec<Vec<u8>> {
         let request = self.request(standing, now);
-        let path = |peer: &Peer| match peer.misses > MISSES_MAX {
-            true => Path { mac: MacAddr::BROADCAST, ..peer.path },
-            false => peer.path,
-        };
-        self.peers.values().map(|peer| self.frame(&request, mac, path(peer))).collect()
+        let mut frames = Vec::with_capacity(self.peers.len());
+        for peer in self.peers.values() {
+            let mut path = peer.path;
+            if peer.misses > MISSES_MAX {
+                path.mac = MacAddr::BROADCAST;
+            }
+            frames.push(self.frame(&request, mac, path));
+        }
+        frames
     }
 
-    /// Judges the last round and starts the next. Call it every [`crate::ROUND`], after reading all frames.
+    /// Evaluates the last round and starts the next. Call it every [`crate::ROUND`], after reading all frames.
     pub fn round(&mut self, round: &Round, now: Tick) -> Actions {
         self.rounds = self.rounds.wrapping_add(1);
-        let is_answering = |peer: &&Peer| peer.misses < MISSES_MAX;
-        let answering = self.peers.values().filter(is_answering).count();
-        let first = self.peers.values().find(|peer| peer.misses == 0).map(|peer| peer.path.mac);
-        let has_replied = |node| self.peers.get(node).filter(is_answering).is_some();
-        let is_answered = answering > 0 && round.required.iter().all(has_replied);
-        self.judge(is_answered, round.heard_at > Some(self.heard_until));
-        self.heard_until = now;
-        self.peers.values_mut().for_each(|peer| peer.misses = peer.misses.saturating_add(1));
 
+        // Evaluate the last round. Two nodes that are cut off together still reply to each other, so a port is
+        // confirmed only if all required nodes reply.
+        let answering = self.peers.values().filter(|peer| peer.is_answering()).count();
+        let last_responder =
+            self.peers.values().find(|peer| peer.misses == 0).map(|peer| peer.path.mac);
+        let have_required_replied =
+            round.required.iter().all(|node| self.peers.get(node).is_some_and(Peer::is_answering));
+        let is_answered = answering > 0 && have_required_replied;
+        let is_heard = round.heard_at > Some(self.heard_until);
+        self.update_evidence(is_answered, is_heard);
+        self.heard_until = now;
+        for peer in self.peers.values_mut() {
+            peer.misses = peer.misses.saturating_add(1);
+        }
+
+        // Broadcasts and host queries are due in every round just after a change for the worse, otherwise seldom.
         let is_slow_turn = self.rounds.is_multiple_of(SLOW_DIVISOR);
         let is_settled = self.evidence == Evidence::Confirmed || self.evidence == Evidence::Heard;
         let is_turn = is_slow_turn || (!is_settled && self.age < EAGER_ROUNDS);
+
+        // Probe the subscribers' VLANs: by broadcast to find missing peers, or else through a peer that has just
+        // replied, to find the VLANs that a trunk lacks.
         let mut frames = self.requests(round.mac, round.standing, now);
-        let broadcast = (is_turn && answering < round.peers).then_some(MacAddr::BROADCAST);
-        if let Some(mac) = broadcast.or(first) {
+        let seeks_peers = is_turn && answering < round.peers;
+        let dst = if seeks_peers { Some(MacAddr::BROADCAST) } else { last_responder };
+        if let Some(mac) = dst {
             let request = self.request(round.standing, now);
             for &vlans in &round.vlans {
-                // Send both TPIDs until one is answered.
-                let known =
-                    round.s_tag.or(if vlans.has_service_tag() { self.s_tag } else { Some(false) });
-                for s_tag in [true, false]
-                    .into_iter()
-                    .filter(|s_tag| known.is_none_or(|known| known == *s_tag))
-                {
+                for &s_tag in self.s_tags_to_try(round, vlans) {
                     frames.push(self.frame(&request, round.mac, Path { mac, vlans, s_tag }));
                 }
-                if first.is_some() {
+                // A missing reply counts against a VLAN only while a peer replies elsewhere.
+                if last_responder.is_some() {
                     let misses = self.vlan_misses.entry(vlans.outer).or_default();
                     *misses = misses.saturating_add(1);
                 }
             }
         }
+
+        // Decide whether the driver queries the hosts behind the port.
         let asks = match self.evidence {
+            // The core router is queried regularly, even while peers reply.
             Evidence::Confirmed | Evidence::Heard if self.is_core() => is_slow_turn,
             Evidence::Confirmed => false,
+            // Subscribers are queried before the evidence expires, which is much sooner on a once confirmed port.
             Evidence::Heard if self.was_confirmed => self.age >= SLOW_DIVISOR - 1,
             Evidence::Heard => is_slow_turn && self.age >= HEARD_ROUNDS / 3,
             Evidence::Unverified | Evidence::Lost => is_turn || self.may_be_silent(round),
             Evidence::Silent => is_slow_turn,
         };
-        self.questions = if self.may_be_silent(round) { self.questions + 1 } else { 0 };
+        self.unanswered_queries =
+            if self.may_be_silent(round) { self.unanswered_queries + 1 } else { 0 };
         Actions { frames, asks }
     }
 
-    /// Returns whether unanswered questions would make the port silent. In a network that isolates the nodes, they mean
-    /// only that the subscribers are switched off.
+    /// Returns the outer TPIDs for a request in `vlans`, with `true` for an S-tag. If the driver does not know the
+    /// TPID, QinQ requests use both until a reply has shown which TPID the switch passes.
+    fn s_tags_to_try(&self, round: &Round, vlans: Vlans) -> &'static [bool] {
+        let learned = if vlans.has_service_tag() { self.s_tag } else { Some(false) };
+        match round.s_tag.or(learned) {
+            Some(true) => &[true],
+            Some(false) => &[false],
+            None => &[true, false],
+        }
+    }
+
+    /// Returns whether unanswered host queries would make the port silent. In a network that isolates the nodes, they
+    /// mean only that the subscribers are switched off.
     fn may_be_silent(&self, round: &Round) -> bool {
         let has_never_worked = self.evidence == Evidence::Unverified && !self.was_heard;
         round.expects_answer && (self.evidence == Evidence::Lost || has_never_worked)
     }
 
-    fn judge(&mut self, is_answered: bool, is_heard: bool) {
+    /// Advances the evidence by one round, in which peers replied (`is_answered`) or hosts were heard (`is_heard`).
+    fn update_evidence(&mut self, is_answered: bool, is_heard: bool) {
         self.was_heard |= is_heard;
         self.was_confirmed |= is_answered;
         let is_strict = self.is_core() || self.was_confirmed;
@@ -299,9 +352,11 @@ impl Prober {
             _ if is_answered => Evidence::Confirmed,
             Evidence::Confirmed if !is_heard => Evidence::Lost,
             _ if is_heard => Evidence::Heard,
+            // The hosts have gone quiet. That is a fault on the core port, or where peers once replied. On a port that
+            // the switch may isolate, the subscribers may just be switched off.
             Evidence::Heard if is_strict && self.age >= STRICT_HEARD_ROUNDS => Evidence::Lost,
             Evidence::Heard if self.age >= HEARD_ROUNDS => Evidence::Unverified,
-            Evidence::Unverified | Evidence::Lost if self.questions >= MISSES_MAX => {
+            Evidence::Unverified | Evidence::Lost if self.unanswered_queries >= MISSES_MAX => {
                 Evidence::Silent
             }
             Evidence::Unverified
@@ -310,8 +365,10 @@ impl Prober {
             | Evidence::Lost
             | Evidence::Silent => self.evidence,
         };
+
         self.age = if next != self.evidence || is_heard { 0 } else { self.age.saturating_add(1) };
         self.evidence = next;
+        // While the port as a whole is unconfirmed, missing replies say nothing about single VLANs.
         if !is_answered {
             self.vlan_misses.clear();
         }

@@ -31,20 +31,21 @@ pub struct Endpoint {
 /// A node's takeover state. It prevents a split brain while the cluster paths are down.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Standing {
-    /// Its lease if it announces itself before every takeover, otherwise 0.
+    /// The node's lease time if the node announces itself before every takeover, otherwise 0.
     pub lease_ms: u32,
-    /// Whether it forwards, or could be made the active node.
+    /// Whether the node forwards, or could be made the active node.
     pub may_take_over: bool,
     /// In a reply: the requester has been removed from the cluster, and must not forward.
     pub is_requester_removed: bool,
-    /// Whether it is the active node of a group.
+    /// Whether the node is the active node of a group.
     pub is_active: bool,
 }
 
 impl Standing {
     /// Returns whether node `own`, with this standing, must leave the cluster after a `reply` from node `other`.
     ///
-    /// After a forced recovery on each of them, both say so. The one that is active stays, or else the one with the lower ID.
+    /// After a forced recovery on each of two nodes, each reports the other as removed. The active node then stays, or
+    /// else the node with the lower ID.
     #[must_use]
     pub fn must_leave(self, own: NodeId, reply: Self, other: NodeId) -> bool {
         let is_weaker = (!self.is_active, own) > (!reply.is_active, other);
@@ -132,7 +133,9 @@ impl Probe {
         let hmac: [u8; HMAC_OCTETS] = take(rest)?;
         let expected = keyed(key, source, &payload[..FIELDS_OCTETS]);
         expected.verify_truncated_left(&hmac).map_err(|_| WireError::Forged)?;
-        let from = Endpoint { node, access: (port.0 != 0).then_some((group, port)) };
+        // Port 0 stands for the core port.
+        let access = if port.0 == 0 { None } else { Some((group, port)) };
+        let from = Endpoint { node, access };
         Ok(Self { kind, from, token, standing })
     }
 }
