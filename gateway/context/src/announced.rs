@@ -49,17 +49,17 @@ impl AnnouncedGroup {
     fn of(group: &Group, state: &State, context: &NodeContext) -> Self {
         let mut public = BTreeSet::new();
         for pool in state.pools().filter(|pool| pool.group == group.id) {
+            // CGNAT hides only the IPv4 networks of a pool.
             public.extend(
                 pool.ip_networks().filter(|net| pool.nat.is_none() || net.addr().is_ipv6()),
             );
-            let ranges = pool.nat.iter().map(|nat| nat.public);
-            public.extend(
-                ranges
-                    .flat_map(|range| Ipv4Subnets::new(range.first, range.last, 0))
-                    .map(IpNet::V4),
-            );
+            if let Some(nat) = &pool.nat {
+                public
+                    .extend(Ipv4Subnets::new(nat.public.first, nat.public.last, 0).map(IpNet::V4));
+            }
         }
         let ports = context.config.dataplane.iter().flat_map(|plane| &plane.access);
+        // Only the active node announces a better metric than `STANDBY_METRIC`.
         let epoch = if group.owner == Some(context.me) { group.epoch.0 } else { 0 };
         Self {
             id: group.id,
@@ -98,29 +98,36 @@ impl Announced {
                 .announced_networks()
                 .filter_map(|(network, group)| Some((network, named(group)?))),
         );
+
+        // The address of a service belongs to the group that it names, or else to the first group.
         for (address, group) in [
             (config.vpn.address, &config.vpn.group),
             (config.l2tp.address, &config.l2tp.group),
             (config.proxy.served_address(), &config.proxy.group),
         ] {
-            all.extend(address.map(host).zip(group.as_deref().map_or(first, named)));
+            let group = match group.as_deref() {
+                Some(name) => named(name),
+                None => first,
+            };
+            if let (Some(address), Some(group)) = (address, group) {
+                all.insert(host(address), group);
+            }
         }
+
+        // A routed core has no LAN on which routers could find the NAS address and the core addresses by ARP.
         if self.is_routed {
             if let Some(address) = config.radius.nas_address() {
-                let is_around = |group: &&AnnouncedGroup| {
+                let around = self.groups.iter().find(|group| {
                     Ipv4Net::around(group.core_address, group.core_prefix_len)
                         .is_some_and(|net| net.contains(address))
-                };
-                all.extend(
-                    self.groups
-                        .iter()
-                        .find(is_around)
-                        .or(first)
-                        .map(|group| (host(address), group)),
-                );
+                });
+                if let Some(group) = around.or(first) {
+                    all.insert(host(address), group);
+                }
             }
             all.extend(self.groups.iter().map(|group| (host(group.core_address), group)));
         }
+
         all.extend(
             self.groups
                 .iter()

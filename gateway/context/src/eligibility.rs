@@ -128,8 +128,13 @@ pub struct Eligibility {
 
 impl Default for Eligibility {
     fn default() -> Self {
-        let (faults, links, findings, is_stopping) = Default::default();
-        Self { faults, links, findings, is_stopping, since: Arc::new(Mutex::new(clock::now())) }
+        Self {
+            faults: watch::Sender::default(),
+            links: watch::Sender::default(),
+            findings: watch::Sender::default(),
+            since: Arc::new(Mutex::new(clock::now())),
+            is_stopping: Arc::default(),
+        }
     }
 }
 
@@ -235,7 +240,7 @@ impl Eligibility {
     #[must_use]
     pub fn refusal(&self) -> Option<String> {
         let faults = self.faults.borrow();
-        (!faults.is_empty()).then(|| describe(&faults))
+        if faults.is_empty() { None } else { Some(describe(&faults)) }
     }
 
     /// Returns whether this node can serve as a last resort. With a failed store it would not learn of its assignment.

@@ -46,7 +46,7 @@ pub struct NextHop {
 pub struct Routes {
     /// Whether a pool needs an IPv4 route, and there is none.
     pub lacks_ipv4: bool,
-    /// The same for IPv6.
+    /// Whether a pool needs an IPv6 route, and there is none.
     pub lacks_ipv6: bool,
     /// The core router.
     pub next_hop: Option<NextHop>,

@@ -64,8 +64,8 @@ impl ConfigError {
     pub fn interface(path: &Path, core: &Core, name: &str, why: &str) -> Self {
         let text = std::fs::read_to_string(path).unwrap_or_default();
         let quoted = [format!("\"{name}\""), format!("'{name}'")];
-        let names_it = |line: &str| quoted.iter().any(|quoted| line.contains(quoted));
-        let line = text.lines().position(names_it).map_or(1, |at| at + 1);
+        let index = text.lines().position(|line| quoted.iter().any(|quoted| line.contains(quoted)));
+        let line = index.map_or(1, |at| at + 1);
         let key = if core.has(name) { "dataplane.core" } else { "dataplane.access" };
         Self::Value { path: path.to_owned(), line, key, problem: format!("interface {name} {why}") }
     }
@@ -316,12 +316,14 @@ impl Config {
             path: path.to_owned(),
             message: e.to_string().trim_end().to_owned(),
         })?;
+        // The checks return a byte offset in `text`, which the message gives as a line.
         let at = |offset: usize, key, problem: String| ConfigError::Value {
             path: path.to_owned(),
             line: text[..offset.min(text.len())].matches('\n').count() + 1,
             key,
             problem,
         };
+
         config::check_node_name(raw.node.name.get_ref())
             .map_err(|p| at(raw.node.name.span().start, "node.name", p))?;
         let (address, additional_addresses) =
@@ -345,6 +347,7 @@ impl Config {
                 Some(check_dataplane(d).map_err(|(offset, key, p)| at(offset, key, p))?)
             }
         };
+
         let storage_engine = storage_engine(raw.storage.engine.as_ref())
             .map_err(|(offset, p)| at(offset, "storage.engine", p))?;
         let storage_key = storage_key(raw.storage, &raw.node.data_dir)
@@ -380,7 +383,8 @@ fn disk_slow(set: Option<&Spanned<u64>>, profile: Profile) -> Result<Duration, (
     if DISK_SLOW_MS.contains(ms.get_ref()) {
         return Ok(Duration::from_millis(*ms.get_ref()));
     }
-    let (min, max) = (DISK_SLOW_MS.start(), DISK_SLOW_MS.end());
+    let min = DISK_SLOW_MS.start();
+    let max = DISK_SLOW_MS.end();
     Err((ms.span().start, format!("{} is not within {min} to {max}", ms.get_ref())))
 }
 
@@ -407,6 +411,7 @@ type InvalidValue = (usize, &'static str, String);
 fn check_dataplane(section: Spanned<RawDataplane>) -> Result<DataplaneConfig, InvalidValue> {
     let offset = section.span().start;
     let raw = section.into_inner();
+    // A simulated data plane needs no interfaces.
     let simulated = raw.kind == DataplaneKind::Simulated;
     if raw.access.is_empty() && !simulated {
         let problem = "needs at least one [[dataplane.access]] with interface and group";

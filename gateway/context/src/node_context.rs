@@ -12,6 +12,7 @@ use model::{Group, GroupId, Node, NodeId, Revision, UnixMs};
 use platform::Bug;
 use raft_store::{State, Store};
 use status::problem::Problem;
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -120,8 +121,10 @@ impl NodeContext {
     #[must_use]
     pub fn reach(&self, group: &Group) -> Reach {
         let ports = self.access_ports().filter(|port| port.group == group.name);
-        let (links, findings) = (self.eligibility.links(), self.eligibility.findings());
+        let links = self.eligibility.links();
+        let findings = self.eligibility.findings();
         let mut reach = Reach::of(ports, &links.borrow(), &findings.borrow(), clock::now());
+        // A standby whose takeover would have to wait ranks below a standby that could forward at once.
         if group.owner != Some(self.me) && self.lease.status().borrow().is_announcing {
             let why = "it has just started or stalled, and would forward only in a few seconds";
             reach.suspected_fault.get_or_insert_with(|| why.to_owned());
@@ -135,15 +138,22 @@ impl NodeContext {
         let silent = {
             let lease = self.lease.status();
             let lease = lease.borrow();
-            lease.open.is_empty().then(|| lease.silent.clone())?
+            // A node with an open fence is forwarding, so it lacks no votes for now.
+            if !lease.open.is_empty() {
+                return None;
+            }
+            lease.silent.clone()
         };
         let voters = lease::membership(&self.store.status().borrow().membership);
-        let answers = |node| {
+        if !self.store.has_leader() {
+            return None;
+        }
+        let has_quorum = voters.has_quorum(|node| {
             let is_silent =
                 silent.get(&node).is_some_and(|since| clock::now() >= *since + SILENCE_MAX);
             node == self.me || (self.lease.paths().is_connected(node) && !is_silent)
-        };
-        (self.store.has_leader() && !voters.has_quorum(answers)).then(|| NO_MAJORITY.to_owned())
+        });
+        if has_quorum { None } else { Some(NO_MAJORITY.to_owned()) }
     }
 
     /// Returns whether an address is this node's own on a shared core. The kernel then answers for it.
@@ -179,30 +189,38 @@ impl NodeContext {
         let reach = state.group(group).map(|group| self.reach(group)).unwrap_or_default();
         let has_no_port =
             reach.working.is_empty() || (Bug::PortStopsNode.is_planted() && !reach.down.is_empty());
-        // A node with some working ports stays eligible. The leader compares the nodes' ports.
-        let carrier_loss = || if has_no_port { reach.carrier_loss() } else { None };
         let missing_votes = self.missing_votes();
-        let foreign = state.group(group).and_then(|group| self.tie(group, self.me, &state));
-        if let Some(why) = foreign.filter(|_| self.has_kernel()) {
-            let (refusal, reach) = (Some(why), Some(reach));
+
+        // This node cannot use a core address that is another member's own, not even as a last resort.
+        if self.has_kernel()
+            && let Some(group) = state.group(group)
+            && let Some(why) = self.tie(group, self.me, &state)
+        {
             return Candidate {
                 programmed,
-                refusal,
-                reach,
+                refusal: Some(why),
+                reach: Some(reach),
                 impaired: true,
                 ..Candidate::default()
             };
         }
-        let refusal =
-            (self.eligibility.refusal().or_else(|| reach.refusal()).or_else(carrier_loss))
-                .or_else(|| missing_votes.clone())
-                .or_else(|| state.is_drained(self.me).then(|| DRAINED.to_owned()));
+
+        // A node with some working ports stays eligible. The leader compares the nodes' ports.
+        let carrier_loss = if has_no_port { reach.carrier_loss() } else { None };
+        let mut refusal = self
+            .eligibility
+            .refusal()
+            .or_else(|| reach.refusal())
+            .or(carrier_loss)
+            .or_else(|| missing_votes.clone());
+        if refusal.is_none() && state.is_drained(self.me) {
+            refusal = Some(DRAINED.to_owned());
+        }
+        // A silent port may have been repaired unnoticed.
+        let may_have_port = !has_no_port || !reach.silent.is_empty();
         Candidate {
             programmed,
-            // A silent port may have been repaired unnoticed.
-            last_resort: refusal.is_some()
-                && (!has_no_port || !reach.silent.is_empty())
-                && self.eligibility.last_resort(),
+            last_resort: refusal.is_some() && may_have_port && self.eligibility.last_resort(),
             eligible_ms: if refusal.is_none() { self.eligibility.fault_free_ms() } else { 0 },
             impaired: has_no_port || missing_votes.is_some() || self.eligibility.is_impaired(),
             refusal,
@@ -227,11 +245,15 @@ impl NodeContext {
                 ..Candidate::default()
             };
         }
+
+        // A node that is ineligible anyway responds at once, so that it does not delay a takeover.
         let at = *programmed.borrow();
         let verdict = self.local_verdict(group, at);
         if verdict.refusal.is_some() {
             return verdict;
         }
+
+        // The fence can open only once the lease has settled, and the kernel must have all of the group's sessions.
         let mut lease = self.lease.status();
         let ready = async {
             lease.wait_for(|l| l.settled).await.ok()?;
@@ -244,6 +266,7 @@ impl NodeContext {
         if ready.is_some() || verdict.refusal.is_some() {
             return verdict;
         }
+
         let is_settled = self.lease.status().borrow().settled;
         let why = if is_settled { KERNEL_BEHIND } else { UNSETTLED };
         // A slightly lagging kernel may just be in a full resync and still forwards its sessions. A kernel far behind
@@ -256,8 +279,23 @@ impl NodeContext {
     /// Returns what this node's checks have found.
     #[must_use]
     pub fn problems(&self) -> Vec<Problem> {
-        let own = |problem| Problem { node: Some(self.config.name.clone()), ..problem };
-        self.health.problems().into_iter().map(own).collect()
+        let problems = self.health.problems().into_iter();
+        problems
+            .map(|problem| Problem { node: Some(self.config.name.clone()), ..problem })
+            .collect()
+    }
+
+    /// Returns why this node is ineligible for all groups. `is_settled` is that of the lease status.
+    fn ineligibility(&self, is_settled: bool) -> Option<String> {
+        if let Some(why) = self.eligibility.refusal() {
+            Some(why)
+        } else if self.is_drained() {
+            Some(DRAINED.to_owned())
+        } else if !is_settled {
+            Some(UNSETTLED.to_owned())
+        } else {
+            self.missing_votes()
+        }
     }
 
     /// Returns this node's status.
@@ -265,10 +303,21 @@ impl NodeContext {
     pub fn status(&self) -> Status {
         // Borrow only once. A second borrow would deadlock with a writer that waits for the first.
         let lease = self.lease.status().borrow().clone();
-        let (now, state) = (clock::now(), self.store.state());
-        let groups = state.groups().filter(|_| self.config.dataplane.is_some());
+        let now = clock::now();
+        let state = self.store.state();
+
+        // A witness has no ports.
+        let mut reach = BTreeMap::new();
+        let mut bytes = None;
+        if let Some(plane) = &self.config.dataplane {
+            reach = state.groups().map(|group| (group.id, self.reach(group))).collect();
+            if !plane.access.is_empty() && platform::simulated().is_none() {
+                bytes = port_bytes(&plane.access);
+            }
+        }
+
         Status {
-            reach: groups.map(|group| (group.id, self.reach(group))).collect(),
+            reach,
             profile: Some(self.config.profile.to_string()),
             problems: self.problems(),
             applied: state.applied(),
@@ -279,16 +328,8 @@ impl NodeContext {
             extended: lease.forced.keys().copied().collect(),
             holds: lease.holds.iter().map(|(g, end)| (*g, end.since(now).as_secs())).collect(),
             no_quorum_since: *self.no_quorum_since.borrow(),
-            ineligible: (self.eligibility.refusal())
-                .or_else(|| self.is_drained().then(|| DRAINED.to_owned()))
-                .or_else(|| (!lease.settled).then(|| UNSETTLED.to_owned()))
-                .or_else(|| self.missing_votes()),
-            bytes: self
-                .config
-                .dataplane
-                .as_ref()
-                .filter(|plane| !plane.access.is_empty() && platform::simulated().is_none())
-                .and_then(|plane| port_bytes(&plane.access)),
+            ineligible: self.ineligibility(lease.settled),
+            bytes,
             store_failure: self.store.failure().map(|failure| failure.reason),
             disk_fault: self.eligibility.has(Fault::Disk),
         }

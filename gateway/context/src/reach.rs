@@ -45,7 +45,7 @@ pub struct Reach {
     /// The ports with carrier whose subscribers get no service, each with the access or core interface that is silent.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub silent: BTreeMap<PortId, String>,
-    /// Whether it is the core interface.
+    /// Whether the silent interface is the core interface.
     #[serde(skip_serializing_if = "Not::not")]
     pub is_core_silent: bool,
     /// Whether the node has no IPv4 default route.
@@ -73,35 +73,52 @@ impl Reach {
         findings: &Findings,
         now: Tick,
     ) -> Self {
-        let (lacks_ipv4, lacks_ipv6) = (findings.routes.lacks_ipv4, findings.routes.lacks_ipv6);
-        let no_radius = || findings.lacks_radius.then(|| "no RADIUS server answers it".to_owned());
+        let mut suspected_fault = findings.forwarding_fault.clone();
+        if suspected_fault.is_none() && findings.lacks_radius {
+            suspected_fault = Some("no RADIUS server answers it".to_owned());
+        }
         let mut reach = Self {
-            lacks_ipv4,
-            lacks_ipv6,
+            lacks_ipv4: findings.routes.lacks_ipv4,
+            lacks_ipv6: findings.routes.lacks_ipv6,
             has_router: findings.has_router,
             is_core_silent: findings.silent_core.is_some(),
-            suspected_fault: findings.forwarding_fault.clone().or_else(no_radius),
+            suspected_fault,
             ..Self::default()
         };
+
         for AccessConfig { interface, port, .. } in ports {
-            let (link, port) = (links.get(interface), PortId(*port));
+            let link = links.get(interface);
+            let port = PortId(*port);
             let evidence = findings.ports.get(&port).copied();
-            let silent = (evidence == Some(Evidence::Silent)
-                && !Bug::SilentPortIgnored.is_planted())
-            .then_some(interface);
+
             if link.is_some_and(|link| !link.is_up) {
                 reach.down.insert(port, interface.clone());
-            } else if let Some(silent) = findings.silent_core.as_ref().or(silent) {
-                reach.silent.insert(port, silent.clone());
-            } else {
-                reach.working.insert(port);
-                reach.lacks_vlans |= findings.lacking_vlans.contains(&port);
-                let is_new = link.is_some_and(|link| now < link.since + STABLE_AFTER);
-                reach.unstable.extend(is_new.then_some(port));
-                reach.confirmed.extend((evidence == Some(Evidence::Confirmed)).then_some(port));
-                reach.once_confirmed.extend(findings.once_confirmed.get(&port));
-                reach.lost.extend((evidence == Some(Evidence::Lost)).then_some(port));
-                reach.unverified.extend((evidence == Some(Evidence::Unverified)).then_some(port));
+                continue;
+            }
+            // Without the core, the subscribers of every access port have no service.
+            if let Some(core) = &findings.silent_core {
+                reach.silent.insert(port, core.clone());
+                continue;
+            }
+            if evidence == Some(Evidence::Silent) && !Bug::SilentPortIgnored.is_planted() {
+                reach.silent.insert(port, interface.clone());
+                continue;
+            }
+
+            reach.working.insert(port);
+            reach.lacks_vlans |= findings.lacking_vlans.contains(&port);
+            if link.is_some_and(|link| now < link.since + STABLE_AFTER) {
+                reach.unstable.insert(port);
+            }
+            if findings.once_confirmed.contains(&port) {
+                reach.once_confirmed.insert(port);
+            }
+            if evidence == Some(Evidence::Confirmed) {
+                reach.confirmed.insert(port);
+            } else if evidence == Some(Evidence::Lost) {
+                reach.lost.insert(port);
+            } else if evidence == Some(Evidence::Unverified) {
+                reach.unverified.insert(port);
             }
         }
         reach
@@ -114,61 +131,78 @@ impl Reach {
 
     /// Returns a reach with these ports, which is otherwise like `other`.
     pub fn with_routes_of(&self, other: &Self) -> Self {
-        let (lacks_ipv4, lacks_ipv6, lacks_vlans) =
-            (other.lacks_ipv4, other.lacks_ipv6, other.lacks_vlans);
-        let suspected_fault = other.suspected_fault.clone();
-        Self { lacks_ipv4, lacks_ipv6, lacks_vlans, suspected_fault, ..self.clone() }
+        Self {
+            lacks_ipv4: other.lacks_ipv4,
+            lacks_ipv6: other.lacks_ipv6,
+            lacks_vlans: other.lacks_vlans,
+            suspected_fault: other.suspected_fault.clone(),
+            ..self.clone()
+        }
     }
 
     /// Returns the working ports that count in a comparison with `other`.
-    ///
-    /// If the probes are lost, or fail where they once worked, and only the other node hears subscribers, the fault is at this
-    /// end. If the other node's access port is silent, the switch may be at fault, so a port that has never heard anything is
-    /// no better. Nor is one that hears that node.
     fn ports_beside(&self, other: &Self) -> Ports {
-        let is_proven = |port| {
-            other.working.contains(port)
-                && !other.lost.contains(port)
-                && !other.unverified.contains(port)
-        };
-        let is_doubtful = |port| {
-            let is_unheard = self.lost.contains(port)
-                || (self.unverified.contains(port) && other.once_confirmed.contains(port));
-            (is_unheard && is_proven(port))
-                || (other.silent.contains_key(port)
-                    && !other.is_core_silent
-                    && (self.unverified.contains(port) || self.confirmed.contains(port)))
-        };
-        self.working.iter().filter(|port| !is_doubtful(port)).copied().collect()
+        self.working.iter().copied().filter(|port| !self.is_doubtful(*port, other)).collect()
+    }
+
+    /// Returns whether the state of a port on the `other` node suggests that it does not work on this node.
+    fn is_doubtful(&self, port: PortId, other: &Self) -> bool {
+        // The probes between the nodes are lost, or fail on a port where they once worked. If only the other node hears
+        // subscribers there, the fault is at this end.
+        let is_unverified = self.unverified.contains(&port);
+        let is_unheard =
+            self.lost.contains(&port) || (is_unverified && other.once_confirmed.contains(&port));
+        let works_on_other = other.working.contains(&port)
+            && !other.lost.contains(&port)
+            && !other.unverified.contains(&port);
+        if is_unheard && works_on_other {
+            return true;
+        }
+
+        // If the other node's access port is silent, the switch may be at fault. A port that has never heard anything
+        // is then no better. A port that hears the other node is cut off from the subscribers together with it.
+        let is_silent_on_other = other.silent.contains_key(&port) && !other.is_core_silent;
+        is_silent_on_other && (is_unverified || self.confirmed.contains(&port))
     }
 
     /// Returns whether this node serves more of a group than `other`. The IPv4 route and its router count first, then the
     /// ports, a suspected fault, the VLANs and the IPv6 route.
-    ///
-    /// Sessions are counted only if each has a port that the other lacks. It then takes an eighth more, so that logins and
-    /// logouts do not move a group back and forth.
     pub fn serves_more(&self, other: &Self, state: &State, group: GroupId) -> bool {
-        let (own, others) = (self.ports_beside(other), other.ports_beside(self));
-        let sessions = |ports: &Ports| -> usize {
-            ports.iter().map(|port| state.sessions_on_port(group, *port)).sum()
-        };
+        let own = self.ports_beside(other);
+        let others = other.ports_beside(self);
+        // A node without a port serves nobody, whatever its routes.
         if own.is_empty() || others.is_empty() {
-            !own.is_empty()
-        } else if self.lacks_ipv4 != other.lacks_ipv4 {
-            other.lacks_ipv4
-        } else if self.has_lost_router(other) || other.has_lost_router(self) {
-            other.has_lost_router(self)
-        } else if own == others && self.suspected_fault.is_some() != other.suspected_fault.is_some()
-        {
-            other.suspected_fault.is_some()
-        } else if own == others && self.lacks_vlans != other.lacks_vlans {
-            other.lacks_vlans
-        } else if own == others {
-            other.lacks_ipv6 && !self.lacks_ipv6
-        } else {
-            !own.is_subset(&others)
-                && (own.is_superset(&others) || 8 * sessions(&own) > 9 * sessions(&others))
+            return !own.is_empty();
         }
+
+        // A further port is useless without a way to the Internet.
+        if self.lacks_ipv4 != other.lacks_ipv4 {
+            return other.lacks_ipv4;
+        }
+        if self.has_lost_router(other) || other.has_lost_router(self) {
+            return other.has_lost_router(self);
+        }
+
+        // The lesser and the uncertain faults decide only between nodes with the same ports.
+        if own == others {
+            if self.suspected_fault.is_some() != other.suspected_fault.is_some() {
+                return other.suspected_fault.is_some();
+            }
+            if self.lacks_vlans != other.lacks_vlans {
+                return other.lacks_vlans;
+            }
+            return other.lacks_ipv6 && !self.lacks_ipv6;
+        }
+
+        if own.is_subset(&others) {
+            return false;
+        }
+        if own.is_superset(&others) {
+            return true;
+        }
+        // Each node has a port that the other lacks, so the sessions decide. It takes an eighth more, so that logins
+        // and logouts do not move a group back and forth.
+        8 * sessions_on(&own, state, group) > 9 * sessions_on(&others, state, group)
     }
 
     /// Returns whether no node could serve more of the group's subscribers.
@@ -184,31 +218,43 @@ impl Reach {
 
     /// Returns whether the core router answers only `other`.
     fn has_lost_router(&self, other: &Self) -> bool {
-        (self.has_router, other.has_router) == (Some(false), Some(true))
+        self.has_router == Some(false) && other.has_router == Some(true)
     }
 
     /// Describes what this node lacks and `other` has.
     #[must_use]
     pub fn deficit(&self, other: &Self) -> String {
-        let deaf = &self.working - &self.ports_beside(other);
+        let unheard = &self.working - &self.ports_beside(other);
         let absent = &other.working - &self.working;
-        let all = [
-            (self.lacks_ipv4 && !other.lacks_ipv4)
-                .then(|| "it has no IPv4 default route".to_owned()),
-            self.has_lost_router(other).then(|| "the core router does not answer it".to_owned()),
-            self.suspected_fault.clone().filter(|_| other.suspected_fault.is_none()),
-            (self.lacks_vlans && !other.lacks_vlans)
-                .then(|| "it lacks VLANs that subscribers use".to_owned()),
-            (!deaf.is_empty()).then(|| {
-                format!("it does not hear the active node on access port {}", list(&deaf))
-            }),
-            (!absent.is_empty()).then(|| {
-                format!("its access port {} does not work or is not configured", list(&absent))
-            }),
-            (self.lacks_ipv6 && !other.lacks_ipv6)
-                .then(|| "it has no IPv6 default route".to_owned()),
-        ];
-        all.into_iter().flatten().collect::<Vec<_>>().join("; ")
+
+        let mut all = Vec::new();
+        if self.lacks_ipv4 && !other.lacks_ipv4 {
+            all.push("it has no IPv4 default route".to_owned());
+        }
+        if self.has_lost_router(other) {
+            all.push("the core router does not answer it".to_owned());
+        }
+        if let Some(fault) = &self.suspected_fault
+            && other.suspected_fault.is_none()
+        {
+            all.push(fault.clone());
+        }
+        if self.lacks_vlans && !other.lacks_vlans {
+            all.push("it lacks VLANs that subscribers use".to_owned());
+        }
+        if !unheard.is_empty() {
+            all.push(format!("it does not hear the active node on access port {}", list(&unheard)));
+        }
+        if !absent.is_empty() {
+            all.push(format!(
+                "its access port {} does not work or is not configured",
+                list(&absent)
+            ));
+        }
+        if self.lacks_ipv6 && !other.lacks_ipv6 {
+            all.push("it has no IPv6 default route".to_owned());
+        }
+        all.join("; ")
     }
 
     /// Returns whether this node would serve none of the subscribers that the `active` one serves.
@@ -222,26 +268,34 @@ impl Reach {
     /// Returns why the node cannot serve the group at all, if that is so.
     #[must_use]
     pub fn refusal(&self) -> Option<String> {
-        let none = || "no access port of the group on this node".to_owned();
-        self.working
-            .is_empty()
-            .then(|| self.silence().or_else(|| self.carrier_loss()).unwrap_or_else(none))
+        if !self.working.is_empty() {
+            return None;
+        }
+        let why = self.silence().or_else(|| self.carrier_loss());
+        Some(why.unwrap_or_else(|| "no access port of the group on this node".to_owned()))
     }
 
     /// Returns what keeps the node from serving all of the group: ports that are down, or that it does not have.
     #[must_use]
     pub fn shortfall(&self, state: &State, group: &Group) -> Option<String> {
-        let is_absent = |port: &PortId| {
+        let mut absent: Ports = state.ports_in_use(group.id).collect();
+        absent.retain(|port| {
             !self.working.contains(port)
                 && !self.down.contains_key(port)
                 && !self.silent.contains_key(port)
-        };
-        let absent: Ports = state.ports_in_use(group.id).filter(is_absent).collect();
-        let absent = (!absent.is_empty()).then(|| {
-            format!("its bngd.toml lacks access port {}, which has subscribers", list(&absent))
         });
-        let all: Vec<String> = self.carrier_loss().into_iter().chain(absent).collect();
-        (!all.is_empty()).then(|| all.join("; "))
+
+        let mut all = Vec::new();
+        if let Some(why) = self.carrier_loss() {
+            all.push(why);
+        }
+        if !absent.is_empty() {
+            all.push(format!(
+                "its bngd.toml lacks access port {}, which has subscribers",
+                list(&absent)
+            ));
+        }
+        if all.is_empty() { None } else { Some(all.join("; ")) }
     }
 
     pub(crate) fn carrier_loss(&self) -> Option<String> {
@@ -254,9 +308,14 @@ impl Reach {
     }
 }
 
+/// Returns the number of a group's sessions on `ports`.
+fn sessions_on(ports: &Ports, state: &State, group: GroupId) -> usize {
+    ports.iter().map(|port| state.sessions_on_port(group, *port)).sum()
+}
+
 fn interfaces(ports: &BTreeMap<PortId, String>) -> Option<String> {
     let names: BTreeSet<&str> = ports.values().map(String::as_str).collect();
-    (!names.is_empty()).then(|| Vec::from_iter(names).join(", "))
+    if names.is_empty() { None } else { Some(Vec::from_iter(names).join(", ")) }
 }
 
 fn list(ports: &Ports) -> String {

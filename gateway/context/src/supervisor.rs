@@ -52,8 +52,8 @@ impl Tasks {
     /// Returns the names of the tasks that panicked in the last hour.
     #[must_use]
     pub fn panicked(&self) -> Vec<&'static str> {
-        let (panics, now) =
-            (self.panics.lock().unwrap_or_else(PoisonError::into_inner), clock::now());
+        let panics = self.panics.lock().unwrap_or_else(PoisonError::into_inner);
+        let now = clock::now();
         panics.iter().filter(|(_, at)| now < **at + PANIC_REPORTED).map(|(name, _)| *name).collect()
     }
 }

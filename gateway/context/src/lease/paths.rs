@@ -83,11 +83,11 @@ impl PeerPaths {
     /// Replaces the paths. Those that remain keep their state.
     pub fn set(&mut self, paths: &[NetworkPath]) {
         let selected = self.fallback();
-        let state = |&path| {
-            let known = self.paths.iter().find(|one| one.path == path).copied();
-            known.unwrap_or(PathState { path, is_up: false, replies: None })
-        };
-        self.paths = paths.iter().map(state).collect();
+        let before = std::mem::take(&mut self.paths);
+        for &path in paths {
+            let known = before.iter().find(|one| one.path == path).copied();
+            self.paths.push(known.unwrap_or(PathState { path, is_up: false, replies: None }));
+        }
         self.selected = paths.iter().position(|path| Some(*path) == selected).unwrap_or(0);
     }
 
@@ -98,12 +98,17 @@ impl PeerPaths {
 
     /// Returns the path for Raft, unless that is the primary one.
     pub fn fallback(&self) -> Option<NetworkPath> {
-        self.paths.get(self.selected).filter(|_| self.selected > 0).map(|one| one.path)
+        if self.selected == 0 {
+            return None;
+        }
+        self.paths.get(self.selected).map(|one| one.path)
     }
 
     /// Records that the connection over `path` opened or closed.
     pub fn set_up(&mut self, path: NetworkPath, is_up: bool) {
-        self.paths.iter_mut().filter(|one| one.path == path).for_each(|one| one.is_up = is_up);
+        for one in self.paths.iter_mut().filter(|one| one.path == path) {
+            one.is_up = is_up;
+        }
     }
 
     /// Records a probe reply, and returns whether another path is selected now.
@@ -113,11 +118,20 @@ impl PeerPaths {
     pub fn on_reply(&mut self, path: NetworkPath, now: Tick, silence: Duration) -> bool {
         let Some(index) = self.paths.iter().position(|one| one.path == path) else { return false };
         let selected_last = self.paths[self.selected].replies.map_or(Tick::ZERO, |r| r.last);
-        let recent = self.paths[index].replies.filter(|replies| now.since(replies.last) < silence);
-        let first = recent.map_or(now, |replies| replies.first);
-        let ahead = recent.map(|replies| replies.ahead).filter(|at| *at > selected_last);
-        let ahead = ahead.unwrap_or(now);
+
+        // A gap starts the run of replies again, and a reply on the selected path ends this path's lead.
+        let mut first = now;
+        let mut ahead = now;
+        if let Some(replies) = self.paths[index].replies
+            && now.since(replies.last) < silence
+        {
+            first = replies.first;
+            if replies.ahead > selected_last {
+                ahead = replies.ahead;
+            }
+        }
         self.paths[index].replies = Some(Replies { first, ahead, last: now });
+
         let has_failed = now.since(ahead) >= silence;
         let has_recovered = index < self.selected && now.since(first) >= RETURN_AFTER;
         if has_failed || has_recovered {

@@ -29,13 +29,15 @@ impl DataplaneConfig {
     /// Returns the access ports in the data plane's format.
     #[must_use]
     pub fn access_ports(&self) -> Vec<AccessPort> {
-        let port = |access: &AccessConfig| AccessPort {
-            port: PortId(access.port),
-            interface: access.interface.clone(),
-            service_tag: access.service_tag(),
-            vlans: access.vlans.clone(),
-        };
-        self.access.iter().map(port).collect()
+        self.access
+            .iter()
+            .map(|access| AccessPort {
+                port: PortId(access.port),
+                interface: access.interface.clone(),
+                service_tag: access.service_tag(),
+                vlans: access.vlans.clone(),
+            })
+            .collect()
     }
 
     /// Returns the outer VLANs of a port, or `None` (all VLANs) if it lists none and does not share its interface.
@@ -44,10 +46,12 @@ impl DataplaneConfig {
         if !access.vlans.is_empty() {
             return Some(access.vlans.clone());
         }
-        let shares_interface = |other: &&AccessConfig| {
-            other.interface == access.interface && other.port != access.port
-        };
-        let mut others = self.access.iter().filter(shares_interface).peekable();
+        // A port that lists no VLANs gets those that the other ports of its interface leave.
+        let mut others = self
+            .access
+            .iter()
+            .filter(|other| other.interface == access.interface && other.port != access.port)
+            .peekable();
         others.peek()?;
         Some(VlanSet::rest(others.map(|other| &other.vlans)))
     }
@@ -91,6 +95,7 @@ impl RawVlans {
     }
 }
 
+/// Validates one `[[dataplane.access]]` entry. `others` are the entries before it.
 pub(super) fn check_access(
     raw: RawAccess,
     others: &[AccessConfig],
@@ -110,6 +115,7 @@ pub(super) fn check_access(
         let at = tpid.span().start;
         return Err((at, "dataplane.access.outer_tpid", "must be 0x8100 or 0x88a8".into()));
     }
+
     let vlans_at = raw.vlans.as_ref().map(|vlans| vlans.span().start);
     let vlans = raw.vlans.map(|vlans| vlans.get_ref().text().parse()).transpose();
     let at = vlans_at.unwrap_or(raw.interface.span().start);
@@ -144,9 +150,11 @@ fn conflict(access: &AccessConfig, other: &AccessConfig) -> Option<(&'static str
         return Some(("dataplane.access.interface", problem));
     }
     let both = vlans.common(&other.vlans);
-    let problem =
-        || format!("{entries} both have VLAN {both} of {interface}; give it to one of them");
-    (!both.is_empty()).then(|| ("dataplane.access.vlans", problem()))
+    if both.is_empty() {
+        return None;
+    }
+    let problem = format!("{entries} both have VLAN {both} of {interface}; give it to one of them");
+    Some(("dataplane.access.vlans", problem))
 }
 
 #[cfg(test)]

@@ -18,10 +18,12 @@ pub(super) fn check_core(
     routed: Option<Spanned<Vec<String>>>,
 ) -> Result<Core, InvalidValue> {
     let Some(routed) = routed else { return Ok(shared.map_or(Core::None, Core::Shared)) };
-    let (names, max) = (routed.get_ref(), Core::INTERFACES_MAX);
+    let names = routed.get_ref();
+    let max = Core::INTERFACES_MAX;
+    let has_duplicates = BTreeSet::from_iter(names).len() < names.len();
     let problem = if shared.is_some() {
         "replaces `core`; remove one of the two".to_owned()
-    } else if !(1..=max).contains(&names.len()) || BTreeSet::from_iter(names).len() < names.len() {
+    } else if !(1..=max).contains(&names.len()) || has_duplicates {
         format!("must list 1 to {max} different interfaces")
     } else {
         return Ok(Core::Routed(routed.into_inner()));

@@ -106,7 +106,8 @@ impl Day {
         for other in day_until(step).filter(|other| !before.contains(other)) {
             self.samples[slot(other)] = Sample::default();
         }
-        (self.step, self.sums) = (step, Sums::default());
+        self.step = step;
+        self.sums = Sums::default();
     }
 
     /// Adds downloaded and uploaded bytes.
@@ -156,16 +157,24 @@ impl Day {
     #[must_use]
     pub fn steps(mut self, now: UnixMs) -> Vec<Step> {
         self.advance_to(step_of(now));
-        let read = |step: u64| {
+        let mut steps = Vec::new();
+        for step in day_until(self.step) {
             let sample = self.samples[slot(step)];
+            if sample == Sample::default() {
+                continue;
+            }
             let [down, up, time, loss] = sample;
             let at_s = step * STEP_S;
             let elapsed_s = (now.as_secs() - at_s).clamp(ELAPSED_MIN_S, STEP_S);
             let bps = [down, up].map(|code| unpack(code).unwrap_or(0) * STEP_S / elapsed_s);
-            let (echo_ms, lost_percent) = (unpack(time), loss.checked_sub(1));
-            (sample != Sample::default()).then_some(Step { at_s, bps, echo_ms, lost_percent })
-        };
-        day_until(self.step).filter_map(read).collect()
+            steps.push(Step {
+                at_s,
+                bps,
+                echo_ms: unpack(time),
+                lost_percent: loss.checked_sub(1),
+            });
+        }
+        steps
     }
 }
 

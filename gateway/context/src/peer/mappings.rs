@@ -18,7 +18,8 @@ pub struct MappingBatch {
 impl MappingBatch {
     /// Encodes a batch.
     pub fn new(entries: &[SyncEntry]) -> Self {
-        let (mut mappings, mut flows) = (Vec::new(), Vec::new());
+        let mut mappings = Vec::new();
+        let mut flows = Vec::new();
         for entry in entries {
             match entry {
                 SyncEntry::Mapping(mapping) => mappings.extend(mapping.to_octets()),
@@ -40,7 +41,10 @@ impl MappingBatch {
 fn decode<const N: usize>(text: &str, entry: fn(&[u8; N]) -> SyncEntry) -> Option<Vec<SyncEntry>> {
     let bytes = STANDARD.decode(text).ok()?;
     let (entries, rest) = bytes.as_chunks::<N>();
-    rest.is_empty().then(|| entries.iter().map(entry).collect())
+    if !rest.is_empty() {
+        return None;
+    }
+    Some(entries.iter().map(entry).collect())
 }
 
 #[cfg(test)]

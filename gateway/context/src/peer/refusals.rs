@@ -42,7 +42,6 @@ impl Refused {
         }
     }
 
-    /// Returns the fields that identify a repeated refusal.
     /// Returns what two attempts must share to count as a repeat.
     #[must_use]
     pub fn key(&self) -> (MacAddr, &str, &str, &str) {

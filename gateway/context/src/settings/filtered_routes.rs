@@ -25,11 +25,13 @@ impl FilteredRoutes {
 
     /// Returns each route of another session that contains a network of this one, and that network.
     pub fn around(&self, session: &Session) -> impl Iterator<Item = (IpNet, IpNet)> {
+        // This runs for every session, so it ends at once if no session has a filtered route.
         let networks = session.networks().take_while(|_| !self.holders.is_empty());
         networks.flat_map(move |inner| {
             self.prefix_lens.range(..inner.prefix_len()).filter_map(move |len| {
                 let route = IpNet::new(inner.addr(), *len).ok()?.trunc();
-                (*self.holders.get(&route)? != session.id).then_some((route, inner))
+                let holder = *self.holders.get(&route)?;
+                if holder == session.id { None } else { Some((route, inner)) }
             })
         })
     }

@@ -12,9 +12,14 @@ use std::sync::{Arc, LazyLock};
 pub fn limit_tree(state: &State) -> Arc<LimitTree> {
     static EMPTY: LazyLock<Arc<LimitTree>> = LazyLock::new(Arc::default);
     let limits = &running(state).config.limits;
-    let document = state.document(Collection::Config, RUNNING).filter(|_| !limits.is_empty());
-    // The commit has refused a tree with errors.
+    if limits.is_empty() {
+        return Arc::clone(&EMPTY);
+    }
+    let Some(document) = state.document(Collection::Config, RUNNING) else {
+        return Arc::clone(&EMPTY);
+    };
+    // The errors are ignored, because a commit refuses a tree that has any.
     let compile = |_: &[u8]| Ok::<_, Infallible>(LimitTree::compile(limits).0);
-    let cached = document.map(|document| parsed::read(&document.value, compile));
-    cached.and_then(Result::ok).unwrap_or_else(|| Arc::clone(&EMPTY))
+    let Ok(tree) = parsed::read(&document.value, compile);
+    tree
 }

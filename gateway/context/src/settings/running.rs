@@ -31,10 +31,12 @@ pub struct Running {
 #[must_use]
 pub fn running(state: &State) -> Arc<Running> {
     static DEFAULT: LazyLock<Arc<Running>> = LazyLock::new(Arc::default);
-    let document = state.document(Collection::Config, RUNNING);
-    let read = |text: &[u8]| Ok::<_, Infallible>(Running::read(text));
-    let cached = document.map(|document| parsed::read(&document.value, read));
-    cached.and_then(Result::ok).unwrap_or_else(|| Arc::clone(&DEFAULT))
+    let Some(document) = state.document(Collection::Config, RUNNING) else {
+        return Arc::clone(&DEFAULT);
+    };
+    let Ok(running) =
+        parsed::read::<Running, Infallible>(&document.value, |text| Ok(Running::read(text)));
+    running
 }
 
 /// Returns an owned copy of the configuration that [`running`] returns.

@@ -19,10 +19,10 @@ pub async fn scan<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, ScanFailed> {
     let permit = SCAN.acquire().await.map_err(|error| ScanFailed(error.to_string()))?;
-    let work = move || {
+    let done = platform::spawn_blocking(move || {
         // Hold the permit until the scan ends, even if the caller is cancelled.
         let _permit = permit;
         work()
-    };
-    platform::spawn_blocking(work).await.map_err(|error| ScanFailed(error.to_string()))
+    });
+    done.await.map_err(|error| ScanFailed(error.to_string()))
 }

@@ -15,11 +15,15 @@ const DAY_S: u64 = 86_400;
 /// and may not log in, since no password check would refuse it.
 #[must_use]
 pub fn is_suspended(state: &State, name: &str) -> bool {
-    let is_locked_out = |(user, _)| remaining_s(state, &user, state.time()) == Some(0);
-    state.customer(name).is_some_and(|user| user.is_suspended)
-        || (name.contains(':')
-            && name.parse::<MacAddr>().is_ok()
-            && find(state, name).is_some_and(is_locked_out))
+    if state.customer(name).is_some_and(|user| user.is_suspended) {
+        return true;
+    }
+    let is_host = name.contains(':') && name.parse::<MacAddr>().is_ok();
+    if !is_host {
+        return false;
+    }
+    let Some((user, _)) = find(state, name) else { return false };
+    remaining_s(state, &user, state.time()) == Some(0)
 }
 
 /// A batch-created user, stored under its username.
