@@ -36,11 +36,15 @@ pub async fn run(context: NodeContext) {
         clock::until(Some(clock::now() + POLL_INTERVAL)).await;
         let raft = context.store.status().borrow().clone();
         let Some(leader) = raft.leader.filter(|leader| *leader != context.me) else { continue };
-        if compared.is_some_and(|(term, at)| term == raft.term && clock::now() < at + INTERVAL) {
+        if let Some((term, at)) = compared
+            && term == raft.term
+            && clock::now() < at + INTERVAL
+        {
             continue;
         }
         match compare(&context, leader).await {
             Ok(Some((revision, is_equal))) => report(&context, leader, revision, is_equal),
+            // The leader runs an older release, so an early retry would not help.
             Err(RequestError::Unsupported) => {}
             Ok(None) | Err(_) => continue,
         }
@@ -79,7 +83,8 @@ fn report(context: &NodeContext, leader: NodeId, revision: Revision, is_equal: b
         format!("{} and the leader have different data", context.config.name),
         "A disk was probably reverted to a snapshot. See TANDEM-STATE-DIFFERS in the runbook.",
     );
-    let had_differed = context.health.report(SOURCE, (!is_equal).then_some(problem));
+    let problem = if is_equal { None } else { Some(problem) };
+    let had_differed = context.health.report(SOURCE, problem);
     if !is_equal {
         error!(event = "TANDEM-STATE-DIFFERS", %leader, %revision, "this node and the leader have different data at the same revision");
     } else if had_differed {
@@ -87,12 +92,17 @@ fn report(context: &NodeContext, leader: NodeId, revision: Revision, is_equal: b
     }
 }
 
+/// Returns the digest of the first of `states` that is at one of `revisions`.
 async fn digest_at(states: [Arc<State>; 2], revisions: &[Revision]) -> Option<peer::Digest> {
-    let is_wanted =
-        |state: &Arc<State>| state.applied() > Revision(0) && revisions.contains(&state.applied());
-    let state = states.into_iter().find(is_wanted)?;
-    let digest = move || peer::Digest { revision: state.applied(), sha256: state.digest() };
-    platform::spawn_blocking(digest).await.ok()
+    let state = states
+        .into_iter()
+        .find(|state| state.applied() > Revision(0) && revisions.contains(&state.applied()))?;
+    platform::spawn_blocking(move || peer::Digest {
+        revision: state.applied(),
+        sha256: state.digest(),
+    })
+    .await
+    .ok()
 }
 
 /// Handles a [`request::Digest`].

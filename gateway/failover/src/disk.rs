@@ -67,12 +67,15 @@ impl Monitor {
         Self { threshold, slow: false, contradicted_since: None, probed_at: None }
     }
 
+    /// Records a sample. The state changes once the samples have contradicted it for long enough.
     fn step(&mut self, health: DiskHealth, now: Tick) -> Option<Transition> {
         let fresh = health.last_ended.is_some_and(|ago| ago <= self.threshold * STALE_PERIODS);
         // A slow disk does not recover by being idle; probe writes decide.
-        let recent = health.recent.filter(|_| fresh || self.slow).unwrap_or_default();
+        let recent =
+            if fresh || self.slow { health.recent.unwrap_or_default() } else { Duration::ZERO };
         let unfinished = health.unfinished.unwrap_or_default();
         let took = recent.max(unfinished);
+
         let (contradicts, hold_time) = if self.slow {
             // A single write may take up to the full threshold, as on a healthy disk.
             let is_fast =
@@ -85,6 +88,7 @@ impl Monitor {
             self.contradicted_since = None;
             return None;
         }
+
         let since = *self.contradicted_since.get_or_insert(now);
         if now < since + hold_time {
             return None;
@@ -113,10 +117,13 @@ pub async fn watch(store: Store, eligibility: Eligibility, threshold: Duration) 
     let poll = (threshold / 8).clamp(Duration::from_millis(5), Duration::from_millis(100));
     let bound_ms = threshold.as_millis();
     let raft = store.status();
-    let (mut monitor, mut space) = (Monitor::new(threshold), SpaceMonitor::default());
-    let (mut slow, mut reported) = (None, None);
+    let mut monitor = Monitor::new(threshold);
+    let mut space = SpaceMonitor::default();
+    let mut slow = None;
+    let mut reported = None;
     while raft.has_changed().is_ok() {
-        let (health, now) = (store.disk(), clock::now());
+        let health = store.disk();
+        let now = clock::now();
         if space.step(store.disk_problem(), now) {
             log_space(&space);
         }
@@ -140,11 +147,15 @@ pub async fn watch(store: Store, eligibility: Eligibility, threshold: Duration) 
             }
             None => {}
         }
+
+        // Both conditions share one fault. Slowness is named if both apply.
         let why = slow.clone().or_else(|| space.lack.map(|(lack, _)| lack.to_string()));
         if why != reported {
             eligibility.set(Fault::Disk, why.clone());
             reported = why;
         }
+
+        // An idle disk yields no samples, so it could not show that it has recovered.
         if monitor.wants_probe(health, now) {
             store.probe_disk();
         }
@@ -216,14 +227,16 @@ pub enum FastProfileError {
 pub fn check_fast(data_dir: &Path) -> Result<(), FastProfileError> {
     // Use a separate thread, because the raised priority stays with the thread.
     let realtime = std::thread::spawn(dataplane::raise_thread_priority).join().unwrap_or(false);
-    let failed = |source| FastProfileError::Measure { dir: data_dir.display().to_string(), source };
     let mut flushes = match measure(data_dir) {
         // The active node may need this node's lease vote, which needs no disk.
         Err(error) if error.kind() == std::io::ErrorKind::StorageFull => {
             warn!(%error, "profile fast: cannot measure a full disk; starting without that check");
             return evaluate(realtime, Duration::ZERO);
         }
-        measured => measured.map_err(failed)?,
+        Err(source) => {
+            return Err(FastProfileError::Measure { dir: data_dir.display().to_string(), source });
+        }
+        Ok(flushes) => flushes,
     };
     let p99 = p99(&mut flushes);
     info!(realtime, p99_us = p99.as_micros(), flushes = flushes.len(), "profile fast: measured");
@@ -266,7 +279,9 @@ fn measure(dir: &Path) -> std::io::Result<Vec<Duration>> {
         Ok(flushes)
     });
     let removed = std::fs::remove_file(&path);
-    flushes.and_then(|flushes| removed.map(|()| flushes))
+    let flushes = flushes?;
+    removed?;
+    Ok(flushes)
 }
 
 /// Returns the 99th percentile, which is the maximum for fewer than 100 samples.

@@ -14,7 +14,7 @@ use context::peer::request::{ExtendHold, ReleaseHold};
 use context::{NodeContext, clock};
 use model::{Epoch, GroupId, NodeId, Revision, Tick, UnixMs};
 use quorum_lease::{HoldGrant, Membership, Timing};
-use raft_store::{Command, Hold, HoldEnd, HoldRequest, State};
+use raft_store::{Command, HoldEnd, HoldRequest, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::sync::watch;
@@ -40,7 +40,8 @@ fn is_at_risk(
 ) -> bool {
     let is_down = |node: NodeId| silent.get(&node).is_some_and(|silence| *silence >= after);
     let voters = membership.nodes();
-    voters.iter().any(|node| is_down(*node))
+    let has_failure = voters.iter().any(|node| is_down(*node));
+    has_failure
         && voters.iter().any(|next| !membership.has_quorum(|node| node != *next && !is_down(node)))
 }
 
@@ -62,9 +63,14 @@ struct Holds {
 pub async fn run(context: NodeContext) {
     let (publish, unheard) = watch::channel(BTreeSet::new());
     let quorum_at = (clock::now(), context.store.now());
-    let (seen, renew_at) = Default::default();
-    let holds =
-        Holds { context: context.clone(), seen, renew_at, quorum_at, leader_since: None, unheard };
+    let holds = Holds {
+        context: context.clone(),
+        seen: BTreeMap::new(),
+        renew_at: BTreeMap::new(),
+        quorum_at,
+        leader_since: None,
+        unheard,
+    };
     tokio::select! {
         () = holds.run() => {}
         () = unheard::run(&context, &publish) => {}
@@ -84,42 +90,50 @@ impl Holds {
         }
     }
 
+    /// Ends the holds that are not needed or have expired, and starts or renews this node's own.
     async fn step(&mut self, lease: &LeaseStatus) {
         let state = self.context.store.state();
         // Read after the state, so that no hold counts as seen before it was applied.
         let now = clock::now();
-        let first_seen = |hold: &Hold| {
-            let known = self.seen.get(&hold.request.group).filter(|(r, _)| *r == hold.revision);
-            (hold.request.group, known.copied().unwrap_or((hold.revision, now)))
-        };
-        self.seen = state.holds().map(first_seen).collect();
+        self.observe_holds(&state, now);
         self.renew_at.retain(|group, _| lease.open.contains_key(group));
         let has_quorum = self.check_quorum(lease, now);
-        let has_leader = !lease.forced.is_empty() && self.context.store.has_leader();
-        self.leader_since = self.leader_since.or(Some(now)).filter(|_| has_leader);
-        if !lease.forced.is_empty() {
+        let is_forced = !lease.forced.is_empty();
+        if is_forced && self.context.store.has_leader() {
+            self.leader_since.get_or_insert(now);
+        } else {
+            self.leader_since = None;
+        }
+        if is_forced {
+            // Even under the slowest timer profile, every voter has left its quarantine by then.
             let is_overdue =
                 self.leader_since.is_some_and(|at| now >= at + 2 * Timing::WAN.quarantine());
             return end_forced(&self.context, lease, is_overdue).await;
         }
+        // A hold starts and ends with an entry in the Raft log, which needs a quorum.
         if !has_quorum {
             return;
         }
+
         let is_wanted = self.is_wanted(&state, lease, now);
         for hold in state.holds() {
             let HoldRequest { group, node, epoch, duration_s } = hold.request;
             let since = self.seen.get(&group).map_or(now, |(_, since)| *since);
             if node == self.context.me {
-                if !is_wanted || lease.open.get(&group) != Some(&epoch) {
+                let is_forwarding = lease.open.get(&group) == Some(&epoch);
+                if !is_wanted || !is_forwarding {
                     self.end_own(group).await;
                 }
             } else if now >= since + Duration::from_secs(duration_s.into()) {
+                // The holder counts from its proposal, which was earlier, so the hold is over there too.
                 let end = Command::EndHold(HoldEnd { group, up_to: hold.revision });
                 if commit(&self.context, end).await.is_ok() {
                     warn!(event = "TANDEM-HOLD-EXPIRED", %group, %node, "the active node did not renew its hold; another node may take over");
                 }
             }
         }
+
+        // A new hold would block the switchover for which this node has just given one up.
         if is_wanted && lease.hold_ended_at.is_none_or(|at| at + PAUSE <= now) {
             for (group, epoch) in &lease.open {
                 if self.renew_at.get(group).is_none_or(|at| *at <= now) {
@@ -127,6 +141,20 @@ impl Holds {
                 }
             }
         }
+    }
+
+    /// Records when this node first saw each hold. A renewal has a new revision, and so starts the time again.
+    fn observe_holds(&mut self, state: &State, now: Tick) {
+        let mut seen = BTreeMap::new();
+        for hold in state.holds() {
+            let group = hold.request.group;
+            let seen_at = match self.seen.get(&group) {
+                Some(&(revision, at)) if revision == hold.revision => at,
+                Some(_) | None => now,
+            };
+            seen.insert(group, (hold.revision, seen_at));
+        }
+        self.seen = seen;
     }
 
     /// Returns whether this node should have a hold on its groups.
@@ -140,6 +168,7 @@ impl Holds {
         let is_expected = state.holds().any(|hold| hold.request.node == self.context.me)
             || membership.nodes().into_iter().any(|node| state.is_drained(node));
         let after = if is_expected { Duration::ZERO } else { settings.after };
+        // A voter that the others still hear does not count as failed: they keep their quorum with it.
         let down = lease.silent.iter().filter(|(node, _)| self.unheard.borrow().contains(node));
         let silent = down.map(|(node, since)| (*node, now.since(*since))).collect();
         is_at_risk(&membership, &silent, after)
@@ -147,8 +176,10 @@ impl Holds {
 
     /// Starts or renews a hold.
     async fn request(&mut self, state: &State, group: GroupId, epoch: Epoch) {
-        let (node, duration_s) = (self.context.me, self.context.config.hold.duration_s);
-        let (proposed_at, duration) = (clock::now(), Duration::from_secs(duration_s.into()));
+        let node = self.context.me;
+        let duration_s = self.context.config.hold.duration_s;
+        let proposed_at = clock::now();
+        let duration = Duration::from_secs(duration_s.into());
         let request = Command::Hold(HoldRequest { group, node, epoch, duration_s });
         let pause = match commit(&self.context, request).await {
             Ok(revision) => {
@@ -186,11 +217,13 @@ impl Holds {
         if has_quorum {
             self.quorum_at = (now, self.context.store.now());
         }
+
+        // While the voters respond, a leader that is missing only briefly is an ordinary election.
         let is_lost = !has_votes || now >= self.quorum_at.0 + ELECTION_MAX;
         let is_alone = is_lost && !lease.open.is_empty();
         let since = &self.context.no_quorum_since;
         if is_alone != since.borrow().is_some() {
-            since.send_replace(is_alone.then_some(self.quorum_at.1));
+            since.send_replace(if is_alone { Some(self.quorum_at.1) } else { None });
             if is_alone {
                 error!(
                     event = "TANDEM-NO-QUORUM",
@@ -223,18 +256,22 @@ async fn commit(context: &NodeContext, command: Command) -> Result<Revision, Hol
 
 /// Hands the groups that an operator forced open back to the quorum. `is_overdue` says that all voters could promise by now.
 async fn end_forced(context: &NodeContext, lease: &LeaseStatus, is_overdue: bool) {
+    // The read index proves that the quorum is back, and that the state read below is current.
     if !context.store.has_leader() || context.store.read_index().await.is_err() {
         return;
     }
     let state = context.store.state();
     for (&group, &epoch) in &lease.forced {
-        let is_own =
-            state.group(group).is_some_and(|g| (g.owner, g.epoch) == (Some(context.me), epoch));
-        let has_other_owner = !is_own && state.group(group).is_none_or(|g| g.epoch >= epoch);
-        // Voters that have just started promise nothing yet, so the fence would close. One with an extension of its own never does.
+        let record = state.group(group);
+        let is_own = record.is_some_and(|g| g.owner == Some(context.me) && g.epoch == epoch);
+        let has_other_owner = !is_own && record.is_none_or(|g| g.epoch >= epoch);
+        // Voters that have just started promise nothing yet, so the fence would close without the forced hold.
+        // The wait is limited, because a voter with a forced hold of its own never promises.
         if !has_other_owner && !has_votes(context, lease) && !is_overdue {
             continue;
-        } else if is_own {
+        }
+        // The Raft log names this node as the owner, so the ordinary lease keeps the fence open from now on.
+        if is_own {
             context.lease.end_hold(group, Revision(0)).await;
             continue;
         }
@@ -285,22 +322,32 @@ pub async fn extend(context: &NodeContext, request: &ExtendHold) -> Result<(), H
     if has_votes(context, &lease) && context.store.has_leader() && is_confirmed.await {
         return Err(HoldError::HasQuorum);
     }
+
     let state = context.store.state();
     let record = state.group(*group).ok_or(HoldError::UnknownGroup)?;
-    let is_heard =
-        |owner: &NodeId| context.eligibility.findings().borrow().active_peers.contains(owner);
-    let owner = record.owner.filter(is_heard).and_then(|owner| state.node(owner));
-    if let Some(name) = owner.filter(|_| !lease.forced.contains_key(group)).map(|node| &node.name) {
-        return Err(HoldError::OwnerAlive(name.clone()));
+    // An active node that replies to port probes may still be forwarding, and two nodes must not. A forced hold that
+    // this node already has may still be changed or ended.
+    if let Some(owner) = record.owner
+        && context.eligibility.findings().borrow().active_peers.contains(&owner)
+        && let Some(node) = state.node(owner)
+        && !lease.forced.contains_key(group)
+    {
+        return Err(HoldError::OwnerAlive(node.name.clone()));
     }
+
     let verdict = context.candidate(*group, record.revision).await;
     // A node that was serving is not refused for a passing fault, such as a link that is down.
     let was_serving = lease.holds.contains_key(group) || record.owner == Some(context.me);
     let is_safe = context.dataplane.is_some() && !context.eligibility.has(Fault::Firewall);
     let may_serve = verdict.last_resort || (was_serving && is_safe);
-    if let Some(why) = verdict.refusal.filter(|_| !may_serve && *duration_s > 0) {
+    // A duration of 0 ends the forwarding, which needs no eligibility.
+    if let Some(why) = verdict.refusal
+        && !may_serve
+        && *duration_s > 0
+    {
         return Err(HoldError::NotEligible(why));
     }
+
     let until = clock::now() + Duration::from_secs((*duration_s).into());
     if !context.lease.force_hold(*group, record.epoch, until).await {
         return Err(HoldError::LeaseHeld);

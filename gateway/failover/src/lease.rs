@@ -46,6 +46,11 @@ pub struct Settings {
     pub logged_holds: LoggedHolds,
 }
 
+/// Requests real-time scheduling for the calling thread. The thread also runs if that is refused.
+fn raise_priority() {
+    dataplane::raise_thread_priority();
+}
+
 /// Starts the lease thread with its own single-threaded runtime.
 ///
 /// # Errors
@@ -56,10 +61,7 @@ pub fn spawn(settings: Settings) -> std::io::Result<Handle> {
         watch::channel(LeaseStatus { quarantined: true, ..LeaseStatus::default() });
     let paths = Paths::default();
     let shared = paths.clone();
-    let prepare = || {
-        dataplane::raise_thread_priority();
-    };
-    let runtime = platform::spawn_runtime("lease", prepare, move || {
+    let runtime = platform::spawn_runtime("lease", raise_priority, move || {
         let transport =
             Transport::bind(settings.listen, &settings.identity, settings.timing, shared)?;
         Ok(supervisor::vital(Actor::new(&settings, transport, publish).run(inbox)))

@@ -140,6 +140,7 @@ impl Manager {
         }
     }
 
+    /// Starts a takeover for each group that has lost its owner, and keeps the leadership on a suitable node.
     async fn watch(self) {
         let mut raft = self.context.store.status();
         let mut lease = self.context.lease.status();
@@ -157,8 +158,11 @@ impl Manager {
             applied.borrow_and_update();
             let suspects = self.suspects(&mut seen);
             lease.borrow_and_update();
+            // A seal asks only the current voters, so the promises of former voters must have expired first.
             let may_seal =
                 self.voters_at(&status).is_older_than(clock::now(), self.timing.quarantine());
+
+            // Every node makes the observations above, so that it can act as soon as it is elected.
             if !status.leads_within(QUORUM_FRESH) {
                 continue;
             }
@@ -196,6 +200,7 @@ impl Manager {
             if entry.epoch != group.epoch {
                 *entry = fresh;
             }
+            // A voter that has just started promises nothing, so a missing promise says nothing about the owner.
             if lease.quarantined {
                 entry.since = now;
                 continue;
@@ -207,6 +212,7 @@ impl Manager {
             let grace = self.timing.lease.mul_f32(1.5).max(OWNER_GRACE_MIN);
             let grace_over = now >= entry.since + grace;
             let is_lost = !live && (entry.promised || grace_over || group.owner.is_none());
+            // An owner with a hold may be forwarding without renewals, so the hold must end first.
             if is_lost && state.hold(group.id).is_none() {
                 suspects.push((group.id, group.epoch));
             }
@@ -254,6 +260,7 @@ impl Manager {
         if self.context.lease.status().borrow().has_promised(group, suspected) {
             return Err(SwitchError::Superseded);
         }
+
         let reason = match record.owner {
             None => MoveReason::NoOwner,
             Some(_) if self.has_released(group, suspected) => MoveReason::GivenUp,
@@ -265,13 +272,16 @@ impl Manager {
             self.candidates(&state, record, |node| node.role == NodeRole::Data)
         );
         let epoch = sealed?;
+
         // A new leader may have taken over and found the owner alive.
         if self.context.store.status().borrow().role != Role::Leader {
             return Err(SwitchError::NotLeader);
         }
+        // The seal does not cover the promises of voters that have been added meanwhile.
         if self.voters_changed_at() != voters_since {
             return Err(SwitchError::Propose("the voters changed during the seal".into()));
         }
+
         let target = match pick(&state, record, &candidates) {
             Some(target) => target,
             None => {
@@ -296,8 +306,8 @@ impl Manager {
     async fn confirm_leadership(&self) -> Result<(), SwitchError> {
         let confirmed =
             tokio::time::timeout(self.timing.lease * 3, self.context.store.read_index());
-        let leads = || self.context.store.status().borrow().role == Role::Leader;
-        if matches!(confirmed.await, Ok(Ok(_))) && leads() {
+        let has_quorum = matches!(confirmed.await, Ok(Ok(_)));
+        if has_quorum && self.context.store.status().borrow().role == Role::Leader {
             Ok(())
         } else {
             Err(SwitchError::NotLeader)
@@ -343,11 +353,13 @@ impl Manager {
     /// # Errors
     /// [`SwitchError`].
     pub async fn perform(&self, request: request::Failover) -> Result<peer::Failover, SwitchError> {
+        // What the owner serves does not matter if an operator overrules it, or if it stops anyway.
         let asks_owner = !request.force && request.reason != MoveReason::Stopping;
         self.switch_from(request, asks_owner).await
     }
 
-    /// With `asks_owner`, the owner's own verdict counts.
+    /// Moves a group away from an owner that is still running. With `asks_owner`, the owner is queried too, so that the
+    /// group does not move to a node that serves less of it.
     async fn switch_from(
         &self,
         request::Failover { group, to, reason, force }: request::Failover,
@@ -358,13 +370,18 @@ impl Manager {
         }
         let state = self.context.store.state();
         let record = state.group(group).ok_or(SwitchError::UnknownGroup)?.clone();
+        // The group has reached its preferred node since the move was decided.
         if reason == MoveReason::Preferred && record.owner == to {
             return Err(SwitchError::Superseded);
         }
         let guard = self.begin_move(group).ok_or(SwitchError::Busy)?;
+
         let owner = async {
-            let owner = record.owner.filter(|_| asks_owner)?;
-            // If it has just failed, its takeover must not wait for this.
+            if !asks_owner {
+                return None;
+            }
+            let owner = record.owner?;
+            // The timeout is short, because the takeover from an owner that has just failed must not wait for it.
             let verdict = self.context.query_candidate(owner, group, Revision(0));
             tokio::time::timeout(self.timing.lease / 2, verdict).await.ok()?.ok()
         };
@@ -373,16 +390,24 @@ impl Manager {
             None => node.role == NodeRole::Data && Some(node.id) != record.owner,
         };
         let (owner, others) = tokio::join!(owner, self.candidates(&state, &record, is_target));
-        let unknown = if force { Owner::Overruled } else { Owner::Unknown };
-        let owner = owner.map_or(unknown, |verdict| Owner::Verdict(Box::new(verdict)));
+        let owner = match owner {
+            Some(verdict) => Owner::Verdict(Box::new(verdict)),
+            None if force => Owner::Overruled,
+            None => Owner::Unknown,
+        };
+
+        let wants_better = reason == MoveReason::BetterFound;
+        // A node that did not respond has a verdict without ports.
         let unheard =
             others.iter().find(|(_, verdict)| verdict.reach.is_none()).map(|(node, _)| *node);
         let target = match successor(&state, &record, &owner, others, reason) {
             Ok(target) => target,
             Err(refusals) => {
                 drop(guard);
-                if let Some(node) =
-                    unheard.filter(|_| reason == MoveReason::BetterFound && asks_owner)
+                // A better node may be cut off only from this leader. A leader that reaches it tries again.
+                if wants_better
+                    && asks_owner
+                    && let Some(node) = unheard
                     && self.transfer_towards(node).await
                 {
                     let request = request::Failover { group, to, reason, force };
@@ -391,12 +416,14 @@ impl Manager {
                 return Err(no_successor(&state, to, &refusals));
             }
         };
+
+        // An impaired owner still forwards if it could be a last resort and has a working port.
         let is_down =
             owner.verdict().is_some_and(|o| o.impaired && (!o.last_resort || o.reaches_nobody()));
-        let is_urgent = reason == MoveReason::BetterFound && (is_down || owner.verdict().is_none());
-        let reason =
-            if is_down && reason == MoveReason::BetterFound { MoveReason::GivenUp } else { reason };
-        // A transfer would prolong the outage of a group that is not served. It follows afterwards.
+        let is_urgent = wants_better && (is_down || owner.verdict().is_none());
+        let reason = if is_down && wants_better { MoveReason::GivenUp } else { reason };
+        // The failure of an owner that is also the leader adds an election to the failover. But transferring the
+        // leadership first would prolong the outage of a group that is not served, so then it follows afterwards.
         if target == self.context.me
             && !is_urgent
             && self.transfer_before_owning(&state, &record).await
@@ -406,6 +433,8 @@ impl Manager {
             let request = request::Failover { group, to: Some(target), reason, force };
             return self.request_switch(&request).await;
         }
+
+        // A hold lets the owner forward without the voters, so it must end before another node is assigned.
         hold::release(&self.context, group)
             .await
             .map_err(|error| SwitchError::Propose(error.to_string()))?;

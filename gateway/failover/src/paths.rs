@@ -49,7 +49,11 @@ pub fn start(context: &NodeContext) {
 /// Returns the interfaces to take this node's additional address from, if any.
 fn core_interface(config: &Config) -> Option<&Core> {
     let plane = config.dataplane.as_ref().filter(|plane| !plane.simulated)?;
-    Some(&plane.core).filter(|_| config.additional_addresses == AdditionalAddressConfig::Core)
+    if config.additional_addresses == AdditionalAddressConfig::Core {
+        Some(&plane.core)
+    } else {
+        None
+    }
 }
 
 fn publish(context: &NodeContext, addresses: &AdditionalAddresses) {
@@ -57,9 +61,11 @@ fn publish(context: &NodeContext, addresses: &AdditionalAddresses) {
     context.lease.paths().addresses.send_replace(addresses.clone());
 }
 
+/// Keeps the additional addresses of this node and of the other members current. `saved` is what the file holds.
 async fn follow_addresses(context: NodeContext, mut saved: AdditionalAddresses) {
     let mut known = context.lease.paths().addresses.borrow().clone();
-    let (mut protected, mut outages) = (ClusterEndpoints::default(), Outages::default());
+    let mut protected = ClusterEndpoints::default();
+    let mut outages = Outages::default();
     let mut core_due = Tick::ZERO;
     loop {
         let before = known.clone();
@@ -68,9 +74,11 @@ async fn follow_addresses(context: NodeContext, mut saved: AdditionalAddresses) 
             let on_core = core_addresses(&context.config).await;
             known.own = choose_own(&known.own, &on_core, context.config.raft_addr.ip());
         }
+        // `learn` may wait for a silent member, so the data plane gets this node's addresses first.
         protect(&context, &known, &mut protected).await;
         learn(&context, &mut known.peers).await;
         protect(&context, &known, &mut protected).await;
+
         if known != before {
             info!(own = ?known.own, peers = ?known.peers, "additional addresses changed");
             publish(&context, &known);
@@ -78,6 +86,7 @@ async fn follow_addresses(context: NodeContext, mut saved: AdditionalAddresses) 
         if known != saved {
             match save(&context.config, &known).await {
                 Ok(()) => saved = known.clone(),
+                // The failure is logged once for each change, and not at every retry.
                 Err(error) if known != before => {
                     warn!(%error, "cannot save the members' additional addresses; retrying");
                 }
@@ -109,8 +118,9 @@ fn choose_own(current: &[IpAddr], on_core: &[IpAddr], cluster_address: IpAddr) -
     let Some(lowest) = on_core.iter().copied().filter(|address| is_routable(*address)).min() else {
         return current.to_vec();
     };
-    let is_kept = |own: &&IpAddr| on_core.contains(own) && own.is_ipv4() == lowest.is_ipv4();
-    vec![current.iter().find(is_kept).copied().unwrap_or(lowest)]
+    let kept =
+        current.iter().find(|own| on_core.contains(own) && own.is_ipv4() == lowest.is_ipv4());
+    vec![kept.copied().unwrap_or(lowest)]
 }
 
 /// Updates the addresses of the members that respond, and forgets former members. An older release reports none.
@@ -127,7 +137,8 @@ async fn learn(context: &NodeContext, peers: &mut BTreeMap<NodeId, Vec<IpAddr>>)
     peers.retain(|node, addresses| members.contains_key(node) && !addresses.is_empty());
 }
 
-/// Tells the data plane all addresses of the members. `protected` is what it has.
+/// Passes all addresses of the members to the data plane, which filters traffic to them. `protected` is what the data
+/// plane already has.
 async fn protect(
     context: &NodeContext,
     known: &AdditionalAddresses,
@@ -174,7 +185,8 @@ fn member_endpoints(
 }
 
 async fn save(config: &Config, addresses: &AdditionalAddresses) -> std::io::Result<()> {
-    let (file, json) = (config.data_dir.join(ADDRESSES_FILE), serde_json::to_vec(addresses)?);
+    let file = config.data_dir.join(ADDRESSES_FILE);
+    let json = serde_json::to_vec(addresses)?;
     platform::spawn_blocking(move || write_private(&file, &json)).await?
 }
 

@@ -8,7 +8,7 @@
 use crate::ownership;
 use crate::voters::VoterWatch;
 use context::{NodeContext, clock};
-use model::{Node, NodeId, Tick};
+use model::{NodeId, Tick};
 use quorum_lease::Timing;
 use raft_store::{MemberError, Membership, RaftStatus, State};
 use std::collections::{BTreeMap, BTreeSet};
@@ -44,7 +44,8 @@ impl Step {
 
 /// Runs until the store stops.
 pub async fn run(context: NodeContext) {
-    let (mut voters, mut up_since) = (VoterWatch::default(), BTreeMap::new());
+    let mut voters = VoterWatch::default();
+    let mut up_since = BTreeMap::new();
     loop {
         clock::until(Some(clock::now() + POLL_INTERVAL)).await;
         if context.store.status().has_changed().is_err() {
@@ -55,25 +56,36 @@ pub async fn run(context: NodeContext) {
         if !may_change_members(&status) {
             continue;
         }
+
         let state = context.store.state();
         let desired: BTreeSet<NodeId> = state.nodes().map(|n| n.id).collect();
-        let only_voter =
-            has_one_voter(&state).then(|| active_node(&context, &state).unwrap_or(context.me));
+        let only_voter = if has_one_voter(&state) {
+            Some(active_node(&context, &state).unwrap_or(context.me))
+        } else {
+            None
+        };
+        // The learners are queried only when a promotion is due. Without its replication progress, a learner that is
+        // not ready does not count as caught up below.
         if let Some(Step::Promote(_)) = next_step(&desired, only_voter, &status) {
-            let fit = fit_learners(&context, &status, only_voter, &mut up_since).await;
-            status.peers.retain(|id, _| fit.contains(id));
+            let ready = ready_learners(&context, &status, only_voter, &mut up_since).await;
+            status.peers.retain(|id, _| ready.contains(id));
         } else {
             up_since.clear();
         }
+
         let step =
             moved_member(&state, &status).or_else(|| next_step(&desired, only_voter, &status));
         let Some(step) = step else { continue };
-        if step.changes_voters(&status)
-            && !(is_settled(&context, &voters, &status).await
-                && active_nodes_follow(&context, &state).await)
-        {
-            continue;
+        // Leases rest on the voters' promises. So the promises from before the last change must have expired, and
+        // every active node must be able to learn of the new voters.
+        if step.changes_voters(&status) {
+            let may_change = is_settled(&context, &voters, &status).await
+                && active_nodes_follow(&context, &state).await;
+            if !may_change {
+                continue;
+            }
         }
+
         let result = match step {
             Step::AddLearner(id) => match state.node(id) {
                 Some(node) => context.store.add_learner(id, node.raft_addr).await,
@@ -96,15 +108,15 @@ pub async fn run(context: NodeContext) {
     }
 }
 
-/// Returns whether this node is a leader that may act. One that has not caught up would remove the nodes that have joined
-/// since its state, itself included. One that has removed itself keeps its role for a moment.
+/// Returns whether this node is a leader that may act. A leader that has not caught up would remove the nodes that have
+/// joined since its state, itself included. A leader that has removed itself keeps its role for a moment.
 fn may_change_members(status: &RaftStatus) -> bool {
     status.is_caught_up_leader() && status.membership.addresses.contains_key(&status.node)
 }
 
-/// Returns the learners whose vote would not cost the quorum. One that has died still looks caught up for a while, and one
-/// that has just started promises no lease yet. `up_since` has the time since which each responds.
-async fn fit_learners(
+/// Returns the learners whose vote would not cost the quorum. A learner that has died still looks caught up for a
+/// while, and a learner that has just started promises no lease yet. `up_since` has the time since which each responds.
+async fn ready_learners(
     context: &NodeContext,
     status: &RaftStatus,
     active: Option<NodeId>,
@@ -113,11 +125,15 @@ async fn fit_learners(
     let learners = status.membership.learners.iter().copied().collect();
     let mut up = ownership::statuses(context, learners, STATUS_TIMEOUT).await;
     up.retain(|_, status| status.store_failure.is_none());
-    let (now, profile) = (clock::now(), context.config.profile);
+    let now = clock::now();
+    let profile = context.config.profile;
     *up_since = up.keys().map(|id| (*id, up_since.get(id).copied().unwrap_or(now))).collect();
-    // Only a second voter is needed for every renewal.
+
+    // With two voters every renewal needs both. So a second voter must have left its quarantine, unless it is the
+    // active node, to which the only vote of a pair is moving.
     let is_second = status.membership.voters.iter().any(|set| set.len() == 1);
     up.retain(|id, status| {
+        // For a learner with another timer profile, assume the longest quarantine.
         let is_alike = status.profile == Some(profile.to_string());
         let timing = if is_alike { profile.lease_timing() } else { Timing::WAN };
         !is_second || active == Some(*id) || now >= up_since[id] + timing.quarantine()
@@ -146,26 +162,34 @@ pub fn is_standby_of_pair(context: &NodeContext) -> bool {
 fn active_node(context: &NodeContext, state: &State) -> Option<NodeId> {
     let lease = context.lease.status();
     let lease = lease.borrow();
-    let served = state.groups().filter(|group| group.owner.is_some());
-    let owners: BTreeSet<_> =
-        served.map(|g| g.owner.filter(|_| lease.has_promised(g.id, g.epoch))).collect();
-    owners.first().copied().flatten().filter(|_| owners.len() == 1)
+    let mut active = None;
+    for group in state.groups() {
+        let Some(owner) = group.owner else { continue };
+        if !lease.has_promised(group.id, group.epoch) || active.is_some_and(|node| node != owner) {
+            return None;
+        }
+        active = Some(owner);
+    }
+    active
 }
 
 /// Returns whether the promises from before the last change of voters have expired.
 async fn is_settled(context: &NodeContext, voters: &VoterWatch, status: &RaftStatus) -> bool {
-    let has_passed = |timing: Timing| voters.is_older_than(clock::now(), timing.quarantine());
-    let are_profiles_equal = async {
-        let nodes: Vec<NodeId> = status.membership.addresses.keys().copied().collect();
-        let (count, own) = (nodes.len(), Some(context.config.profile.to_string()));
-        let statuses = ownership::statuses(context, nodes, POLL_INTERVAL).await;
-        statuses.values().filter(|status| status.profile == own).count() == count
-    };
-    has_passed(Timing::WAN)
-        || (has_passed(context.config.profile.lease_timing()) && are_profiles_equal.await)
+    if voters.is_older_than(clock::now(), Timing::WAN.quarantine()) {
+        return true;
+    }
+    if !voters.is_older_than(clock::now(), context.config.profile.lease_timing().quarantine()) {
+        return false;
+    }
+    // This node's shorter quarantine is enough only if every member confirms that it has the same profile.
+    let nodes: Vec<NodeId> = status.membership.addresses.keys().copied().collect();
+    let count = nodes.len();
+    let own = Some(context.config.profile.to_string());
+    let statuses = ownership::statuses(context, nodes, POLL_INTERVAL).await;
+    statuses.values().filter(|status| status.profile == own).count() == count
 }
 
-/// Returns whether every node that renews a lease can learn of new voters. One that does not would have to stop forwarding.
+/// Returns whether every node that renews a lease can learn of new voters. Otherwise it would have to stop forwarding.
 async fn active_nodes_follow(context: &NodeContext, state: &State) -> bool {
     let lease = context.lease.status().borrow().clone();
     let renewed = state.groups().filter(|group| lease.has_promised(group.id, group.epoch));
@@ -177,15 +201,20 @@ async fn active_nodes_follow(context: &NodeContext, state: &State) -> bool {
 /// Returns the change for a member whose address on record is not the one that Raft uses.
 fn moved_member(state: &State, status: &RaftStatus) -> Option<Step> {
     let Membership { addresses, voters, .. } = &status.membership;
-    let is_moved = |node: &&Node| {
-        addresses.get(&node.id).is_some_and(|used| *used != node.raft_addr.to_string())
-    };
     if voters.len() != 1 {
         // Another change of the voters is under way.
         return None;
     }
-    let node = state.nodes().find(is_moved)?;
+    let node = state.nodes().find(|node| {
+        addresses.get(&node.id).is_some_and(|used| *used != node.raft_addr.to_string())
+    })?;
     Some(Step::SetAddress(node.id, node.raft_addr))
+}
+
+/// Returns whether a learner has replicated nearly all of the log.
+fn is_caught_up(status: &RaftStatus, learner: NodeId) -> bool {
+    let matched = status.peers.get(&learner).copied().flatten().unwrap_or(0);
+    matched > 0 && status.last_log.saturating_sub(matched) <= LAG_MAX
 }
 
 /// Returns the next change. `only_voter` is the node that should vote in a pair.
@@ -200,32 +229,46 @@ fn next_step(
     }
     let voters = &status.membership.voters[0];
     let learners = &status.membership.learners;
-    let matched = |id: &NodeId| status.peers.get(id).copied().flatten().unwrap_or(0);
-    let caught_up =
-        |id: &&NodeId| matched(id) > 0 && status.last_log.saturating_sub(matched(id)) <= LAG_MAX;
-    let ready: Vec<NodeId> =
-        learners.iter().filter(|id| desired.contains(id)).filter(caught_up).copied().collect();
+
+    let ready: Vec<NodeId> = learners
+        .iter()
+        .copied()
+        .filter(|id| desired.contains(id) && is_caught_up(status, *id))
+        .collect();
     let staying = voters.intersection(desired).count();
-    let is_wanted = |id: &&NodeId| match only_voter {
-        Some(only) => only == **id || staying == 0,
-        // A second vote helps only together with a third.
-        None => staying != 1 || voters.len() > 1 || ready.len() > 1 || desired.len() < 3,
-    };
-    if let Some(id) = ready.iter().find(is_wanted) {
-        return Some(Step::Promote(*id));
+    for &id in &ready {
+        let should_vote = match only_voter {
+            // The standby of a pair gets a vote only if no voter would remain without it.
+            Some(only) => only == id || staying == 0,
+            // A second vote helps only together with a third, so a single voter waits for two ready learners.
+            None => {
+                let has_single_voter = staying == 1 && voters.len() == 1;
+                let awaits_third = has_single_voter && ready.len() == 1 && desired.len() >= 3;
+                !awaits_third
+            }
+        };
+        if should_vote {
+            return Some(Step::Promote(id));
+        }
     }
+
     // Remove before adding, because the new node may reuse the address of the one it replaces.
     if let Some(id) = voters.iter().chain(learners).find(|id| !desired.contains(id)) {
         return Some(Step::Remove(*id));
     }
-    let absent = desired.iter().find(|id| !voters.contains(id) && !learners.contains(id));
-    let surplus = || match only_voter.filter(|only| voters.len() > 1 && voters.contains(only))? {
-        only if only == status.node => {
-            voters.iter().find(|id| **id != only).map(|id| Step::Demote(*id))
-        }
-        only => Some(Step::TransferLeadership(only)),
-    };
-    absent.map(|id| Step::AddLearner(*id)).or_else(surplus)
+    if let Some(id) = desired.iter().find(|id| !voters.contains(id) && !learners.contains(id)) {
+        return Some(Step::AddLearner(*id));
+    }
+
+    // A pair with two voters keeps only one. That node becomes the leader first, and then demotes the other.
+    let only = only_voter?;
+    if voters.len() <= 1 || !voters.contains(&only) {
+        return None;
+    }
+    if only != status.node {
+        return Some(Step::TransferLeadership(only));
+    }
+    voters.iter().find(|id| **id != only).map(|id| Step::Demote(*id))
 }
 
 #[cfg(test)]

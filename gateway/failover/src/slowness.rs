@@ -108,7 +108,8 @@ impl Slowness {
     }
 
     async fn watch(self, context: NodeContext, lease: Timing, raft: RaftTiming) {
-        let (stall, cpu) = (Lateness::default(), Lateness::default());
+        let stall = Lateness::default();
+        let cpu = Lateness::default();
         context.lease.spawn(stall.measure(lease.renew));
         tokio::spawn(cpu.measure(raft.heartbeat));
         let mut monitors = Cause::ALL.map(|cause| Monitor::new(cause, cause.limit(&lease, &raft)));
@@ -118,12 +119,14 @@ impl Slowness {
             let round_trip = longest_round_trip(&context).await;
             clock::until(Some(next)).await;
             let disk = context.store.disk();
+            // An idle disk still reports its last latency, which must not count as a new sample.
             let has_flushed = disk.last_ended.is_some_and(|ago| ago <= SAMPLE_INTERVAL);
             for monitor in &mut monitors {
                 let sample = match monitor.cause {
                     Cause::Stall => Some(stall.take()),
                     Cause::Cpu => Some(cpu.take()),
-                    Cause::Disk => disk.recent.filter(|_| has_flushed),
+                    Cause::Disk if has_flushed => disk.recent,
+                    Cause::Disk => None,
                     Cause::RoundTrip => round_trip,
                 };
                 if let Some(is_slow) = monitor.step(sample, clock::now()) {
@@ -135,7 +138,7 @@ impl Slowness {
     }
 }
 
-/// Returns the response time of the slowest member that responds. One that does not is reported as silent elsewhere.
+/// Returns the response time of the slowest member that responds. Silent members are reported elsewhere.
 async fn longest_round_trip(context: &NodeContext) -> Option<Duration> {
     let others: Vec<_> =
         context.store.state().nodes().map(|n| n.id).filter(|id| *id != context.me).collect();
@@ -197,7 +200,8 @@ impl Monitor {
             self.seen_at = Some(now);
         }
         self.seen_at = self.seen_at.filter(|at| now < *at + HOLD_DOWN);
-        Some(self.seen_at.is_some()).filter(|is_present| *is_present != was_present)
+        let is_present = self.seen_at.is_some();
+        if is_present == was_present { None } else { Some(is_present) }
     }
 
     fn log(&self, is_slow: bool, took: Duration) {

@@ -37,9 +37,11 @@ async fn release_groups(context: &NodeContext) {
     loop {
         let why = faults.borrow_and_update().get(&fault).cloned();
         let open = lease.borrow_and_update().open.clone();
-        for (group, why) in open.into_keys().filter_map(|group| Some((group, why.as_ref()?))) {
-            warn!(event = "TANDEM-GROUP-GIVEN-UP", %group, why, "releasing the group");
-            context.lease.release(group);
+        if let Some(why) = &why {
+            for group in open.into_keys() {
+                warn!(event = "TANDEM-GROUP-GIVEN-UP", %group, why, "releasing the group");
+                context.lease.release(group);
+            }
         }
         tokio::select! {
             r = faults.changed() => if r.is_err() { return },
@@ -59,6 +61,7 @@ struct Shortfall {
     may_be_normal: bool,
 }
 
+/// Returns the most serious reason for which this node should hand a group over, if there is one.
 fn shortfall(context: &NodeContext, state: &State, group: &Group) -> Option<Shortfall> {
     let reach = context.reach(group);
     let is_total = reach.working.is_empty() || context.eligibility.has(Fault::Carrier);
@@ -71,16 +74,20 @@ fn shortfall(context: &NodeContext, state: &State, group: &Group) -> Option<Shor
     if let Some(why) = reach.silence() {
         return Some(Shortfall { why, is_total, due: Tick::ZERO, may_be_normal: false });
     }
+
+    // If a switch has failed, the other nodes lose these ports too. The delay lets them notice that first.
     let links = context.eligibility.links();
     let lost_at =
         reach.down.values().filter_map(|name| Some(links.borrow().get(name)?.since)).min();
     let due = lost_at.map_or(Tick::ZERO, |at| at + PORT_LOSS_DELAY);
-    let why = reach.shortfall(state, group);
-    let lacks_route =
-        why.is_none() && (reach.lacks_ipv4 || reach.lacks_ipv6 || reach.has_router == Some(false));
-    let why =
-        why.or_else(|| lacks_route.then(|| "a default route or its router is missing".to_owned()))?;
-    Some(Shortfall { why, is_total, due, may_be_normal: lacks_route })
+    if let Some(why) = reach.shortfall(state, group) {
+        return Some(Shortfall { why, is_total, due, may_be_normal: false });
+    }
+    if reach.lacks_ipv4 || reach.lacks_ipv6 || reach.has_router == Some(false) {
+        let why = "a default route or its router is missing".to_owned();
+        return Some(Shortfall { why, is_total, due, may_be_normal: true });
+    }
+    None
 }
 
 /// Returns whether another node says that it serves more. Asking the leader instead would make other moves wait.
@@ -96,14 +103,14 @@ async fn has_better_node(context: &NodeContext, group: GroupId) -> bool {
 
 /// Returns the groups that this node owns and should hand over.
 fn shortfalls(context: &NodeContext) -> Vec<(GroupId, Shortfall)> {
-    let (state, lease) = (context.store.state(), context.lease.status().borrow().clone());
+    let state = context.store.state();
+    let lease = context.lease.status().borrow().clone();
     // Not only the open fences: after a change of members, a node with a failed store still collects promises, which
     // prevent a takeover, although they no longer open its fence.
-    let is_held = |group: &&Group| {
+    let held = state.groups().filter(|group| {
         let is_promised = lease.promises.get(&group.id).is_some_and(|(to, _)| *to == context.me);
         group.owner == Some(context.me) && (is_promised || lease.open.contains_key(&group.id))
-    };
-    let held = state.groups().filter(is_held);
+    });
     held.filter_map(|group| Some((group.id, shortfall(context, &state, group)?))).collect()
 }
 
@@ -117,28 +124,51 @@ fn is_fenced(context: &NodeContext) -> bool {
         .any(|(group, (to, _))| *to == context.me && !lease.open.contains_key(group))
 }
 
+/// Requests that the leader move a group. This node keeps the group if there is no better owner.
+async fn request_move(
+    context: &NodeContext,
+    manager: &Manager,
+    group: GroupId,
+    shortfall: &Shortfall,
+) {
+    if shortfall.may_be_normal && !has_better_node(context, group).await {
+        return;
+    }
+    match manager.move_away(group, MoveReason::BetterFound).await {
+        Ok(moved) => {
+            warn!(event = "TANDEM-GROUP-GIVEN-UP", %group, why = shortfall.why, to = %moved.to, "handed the group over");
+        }
+        Err(error) => debug!(%group, %error, "no better owner"),
+    }
+}
+
+/// Keeps requesting a move of each group that has a shortfall.
 async fn request_moves(context: &NodeContext, manager: &Manager) {
-    let (mut faults, mut links) = (context.eligibility.subscribe(), context.eligibility.links());
-    let (mut lease, mut findings) = (context.lease.status(), context.eligibility.findings());
+    let mut faults = context.eligibility.subscribe();
+    let mut links = context.eligibility.links();
+    let mut lease = context.lease.status();
+    let mut findings = context.eligibility.findings();
     let mut delay = RETRY_MIN;
     loop {
-        let (all, now) = (shortfalls(context), clock::now());
-        let requests = all.iter().filter(|(_, one)| one.due <= now).map(|(group, one)| async move {
-            if one.may_be_normal && !has_better_node(context, *group).await {
-                return;
+        let all = shortfalls(context);
+        let now = clock::now();
+        let mut requests = Vec::new();
+        for (group, shortfall) in &all {
+            if shortfall.due <= now {
+                requests.push(request_move(context, manager, *group, shortfall));
             }
-            match manager.move_away(*group, MoveReason::BetterFound).await {
-                Ok(moved) => {
-                    warn!(event = "TANDEM-GROUP-GIVEN-UP", %group, why = one.why, to = %moved.to, "handed the group over");
-                }
-                Err(error) => debug!(%group, %error, "no better owner"),
-            }
-        });
+        }
         join_all(requests).await;
-        let is_urgent = all.iter().any(|(_, one)| one.is_total) || is_fenced(context);
+
+        // There is no backoff while the subscribers of a group have no service at all.
+        let is_urgent = all.iter().any(|(_, shortfall)| shortfall.is_total) || is_fenced(context);
         let retry_at = clock::now() + if is_urgent { RETRY_MIN } else { delay };
-        let wake =
-            all.iter().map(|(_, one)| one.due).filter(|due| *due > now).fold(retry_at, Tick::min);
+        let wake = all
+            .iter()
+            .map(|(_, shortfall)| shortfall.due)
+            .filter(|due| *due > now)
+            .fold(retry_at, Tick::min);
+        // A change of this node's faults or ports may change the leader's decision, so it resets the backoff.
         delay = tokio::select! {
             Ok(()) = faults.changed() => RETRY_MIN,
             Ok(()) = links.changed() => RETRY_MIN,

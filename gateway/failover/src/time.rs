@@ -14,13 +14,12 @@ pub use offsets::Offsets;
 
 use context::settings::document;
 use context::{NodeContext, clock};
-use model::{Collection, DownReason, NodeId, Revision, Session, SessionId, SessionKind, UnixMs};
+use model::{Collection, DownReason, NodeId, Revision, SessionId, SessionKind, UnixMs};
 use pause::ExpiryPause;
 use raft_store::{Command, DocumentBatch, Expect, ProposeError, State};
 use serde::{Deserialize, Serialize};
 use status::clock::ClockInfo;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 use tracing::{info, warn};
 
@@ -67,7 +66,7 @@ impl Plan {
         let document = state.document(Collection::Setting, KEY);
         let plan = document.and_then(|found| Some((document::read(found)?, found.modified)));
         let (plan, since): (Self, _) = plan.unwrap_or_default();
-        let stepped_ms = Some(plan.stepped_ms).filter(|ms| *ms < STEP_MAX_MS).unwrap_or_default();
+        let stepped_ms = if plan.stepped_ms < STEP_MAX_MS { plan.stepped_ms } else { 0 };
         (Self { stepped_ms, ..plan }, since)
     }
 
@@ -114,10 +113,12 @@ fn expired(state: &State, pause: &ExpiryPause, now: UnixMs) -> Expired {
     if plan.stepped_ms == 0 && !pause.holds_any(now) {
         return Expired::All;
     }
-    let (mut expired, mut all) = (Vec::new(), true);
+    let mut expired = Vec::new();
+    let mut all = true;
     for session in state.sessions() {
         let Some(end) = session.ends_at().filter(|end| *end <= now) else { continue };
         let is_lease = matches!(session.kind, SessionKind::Dhcp(_));
+        // A lease that was renewed after the step already has its end in the corrected time.
         let is_extended =
             session.modified <= since && end.0.saturating_add(plan.stepped_ms) > now.0;
         if is_lease && (is_extended || pause.holds(session.group, now)) {
@@ -143,14 +144,23 @@ pub(crate) fn majority_offset(clocks: &BTreeMap<NodeId, i64>, members: usize) ->
     (2 * agree.count() > members).then_some(median)
 }
 
+/// Returns whether a DHCP lease has not been renewed after the revision `since`.
+fn has_lease_from(state: &State, since: Revision) -> bool {
+    state
+        .sessions()
+        .any(|session| matches!(session.kind, SessionKind::Dhcp(_)) && session.modified <= since)
+}
+
 fn is_synchronised() -> bool {
     platform::simulated().is_some() || dataplane::clock_is_synchronised()
 }
 
 /// Returns the clock status for the API.
 pub async fn status(context: &NodeContext) -> ClockInfo {
-    let (clocks, state) = (context.store.clocks().await, context.store.state());
-    let (plan, now) = (Plan::of(&state), context.store.now());
+    let clocks = context.store.clocks().await;
+    let state = context.store.state();
+    let plan = Plan::of(&state);
+    let now = context.store.now();
     let seconds = |ms: i64| ms / 1000;
     ClockInfo {
         time: now.as_secs(),
@@ -182,6 +192,7 @@ pub async fn run(context: NodeContext) {
     for round in 0_u32.. {
         clock::until(Some(clock::now() + EXPIRE_INTERVAL)).await;
         timekeeper.observe();
+        // Every node observes outages, but only the leader expires sessions and corrects the time.
         if !timekeeper.context.store.status().borrow().is_caught_up_leader() {
             timekeeper.context.store.hold_time(false);
             timekeeper.last_offset = None;
@@ -219,15 +230,20 @@ impl Timekeeper {
     /// Records which groups' clients can renew now.
     fn observe(&mut self) {
         let store = &self.context.store;
-        let (can_commit, lease) =
-            (store.has_leader(), self.context.lease.status().borrow().clone());
+        let can_commit = store.has_leader();
+        let lease = self.context.lease.status().borrow().clone();
         let is_active = |id| lease.promises.contains_key(&id) || lease.open.contains_key(&id);
         let state = store.state();
         let groups = state.groups().map(|group| (group.id, can_commit && is_active(group.id)));
         let now = store.now();
         self.pause.observe(groups, clock::now(), now);
-        let is_right = || clock::wall().0.abs_diff(now.0) < offsets::OFFSET_MIN_MS;
-        if can_commit && (self.verified_at.is_none() || (is_right() && is_synchronised())) {
+
+        // Without a leader, this node may not know the cluster time.
+        if !can_commit {
+            return;
+        }
+        let is_right = clock::wall().0.abs_diff(now.0) < offsets::OFFSET_MIN_MS;
+        if self.verified_at.is_none() || (is_right && is_synchronised()) {
             self.verified_at = Some(now);
         }
     }
@@ -235,6 +251,7 @@ impl Timekeeper {
     /// Expires sessions by cluster time. A wall clock that was set back would delay expiry by its error.
     async fn expire(&mut self, full_scan: bool) -> Result<(), ProposeError> {
         let store = &self.context.store;
+        // After an outage of all members, cluster time has advanced by what the wall clocks say, and they may be wrong.
         let guessed = store.guessed_time();
         if !guessed.is_zero() {
             let state = store.state();
@@ -248,14 +265,17 @@ impl Timekeeper {
             }
             self.context.store.clear_guessed_time();
         }
+
         let store = &self.context.store;
         self.is_pause_logged &= self.pause.holds_any(store.now());
-        if store.state().next_expiry().is_none_or(|at| at > store.now()) || !store.has_leader() {
+        let is_due = store.state().next_expiry().is_some_and(|at| at <= store.now());
+        if !is_due || !store.has_leader() {
             return Ok(());
         }
         // A leader that has just started may still be replaying its log.
         store.read_index().await?;
-        let (state, now) = (store.state(), store.now());
+        let state = store.state();
+        let now = store.now();
         let Some(oldest) = state.next_expiry().filter(|at| *at <= now) else { return Ok(()) };
         let stepped_ms = Plan::of(&state).stepped_ms;
         self.pause.on_due(UnixMs(oldest.0.saturating_add(stepped_ms)), now);
@@ -264,10 +284,12 @@ impl Timekeeper {
         if (stepped_ms > 0 || is_paused) && !full_scan {
             return Ok(());
         }
+
         match expired(&state, &self.pause, now) {
             Expired::All => store.propose(Command::Expire).await.map(|_| ()),
             Expired::Only(expired) => {
-                if is_paused && !std::mem::replace(&mut self.is_pause_logged, true) {
+                if is_paused && !self.is_pause_logged {
+                    self.is_pause_logged = true;
                     info!(
                         event = "TANDEM-EXPIRY-PAUSED",
                         "DHCP clients could not renew; their leases are kept until ten minutes after service has resumed"
@@ -291,26 +313,30 @@ impl Timekeeper {
         let clocks = self.context.store.clocks().await;
         let state = self.context.store.state();
         let Some(offset) = majority_offset(&clocks, state.nodes().count()) else {
+            // Without a majority of clocks that agree, there is nothing to correct towards.
             self.context.store.hold_time(false);
             return Ok(());
         };
+
         let (plan, since) = Plan::with_revision(&state);
-        let is_older = |session: &Arc<Session>| {
-            matches!(session.kind, SessionKind::Dhcp(_)) && session.modified <= since
-        };
-        if plan.stepped_ms > 0 && !state.sessions().any(is_older) {
+        if plan.stepped_ms > 0 && !has_lease_from(&state, since) {
             // Every lease has been granted or renewed since the step.
             self.write(Plan { stepped_ms: 0, ..plan }).await?;
         }
-        let (mut offsets, now) = (Offsets::of(&state), self.context.store.now());
-        let last =
-            std::mem::replace(&mut self.last_offset, Some(offset).filter(|_| !plan.requested));
-        let were_set = !plan.requested
-            && last.is_some_and(|last| last.abs_diff(offset) > AGREE_MS.unsigned_abs());
+
+        let mut offsets = Offsets::of(&state);
+        let now = self.context.store.now();
+        // Cluster time runs steadily except during a correction. At any other time, a jump of the offset means that the
+        // members' clocks were set.
+        let last = self.last_offset;
+        self.last_offset = if plan.requested { None } else { Some(offset) };
+        let has_jumped = last.is_some_and(|last| last.abs_diff(offset) > AGREE_MS.unsigned_abs());
+        let were_set = has_jumped && !plan.requested;
         let is_revised = were_set && offsets.revise(offset);
         if is_revised || offsets.record(offset, now, self.verified_at.unwrap_or(now)) {
             self.context.store.propose(Command::Documents(vec![offsets.op()].into())).await?;
         }
+
         self.log_member_clocks(&state, &clocks, offset);
         let is_wrong = offset.abs() >= WARN_OFFSET_MS;
         if is_wrong && !self.is_wrong_logged {
@@ -323,6 +349,7 @@ impl Timekeeper {
             info!(event = "TANDEM-CLUSTER-TIME-RIGHT", "cluster time matches the members' clocks");
         }
         self.is_wrong_logged = is_wrong;
+
         let own = clocks.get(&self.context.me).copied().unwrap_or(offset);
         self.correct(&state, offset, own).await
     }
@@ -351,14 +378,20 @@ impl Timekeeper {
         }
     }
 
+    /// Carries out a requested correction. `offset` is how far the majority's clocks are ahead of cluster time, and
+    /// `own` how far this node's clock is, in milliseconds.
     async fn correct(&mut self, state: &State, offset: i64, own: i64) -> Result<(), ProposeError> {
-        let (store, plan) = (&self.context.store, Plan::of(state));
+        let store = &self.context.store;
+        let plan = Plan::of(state);
         // Cluster time follows this node's clock, so that clock must agree with the majority.
         let may_correct = plan.requested && own.abs_diff(offset) <= AGREE_MS.unsigned_abs();
-        store.hold_time(may_correct && offset < -TOLERANCE_MS);
-        if !may_correct || offset < -TOLERANCE_MS {
+        // Cluster time never steps back. If it is ahead, it is held back until the clocks have caught up.
+        let is_ahead = offset < -TOLERANCE_MS;
+        store.hold_time(may_correct && is_ahead);
+        if !may_correct || is_ahead {
             return Ok(());
         }
+
         let mut done = Plan { requested: false, ..plan };
         if offset > TOLERANCE_MS {
             if state.document(Collection::Config, CONFIRM_KEY).is_some() {

@@ -26,12 +26,17 @@ pub(super) async fn run(context: &NodeContext, unheard: &watch::Sender<BTreeSet<
         let mut found = BTreeSet::new();
         for &node in &silent {
             let is_heard = !hearing(context, &others, node).await.is_empty();
-            found.extend((!is_heard || Bug::HoldWhileOthersHear.is_planted()).then_some(node));
+            if !is_heard || Bug::HoldWhileOthersHear.is_planted() {
+                found.insert(node);
+            }
         }
         unheard.send_replace(found);
+
+        // What the others hear can change without a change of this node's lease status.
+        let poll_at = if silent.is_empty() { None } else { Some(clock::now() + POLL_INTERVAL) };
         tokio::select! {
             changed = lease.changed() => if changed.is_err() { return },
-            () = clock::until((!silent.is_empty()).then(|| clock::now() + POLL_INTERVAL)) => {}
+            () = clock::until(poll_at) => {}
         }
     }
 }

@@ -120,12 +120,14 @@ impl Actor {
                 }
             }
             Command::ForceHold { group, epoch, until, done } => {
+                // The caller may have stopped waiting.
                 let _ = done.send(self.force_hold(group, epoch, until, now));
             }
             Command::EndHold { group, revision, done } => {
                 let _ = done.send(self.end_hold(group, revision, now));
             }
             Command::Seal { group, epoch, done } => {
+                // The sequence number tells this seal's acknowledgements from those of an earlier one.
                 self.seal_seq += 1;
                 let sealer = Sealer::new(
                     group,
@@ -156,18 +158,25 @@ impl Actor {
         }
     }
 
+    /// Passes a message to this node's voter, holder or sealer. `from` may be this node.
     fn on_message(&mut self, from: NodeId, message: &Message) {
         let now = clock::now();
         match message {
             Message::Renew { .. } | Message::Seal { .. } | Message::Release { .. } => {
+                // The message may show that a group has a newer owner, to which this node gives way at once.
                 for group in self.holder.snoop(from, message, now) {
                     self.release(group, now);
                 }
+
+                // The voter must know every membership and hold that this node has acknowledged to Raft, even if
+                // the entry is not applied yet.
                 let logged = self.logged_membership.load(Ordering::Acquire);
                 self.voter.set_membership_index(logged.max(self.newest_index));
                 for (group, epoch) in self.logged_holds.epochs().iter() {
                     self.voter.observe_hold(*group, *epoch, now);
                 }
+
+                // The outage is measured from the previous owner's promise, which this node's renewal replaces.
                 if let Message::Renew { grants, .. } = message
                     && from == self.me
                 {
@@ -214,7 +223,9 @@ impl Actor {
                 if Bug::FenceOutlastsLease.is_planted() {
                     (self.fence)(group, until + self.timing.lease);
                 }
-                if self.open.insert(group, (epoch, until)).is_none_or(|(e, _)| e != epoch) {
+                // Most deadlines only extend a fence that is already open at this epoch.
+                let previous = self.open.insert(group, (epoch, until));
+                if previous.is_none_or(|(previous_epoch, _)| previous_epoch != epoch) {
                     self.gaps.opened(group, epoch, clock::now());
                     info!(%group, %epoch, "fence open");
                 }
@@ -235,6 +246,7 @@ impl Actor {
         }
     }
 
+    /// Opens the fence without a quorum. Refuses while this node's voter has a promise to another node.
     fn force_hold(&mut self, group: GroupId, epoch: Epoch, until: Tick, now: Tick) -> bool {
         if self.promises(now).any(|(id, promise)| id == group && promise.holder != self.me) {
             return false;
@@ -269,6 +281,7 @@ impl Actor {
         for message in renewals {
             self.broadcast(&message);
         }
+
         let mut messages = Vec::new();
         for seal in self.seals.values_mut() {
             messages.extend(seal.sealer.step(now));
@@ -277,6 +290,8 @@ impl Actor {
             self.broadcast(&message);
         }
         self.finish_seals(now);
+
+        // The kernel closes an expired fence by itself, so only the record is dropped here.
         self.open.retain(|group, (epoch, until)| {
             if *until <= now {
                 warn!(event = "TANDEM-FORWARDING-STOPPED", %group, %epoch, "fence closed: no quorum acknowledged a renewal in time");
@@ -285,14 +300,17 @@ impl Actor {
         });
     }
 
+    /// Reports the results of the seals that have ended, and drops the seals that nobody waits for.
     fn finish_seals(&mut self, now: Tick) {
         let finished: Vec<(GroupId, Result<(), Epoch>)> = self
             .seals
             .iter()
             .filter_map(|(group, seal)| match seal.sealer.state(now) {
-                SealState::Waiting | SealState::WaitUntil(_) => {
-                    seal.done.is_closed().then_some((*group, Err(Epoch(0))))
+                // Nobody receives this result, so its epoch does not matter.
+                SealState::Waiting | SealState::WaitUntil(_) if seal.done.is_closed() => {
+                    Some((*group, Err(Epoch(0))))
                 }
+                SealState::Waiting | SealState::WaitUntil(_) => None,
                 SealState::Ready => Some((*group, Ok(()))),
                 SealState::Superseded { seen } => Some((*group, Err(seen))),
             })
@@ -330,10 +348,12 @@ impl Actor {
 
     /// Returns the unexpired promises of this node's voter.
     fn promises(&self, now: Tick) -> impl Iterator<Item = (GroupId, Promise)> + '_ {
-        let live = move |g: &GroupId| self.voter.promise(*g).filter(|p| now < p.expires_at);
-        self.groups.iter().filter_map(move |g| live(g).map(|p| (*g, p)))
+        let promises =
+            self.groups.iter().filter_map(move |group| Some((*group, self.voter.promise(*group)?)));
+        promises.filter(move |(_, promise)| now < promise.expires_at)
     }
 
+    /// Returns when a message is next due, or the published status changes through the passing of time.
     fn next_wakeup(&self) -> Option<Tick> {
         let now = clock::now();
         let promises = self.promises(now).map(|(_, p)| p.expires_at).min();

@@ -16,7 +16,7 @@ pub async fn replace(data_dir: &Path, lease: Duration) -> Duration {
     let previous = read(&file);
     match previous {
         Some(previous) if previous == lease => {}
-        // Another restart within that time must still find the longer one.
+        // A restart before the old promises have expired must still find the longer lease.
         Some(previous) if previous > lease => drop(tokio::spawn(async move {
             clock::until(Some(clock::now() + 2 * previous)).await;
             write(file, lease).await;
@@ -29,8 +29,18 @@ pub async fn replace(data_dir: &Path, lease: Duration) -> Duration {
 /// Returns `None` if there is no file, and the longest profile's lease if it is damaged.
 fn read(file: &Path) -> Option<Duration> {
     let longest = Timing::WAN.lease;
-    let parse = || String::from_utf8(platform::fs::read(file).ok()?).ok()?.trim().parse().ok();
-    platform::fs::exists(file).then(|| parse().map_or(longest, Duration::from_millis).min(longest))
+    if !platform::fs::exists(file) {
+        return None;
+    }
+    match read_ms(file) {
+        Some(ms) => Some(Duration::from_millis(ms).min(longest)),
+        None => Some(longest),
+    }
+}
+
+fn read_ms(file: &Path) -> Option<u64> {
+    let bytes = platform::fs::read(file).ok()?;
+    String::from_utf8(bytes).ok()?.trim().parse().ok()
 }
 
 async fn write(file: PathBuf, lease: Duration) {

@@ -19,8 +19,12 @@ pub(super) struct FenceGaps {
 
 impl FenceGaps {
     pub(super) fn new(timing: Timing) -> Self {
-        let (previous, released, measured) = Default::default();
-        Self { timing, previous, released, measured }
+        Self {
+            timing,
+            previous: BTreeMap::new(),
+            released: BTreeMap::new(),
+            measured: BTreeMap::new(),
+        }
     }
 
     /// Drops the data of all groups not in `groups`.
@@ -51,6 +55,8 @@ impl FenceGaps {
         let Some(Promise { epoch: before, expires_at, .. }) = self.previous.remove(&group) else {
             return;
         };
+        // A release ends the promise when it arrives. Otherwise the previous owner's fence closed a margin before the
+        // promise expired, and its last renewal arrived a lease before.
         let (shut, heard) = if self.released.get(&group) == Some(&before) {
             (expires_at, expires_at)
         } else {

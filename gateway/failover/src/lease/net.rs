@@ -76,18 +76,18 @@ impl Transport {
         timing: Timing,
         paths: Paths,
     ) -> std::io::Result<Self> {
-        let bad = |e: &dyn std::fmt::Display| std::io::Error::other(e.to_string());
-        let tls = identity.rustls_server().map_err(|e| bad(&e))?;
+        let tls = identity.rustls_server().map_err(|e| tls_error(&e))?;
         let server_tls = quinn::crypto::rustls::QuicServerConfig::try_from(with_alpn_server(&tls))
-            .map_err(|e| bad(&e))?;
+            .map_err(|e| tls_error(&e))?;
         let mut server = quinn::ServerConfig::with_crypto(Arc::new(server_tls));
         server.transport_config(transport_config());
-        let client_tls = quinn::crypto::rustls::QuicClientConfig::try_from(with_alpn_client(
-            &identity.rustls_client().map_err(|e| bad(&e))?,
-        ))
-        .map_err(|e| bad(&e))?;
+
+        let tls = identity.rustls_client().map_err(|e| tls_error(&e))?;
+        let client_tls = quinn::crypto::rustls::QuicClientConfig::try_from(with_alpn_client(&tls))
+            .map_err(|e| tls_error(&e))?;
         let mut client = quinn::ClientConfig::new(Arc::new(client_tls));
         client.transport_config(transport_config());
+
         let (tx, inbox) = mpsc::channel(INBOX_MAX);
         let additional = paths.addresses.subscribe();
         let cluster = identity.cluster_id.clone();
@@ -111,7 +111,8 @@ impl Transport {
     fn open_endpoint(&mut self, local: IpAddr) -> std::io::Result<()> {
         let is_primary = local == self.listen.ip();
         let socket = bind_udp(SocketAddr::new(local, self.listen.port()), is_primary)?;
-        let (server, runtime) = (Some(self.server.clone()), Arc::new(quinn::TokioRuntime));
+        let server = Some(self.server.clone());
+        let runtime = Arc::new(quinn::TokioRuntime);
         let config = quinn::EndpointConfig::default();
         let mut endpoint =
             quinn::Endpoint::new_with_abstract_socket(config, server, socket, runtime)?;
@@ -132,6 +133,7 @@ impl Transport {
     fn reconfigure(&mut self) {
         let additional = self.additional.borrow_and_update().clone();
         self.set_endpoints(&additional.own);
+
         let mut targets = BTreeSet::new();
         self.links.paths.peers.send_modify(|states| {
             states.retain(|peer, _| self.peers.contains_key(peer));
@@ -143,6 +145,7 @@ impl Transport {
                 targets.extend(paths.iter().map(|&path| Target { peer, path, port: addr.port() }));
             }
         });
+
         self.connectors.retain(|target, task| {
             let keep = targets.contains(target);
             if !keep {
@@ -151,6 +154,7 @@ impl Transport {
             keep
         });
         for target in targets {
+            // A local address has no endpoint if its port could not be bound.
             if let Some(endpoint) = self.endpoints.get(&target.path.local) {
                 self.connectors.entry(target).or_insert_with(|| {
                     let connector = connect_loop(endpoint.clone(), target, self.links.clone());
@@ -286,6 +290,10 @@ impl Links {
     }
 }
 
+fn tls_error(error: &dyn std::fmt::Display) -> std::io::Error {
+    std::io::Error::other(error.to_string())
+}
+
 fn bind_udp(
     address: SocketAddr,
     is_primary: bool,
@@ -324,6 +332,7 @@ async fn accept(endpoint: quinn::Endpoint, local: IpAddr, is_primary: bool, link
     }
 }
 
+/// Keeps a connection to `target` open, and reads and probes it. Runs until it is aborted.
 async fn connect_loop(endpoint: quinn::Endpoint, target: Target, links: Arc<Links>) {
     let Target { peer, path, port } = target;
     let addr = SocketAddr::new(path.remote, port);

@@ -33,11 +33,8 @@ pub(super) async fn collect_verdicts<F: Future<Output = Candidate>>(
     use futures::{FutureExt as _, StreamExt as _};
     const GRACE: Duration = Duration::from_millis(3);
     let mut answers = Verdicts::new();
-    let request = |node: &NodeId| {
-        let node = *node;
-        ask(node).map(move |answer| (node, answer))
-    };
-    let mut pending: futures::stream::FuturesUnordered<_> = nodes.iter().map(request).collect();
+    let mut pending: futures::stream::FuturesUnordered<_> =
+        nodes.iter().map(|&node| ask(node).map(move |answer| (node, answer))).collect();
     let mut stop_at = None;
     loop {
         let next = tokio::select! {
@@ -49,15 +46,20 @@ pub(super) async fn collect_verdicts<F: Future<Output = Candidate>>(
             stop_at = Some(clock::now() + GRACE);
         }
         answers.insert(node, answer);
-        let is_settled = |node: &NodeId| answers.contains_key(node) || Some(*node) == group.owner;
-        let is_complete = |answer: &Candidate| {
-            answer.refusal.is_none()
-                && answer.reach.as_ref().is_some_and(|reach| reach.is_complete(state, group.id))
-        };
-        if nodes.iter().all(is_settled) && answers.values().any(is_complete) {
+
+        // The owner ranks last among equals, so its response cannot matter once another node serves everything.
+        let others_responded =
+            nodes.iter().all(|node| answers.contains_key(node) || Some(*node) == group.owner);
+        if others_responded && answers.values().any(|answer| serves_all(state, group, answer)) {
             return answers;
         }
     }
+}
+
+/// Returns whether a node is eligible, and no node could serve more of the group.
+fn serves_all(state: &State, group: &Group, answer: &Candidate) -> bool {
+    answer.refusal.is_none()
+        && answer.reach.as_ref().is_some_and(|reach| reach.is_complete(state, group.id))
 }
 
 /// Returns the nodes that pass `is_usable`, without those that serve less of the group than another of them.
@@ -125,25 +127,35 @@ pub(super) fn successor(
     reason: MoveReason,
 ) -> Result<NodeId, Refusals> {
     let wants_better = reason == MoveReason::BetterFound;
-    let (is_forced, owner) = (matches!(owner, Owner::Overruled), owner.verdict());
-    // It has no fault but its silent ports, so it must not yield to a node that is as silent.
-    let is_deaf = owner.is_some_and(|owner| owner.last_resort && owner.reaches_nobody());
+    let is_forced = matches!(owner, Owner::Overruled);
+    let owner = owner.verdict();
+    // The owner's only fault is that all its ports are silent. It must not yield to a node that is just as silent.
+    let is_owner_silent = owner.is_some_and(|owner| owner.last_resort && owner.reaches_nobody());
+
+    // What the successor must serve at least; `None` if any node will do.
     let served = match owner {
-        Some(owner) => owner.reach.clone().filter(|_| !owner.impaired || is_deaf),
-        // It still renews its lease, so it may be forwarding on all ports.
-        None => wants_better.then(|| {
+        Some(owner) if owner.impaired && !is_owner_silent => None,
+        Some(owner) => owner.reach.clone(),
+        // An owner without a verdict still renews its lease, so it may be forwarding on all ports.
+        None if wants_better => {
             let working: Ports = state.ports_in_use(group.id).collect();
-            Reach { unverified: working.clone(), working, ..Reach::default() }
-        }),
+            Some(Reach { unverified: working.clone(), working, ..Reach::default() })
+        }
+        None => None,
     };
-    let must_gain = wants_better && (is_deaf || owner.is_some_and(|owner| owner.refusal.is_none()));
+    // A fault that the nodes share, such as a failed switch, must not move the group back and forth.
+    let is_owner_eligible = owner.is_some_and(|owner| owner.refusal.is_none());
+    let must_gain = wants_better && (is_owner_silent || is_owner_eligible);
+
     for answer in
         answers.values_mut().filter(|answer| answer.refusal.is_none() || answer.last_resort)
     {
-        let Some((served, reach)) = served.as_ref().zip(answer.reach.as_ref()) else { continue };
-        // Of a silent owner, only the ports are assumed.
+        // An older release reports no ports, and is eligible only if all of them work.
+        let (Some(served), Some(reach)) = (&served, &answer.reach) else { continue };
+        // The routes of an owner without a verdict are unknown, so only the ports are compared.
         let served = &if owner.is_some() { served.clone() } else { served.with_routes_of(reach) };
-        let gains = if is_deaf { reach.clone() } else { reach.stable() };
+        // A port that has only just come up attracts no group, unless the owner serves nobody.
+        let gains = if is_owner_silent { reach.clone() } else { reach.stable() };
         let why = if served.serves_more(reach, state, group.id) {
             reach.deficit(served)
         } else if must_gain && !gains.serves_more(served, state, group.id) {
@@ -151,13 +163,21 @@ pub(super) fn successor(
         } else {
             continue;
         };
-        (answer.refusal, answer.last_resort) = (Some(why), false);
+        answer.refusal = Some(why);
+        answer.last_resort = false;
     }
+
+    if let Some(node) = pick(state, group, &answers) {
+        return Ok(node);
+    }
+    // A node with a fault gets the group only on an operator's order, or from an owner that cannot forward at all.
     let is_down =
-        is_deaf || owner.is_some_and(|owner| owner.refusal.is_some() && !owner.last_resort);
-    let fallback =
-        || last_resort(state, group, &answers).filter(|_| is_forced || (wants_better && is_down));
-    pick(state, group, &answers).or_else(fallback).ok_or_else(|| refusals(&answers))
+        is_owner_silent || owner.is_some_and(|owner| owner.refusal.is_some() && !owner.last_resort);
+    let accepts_last_resort = is_forced || (wants_better && is_down);
+    if accepts_last_resort && let Some(node) = last_resort(state, group, &answers) {
+        return Ok(node);
+    }
+    Err(refusals(&answers))
 }
 
 /// Returns a node's sort key; lower is better.

@@ -14,6 +14,7 @@ use std::net::SocketAddr;
 pub async fn follow(context: NodeContext, timing: Timing) {
     let mut from = context.store.state().applied();
     loop {
+        // If the changes since `from` are no longer kept, continue from the current state.
         let Ok(mut feed) = context.store.changes(from) else {
             from = context.store.state().applied();
             continue;
@@ -56,6 +57,8 @@ pub async fn feed_lease(context: NodeContext) {
         let groups: BTreeSet<GroupId> = state.groups().map(|g| g.id).collect();
         let peers: BTreeMap<NodeId, SocketAddr> =
             state.nodes().filter(|n| n.id != context.me).map(|n| (n.id, n.lease_addr)).collect();
+
+        // The lease uses a membership only once it is committed.
         let newest = &status.membership;
         // Equal indexes count too: a new cluster's first membership is entry 0.
         if status.committed >= newest.log_index && newest.log_index >= committed.log_index {
@@ -64,9 +67,10 @@ pub async fn feed_lease(context: NodeContext) {
         // This runs for every log entry, and few entries change these values.
         let current = (groups, peers, newest.log_index, committed.clone());
         if published.as_ref() != Some(&current) {
-            context.lease.set_groups(current.0.clone());
-            context.lease.set_peers(current.1.clone());
-            context.lease.set_membership(current.2, current.3.clone());
+            let (groups, peers, newest_index, membership) = &current;
+            context.lease.set_groups(groups.clone());
+            context.lease.set_peers(peers.clone());
+            context.lease.set_membership(*newest_index, membership.clone());
             published = Some(current);
         }
         tokio::select! {

@@ -31,7 +31,9 @@ impl Manager {
         let owners: BTreeSet<NodeId> = state.groups().filter_map(|g| g.owner).collect();
         let unsuitable =
             state.is_drained(self.context.me) || self.context.eligibility.has(Fault::Disk);
-        if (!owners.contains(&self.context.me) && !unsuitable) || has_one_voter(&state) {
+        let should_transfer = owners.contains(&self.context.me) || unsuitable;
+        // In a pair only one member votes, so no other can lead.
+        if !should_transfer || has_one_voter(&state) {
             return;
         }
         // Let a running takeover, switchover or transfer finish first. The next check follows shortly.
@@ -41,6 +43,7 @@ impl Manager {
         {
             return;
         }
+
         let mut targets = targets(status, &state, &owners);
         // Even an owner is a better leader than a node that is about to stop or that refuses writes.
         targets.retain(|node| unsuitable || !owners.contains(node));
@@ -67,7 +70,8 @@ impl Manager {
 
     /// Transfers leadership to a voter that reaches `node`, if this one does not. Returns whether that succeeded.
     pub(super) async fn transfer_towards(&self, node: NodeId) -> bool {
-        let (context, request) = (&self.context, request::Hears { node });
+        let context = &self.context;
+        let request = request::Hears { node };
         let status = context.store.status().borrow().clone();
         let mut others = targets(&status, &context.store.state(), &BTreeSet::new());
         others.retain(|other| *other != node);
@@ -98,8 +102,8 @@ impl Manager {
         is_moved
     }
 
-    /// Returns the first node that has a working store and disk, and can ask this one for its vote. Any other would give
-    /// leadership back, or leave the cluster without a leader until the next election.
+    /// Returns the first node that has a working store and disk, and can request this node's vote. Any other node would
+    /// give leadership back, or leave the cluster without a leader until the next election.
     async fn first_healthy(&self, nodes: Vec<NodeId>) -> Option<NodeId> {
         let context = &self.context;
         for node in nodes {
@@ -118,18 +122,20 @@ impl Manager {
 /// Returns the other voters that are not drained and nearly caught up, best first. A witness is best, because a data
 /// node may become the next owner, and `owners` come last.
 fn targets(status: &RaftStatus, state: &State, owners: &BTreeSet<NodeId>) -> Vec<NodeId> {
-    let lag = |n: NodeId| {
-        let matched = (*status.peers.get(&n)?)?;
-        Some(status.last_log.saturating_sub(matched))
-    };
     let voters: BTreeSet<NodeId> = status.membership.voters.iter().flatten().copied().collect();
     let mut targets: Vec<NodeId> = voters
         .into_iter()
         .filter(|n| *n != status.node && !state.is_drained(*n))
-        .filter(|n| lag(*n).is_some_and(|l| l <= LAG_MAX))
+        .filter(|n| lag(status, *n).is_some_and(|entries| entries <= LAG_MAX))
         .collect();
     targets.sort_by_key(|n| (owners.contains(n), state.node(*n).map(|r| r.role == NodeRole::Data)));
     targets
+}
+
+/// Returns by how many log entries a node is behind this leader, if that is known.
+fn lag(status: &RaftStatus, node: NodeId) -> Option<u64> {
+    let matched = (*status.peers.get(&node)?)?;
+    Some(status.last_log.saturating_sub(matched))
 }
 
 /// Exponential backoff for transfers. It ignores terms, because each transfer starts one.

@@ -62,8 +62,10 @@ impl Manager {
         for (node, answer) in answers {
             let eligible = answer.ok().filter(|answer| answer.refusal.is_none());
             let eligible_for = eligible.map(|answer| Duration::from_millis(answer.eligible_ms));
-            if timers.observe((group.id, node), eligible_for, clock::now()) >= Some(hold_down) {
-                found = found.or(Some(node));
+            // The loop goes on after a match, because every node's timer needs this observation.
+            let stable_for = timers.observe((group.id, node), eligible_for, clock::now());
+            if found.is_none() && stable_for >= Some(hold_down) {
+                found = Some(node);
             }
         }
         found
@@ -72,9 +74,9 @@ impl Manager {
 
 /// Returns the nodes preferred over the current owner, best first. Empty if the group may not move.
 fn preferred_over_owner(group: &Group) -> impl Iterator<Item = NodeId> + '_ {
-    let owner = group.owner.filter(|_| group.placement.may_move());
-    let is_better = move |node: &&NodeId| owner.is_some_and(|owner| **node != owner);
-    group.preferred.iter().take_while(is_better).copied()
+    let preferred: &[NodeId] =
+        if group.owner.is_some() && group.placement.may_move() { &group.preferred } else { &[] };
+    preferred.iter().copied().take_while(move |node| Some(*node) != group.owner)
 }
 
 /// Since when each node has been continuously eligible for each group.

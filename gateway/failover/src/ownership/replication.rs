@@ -32,11 +32,17 @@ pub(super) async fn run(manager: &Manager) {
     let mut known: BTreeMap<NodeId, Progress> = BTreeMap::new();
     while context.store.status().has_changed().is_ok() {
         clock::until(Some(clock::now() + POLL_INTERVAL)).await;
-        let (raft, state) = (context.store.status().borrow().clone(), context.store.state());
-        let is_watched = |node: &NodeId| *node != context.me && raft.leads_within(QUORUM_FRESH);
-        let owners: BTreeSet<NodeId> =
-            state.groups().filter_map(|g| g.owner).filter(is_watched).collect();
+        let raft = context.store.status().borrow().clone();
+        let state = context.store.state();
+        // Only the leader knows how far the other nodes have replicated.
+        let mut owners: BTreeSet<NodeId> = BTreeSet::new();
+        if raft.leads_within(QUORUM_FRESH) {
+            owners
+                .extend(state.groups().filter_map(|g| g.owner).filter(|node| *node != context.me));
+        }
         known.retain(|node, _| owners.contains(node));
+
+        // A node makes progress if it stores new entries. It is idle if it already has all committed entries.
         let mut idle = Vec::new();
         for node in owners {
             let now =
@@ -52,21 +58,29 @@ pub(super) async fn run(manager: &Manager) {
         for node in statuses(context, idle, POLL_INTERVAL).await.keys() {
             known.entry(*node).and_modify(|progress| progress.at = clock::now());
         }
-        let is_stalled =
-            |node: &NodeId| known.get(node).is_some_and(|p| clock::now() >= p.at + STALL_MAX);
+
+        if Bug::CutOffOwnerStays.is_planted() {
+            continue;
+        }
+        // All groups move at once: after one move the leadership may move too, and the next leader would wait again.
         let state = context.store.state();
-        let stalled = state.groups().filter(|_| !Bug::CutOffOwnerStays.is_planted());
-        // All at once: after one move the leadership may move too, and the next leader would wait again.
-        let moves = stalled.filter_map(|group| {
-            Some(relieve(manager, &state, group, group.owner.filter(is_stalled)?))
-        });
+        let mut moves = Vec::new();
+        for group in state.groups() {
+            if let Some(owner) = group.owner
+                && let Some(progress) = known.get(&owner)
+                && clock::now() >= progress.at + STALL_MAX
+            {
+                moves.push(relieve(manager, &state, group, owner));
+            }
+        }
         join_all(moves).await;
     }
 }
 
+/// Moves a group away from its active node `from`, which does not replicate.
 async fn relieve(manager: &Manager, state: &State, group: &Group, from: NodeId) {
     let context = &manager.context;
-    // Otherwise a takeover is due.
+    // A lease that is not renewed leads to a takeover, so no switchover is needed then.
     let is_renewed = context.lease.status().borrow().has_promised(group.id, group.epoch);
     if state.hold(group.id).is_some() {
         // Only the node itself can give up its hold, so it needs a leader that it can reach.

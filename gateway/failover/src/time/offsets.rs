@@ -43,20 +43,31 @@ impl Offsets {
     #[must_use]
     pub fn at_wall_time(&self, wall: UnixMs, end: UnixMs) -> i64 {
         let mut until = end;
-        let periods = self.0.iter().rev().chain(&[(UnixMs(0), 0)]).map(|&(from, offset)| {
+        // The clocks skip times when they are set forward. Such a time gets the newest period that began before it.
+        let mut newest_begun = None;
+        // The offset is 0 before the first change.
+        for &(from, offset) in self.0.iter().rev().chain(&[(UnixMs(0), 0)]) {
             let at = UnixMs(wall.0.saturating_add_signed(-offset));
-            (offset, from <= at, at < std::mem::replace(&mut until, from))
-        });
-        let begun: Vec<_> = periods.filter(|(_, has_begun, _)| *has_begun).collect();
-        let found = begun.iter().find(|(.., lasts)| *lasts).or(begun.first());
-        found.map_or(0, |(offset, ..)| *offset)
+            if from <= at {
+                if at < until {
+                    return offset;
+                }
+                newest_begun.get_or_insert(offset);
+            }
+            until = from;
+        }
+        newest_begun.unwrap_or(0)
     }
 
     /// Replaces the newest offset after the members' clocks were set, since those were wrong when it was measured. Returns
     /// whether that changes the history.
     pub(super) fn revise(&mut self, offset: i64) -> bool {
-        let newest = self.0.last_mut().filter(|(_, last)| *last != 0);
-        newest.map(|(_, last)| *last = significant(offset)).is_some()
+        let Some((_, last)) = self.0.last_mut() else { return false };
+        if *last == 0 {
+            return false;
+        }
+        *last = significant(offset);
+        true
     }
 
     /// Notes the offset that is measured `now`, and returns whether that changes the history.
@@ -68,10 +79,13 @@ impl Offsets {
         if last.abs_diff(offset) < CHANGE_MIN_MS {
             return false;
         }
-        self.0.push((since.max(if last == 0 { verified_at } else { now }), offset));
+        let began_at = if last == 0 { verified_at } else { now };
+        self.0.push((since.max(began_at), offset));
         if self.0.len() > CHANGES_MAX {
-            let change = |i: &usize| self.0[*i].1.abs_diff(self.0[*i - 1].1);
-            let smallest = (1..CHANGES_MAX).min_by_key(change).unwrap_or(0);
+            // Dropping the smallest change loses the least precision. The oldest and the newest entry always stay.
+            let smallest = (1..CHANGES_MAX)
+                .min_by_key(|&i| self.0[i].1.abs_diff(self.0[i - 1].1))
+                .unwrap_or(0);
             self.0.remove(smallest);
         }
         true

@@ -44,8 +44,8 @@ impl ExpiryPause {
         }
     }
 
-    /// Records the oldest expiry that is due in an up-to-date state. One that is long overdue shows an outage that this
-    /// node has not seen, because it was down itself.
+    /// Records the oldest expiry that is due in an up-to-date state. An expiry that is long overdue shows an outage
+    /// that this node has not seen, because it was down itself.
     pub(super) fn on_due(&mut self, oldest: UnixMs, now: UnixMs) {
         if oldest > self.grace_until && oldest.plus_secs(OUTAGE_S_MIN) <= now {
             self.grace_until = now.plus_secs(GRACE_S);
@@ -57,7 +57,7 @@ impl ExpiryPause {
         now < self.grace_until || self.groups.get(&group).is_some_and(|(_, is_held)| *is_held)
     }
 
-    /// Returns whether that applies to any group.
+    /// Returns whether the leases of any group must not expire now.
     pub(super) fn holds_any(&self, now: UnixMs) -> bool {
         self.groups.keys().any(|group| self.holds(*group, now))
     }
