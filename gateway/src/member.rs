@@ -13,7 +13,7 @@ use context::eligibility::Eligibility;
 use context::node_config::{Config, DataplaneConfig, WithoutQuorum};
 use context::resync::Resync;
 use context::{NodeContext, clock, lease, peer, supervisor};
-use dataplane::{Dataplane, DataplaneError, Interfaces, Link, PacketSocket};
+use dataplane::{Dataplane, DataplaneError, Interfaces, PacketSocket};
 use failover::lease::duration_file;
 use failover::ownership::{self, Manager};
 use failover::slowness::Slowness;
@@ -221,7 +221,7 @@ impl Member {
             me: identity.node,
             store: store.clone(),
             lease,
-            programmed: plane.as_ref().map(|_| programmed),
+            programmed: if plane.is_some() { Some(programmed) } else { None },
             eligibility: Eligibility::default(),
             no_quorum_since: watch::Sender::default(),
             health: Default::default(),
@@ -229,6 +229,7 @@ impl Member {
             dataplane: plane.clone(),
             tasks: Default::default(),
         };
+
         let manager = Manager::new(context.clone(), timing);
         let counters = Arc::new(EventCounters::default());
         let last = LastCounts::default();
@@ -260,8 +261,10 @@ impl Member {
             uplinks: Uplinks::default(),
             services: ManagedServices::start(&context),
         });
+
         handlers::register(&member, handler);
         spawn_common(&context, manager);
+        // A node without a data plane only votes.
         if let (Some(plane), Some(sockets)) = (plane, sockets) {
             spawn_repairs(&context, (plane.clone(), drift_tx.clone()));
             let programmer = Programmer {
@@ -341,10 +344,14 @@ fn spawn_repairs(context: &NodeContext, input: (Arc<Dataplane>, watch::Sender<u6
 /// Starts a data node's auxiliary tasks.
 fn spawn_auxiliary(member: &Member) {
     let context = &member.context;
-    let (hosts, nat) = (member.pending_hosts.clone(), member.nat_sync.clone());
-    let (resync, log) = (member.resync.clone(), member.firewall_log.clone());
-    let (tunnels, uplinks) = (member.tunnels.clone(), member.uplinks.clone());
+    let hosts = member.pending_hosts.clone();
+    let nat = member.nat_sync.clone();
+    let resync = member.resync.clone();
+    let log = member.firewall_log.clone();
+    let tunnels = member.tunnels.clone();
+    let uplinks = member.uplinks.clone();
     let conflicts = member.vrid_conflicts.clone();
+
     context.supervise("pending hosts", move |context| sync::run(context, hosts.clone()));
     context.supervise("CGNAT replication", move |context| nat.clone().run(context));
     context.supervise("CGNAT port blocks", nat_sync::exhaustion::watch);
@@ -447,13 +454,16 @@ async fn management(
 ) -> Result<Option<dataplane::Management>, DataplaneError> {
     let address = node_config.raft_addr.ip();
     let links = Interfaces::open()?.list().await?;
-    let has_address = |link: &Link| link.addresses.keys().any(|net| net.addr() == address);
-    let name = links.into_iter().find(has_address).map(|link| link.name);
+    let link =
+        links.into_iter().find(|link| link.addresses.keys().any(|net| net.addr() == address));
+    let Some(link) = link else { return Ok(None) };
+    let interface = link.name;
     let is_forwarding =
-        |name: &String| cfg.core.has(name) || cfg.access.iter().any(|a| a.interface == *name);
-    let name = name.filter(|name| name != "lo" && !is_forwarding(name));
-    Ok(name
-        .map(|interface| dataplane::Management { interface, is_isolated: cfg.isolate_management }))
+        cfg.core.has(&interface) || cfg.access.iter().any(|a| a.interface == interface);
+    if interface == "lo" || is_forwarding {
+        return Ok(None);
+    }
+    Ok(Some(dataplane::Management { interface, is_isolated: cfg.isolate_management }))
 }
 
 /// Starts the tasks that track interface changes and the access network's VLAN TPIDs.
@@ -484,8 +494,12 @@ fn open_sockets(cfg: &DataplaneConfig) -> Result<GroupSockets, MemberError> {
         ports.access.insert(PortId(port.port), Arc::new(socket));
         let probes = PacketSocket::open_probes(&port.interface, false);
         ports.probes.insert(PortId(port.port), Arc::new(probes.map_err(failed(&port.interface))?));
-        ports.service_tags.extend(port.service_tag().map(|tag| (PortId(port.port), tag)));
-        ports.vlans.extend(cfg.vlans_of(port).map(|vlans| (PortId(port.port), vlans)));
+        if let Some(is_service_tag) = port.service_tag() {
+            ports.service_tags.insert(PortId(port.port), is_service_tag);
+        }
+        if let Some(vlans) = cfg.vlans_of(port) {
+            ports.vlans.insert(PortId(port.port), vlans);
+        }
     }
     Ok(groups)
 }
@@ -506,16 +520,19 @@ async fn serve_groups(member: Arc<Member>, sockets: GroupSockets) {
             exists
         });
         for group in state.groups() {
-            if let Some(ports) =
-                sockets.get(&group.name).filter(|_| !served.contains_key(&group.id))
-            {
-                let (context, counters) = (member.context.clone(), member.counters.clone());
-                let (pending_hosts, radius) = (member.pending_hosts.clone(), member.radius.clone());
-                let access =
-                    Access::new(context, group.id, ports.clone(), counters, pending_hosts, radius);
-                served
-                    .insert(group.id, (group.name.clone(), supervisor::spawn_vital(access.run())));
+            if served.contains_key(&group.id) {
+                continue;
             }
+            let Some(ports) = sockets.get(&group.name) else { continue };
+            let access = Access::new(
+                member.context.clone(),
+                group.id,
+                ports.clone(),
+                member.counters.clone(),
+                member.pending_hosts.clone(),
+                member.radius.clone(),
+            );
+            served.insert(group.id, (group.name.clone(), supervisor::spawn_vital(access.run())));
         }
         if applied.changed().await.is_err() {
             return;

@@ -36,32 +36,62 @@ pub(crate) fn start(
     sockets: &BTreeMap<String, Ports>,
     counters: Arc<EventCounters>,
 ) {
-    let access = context.access_ports().filter(|access| access.probes).filter_map(|access| {
-        let sockets = sockets.get(&access.group)?;
-        Some(Port::access(access, sockets, sockets.probes.get(&PortId(access.port))?.clone()))
-    });
-    let core = context.config.core().shared().filter(|_| context.has_kernel()).and_then(|name| {
-        let socket = PacketSocket::open_probes(name, true)
-            .inspect_err(|error| warn!(%error, name, "cannot probe the core port"));
-        Some(Port::core(name, Arc::new(socket.ok()?)))
-    });
-    let continues = context.config.hold.without_quorum == WithoutQuorum::Continue;
+    let core = open_core_port(context);
+
     // The only voter needs nobody's consent, so nothing else would tell it of a takeover by forced recovery.
     let is_only_voter = context.store.status().borrow().is_only_voter();
     let listens = is_only_voter && peers(&context.store.state(), context.me).next().is_some();
-    let why = "it has just started, and is checking that the other node has not taken over";
-    context.eligibility.set(Fault::Listening, listens.then(|| why.to_owned()));
+    let mut listens_until = None;
+    if listens {
+        let why = "it has just started, and is checking that the other node has not taken over";
+        context.eligibility.set(Fault::Listening, Some(why.to_owned()));
+        listens_until = Some(clock::now() + LISTEN_TIME);
+    } else {
+        context.eligibility.set(Fault::Listening, None);
+    }
+
+    let mut ports = Vec::new();
+    for access in context.access_ports().filter(|access| access.probes) {
+        if let Some(sockets) = sockets.get(&access.group)
+            && let Some(socket) = sockets.probes.get(&PortId(access.port))
+        {
+            ports.push(Port::access(access, sockets, socket.clone()));
+        }
+    }
+    if let Some(core) = core {
+        ports.push(core);
+    }
+
+    let continuation = match context.config.hold.without_quorum {
+        WithoutQuorum::Continue => Some(Continuation::new(context.config.profile.lease_timing())),
+        WithoutQuorum::Stop => None,
+    };
     let probes = Probes {
-        listens_until: listens.then(|| clock::now() + LISTEN_TIME),
         context: context.clone(),
         counters,
+        ports,
         active_peers: BTreeSet::new(),
-        ports: access.chain(core).collect(),
-        continuation: continues.then(|| Continuation::new(context.config.profile.lease_timing())),
+        continuation,
+        listens_until,
     };
     context.lease.spawn(probes.run());
     if context.has_kernel() {
         context.supervise("routes", routes::watch);
+    }
+}
+
+/// Opens the core port for probes. Only a shared core has one, since probes are Ethernet frames between the nodes.
+fn open_core_port(context: &NodeContext) -> Option<Port> {
+    if !context.has_kernel() {
+        return None;
+    }
+    let name = context.config.core().shared()?;
+    match PacketSocket::open_probes(name, true) {
+        Ok(socket) => Some(Port::core(name, Arc::new(socket))),
+        Err(error) => {
+            warn!(%error, name, "cannot probe the core port");
+            None
+        }
     }
 }
 
@@ -76,8 +106,9 @@ fn running_peers(context: &NodeContext, state: &State) -> Vec<NodeId> {
     others.filter(|node| context.lease.paths().is_connected(*node)).collect()
 }
 
-/// Returns how many nodes could reply. One that a forced recovery has left out may have been recovered too.
-fn sought(state: &State, me: NodeId) -> usize {
+/// Returns how many nodes could reply. A node that a forced recovery has left out counts, because it may have been
+/// recovered too.
+fn possible_peers(state: &State, me: NodeId) -> usize {
     peers(state, me).chain(state.lost_members().filter(|node| node.role == NodeRole::Data)).count()
 }
 
@@ -95,7 +126,8 @@ struct Probes {
 impl Probes {
     async fn run(mut self) {
         let interval = self.continuation.as_ref().map_or(POLL_INTERVAL, Continuation::interval);
-        let (mut round_at, mut lacks_carrier) = (Tick::ZERO, false);
+        let mut round_at = Tick::ZERO;
+        let mut lacks_carrier = false;
         while self.context.store.status().has_changed().is_ok() {
             let began_at = clock::now();
             let is_round = began_at >= round_at;
@@ -113,8 +145,12 @@ impl Probes {
         let mut faults = self.context.eligibility.subscribe();
         loop {
             let has_fault = self.context.eligibility.has(Fault::Carrier);
-            if std::mem::replace(lacks_carrier, has_fault) && !has_fault {
-                self.ports.iter().for_each(|port| port.ask_router(&self.context));
+            let has_returned = *lacks_carrier && !has_fault;
+            *lacks_carrier = has_fault;
+            if has_returned {
+                for port in &self.ports {
+                    port.ask_router(&self.context);
+                }
             }
             tokio::select! {
                 biased;
@@ -124,21 +160,26 @@ impl Probes {
         }
     }
 
+    /// Reads all ports and responds to the other nodes' probes. With `is_round`, also sends probes and publishes the
+    /// results.
     fn poll(&mut self, is_round: bool, began_at: Tick) {
-        let (context, state) = (&self.context, self.context.store.state());
-        // It renews a lease, whether or not its fence is open.
+        let context = &self.context;
+        let state = context.store.state();
+        // A node is active if it renews a lease, whether or not its fence is open.
         let is_active =
             context.lease.status().borrow().promises.values().any(|(to, _)| *to == context.me);
         let standing = match &self.continuation {
             Some(continuation) => continuation.standing(context, is_active),
             None => Standing { may_take_over: true, ..Standing::default() },
         };
-        let is_probing = sought(&state, context.me) > 0;
+        let is_probing = possible_peers(&state, context.me) > 0;
+        // The standing that this node reports to another node.
         let towards = |node| Standing {
             is_requester_removed: context.store.is_removed(node),
             is_active,
             ..standing
         };
+
         let mut replies = Vec::new();
         for port in &mut self.ports {
             if is_round {
@@ -148,17 +189,21 @@ impl Probes {
             if is_round {
                 port.round(context, &state, standing);
             } else if is_active && self.continuation.is_some() {
+                // Continuation must know at every lease renewal whether the other nodes are silent.
                 port.request(standing);
             }
         }
         if let Some(continuation) = &mut self.continuation {
-            continuation.finish_round(context, &state, (standing, &replies), began_at);
+            continuation.finish_round(context, &state, standing, &replies, began_at);
         }
+
+        // A node that was cut off during a forced recovery learns only from these replies that it was removed.
         if let Some((by, _)) =
             replies.iter().find(|(by, reply)| towards(*by).must_leave(context.me, *reply, *by))
         {
             context.store.report_removed(*by);
         } else if let Some(until) = &mut self.listens_until {
+            // Silence proves nothing while there is no carrier, so the wait starts again.
             if context.eligibility.has(Fault::Carrier) {
                 *until = began_at + LISTEN_TIME;
             } else if began_at >= *until || !replies.is_empty() {
@@ -166,6 +211,7 @@ impl Probes {
                 self.listens_until = None;
             }
         }
+
         self.active_peers
             .extend(replies.iter().filter(|(_, reply)| reply.is_active).map(|(node, _)| *node));
         if is_round {
@@ -175,10 +221,12 @@ impl Probes {
     }
 
     fn publish(&self, state: &State) {
-        let (context, ports) = (&self.context, &self.ports);
-        let is_silent = |port: &&Port| port.is_core() && port.evidence() == Some(Evidence::Silent);
+        let context = &self.context;
+        let ports = &self.ports;
+        let silent_core =
+            ports.iter().find(|port| port.is_core() && port.evidence() == Some(Evidence::Silent));
         context.eligibility.update_findings(|findings| {
-            findings.silent_core = ports.iter().find(is_silent).map(|port| port.interface.clone());
+            findings.silent_core = silent_core.map(|port| port.interface.clone());
             findings.ports = ports.iter().filter_map(Port::finding).collect();
             findings.active_peers.clone_from(&self.active_peers);
             findings.once_confirmed = ports.iter().filter_map(Port::once_confirmed).collect();

@@ -20,12 +20,15 @@ pub(crate) async fn watch(context: NodeContext) {
         if down != before {
             let (access_down, core_down): (BTreeSet<&str>, _) =
                 down.iter().map(String::as_str).partition(|name| access.contains(name));
-            if !core_down.is_empty() || (!down.is_empty() && access_down == access) {
+            // A node that has lost only some access ports stays eligible, and the leader compares the nodes' ports.
+            let lacks_all_access = !down.is_empty() && access_down == access;
+            if !core_down.is_empty() || lacks_all_access {
                 let why = format!("no carrier on interface {}", down.join(", "));
                 context.eligibility.explain(Fault::Carrier, why);
             } else {
                 context.eligibility.set(Fault::Carrier, None);
             }
+
             context.eligibility.set_down(&access_down);
             if down.iter().any(|name| !before.contains(name)) {
                 warn!(event = "TANDEM-CARRIER-LOST", ?down, "an interface has no carrier");

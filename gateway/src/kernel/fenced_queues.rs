@@ -13,12 +13,14 @@ pub(crate) async fn run(plane: Arc<Dataplane>, mut lease: watch::Receiver<LeaseS
         if let Err(error) = plane.empty_fenced_queues().await {
             warn!(%error, "cannot empty the queues of a group that this node has given up");
         }
-        let has_shut = |status: &LeaseStatus| {
-            let has_shut = open.keys().any(|group| !status.open.contains_key(group));
+
+        // Wait until a fence closes. `open` follows the status, so that a fence that opens meanwhile counts too.
+        let closed = lease.wait_for(|status| {
+            let has_closed = open.keys().any(|group| !status.open.contains_key(group));
             open.clone_from(&status.open);
-            has_shut
-        };
-        if lease.wait_for(has_shut).await.is_err() {
+            has_closed
+        });
+        if closed.await.is_err() {
             return;
         }
     }

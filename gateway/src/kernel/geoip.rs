@@ -73,7 +73,9 @@ impl Database {
         if networks.is_empty() {
             return Err(LoadError::NoCountries);
         }
-        networks.values_mut().for_each(|all| *all = IpNet::aggregate(all));
+        for all in networks.values_mut() {
+            *all = IpNet::aggregate(all);
+        }
         Ok(Self { reader, networks })
     }
 
@@ -186,6 +188,7 @@ pub(crate) async fn watch(store: Store, resync: Resync) {
         clock::until(Some(clock::now() + POLL_INTERVAL)).await;
         let running = running(&store.state());
         let file = running.config.firewall.countries_file();
+        // The cache has the file only if rules or a commit have needed it. Files that are not configured are dropped.
         let is_used = {
             let mut cache = cache();
             cache.retain(|path, _| path == file);
@@ -194,27 +197,32 @@ pub(crate) async fn watch(store: Store, resync: Resync) {
         if !is_used {
             continue;
         }
-        let (now, before) = (refresh(file).await, seen.take().unwrap_or_default());
+
+        let now = refresh(file).await;
+        let before = seen.take().unwrap_or_default();
+        // A commit may have loaded the file although no running rule names a country.
         let is_referenced =
             running.config.firewall.plan().is_ok_and(|all| !all.countries().is_empty());
-        match &now.error {
-            _ if !is_referenced => {}
-            Some(why) if now.error != before.error => {
-                let fallback = if now.database.is_some() {
-                    "use the previous database"
-                } else {
-                    "match nothing"
-                };
-                warn!(
-                    event = "TANDEM-COUNTRIES-UNREADABLE",
-                    file, why, "GeoIP rules {fallback} on this node"
-                );
+        if is_referenced {
+            match &now.error {
+                // The same error is logged only once.
+                Some(why) if now.error != before.error => {
+                    let fallback = if now.database.is_some() {
+                        "use the previous database"
+                    } else {
+                        "match nothing"
+                    };
+                    warn!(
+                        event = "TANDEM-COUNTRIES-UNREADABLE",
+                        file, why, "GeoIP rules {fallback} on this node"
+                    );
+                }
+                None if now.version != before.version || before.error.is_some() => {
+                    info!(file, "GeoIP database reloaded");
+                    resync.request(RESYNC_TIMEOUT).await;
+                }
+                Some(_) | None => {}
             }
-            None if now.version != before.version || before.error.is_some() => {
-                info!(file, "GeoIP database reloaded");
-                resync.request(RESYNC_TIMEOUT).await;
-            }
-            Some(_) | None => {}
         }
         seen = Some(now);
     }

@@ -36,9 +36,11 @@ pub async fn run(context: NodeContext) {
             return;
         }
     };
-    let (mut logged, mut monitor) = (None, Monitor::open().ok());
+    let mut logged = None;
+    let mut monitor = Monitor::open().ok();
     let is_routed = plane.core.is_routed();
-    let mut links = LinkEvents::open().ok().filter(|_| is_routed);
+    // On a routed core the next hops depend on which links are up.
+    let mut links = if is_routed { LinkEvents::open().ok() } else { None };
     // The groups that the kernel's routes may lead away.
     let mut routed_away = BTreeSet::new();
     while context.store.status().has_changed().is_ok() {
@@ -50,23 +52,26 @@ pub async fn run(context: NodeContext) {
         let groups = state.groups().map(|group| group.id);
         let remote_groups: BTreeSet<_> =
             groups.filter(|group| is_remote(&state, context.me, *group)).collect();
-        let report = |groups: &BTreeSet<GroupId>| {
-            context.dataplane.as_ref().map_or(Ok(()), |plane| plane.set_remote_groups(groups))
-        };
+
         let installed = async {
-            // The fence of a group that is leaving may still be open.
+            // The fence of a group that is leaving may still be open. So the data plane learns of the group before the
+            // routes change, and forgets a group that has come back only afterwards.
             routed_away.extend(&remote_groups);
-            report(&routed_away)?;
+            set_remote_groups(&context, &routed_away)?;
             let desired = desired(&state, context.me, remote);
             let refused = set(&routes, &access, is_routed, &desired).await?;
             routed_away = remote_groups;
-            report(&routed_away).map(|()| refused)
+            set_remote_groups(&context, &routed_away).map(|()| refused)
         };
         let why = installed.await.unwrap_or_else(|error| Some(error.to_string()));
-        if let Some(why) = why.as_ref().filter(|why| logged.as_ref() != Some(*why)) {
+        if why != logged
+            && let Some(why) = &why
+        {
             warn!(event = "TANDEM-ROUTE-REFUSED", %why, "subscribers on different active nodes cannot all reach each other; trying again");
         }
         logged = why;
+
+        // Wait for a change of the replicated state, or for a reason to suspect the kernel's routes.
         let Ok(mut feed) = context.store.changes(state.applied()) else { continue };
         let changed =
             async { while feed.next().await.is_ok_and(|batch| !affects_routes(&batch)) {} };
@@ -84,6 +89,17 @@ pub async fn run(context: NodeContext) {
             () = changed => {}
             () = drifted => {}
         }
+    }
+}
+
+/// Passes the groups that are routed to another node to the data plane, if it is open.
+fn set_remote_groups(
+    context: &NodeContext,
+    groups: &BTreeSet<GroupId>,
+) -> Result<(), DataplaneError> {
+    match &context.dataplane {
+        Some(plane) => plane.set_remote_groups(groups),
+        None => Ok(()),
     }
 }
 
@@ -125,10 +141,12 @@ fn main_routes(state: &State) -> impl Iterator<Item = StaticRoute> {
 /// Returns the destinations of static routes through subscribers, each with its group.
 fn behind_subscribers(state: &State) -> impl Iterator<Item = (IpNet, GroupId)> {
     main_routes(state).filter_map(|route| {
+        // The route belongs to the group of the most specific pool that contains its gateway.
         let networks =
             state.pools().flat_map(|pool| pool.ip_networks().map(|network| (network, pool.group)));
         let around = networks.filter(|(network, _)| network.contains(&route.gateway));
-        Some((route.destination, around.max_by_key(|(network, _)| network.prefix_len())?.1))
+        let (_, group) = around.max_by_key(|(network, _)| network.prefix_len())?;
+        Some((route.destination, group))
     })
 }
 
@@ -139,11 +157,9 @@ fn outside_pools(state: &State) -> Vec<(IpNet, GroupId)> {
         .sessions()
         .flat_map(|session| session.networks().map(|network| (network, session.group)));
     // A shorter prefix is routed only by a static route.
-    let is_outside = |network: &IpNet| {
-        network.prefix_len() >= model::Session::ROUTE_LEN_MIN
-            && !pools.iter().any(|pool| pool.contains(network))
-    };
-    all.filter(|(network, _)| is_outside(network)).collect()
+    all.filter(|(network, _)| network.prefix_len() >= model::Session::ROUTE_LEN_MIN)
+        .filter(|(network, _)| !pools.iter().any(|pool| pool.contains(network)))
+        .collect()
 }
 
 /// Routes the public IPv4 networks of remotely owned groups, and those behind their subscribers, to the groups' core
@@ -170,13 +186,15 @@ async fn on_routed_core(state: &State, context: &NodeContext) -> NextHops {
     if !state.groups().any(|group| group.owner == Some(context.me)) {
         return next_hops;
     }
-    let (announced, addresses) =
-        (Announced::of(state, context), context.lease.paths().addresses.borrow().clone());
+
+    let announced = Announced::of(state, context);
+    let addresses = context.lease.paths().addresses.borrow().clone();
     let networks = announced
         .networks(&settings(state))
         .into_iter()
         .map(|(network, group)| (network, group.id));
     let mut networks: Vec<_> = networks.chain(behind_subscribers(state)).collect();
+    // A scan of all sessions is costly, so it runs only if some group is active on another node.
     if state.groups().any(|group| is_remote(state, context.me, group.id)) {
         let state = state.clone();
         match context::settings::scan(move || outside_pools(&state)).await {
@@ -184,10 +202,12 @@ async fn on_routed_core(state: &State, context: &NodeContext) -> NextHops {
             Err(error) => warn!(%error, "cannot list the sessions' networks outside the pools"),
         }
     }
+
     for group in state.groups().filter(|group| is_remote(state, context.me, group.id)) {
         let peer = super::routed_core::peer(group, state, context.me, &addresses).map(IpAddr::V4);
         for to in peer.into_iter().chain([ANYWHERE6]) {
             let Some(route) = host::route_to(to).await else { continue };
+            // A route without a gateway means that the other node is on a link of this node.
             let next_hop = (route.gateway.unwrap_or(to), route.interface);
             let own = networks.iter().filter(|(network, of)| {
                 *of == group.id && network.addr().is_ipv4() == to.is_ipv4()
@@ -211,11 +231,19 @@ fn desired(state: &State, me: NodeId, mut next_hops: NextHops) -> BTreeSet<Stati
             next_hops.insert(narrow, (StaticRoutes::NEXT_TABLE, None));
         }
     }
-    let route = |(destination, (gateway, interface)): (IpNet, _)| {
+
+    let mut routes = BTreeSet::new();
+    for (destination, (gateway, interface)) in next_hops {
         let metric = if destination.addr().is_ipv4() { 0 } else { StaticRoute::DEFAULT_METRIC6 };
-        StaticRoute { destination, gateway, metric, interface, table: INTERGROUP_TABLE }
-    };
-    next_hops.into_iter().map(route).collect()
+        routes.insert(StaticRoute {
+            destination,
+            gateway,
+            metric,
+            interface,
+            table: INTERGROUP_TABLE,
+        });
+    }
+    routes
 }
 
 /// Returns the members' addresses and the core subnets.

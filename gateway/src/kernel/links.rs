@@ -16,9 +16,10 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Attaches recreated interfaces, and marks the node ineligible while an interface is unusable.
 pub async fn run(context: NodeContext, resync: Resync, ports: BTreeMap<String, Ports>) {
-    let Some(dataplane) = context.dataplane.clone().filter(|_| context.has_kernel()) else {
+    if !context.has_kernel() {
         return;
-    };
+    }
+    let Some(dataplane) = context.dataplane.clone() else { return };
     dataplane.steer_if_needed();
     let monitor = LinkMonitor { context, resync, ports };
     loop {
@@ -92,7 +93,9 @@ impl LinkMonitor {
         }
         if change != LinkChange::Unchanged {
             dataplane.attach_links().await.map_err(|e| e.to_string())?;
-            self.ports.values().for_each(Ports::rebind);
+            for ports in self.ports.values() {
+                ports.rebind();
+            }
             dataplane.steer_if_needed();
         }
         if self.context.eligibility.has(Fault::Interface) {

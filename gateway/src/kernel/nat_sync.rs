@@ -85,9 +85,12 @@ impl NatSync {
     #[must_use]
     pub fn backlog(&self) -> Vec<(NodeId, usize, Duration)> {
         let now = clock::now();
-        let backlog = |peer: &Peer| lock(&peer.queue).backlog(now);
-        let peers = lock(&self.peers);
-        peers.iter().map(|(id, peer)| (*id, backlog(peer))).map(|(id, (n, t))| (id, n, t)).collect()
+        let mut all = Vec::new();
+        for (id, peer) in lock(&self.peers).iter() {
+            let (queued, age) = lock(&peer.queue).backlog(now);
+            all.push((*id, queued, age));
+        }
+        all
     }
 
     /// Queues mapping changes for all peers. Runs for the life of the daemon.
@@ -150,7 +153,9 @@ impl NatSync {
                 Pending::Batch(part) => part.as_slice(),
                 Pending::Nothing | Pending::FullSync => &[],
             };
+            // An empty batch is sent too, because the response shows whether the peer has restarted.
             match send(&context, to, part).await {
+                // The queue has overflowed, or this process of the peer has not had a full sync yet.
                 Ok(incarnation)
                     if pending == Pending::FullSync || synced_incarnation != Some(incarnation) =>
                 {
@@ -203,6 +208,9 @@ impl NatSync {
                     return false;
                 }
                 count += page.len();
+
+                // Updates go out between the pages, so that they do not wait for the whole sync. If the queue has
+                // overflowed again, the sync starts over.
                 let update = lock(&peer.queue).take();
                 let arrived = match &update {
                     Pending::Nothing => true,

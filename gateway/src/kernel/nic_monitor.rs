@@ -24,11 +24,14 @@ struct LossLog {
 impl LossLog {
     /// Returns the frames lost since the last report, by reason, if a report is due.
     fn take_due(&mut self, drops: Drops, now: Tick) -> Drops {
-        let growth = |reason| {
-            let count = |drops: &Drops| drops.get(reason).copied().unwrap_or(0);
-            (reason, count(&drops).saturating_sub(count(&self.logged)))
-        };
-        let lost: Drops = LOSS_REASONS.into_iter().map(growth).filter(|(_, n)| *n > 0).collect();
+        let mut lost = Drops::new();
+        for reason in LOSS_REASONS {
+            let total = drops.get(reason).copied().unwrap_or(0);
+            let logged = self.logged.get(reason).copied().unwrap_or(0);
+            if total > logged {
+                lost.insert(reason, total - logged);
+            }
+        }
         if lost.is_empty() || now < self.quiet_until {
             return Drops::new();
         }
@@ -50,8 +53,8 @@ pub(crate) fn trace_drops(plane: &Dataplane) {
 
 /// Runs for the life of the daemon. `drift` counts the repaired devices.
 pub(crate) async fn run(plane: Arc<Dataplane>, drift: watch::Sender<u64>) {
-    let drops = || Drops::from_iter(plane.drops());
-    let mut log = LossLog { logged: drops(), quiet_until: Tick::ZERO };
+    // The counters outlive the daemon, so the first reading is only a baseline.
+    let mut log = LossLog { logged: Drops::from_iter(plane.drops()), quiet_until: Tick::ZERO };
     loop {
         match plane.audit_nics().await {
             Ok(0) => {}
@@ -61,7 +64,7 @@ pub(crate) async fn run(plane: Arc<Dataplane>, drift: watch::Sender<u64>) {
         if let Err(error) = plane.follow_routing_rules().await {
             warn!(%error, "cannot read the policy routing rules");
         }
-        let lost = log.take_due(drops(), clock::now());
+        let lost = log.take_due(Drops::from_iter(plane.drops()), clock::now());
         if !lost.is_empty() {
             let reasons = lost.iter().map(|(reason, frames)| format!("{reason}={frames}"));
             warn!(

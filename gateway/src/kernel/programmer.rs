@@ -23,6 +23,7 @@ use raft_store::{Change, ChangeBatch, State, Store, span_under};
 use services::vpn::wireguard;
 use shared_limits::InstalledLimits;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use subscribers::counters::last::LastCounts;
@@ -90,12 +91,16 @@ impl<P: Plane> Programmer<P> {
     /// Runs until the store stops.
     pub async fn run(self) {
         let raft = self.store.status();
-        let (mut refusals, mut installed, mut last_request) = (0, None, 0);
-        // It outlives a resync, which must still find the sessions whose filters have changed.
+        let mut refusals = 0;
+        let mut installed = None;
+        let mut last_request = 0;
+        // The firewall's state outlives a resync, which must still find the sessions whose filters have changed.
         let mut firewall = InstalledFirewall::default();
         while raft.has_changed().is_ok() {
             let requested = self.resync.requested();
-            if std::mem::replace(&mut last_request, requested) != requested {
+            // After a request or an error the kernel may differ from what was installed, so the groups are rewritten.
+            if requested != last_request {
+                last_request = requested;
                 installed = None;
             }
             let followed =
@@ -103,6 +108,7 @@ impl<P: Plane> Programmer<P> {
             if followed.is_err() {
                 installed = None;
             }
+
             let pause = match followed {
                 Ok(()) => RESYNC_DELAY,
                 Err(error) if is_interface_error(&error) => {
@@ -125,8 +131,11 @@ impl<P: Plane> Programmer<P> {
 
     fn on_error(&self, error: &DataplaneError, refusals: u32) {
         error!(%error, label = error.label(), refusals, "the kernel rejected the replicated state; resyncing");
-        let description = || format!("its kernel refuses the replicated state: {error}");
-        if refusals >= REFUSALS_MAX && self.eligibility.set(Fault::Kernel, Some(description())) {
+        if refusals < REFUSALS_MAX {
+            return;
+        }
+        let description = format!("its kernel refuses the replicated state: {error}");
+        if self.eligibility.set(Fault::Kernel, Some(description)) {
             error!(event = "TANDEM-KERNEL-REFUSES", %error, label = error.label(), refusals, "the kernel keeps rejecting the replicated state; this node is ineligible until it recovers");
         }
     }
@@ -158,9 +167,11 @@ impl<P: Plane> Programmer<P> {
         self.resync.complete(requested);
         self.programmed.send_replace(state.applied());
         self.on_success(refusals);
+
         let Ok(mut feed) = self.store.changes(state.applied()) else { return Ok(()) };
         // Holding the snapshot would keep old versions of all sessions in memory.
         drop(state);
+        // A takeover brings the next audit forward, but never postpones it beyond `audit_by`.
         let mut audit_at = audit_by;
         loop {
             let first = tokio::select! {
@@ -186,6 +197,8 @@ impl<P: Plane> Programmer<P> {
                 warn!("the change feed was compacted; running a full resync");
                 return Ok(());
             };
+
+            // Batches that are already waiting go into the kernel together with the first.
             let mut batches = vec![first];
             while batches.len() < BATCHES_MAX {
                 match feed.next().now_or_never() {
@@ -195,10 +208,13 @@ impl<P: Plane> Programmer<P> {
                 }
             }
             self.apply_with_rules(&batches, firewall, installed, &mut limits).await?;
+
             let me = self.store.status().borrow().node;
-            let is_takeover =
-                |c: &Change| matches!(c, Change::OwnerChanged { owner, .. } if *owner == me);
-            if batches.iter().flat_map(|b| &b.changes).any(is_takeover) {
+            let has_taken_over = batches
+                .iter()
+                .flat_map(|b| &b.changes)
+                .any(|change| matches!(change, Change::OwnerChanged { owner, .. } if *owner == me));
+            if has_taken_over {
                 audit_at = audit_by.min(clock::now() + TAKEOVER_AUDIT_DELAY);
             }
         }
@@ -215,7 +231,8 @@ impl<P: Plane> Programmer<P> {
         // Add alias members before their sessions, so that the first packet already matches their rules. Remove
         // members after their sessions, so that the rules apply until the end.
         let members = firewall.members.as_ref();
-        let (mut before, mut after) = (false, false);
+        let mut before = false;
+        let mut after = false;
         for change in batches.iter().flat_map(|b| &b.changes) {
             let is_member = members.is_some_and(|m| m.changed_by(change));
             let is_down = matches!(change, Change::SessionDown { .. });
@@ -246,10 +263,11 @@ impl<P: Plane> Programmer<P> {
             self.dataplane.apply(&restricted).await?;
         }
         let new = self.set_firewall(state).await?;
-        let members = firewall.members.as_ref().zip(new.members.as_ref());
-        let refiltered = members.map(|(old, new)| new.refiltered_since(old, state));
-        if let Some(refiltered) = refiltered.filter(|sessions| !sessions.is_empty()) {
-            self.dataplane.recheck_flows(refiltered).await?;
+        if let (Some(old_members), Some(new_members)) = (&firewall.members, &new.members) {
+            let refiltered = new_members.refiltered_since(old_members, state);
+            if !refiltered.is_empty() {
+                self.dataplane.recheck_flows(refiltered).await?;
+            }
         }
         *firewall = new;
         Ok(())
@@ -272,9 +290,14 @@ impl<P: Plane> Programmer<P> {
     async fn set_firewall(&self, state: &State) -> Result<InstalledFirewall, DataplaneError> {
         let config = &running(state).config;
         let [allowed, dns_servers] = config.walled_garden.networks();
-        let ipv4 =
-            |host| if let std::net::IpAddr::V4(address) = host { Some(address) } else { None };
-        let servers = config.radius.hosts().filter_map(ipv4).collect();
+        let servers = config
+            .radius
+            .hosts()
+            .filter_map(|host| match host {
+                IpAddr::V4(address) => Some(address),
+                IpAddr::V6(_) => None,
+            })
+            .collect();
         let services = Services {
             ports: config.served_ports(),
             walled_garden: WalledGarden {
@@ -294,6 +317,7 @@ impl<P: Plane> Programmer<P> {
             snmp: snmp_access(&config.snmp, state),
         };
         self.dataplane.set_services(&services).await?;
+
         let mut firewall = match wanted_firewall(state) {
             Ok(firewall) => firewall,
             Err(error) => {
@@ -309,23 +333,29 @@ impl<P: Plane> Programmer<P> {
                 return Ok(InstalledFirewall::default());
             }
         };
-        let members = (!firewall.sets.is_empty()).then(|| AliasMembers::of(state));
+        // Subscribers can be members only of aliases, so without any the sessions need not be tracked.
+        let members = if firewall.sets.is_empty() { None } else { Some(AliasMembers::of(state)) };
         geoip::fill(&mut firewall, config.firewall.countries_file()).await;
         // Schedules use local time.
-        let (now, timezone) = (self.store.now(), &config.system.timezone);
+        let now = self.store.now();
+        let timezone = &config.system.timezone;
         let local_time = zone::local(timezone, now);
         self.dataplane.set_firewall(&firewall, &cluster_access(state), local_time).await?;
         self.eligibility.set(Fault::Firewall, None);
+
         let schedules = firewall.rules.iter().filter_map(|rule| rule.schedule.as_ref());
         let next = schedules.filter_map(|schedule| schedule.next_change(local_time)).min();
-        let wait_ms = next.map(|at| at.0.saturating_sub(local_time.0));
-        // Daylight saving changes happen on a quarter hour.
-        let quarter_ms = QUARTER_MS - now.0 % QUARTER_MS;
-        let wait_ms = wait_ms.map(|ms| if timezone.is_empty() { ms } else { ms.min(quarter_ms) });
-        let until = wait_ms.map(|ms| clock::now() + Duration::from_millis(ms));
+        let Some(next) = next else { return Ok(InstalledFirewall { until: None, members }) };
+        let mut wait_ms = next.0.saturating_sub(local_time.0);
+        // Local time jumps when daylight saving time begins or ends, which happens on a quarter hour.
+        if !timezone.is_empty() {
+            wait_ms = wait_ms.min(QUARTER_MS - now.0 % QUARTER_MS);
+        }
+        let until = Some(clock::now() + Duration::from_millis(wait_ms));
         Ok(InstalledFirewall { until, members })
     }
 
+    /// Programs the sessions, groups, shared limits and bans that the batches change.
     async fn apply(
         &self,
         batches: &[Arc<ChangeBatch>],
@@ -336,13 +366,15 @@ impl<P: Plane> Programmer<P> {
         // The spans end when all batches are in the kernel.
         let _spans: Vec<Span> = batches.iter().map(|b| self.span(b)).collect();
         let mut sessions = Vec::new();
-        let (mut settings, mut bans) = (false, false);
+        let mut settings = false;
+        let mut bans = false;
         for change in batches.iter().flat_map(|b| &b.changes) {
             match change {
                 Change::SessionUp(s) | Change::SessionChanged(s) => {
                     sessions.push(limits.change(s));
                 }
                 Change::SessionDown { session, .. } => {
+                    // The counters disappear with the kernel's entry, and accounting needs their final values.
                     let total = self.dataplane.counters(session.id).unwrap_or_default();
                     self.last.record(session.id, total, true);
                     sessions.push(SessionChange::Remove(SessionEntry::from(session.as_ref())));
@@ -359,6 +391,8 @@ impl<P: Plane> Programmer<P> {
                 | Change::DocumentDeleted { .. } => {}
             }
         }
+
+        // Groups come first, because a session may belong to a group or pool of the same batches.
         if settings {
             self.set_groups(&self.store.state(), installed).await?;
         }
@@ -378,17 +412,7 @@ impl<P: Plane> Programmer<P> {
     /// Returns the tracing span for programming a batch; disabled if the batch has no trace.
     fn span(&self, batch: &ChangeBatch) -> Span {
         let Some(trace) = batch.trace.as_deref() else { return Span::none() };
-        let affects_kernel = |change: &Change| {
-            let settings = matches!(
-                change,
-                Change::GroupChanged(_)
-                    | Change::PoolChanged(_)
-                    | Change::ClusterChanged
-                    | Change::BanChanged(_)
-            );
-            settings || change.session().is_some()
-        };
-        let trace = Some(trace).filter(|_| batch.changes.iter().any(affects_kernel));
+        let trace = if batch.changes.iter().any(affects_kernel) { Some(trace) } else { None };
         let node = self.store.status().borrow().node.0;
         span_under!(trace, "kernel.program", node, revision = batch.revision.0)
     }
@@ -435,12 +459,27 @@ fn is_interface_error(error: &DataplaneError) -> bool {
 
 /// Returns the hosts that may reach the SNMP agents, or `None` if those are disabled.
 fn snmp_access(config: &SnmpConfig, state: &State) -> Option<dataplane::SnmpAccess> {
+    if !config.enabled {
+        return None;
+    }
     let data_nodes = state.nodes().filter(|node| node.role == model::NodeRole::Data);
-    config.enabled.then(|| dataplane::SnmpAccess {
+    Some(dataplane::SnmpAccess {
         agents: data_nodes.map(|node| node.raft_addr.ip()).collect(),
         port: SnmpConfig::PORT,
         allowed: config.allowed_networks(),
     })
+}
+
+/// Returns whether a change affects a session, group, pool or ban in the kernel.
+fn affects_kernel(change: &Change) -> bool {
+    let is_setting = matches!(
+        change,
+        Change::GroupChanged(_)
+            | Change::PoolChanged(_)
+            | Change::ClusterChanged
+            | Change::BanChanged(_)
+    );
+    is_setting || change.session().is_some()
 }
 
 /// Returns whether a change replaces the running configuration.
@@ -522,8 +561,8 @@ fn mtu_of(pool: &Pool) -> u16 {
 }
 
 fn ipv6_routes(pool: &Pool, port: PortId) -> Vec<Ipv6Route> {
-    let ipv6 = pool.ipv6.as_ref().and_then(|ipv6| Some((ipv6, ipv6.router()?)));
-    let Some((ipv6, router)) = ipv6 else { return Vec::new() };
+    let Some(ipv6) = &pool.ipv6 else { return Vec::new() };
+    let Some(router) = ipv6.router() else { return Vec::new() };
     let mtu = mtu_of(pool);
     ipv6.networks().map(|network| Ipv6Route { network, router, port, mtu }).collect()
 }

@@ -36,6 +36,7 @@ impl RedirectServer {
             return None;
         }
         if self.port.get().is_none() {
+            // An IPv6 socket accepts IPv4 too. The fallback is for a host without IPv6.
             let listener = match TcpListener::bind((Ipv6Addr::UNSPECIFIED, 0)).await {
                 Ok(listener) => Ok(listener),
                 Err(_) => TcpListener::bind((Ipv4Addr::UNSPECIFIED, 0)).await,
@@ -52,8 +53,10 @@ impl RedirectServer {
     }
 }
 
+/// Accepts connections, within the limits in total and for each host.
 async fn serve(listener: TcpListener, store: Store) {
-    let (mut tasks, mut open) = (JoinSet::new(), BTreeMap::<u128, usize>::new());
+    let mut tasks = JoinSet::new();
+    let mut open = BTreeMap::<u128, usize>::new();
     loop {
         tokio::select! {
             accepted = listener.accept(), if tasks.len() < CONNECTIONS_MAX => {
@@ -61,12 +64,15 @@ async fn serve(listener: TcpListener, store: Store) {
                     tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                     continue;
                 };
+                // An IPv6 subscriber can send from any address of its /64, so the prefix counts as one host.
                 let host = match from.ip().to_canonical() {
                     IpAddr::V4(address) => address.to_bits().into(),
                     IpAddr::V6(address) => address.to_bits() >> 64,
                 };
                 let url = running(&store.state()).config.walled_garden.url.clone();
-                if !url.is_empty() && open.get(&host).is_none_or(|count| *count < CONNECTIONS_EACH_MAX) {
+                let is_within_limit = open.get(&host).is_none_or(|count| *count < CONNECTIONS_EACH_MAX);
+                // The server outlives the removal of the URL, and then closes every connection.
+                if !url.is_empty() && is_within_limit {
                     *open.entry(host).or_default() += 1;
                     tasks.spawn(async move {
                         // A client that fails or stalls just gets no redirect.

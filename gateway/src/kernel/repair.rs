@@ -51,6 +51,7 @@ async fn repair(
         match plane.repair(deleted).await {
             Ok(repaired) => break repaired,
             Err(error) => {
+                // Only the first failure is logged.
                 if retry == RETRY_DELAY {
                     error!(%error, label = error.label(), "drift repair failed; retrying");
                 }
@@ -59,18 +60,23 @@ async fn repair(
             }
         }
     };
-    let sum = |drift: dataplane::Drift| drift.missing + drift.stale + drift.changed;
-    let total = sum(repaired.total());
+
+    let total = count(&repaired.total());
+    // A deletion after which nothing had to be restored does not count towards the backoff.
     if total == 0 {
         return None;
     }
     drift.send_modify(|n| *n += total);
-    let (routes, rules, queues) = (sum(repaired.routes), sum(repaired.rules), sum(repaired.queues));
+    let routes = count(&repaired.routes);
+    let rules = count(&repaired.rules);
+    let queues = count(&repaired.queues);
     let by = deleted.by.as_deref().unwrap_or("unknown");
     warn!(
         event = "TANDEM-TAKEN",
         by, routes, rules, queues, "another program deleted data plane objects; restored them"
     );
+
+    // The start of a backoff is logged once, at its shortest delay.
     let delay = backoff.record(clock::now());
     if delay == Some(BACKOFF_MIN) {
         warn!(
@@ -79,6 +85,11 @@ async fn repair(
         );
     }
     delay
+}
+
+/// Returns the number of objects that differed.
+fn count(drift: &dataplane::Drift) -> u64 {
+    drift.missing + drift.stale + drift.changed
 }
 
 /// Exponential backoff for repeated repairs.

@@ -25,7 +25,7 @@ fn ipv4(addresses: &[IpAddr]) -> Option<Ipv4Addr> {
         .find_map(|address| if let IpAddr::V4(address) = address { Some(*address) } else { None })
 }
 
-/// Returns the address of the node that is active for a group, or if that is this one, of the likely next.
+/// Returns the address of the node that is active for a group, or of the likely successor if this node is active.
 pub(super) fn peer(
     group: &Group,
     state: &State,
@@ -39,29 +39,23 @@ pub(super) fn peer(
 
 fn desired(context: &NodeContext, state: &State) -> RoutedGroups {
     let addresses = context.lease.paths().addresses.borrow().clone();
-    let relay = |group: &Group| {
-        Some((
-            group.id,
-            Relay {
-                source: ipv4(&addresses.own)?,
-                peer: peer(group, state, context.me, &addresses)?,
-            },
-        ))
-    };
+    let relays = state.groups().filter_map(|group| {
+        let source = ipv4(&addresses.own)?;
+        let peer = peer(group, state, context.me, &addresses)?;
+        Some((group.id, Relay { source, peer }))
+    });
     let announced = Announced::of(state, context);
     let networks = announced
         .networks(&running(state).config)
         .into_iter()
         .map(|(network, group)| (network, group.id));
-    RoutedGroups {
-        networks: networks.collect(),
-        relays: state.groups().filter_map(relay).collect(),
-    }
+    RoutedGroups { networks: networks.collect(), relays: relays.collect() }
 }
 
+/// Reports the core links whose MTU is too small for the largest packet with the relay's headers.
 async fn check_mtu(context: &NodeContext) {
     let l2tp = &running(&context.store.state()).config.l2tp;
-    let tunnelled = l2tp.address.map_or(0, |_| l2tp.mtu + model::l2tp::OVERHEAD_BYTES);
+    let tunnelled = if l2tp.address.is_some() { l2tp.mtu + model::l2tp::OVERHEAD_BYTES } else { 0 };
     let needed = u32::from(PACKET_BYTES_MAX.max(tunnelled) + Core::RELAY_BYTES);
     let mut links = dataplane::host::links().await.unwrap_or_default();
     links.retain(|link| context.config.core().has(&link.name) && link.mtu < needed);
@@ -72,7 +66,10 @@ async fn check_mtu(context: &NodeContext) {
         HealthCheck::Dataplane.warning(cause, next_step)
     });
     let was_reported = context.health.report("relay MTU", problems);
-    for link in links.iter().filter(|_| !was_reported) {
+    if was_reported {
+        return;
+    }
+    for link in &links {
         warn!(
             event = "TANDEM-RELAY-MTU",
             interface = link.name,
@@ -86,32 +83,43 @@ async fn check_mtu(context: &NodeContext) {
 /// Runs until the store stops.
 pub(crate) async fn run(context: NodeContext) {
     let is_routed = context.has_kernel() && context.config.core().is_routed();
-    let (Some(plane), Some(mut programmed)) =
-        (context.dataplane.clone().filter(|_| is_routed), context.programmed.clone())
-    else {
+    if !is_routed {
         return;
-    };
-    let (mut lease, mut links) = (context.lease.status(), LinkEvents::open().ok());
-    let (mut installed, mut repair_at, mut logged) = (None, clock::now(), None);
+    }
+    let Some(plane) = context.dataplane.clone() else { return };
+    let Some(mut programmed) = context.programmed.clone() else { return };
+
+    let mut lease = context.lease.status();
+    let mut links = LinkEvents::open().ok();
+    let mut installed = None;
+    let mut repair_at = clock::now();
+    let mut logged = None;
     loop {
         let state = context.store.state();
-        let (wanted, seen, applied) = (desired(&context, &state), version(&state), state.applied());
+        let wanted = desired(&context, &state);
+        let seen = version(&state);
+        let applied = state.applied();
         drop(state);
+
         if installed.as_ref() != Some(&wanted) || clock::now() >= repair_at {
-            // A new group needs its slot first.
+            // A new group needs its slot in the data plane first, which the programmer gives it.
             let caught_up = async { programmed.wait_for(|at| *at >= applied).await.is_ok() };
             let is_current = tokio::time::timeout(CHECK_INTERVAL, caught_up).await == Ok(true);
             let problem =
                 plane.set_routed_groups(&wanted).await.err().map(|error| error.to_string());
-            if let Some(why) = problem.as_ref().filter(|_| problem != logged) {
+            if problem != logged
+                && let Some(why) = &problem
+            {
                 warn!(
                     event = "TANDEM-ROUTE-REFUSED",
                     why, "cannot program the routed core; retrying"
                 );
             }
             check_mtu(&context).await;
-            installed = (is_current && problem.is_none()).then_some(wanted);
-            (repair_at, logged) = (clock::now() + REPAIR_INTERVAL, problem);
+            // If the programmer was behind or the kernel refused, the next round tries again.
+            installed = if is_current && problem.is_none() { Some(wanted) } else { None };
+            repair_at = clock::now() + REPAIR_INTERVAL;
+            logged = problem;
         }
         tokio::select! {
             committed = replaced(&context.store, seen) => if committed.is_err() { return },

@@ -7,7 +7,7 @@ use context::settings::running;
 use context::{NodeContext, clock};
 use dataplane::host::{self, sockets::EphemeralPorts};
 use ipnet::IpNet;
-use model::{Group, Ipv6Net, NatPool, NodeRole, Pool};
+use model::{Ipv6Net, NodeRole, Pool};
 use raft_store::State;
 use status::problem::{HealthCheck, Problem};
 use std::net::{IpAddr, Ipv4Addr};
@@ -25,13 +25,13 @@ pub struct Host<'a> {
 }
 
 impl<'a> Host<'a> {
-    /// Reads them. Returns `None` on a node that forwards no packets.
+    /// Reads the host's addresses and ports. Returns `None` on a node that forwards no packets.
     #[must_use]
     pub fn read(config: &'a Config) -> Option<Self> {
-        config
-            .dataplane
-            .as_ref()
-            .filter(|plane| !plane.simulated && platform::simulated().is_none())?;
+        let plane = config.dataplane.as_ref()?;
+        if plane.simulated || platform::simulated().is_some() {
+            return None;
+        }
         Some(Self { config, addresses: host::addresses(), ephemeral: EphemeralPorts::read() })
     }
 
@@ -39,6 +39,7 @@ impl<'a> Host<'a> {
     fn ipv4(&self) -> impl Iterator<Item = (Ipv4Addr, bool)> + '_ {
         self.addresses.iter().filter_map(|(label, network)| {
             let IpAddr::V4(address) = network.addr() else { return None };
+            // The label of an alias address has the form `eth0:1`.
             Some((address, label.split(':').next() == self.config.core().shared()))
         })
     }
@@ -46,66 +47,68 @@ impl<'a> Host<'a> {
     /// Returns why a pool's CGNAT cannot share its addresses with this host.
     fn nat_error(&self, pool: &Pool, core_address: Ipv4Addr) -> Option<FieldError> {
         let nat = pool.nat.as_ref()?;
-        let (name, at) = (&self.config.name, |key| path(&["pools", &pool.name, "nat", key]));
+        let name = &self.config.name;
         let own = || self.ipv4().filter(|(address, _)| nat.public.contains(*address));
         if let Some((address, _)) = own().find(|(_, is_on_core)| !is_on_core) {
             let why = format!(
                 "has {address}, which {name} uses itself; only an address on the interface `dataplane.core` can be shared"
             );
-            return Some(FieldError::new(at("public"), why));
+            return Some(FieldError::new(path(&["pools", &pool.name, "nat", "public"]), why));
         }
-        let core = Some(core_address).filter(|address| nat.public.contains(*address));
-        let shared = core.or_else(|| own().next().map(|(address, _)| address))?;
+
+        // On an address that the group or the host also uses, CGNAT must leave the host some ephemeral ports.
+        let shared = if nat.public.contains(core_address) { core_address } else { own().next()?.0 };
+        if self.ephemeral.can_spare(nat.last_port.unwrap_or(u16::MAX)) {
+            return None;
+        }
         let EphemeralPorts { first, last } = self.ephemeral;
-        (!self.ephemeral.can_spare(nat.last_port.unwrap_or(u16::MAX))).then(|| {
-            let why = format!(
-                "must leave {name} {} of the ports {first}-{last} for its own connections from {shared}, or subscribers with higher ports are cut off; lower it, or change net.ipv4.ip_local_port_range",
-                EphemeralPorts::KEPT
-            );
-            FieldError::new(at("last_port"), why)
-        })
+        let why = format!(
+            "must leave {name} {} of the ports {first}-{last} for its own connections from {shared}, or subscribers with higher ports are cut off; lower it, or change net.ipv4.ip_local_port_range",
+            EphemeralPorts::KEPT
+        );
+        Some(FieldError::new(path(&["pools", &pool.name, "nat", "last_port"]), why))
     }
 
     /// Refuses IPv6 networks that overlap one of the host's links, where they would take a neighbour's address.
     fn ipv6_error(&self, pool: &Pool) -> Option<FieldError> {
         let ipv6 = pool.ipv6.as_ref()?;
         // The pools' router addresses are on the loopback interface.
-        self.addresses.iter().filter(|(interface, _)| interface != "lo").find_map(
-            |(interface, own)| {
-                let IpNet::V6(own) = own else { return None };
-                let link = Ipv6Net::around(own.addr(), own.prefix_len())?;
-                ipv6.networks().any(|network| network.overlaps(link)).then(|| {
-                    let why = format!(
-                        "overlaps {link}, the network of {interface} on {}",
-                        self.config.name
-                    );
-                    FieldError::new(path(&["pools", &pool.name, "ipv6"]), why)
-                })
-            },
-        )
+        for (interface, own) in self.addresses.iter().filter(|(interface, _)| interface != "lo") {
+            let IpNet::V6(own) = own else { continue };
+            let Some(link) = Ipv6Net::around(own.addr(), own.prefix_len()) else { continue };
+            if ipv6.networks().any(|network| network.overlaps(link)) {
+                let why =
+                    format!("overlaps {link}, the network of {interface} on {}", self.config.name);
+                return Some(FieldError::new(path(&["pools", &pool.name, "ipv6"]), why));
+            }
+        }
+        None
     }
 
     /// Returns why RADIUS requests cannot be sent from the NAS address.
     fn radius_error(&self, radius: &RadiusConfig) -> Option<FieldError> {
-        let nas = radius.nas_address().filter(|_| radius.source == RadiusSource::NasAddress)?;
-        self.ipv4().any(|own| own == (nas, true)).then(|| {
-            let why =
-                format!("must be `node` while {nas} is the own address of {}", self.config.name);
-            FieldError::new("radius.source", why)
-        })
+        if radius.source != RadiusSource::NasAddress {
+            return None;
+        }
+        let nas = radius.nas_address()?;
+        if !self.ipv4().any(|(own, is_on_core)| own == nas && is_on_core) {
+            return None;
+        }
+        let why = format!("must be `node` while {nas} is the own address of {}", self.config.name);
+        Some(FieldError::new("radius.source", why))
     }
 
     /// Returns the masquerade rules that would take CGNAT's ports, so that replies reach the wrong subscriber.
     fn masquerade_errors(&self, state: &State, config: &Configuration) -> Vec<FieldError> {
-        let is_shared = |nat: &NatPool| self.ipv4().any(|(own, _)| nat.public.contains(own));
-        let Some(Pool { name: pool, .. }) =
-            state.pools().find(|pool| pool.nat.as_ref().is_some_and(is_shared))
-        else {
-            return Vec::new();
-        };
-        let on_core = |name: &str| name == "core" || Some(name) == self.config.core().shared();
+        let shared = state.pools().find(|pool| {
+            let Some(nat) = &pool.nat else { return false };
+            self.ipv4().any(|(own, _)| nat.public.contains(own))
+        });
+        let Some(Pool { name: pool, .. }) = shared else { return Vec::new() };
         let rules = config.firewall.nat.iter().filter(|(_, rule)| {
-            rule.enabled && rule.nat_type == NatType::Masquerade && on_core(&rule.interface)
+            let is_on_core = rule.interface == "core"
+                || Some(rule.interface.as_str()) == self.config.core().shared();
+            rule.enabled && rule.nat_type == NatType::Masquerade && is_on_core
         });
         let why = format!(
             "would take the ports of pool {pool}, whose CGNAT has the address of {}; give the rule's pools the same `nat` instead",
@@ -129,53 +132,63 @@ impl<'a> Host<'a> {
 
     fn problems(&self, state: &State) -> Vec<Problem> {
         let name = &self.config.name;
-        let errors = self.errors(state, &running(state).config).into_iter().map(|error| {
+        let mut problems = Vec::new();
+        for error in self.errors(state, &running(state).config) {
             let cause = format!("{} does not fit the addresses of {name}", error.path);
             // CGNAT leaves the host its ports, so subscribers whose blocks are among them have no Internet.
             let loses_ports = error.path.ends_with("last_port");
-            HealthCheck::Forwarding
-                .warning(cause, format!("It {}.", error.message))
-                .critical_if(loses_ports)
-        });
+            let problem = HealthCheck::Forwarding.warning(cause, format!("It {}.", error.message));
+            problems.push(problem.critical_if(loses_ports));
+        }
+
+        // CGNAT on the host's own address is a problem only if there is a standby, which cannot take that address over.
         let has_standby = state.nodes().filter(|node| node.role == NodeRole::Data).count() > 1;
-        let tied = state.pools().filter(|_| has_standby).filter_map(|pool| {
-            let (public, group) = (pool.nat.as_ref()?.public, state.group(pool.group)?);
-            let is_tied = |own: &Ipv4Addr| public.contains(*own) && *own != group.core_address;
-            let own = self.ipv4().map(|(address, _)| address).find(is_tied)?;
-            let cause = format!(
-                "Pool {} uses {own}, the address of {name}, which does not fail over",
-                pool.name
-            );
-            Some(HealthCheck::Redundancy.warning(cause, "Set its nat.public to other addresses."))
-        });
-        errors.chain(tied).collect()
+        if !has_standby {
+            return problems;
+        }
+        for pool in state.pools() {
+            let (Some(nat), Some(group)) = (&pool.nat, state.group(pool.group)) else { continue };
+            // The group's core address is left to `immovable_groups`.
+            let mut addresses = self.ipv4().map(|(address, _)| address);
+            if let Some(own) =
+                addresses.find(|own| nat.public.contains(*own) && *own != group.core_address)
+            {
+                let cause = format!(
+                    "Pool {} uses {own}, the address of {name}, which does not fail over",
+                    pool.name
+                );
+                problems.push(
+                    HealthCheck::Redundancy
+                        .warning(cause, "Set its nat.public to other addresses."),
+                );
+            }
+        }
+        problems
     }
 }
 
 /// Names the groups that this node cannot serve, because their core address is another member's own.
-fn tied_groups(context: &NodeContext, state: &State) -> Vec<Problem> {
-    let problem = |group: &Group| {
+fn immovable_groups(context: &NodeContext, state: &State) -> Vec<Problem> {
+    let mut problems = Vec::new();
+    for group in state.groups() {
+        let Some(why) = context.tie(group, context.me, state) else { continue };
         let name = &group.name;
-        let cause =
-            format!("Group {name} cannot fail over: {}", context.tie(group, context.me, state)?);
+        let cause = format!("Group {name} cannot fail over: {why}");
         let next_step =
             format!("Give it a spare one with `bngctl group set-address {name} ADDRESS`.");
-        Some(
-            HealthCheck::Redundancy
-                .warning(cause, next_step)
-                .critical_if(group.owner == Some(context.me)),
-        )
-    };
-    state.groups().filter_map(problem).collect()
+        let is_active = group.owner == Some(context.me);
+        problems.push(HealthCheck::Redundancy.warning(cause, next_step).critical_if(is_active));
+    }
+    problems
 }
 
 /// Publishes the host's core addresses, and reports what does not fit them.
 fn check(context: &NodeContext) {
     let Some(host) = Host::read(&context.config) else { return };
-    let on_core = host.ipv4().filter_map(|(address, is_on_core)| is_on_core.then_some(address));
+    let on_core = host.ipv4().filter(|(_, is_on_core)| *is_on_core).map(|(address, _)| address);
     context.eligibility.update_findings(|findings| findings.core_addresses = on_core.collect());
     let state = context.store.state();
-    let problems = [host.problems(&state), tied_groups(context, &state)].concat();
+    let problems = [host.problems(&state), immovable_groups(context, &state)].concat();
     context.health.report("shared addresses", problems);
 }
 
@@ -190,13 +203,15 @@ pub(crate) fn start(context: &NodeContext) {
 async fn run(context: NodeContext) {
     while context.store.status().has_changed().is_ok() {
         let context = context.clone();
-        let follow = move || {
+        let _ = platform::spawn_blocking(move || {
             check(&context);
-            if let Some(Err(error)) = context.dataplane.as_ref().map(|plane| plane.follow_host()) {
+            if let Some(plane) = &context.dataplane
+                && let Err(error) = plane.follow_host()
+            {
                 warn!(%error, "cannot reserve the host's ports; retrying");
             }
-        };
-        let _ = platform::spawn_blocking(follow).await;
+        })
+        .await;
         clock::until(Some(clock::now() + INTERVAL)).await;
     }
 }

@@ -35,8 +35,8 @@ impl VridConflicts {
         let state = context.store.state();
         let mut groups = state.groups();
         // The group's own advertisements come from its virtual address.
-        let is_conflict = |g: &&Group| g.vrid == advert.vrid && g.core_address != advert.address;
-        let Some(group) = groups.find(is_conflict) else { return };
+        let conflict = groups.find(|g| g.vrid == advert.vrid && g.core_address != advert.address);
+        let Some(group) = conflict else { return };
         if self.lock().record(&advert, now) {
             warn!(
                 event = "TANDEM-VRID-TAKEN",
@@ -58,8 +58,11 @@ impl VridConflicts {
 
 /// Listens on the core port as long as the node runs.
 pub async fn watch(context: NodeContext, conflicts: VridConflicts) {
-    let core = context.config.core().shared().map(str::to_owned);
-    let Some(core) = core.filter(|_| context.has_kernel()) else { return };
+    if !context.has_kernel() {
+        return;
+    }
+    // VRRP is used only on a shared core.
+    let Some(core) = context.config.core().shared().map(str::to_owned) else { return };
     let mut frame = vec![0; FRAME_BYTES_MAX];
     loop {
         match VrrpListener::open(&core) {

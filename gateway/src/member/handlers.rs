@@ -27,10 +27,12 @@ pub(super) fn register(member: &Arc<Member>, management: ManagementHandler) {
     let weak = Arc::downgrade(member);
     member.context.store.on_request(Arc::new(
         move |from: NodeId, kind: String, payload: Vec<u8>| {
-            let (member, management) = (weak.upgrade(), management.clone());
+            let member = weak.upgrade();
+            let management = management.clone();
             let response = async move {
                 let member = member.ok_or(HandlerError::Stopping)?;
                 let request = serde_json::from_slice(&payload)?;
+                // A node that has lost its membership may only request to rejoin.
                 if kind == FROM_LOST_MEMBER && !matches!(request, Request::Rejoin) {
                     return Err(HandlerError::NotMember(from));
                 }
@@ -59,7 +61,8 @@ impl Member {
         request: Request,
         management: &ManagementHandler,
     ) -> Result<Vec<u8>, HandlerError> {
-        let (context, history) = (&self.context, &self.line_history);
+        let context = &self.context;
+        let history = &self.line_history;
         match request {
             Request::DryRun(_)
             | Request::TryChanges(_)
@@ -160,7 +163,8 @@ impl Member {
     }
 
     async fn handle_uplinks(&self, query: UplinkQuery) -> Result<Vec<u8>, HandlerError> {
-        let (uplinks, context) = (&self.uplinks, &self.context);
+        let uplinks = &self.uplinks;
+        let context = &self.context;
         let encoded = match query {
             UplinkQuery::Status => request::UplinkStatus::encode_response(&uplinks.status(context)),
             UplinkQuery::History(id, window) => {

@@ -42,7 +42,10 @@ impl Continuation {
         self.timing.renew.min(POLL_INTERVAL)
     }
 
-    /// A node that has just started first votes for the active one, which would otherwise stop before it has a lease again.
+    /// Returns what this node says of itself in its probes.
+    ///
+    /// A node that has just started offers to take over only after it has voted for the active node, or has waited for
+    /// that. The active node would otherwise stop before it has a lease again.
     pub(super) fn standing(&self, context: &NodeContext, is_active: bool) -> Standing {
         let has_voted = !context.lease.status().borrow().promises.is_empty();
         let has_waited = clock::now() >= self.started_at + VOTE_LEASES * self.timing.lease;
@@ -56,10 +59,12 @@ impl Continuation {
         &mut self,
         context: &NodeContext,
         state: &State,
-        (own, replies): (Standing, &[(NodeId, Standing)]),
+        own: Standing,
+        replies: &[(NodeId, Standing)],
         began_at: Tick,
     ) {
         let now = clock::now();
+        // A node's silence counts only if it announces itself before a takeover, with the same lease duration.
         for (node, standing) in replies {
             if standing.lease_ms == own.lease_ms {
                 self.replied_at.insert(*node, now);
@@ -67,14 +72,18 @@ impl Continuation {
                 self.replied_at.remove(node);
             }
         }
-        let (lease, has_no_carrier) =
-            (context.lease.status(), context.eligibility.has(Fault::Carrier));
+
+        let lease = context.lease.status();
+        let has_no_carrier = context.eligibility.has(Fault::Carrier);
         self.replied_at.retain(|node, at| {
             let is_recent = now < *at + UNHEARD_LEASES * self.timing.lease;
             // If this node lost its links at the same time, the others are more likely running than not.
             let is_cut_off = has_no_carrier && now < *at + 2 * self.timing.lease;
+            // A node that still votes but has stopped replying is running unheard, so its silence proves nothing.
             !is_cut_off && (is_recent || lease.borrow().silent.contains_key(node))
         });
+
+        // The others count as silent only if each of them could be heard, and none that may take over has replied.
         let mut peers = peers(state, context.me).peekable();
         let is_complete =
             peers.peek().is_some() && peers.all(|node| self.replied_at.contains_key(&node.id));
@@ -92,9 +101,11 @@ impl Continuation {
     /// Reports that an active node would stop without a quorum, despite the setting.
     pub(super) fn problem(&self, context: &NodeContext, state: &State) -> Option<Problem> {
         let is_active = !context.lease.status().borrow().open.is_empty();
-        let unheard = peers(state, context.me).find(|node| !self.replied_at.contains_key(&node.id));
         let unheard =
-            unheard.filter(|_| is_active && clock::now() >= self.complete_at + REPORT_AFTER)?;
+            peers(state, context.me).find(|node| !self.replied_at.contains_key(&node.id))?;
+        if !is_active || clock::now() < self.complete_at + REPORT_AFTER {
+            return None;
+        }
         let cause = format!("{} would not continue without a quorum", context.config.name);
         let next_step = format!(
             "It must hear {} on an access or core port, with the same cluster.without_quorum and cluster.profile.",

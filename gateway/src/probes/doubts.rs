@@ -10,11 +10,13 @@ const VLANS_MAX: usize = 20;
 const VLAN_QUIET: Duration = Duration::from_secs(1);
 /// Unanswered rounds after which the port lacks the VLAN.
 const VLAN_ROUNDS: u32 = 10;
-/// The same for all subscribers of a port, who are asked once in `ASK_EVERY` rounds.
+/// The subscribers of a whole port are asked if none was heard for this long.
 const PORT_QUIET: Duration = Duration::from_secs(10);
+/// Unanswered rounds after which the port has lost its subscribers.
 const PORT_ROUNDS: u32 = 75;
+/// The subscribers of a quiet port are asked once in this many rounds.
 const ASK_EVERY: u32 = 5;
-/// Fewer subscribers may all be switched off.
+/// The silence of fewer subscribers than this proves nothing, because they may all be switched off.
 const SUBSCRIBERS_MIN: usize = 4;
 
 #[derive(Default)]
@@ -37,8 +39,12 @@ impl Doubts {
         now: Tick,
     ) -> Vec<u16> {
         let quiet = missing.take(VLANS_MAX).filter(|(_, at)| is_quiet(*at, VLAN_QUIET, now));
-        let count = |(vlan, _)| (vlan, self.vlans.get(&vlan).map_or(1, |n| n.saturating_add(1)));
-        self.vlans = quiet.map(count).collect();
+        // A VLAN that is no longer quiet loses its count.
+        let before = std::mem::take(&mut self.vlans);
+        for (vlan, _) in quiet {
+            let rounds = before.get(&vlan).copied().unwrap_or(0);
+            self.vlans.insert(vlan, rounds.saturating_add(1));
+        }
         self.vlans.keys().copied().collect()
     }
 

@@ -2,7 +2,7 @@
 
 use super::doubts::Doubts;
 use super::questions::{self, Rotation};
-use super::{running_peers, sought};
+use super::{possible_peers, running_peers};
 use context::eligibility::Fault;
 use context::node_config::AccessConfig;
 use context::probe_socket::ProbeSocket;
@@ -58,15 +58,19 @@ impl Router {
         if self.answered_at.is_none_or(|at| now > at + ROUTER_GAP) {
             self.present_since = now;
         }
-        (self.answered_at, self.silent_since) = (Some(now), now);
+        self.answered_at = Some(now);
+        self.silent_since = now;
     }
 
-    /// Returns whether it has answered for a while, or has not for a while.
+    /// Returns `true` if the router has answered for a while, `false` if it has not for a while, and `None` in between.
     fn is_present(&self, now: Tick) -> Option<bool> {
-        let is_steady = self
-            .answered_at
-            .is_some_and(|at| now <= at + ROUTER_GAP && at >= self.present_since + ROUTER_SETTLES);
-        (now >= self.silent_since + ROUTER_SETTLES).then_some(false).or(is_steady.then_some(true))
+        if now >= self.silent_since + ROUTER_SETTLES {
+            return Some(false);
+        }
+        let answered_at = self.answered_at?;
+        let is_recent = now <= answered_at + ROUTER_GAP;
+        let has_lasted = answered_at >= self.present_since + ROUTER_SETTLES;
+        if is_recent && has_lasted { Some(true) } else { None }
     }
 }
 
@@ -110,11 +114,10 @@ impl Port {
         socket: Arc<dyn ProbeSocket>,
     ) -> Self {
         let port = PortId(config.port);
-        let (group, sockets) = (config.group.clone(), sockets.clone());
         let access = Access {
-            group,
+            group: config.group.clone(),
             port,
-            sockets,
+            sockets: sockets.clone(),
             rotation: Rotation::new(port),
             doubts: Doubts::default(),
         };
@@ -126,11 +129,16 @@ impl Port {
     }
 
     pub(super) fn group<'a>(&self, state: &'a State) -> Option<&'a Group> {
-        state.groups().find(|group| self.access.as_ref().is_some_and(|a| a.group == group.name))
+        let access = self.access.as_ref()?;
+        state.groups().find(|group| group.name == access.group)
     }
 
     pub(super) fn evidence(&self) -> Option<Evidence> {
-        self.prober.as_ref().filter(|_| self.is_probing).map(|(_, prober)| prober.evidence())
+        if !self.is_probing {
+            return None;
+        }
+        let (_, prober) = self.prober.as_ref()?;
+        Some(prober.evidence())
     }
 
     /// Returns whether the core router has answered for a while, or has not for a while.
@@ -138,9 +146,14 @@ impl Port {
         self.evidence().and(self.router)?.is_present(clock::now())
     }
 
-    /// Returns the port of another number to which this one is connected. The active node's subscribers define which is right.
+    /// Returns the other node's port to which this port is connected, if that has another number. Only a standby counts
+    /// as miswired, because the active node's subscribers define which port is right.
     pub(super) fn miswired_to(&self) -> Option<Endpoint> {
-        self.prober.as_ref().filter(|_| !self.is_active)?.1.miswired_to()
+        if self.is_active {
+            return None;
+        }
+        let (_, prober) = self.prober.as_ref()?;
+        prober.miswired_to()
     }
 
     /// Returns an access port's number and evidence.
@@ -153,33 +166,43 @@ impl Port {
 
     /// Returns an access port's number if another data node has ever replied on it.
     pub(super) fn once_confirmed(&self) -> Option<PortId> {
-        self.prober.as_ref()?.1.was_confirmed().then_some(self.access.as_ref()?.port)
+        let (_, prober) = self.prober.as_ref()?;
+        let access = self.access.as_ref()?;
+        prober.was_confirmed().then_some(access.port)
     }
 
     /// Starts or stops probing, as the cluster and the interface now are.
     pub(super) fn prepare(&mut self, context: &NodeContext, state: &State, is_probing: bool) {
         let access = self.group(state).zip(self.access.as_ref()).map(|(g, a)| (g.id, a.port));
         let endpoint = Endpoint { node: context.me, access };
-        let is_wanted = self.is_core() || access.is_some();
-        let Some((mac, key)) = self.socket.mac().zip(state.cookie_key()).filter(|_| is_wanted)
-        else {
+        // Probes need the port's interface and the cluster's secret.
+        let Some((mac, key)) = self.socket.mac().zip(state.cookie_key()) else {
             self.prober = None;
             return;
         };
-        if self.prober.as_ref().is_none_or(|(known, _)| *known != endpoint)
-            || is_probing != self.is_probing
-        {
-            // A cluster that is restored from a backup has the same secret.
+        // An access port is probed only once its group exists.
+        if !self.is_core() && access.is_none() {
+            self.prober = None;
+            return;
+        }
+
+        let has_new_endpoint = self.prober.as_ref().is_none_or(|(known, _)| *known != endpoint);
+        if has_new_endpoint || is_probing != self.is_probing {
+            // The key includes the cluster's ID, because a cluster that is restored from a backup has the same secret.
             let key = [&key[..], state.cluster_id().map_or(&[][..], |id| id.0.as_bytes())].concat();
             self.is_probing = is_probing;
             let config = Config { endpoint, key, nonce: rand::random() };
             self.prober = Some((endpoint, Prober::new(config, clock::now())));
             self.changed_at = clock::now();
         }
+
         self.mac = mac;
         let lease = context.lease.status();
         let open = &lease.borrow().open;
-        self.is_active = access.map_or(!open.is_empty(), |(group, _)| open.contains_key(&group));
+        self.is_active = match access {
+            Some((group, _)) => open.contains_key(&group),
+            None => !open.is_empty(),
+        };
         self.has_carrier = match self.access {
             Some(_) => context
                 .eligibility
@@ -197,21 +220,33 @@ impl Port {
         own: impl Fn(NodeId) -> Standing,
         counters: &EventCounters,
     ) -> Vec<(NodeId, Standing)> {
-        let (mut replies, mut buf) = (Vec::new(), [0; BUFFER_BYTES]);
+        let mut replies = Vec::new();
+        let mut buf = [0; BUFFER_BYTES];
         for _ in 0..FRAMES_MAX {
             let len = match self.socket.try_recv(&mut buf) {
                 Ok(len) => len,
+                // A packet socket reports once that its interface went down, and frames may wait behind that error.
                 Err(error) if error.kind() == ErrorKind::NetworkDown => continue,
                 Err(_) => break,
             };
             let Ok(frame) = Frame::parse(&buf[..len]) else { continue };
-            let vlans = self.access.as_ref().and_then(|a| a.sockets.vlans.get(&a.port));
-            let is_own = vlans.is_none_or(|vlans| vlans.contains(frame.vlans.outer));
-            let Some((_, prober)) = self.prober.as_mut().filter(|_| is_own) else { continue };
+
+            // Ports of other groups may share the interface, each with its own outer VLANs.
+            if let Some(access) = &self.access
+                && let Some(vlans) = access.sockets.vlans.get(&access.port)
+                && !vlans.contains(frame.vlans.outer)
+            {
+                continue;
+            }
+            let Some((_, prober)) = &mut self.prober else { continue };
+
             let now = clock::now();
             if frame.ethertype == ethertype::ARP {
-                let sender = Arp::parse(frame.payload).ok().map(|arp| arp.sender_ip);
-                if let Some(router) = self.router.as_mut().filter(|r| Some(r.address) == sender) {
+                // Any ARP packet from the core router shows that it is present.
+                if let Ok(arp) = Arp::parse(frame.payload)
+                    && let Some(router) = &mut self.router
+                    && router.address == arp.sender_ip
+                {
                     router.on_answer(now);
                 }
                 continue;
@@ -229,13 +264,18 @@ impl Port {
     /// Sends a request to each known peer, between two rounds.
     pub(super) fn request(&self, standing: Standing) {
         let Some((_, prober)) = &self.prober else { return };
-        prober.requests(self.mac, standing, clock::now()).iter().for_each(|f| self.socket.send(f));
+        for frame in prober.requests(self.mac, standing, clock::now()) {
+            self.socket.send(&frame);
+        }
     }
 
     /// Sends an ARP request for the router, if this is the core port.
     pub(super) fn ask_router(&self, context: &NodeContext) {
         let hop = context.eligibility.findings().borrow().routes.next_hop;
-        if let Some((mac, hop)) = self.socket.mac().zip(hop).filter(|_| self.is_core()) {
+        if let Some(mac) = self.socket.mac()
+            && let Some(hop) = hop
+            && self.is_core()
+        {
             self.socket.send(&questions::to_router(mac, hop));
         }
     }
@@ -243,29 +283,42 @@ impl Port {
     /// Judges the port, and sends the next probes and questions.
     pub(super) fn round(&mut self, context: &NodeContext, state: &State, standing: Standing) {
         let Some(before) = self.evidence() else { return };
-        let peer_count = sought(state, context.me);
+        let peer_count = possible_peers(state, context.me);
         let mut round = Round { mac: self.mac, standing, peers: peer_count, ..Round::default() };
         let questions = match self.group(state) {
             Some(group) => self.access_round(context, state, group, &mut round),
             None => self.core_round(context, &mut round),
         };
+
+        // The prober forgets the nodes that have left the cluster, and the VLANs that have no session any more.
         let group = self.group(state).map(|group| group.id);
         let Some((_, prober)) = &mut self.prober else { return };
-        let is_in_use = |outer| {
-            let on = group.zip(self.access.as_ref());
-            on.is_some_and(|(group, access)| {
+        prober.retain(
+            |node| state.node(node).is_some(),
+            |outer| {
+                let (Some(group), Some(access)) = (group, &self.access) else { return false };
                 questions::in_vlan(state, group, access.port, outer).next().is_some()
-            })
-        };
-        prober.retain(|node| state.node(node).is_some(), is_in_use);
+            },
+        );
+        // Missing answers say nothing about a port without carrier.
         if !self.has_carrier {
             prober.on_carrier_loss();
         }
         round.expects_answer &= self.has_carrier;
+
         let actions = prober.round(&round, clock::now());
-        let questions = questions.iter().filter(|_| actions.asks);
-        actions.frames.iter().chain(questions).for_each(|frame| self.socket.send(frame));
-        let (after, interface) = (prober.evidence(), &self.interface);
+        for frame in &actions.frames {
+            self.socket.send(frame);
+        }
+        if actions.asks {
+            for frame in &questions {
+                self.socket.send(frame);
+            }
+        }
+
+        let after = prober.evidence();
+        let interface = &self.interface;
+        // Problems are reported some time after `changed_at`. That time starts only when the carrier is back.
         if after != before || !self.has_carrier {
             self.changed_at = clock::now();
         }
@@ -290,15 +343,23 @@ impl Port {
         let (Some(access), Some((_, prober))) = (&mut self.access, &self.prober) else {
             return Vec::new();
         };
-        let (port, sockets) = (access.port, &access.sockets);
-        let is_required = |node: &NodeId| {
-            if self.is_active { prober.knows(*node) } else { group.owner == Some(*node) }
-        };
-        round.required = running_peers(context, state).into_iter().filter(is_required).collect();
+        let port = access.port;
+        let sockets = &access.sockets;
+
+        // Two nodes that are cut off together still hear each other, so one reply is not enough. A standby must hear
+        // the active node, and the active node must hear every running node that has ever replied here.
+        round.required = running_peers(context, state);
+        if self.is_active {
+            round.required.retain(|node| prober.knows(*node));
+        } else {
+            round.required.retain(|node| group.owner == Some(*node));
+        }
+
         let learned = sockets.learned_tpids.of(port).or(prober.s_tag());
         let configured = sockets.service_tags.get(&port).copied();
         let (firsts, further) = access.rotation.next(state, group.id);
         round.vlans = firsts.iter().map(|session| session.attachment.vlans).collect();
+        // A port without sessions is probed in its first configured VLAN, or untagged.
         if round.vlans.is_empty() {
             let outer = sockets.vlans.get(&port).and_then(|vlans| vlans.iter().next());
             round.vlans.push(Vlans { outer: outer.unwrap_or(0), inner: 0 });
@@ -306,24 +367,35 @@ impl Port {
         round.s_tag = configured;
         let heard_at = |outer| context.dataplane.as_ref()?.heard_at(port, outer);
         round.heard_at = heard_at(None);
-        let own_mac = (!self.is_active).then_some(self.mac);
+
+        // A standby must not send from the group's virtual MAC address.
+        let own_mac = if self.is_active { None } else { Some(self.mac) };
         let ask = |session: &&Arc<model::Session>| {
             let is_qinq = session.attachment.vlans.has_service_tag();
+            // A configured TPID applies. Otherwise QinQ gets an S-tag, unless the port has learned that it uses none.
             let s_tag = configured.unwrap_or(is_qinq && learned.unwrap_or(true));
             questions::to_subscriber(state, group, session, own_mac, s_tag)
         };
         let questions: Vec<_> = firsts.iter().chain(&further).filter_map(ask).collect();
         // Not every host answers a stranger, which a standby is.
         round.expects_answer = self.is_active && !questions.is_empty();
+
+        // If no node replies in a VLAN, either end may lack it. An answer from a subscriber shows that this end has it.
         let missing = prober.missing_vlans().map(|vlan| (vlan, heard_at(Some(vlan))));
         for vlan in access.doubts.vlans_to_ask(missing, clock::now()) {
             let sessions = questions::in_vlan(state, group.id, port, vlan).take(QUESTIONS_PER_VLAN);
-            sessions.filter_map(|session| ask(&session)).for_each(|frame| self.socket.send(&frame));
+            for frame in sessions.filter_map(|session| ask(&session)) {
+                self.socket.send(&frame);
+            }
         }
+
+        // The nodes may hear each other although the access network behind their switch has failed.
         let is_confirmed = self.is_active && prober.evidence() == Evidence::Confirmed;
         let subscribers = if is_confirmed { questions.len() } else { 0 };
         if access.doubts.asks_port(subscribers, round.heard_at, clock::now()) {
-            questions.iter().for_each(|frame| self.socket.send(frame));
+            for frame in &questions {
+                self.socket.send(frame);
+            }
         }
         questions
     }
@@ -331,14 +403,19 @@ impl Port {
     /// Completes the round of the core port, and returns the question to the router.
     fn core_round(&mut self, context: &NodeContext, round: &mut Round) -> Vec<Vec<u8>> {
         let hop = context.eligibility.findings().borrow().routes.next_hop;
-        let known = self
-            .router
-            .filter(|router| self.has_carrier && Some(router.address) == hop.map(|hop| hop.router));
-        self.router = known.or_else(|| Some(Router::new(hop?.router, clock::now())));
+        self.router = match (hop, self.router) {
+            (None, _) => None,
+            (Some(hop), Some(known)) if self.has_carrier && known.address == hop.router => {
+                Some(known)
+            }
+            // Another router starts afresh, and a time without carrier does not count as the router's silence.
+            (Some(hop), _) => Some(Router::new(hop.router, clock::now())),
+        };
         round.vlans = vec![Vlans::NONE];
         round.heard_at = self.router.and_then(|router| router.answered_at);
         round.expects_answer = hop.is_some();
-        hop.iter().map(|hop| questions::to_router(self.mac, *hop)).collect()
+        let Some(hop) = hop else { return Vec::new() };
+        vec![questions::to_router(self.mac, hop)]
     }
 }
 

@@ -12,30 +12,37 @@ use std::time::Duration;
 const REPORT_AFTER: Duration = Duration::from_secs(4);
 const CHECK_SWITCH: &str = "Check the cable, and the VLANs and state of the switch port.";
 
+/// Returns the most serious problem of each port, and the nodes that are heard only by probes.
 pub(super) fn of(context: &NodeContext, state: &State, ports: &[Port]) -> Vec<Problem> {
     let running = running_peers(context, state);
     let has_peer = !running.is_empty();
     let name = &context.config.name;
-    let of_port = |port| {
-        let unconfirmed = unconfirmed(name, state, port).filter(|_| has_peer);
-        silent(name, port)
+    let mut problems = Vec::new();
+    // A lost carrier is reported elsewhere.
+    for port in ports.iter().filter(|port| port.has_carrier) {
+        // Missing replies are no problem of the port while no other data node runs.
+        let unconfirmed = if has_peer { unconfirmed(name, state, port) } else { None };
+        let problem = silent(name, port)
             .or(unconfirmed)
             .or_else(|| missing_vlans(name, port))
             .or_else(|| lost_subscribers(name, port))
-            .or_else(|| router(name, port))
-    };
+            .or_else(|| router(name, port));
+        if let Some(problem) = problem {
+            problems.push(problem);
+        }
+    }
+
     let heard = context.eligibility.findings().borrow().active_peers.clone();
-    let cut_off =
-        heard.iter().filter(|node| !running.contains(node)).filter_map(|node| state.node(*node));
-    let cut_off = cut_off.map(|node| {
+    for id in heard.iter().filter(|node| !running.contains(node)) {
+        let Some(node) = state.node(*id) else { continue };
         let cause = format!(
             "{name} hears {} only on its ports: that node runs, and may be forwarding",
             node.name
         );
-        HealthCheck::Redundancy
-            .warning(cause, "Repair the cluster paths; see `bngctl cluster paths`.")
-    });
-    ports.iter().filter(|port| port.has_carrier).filter_map(of_port).chain(cut_off).collect()
+        let next_step = "Repair the cluster paths; see `bngctl cluster paths`.";
+        problems.push(HealthCheck::Redundancy.warning(cause, next_step));
+    }
+    problems
 }
 
 fn describe(port: &Port) -> String {
@@ -46,11 +53,20 @@ fn describe(port: &Port) -> String {
 }
 
 fn silent(name: &str, port: &Port) -> Option<Problem> {
-    let cause = || format!("Nothing answers {name} on {}, although the link is up", describe(port));
-    (port.evidence()? == Evidence::Silent)
-        .then(|| HealthCheck::Ports.warning(cause(), CHECK_SWITCH).critical_if(port.is_active))
+    if port.evidence()? != Evidence::Silent {
+        return None;
+    }
+    let cause = format!("Nothing answers {name} on {}, although the link is up", describe(port));
+    Some(HealthCheck::Ports.warning(cause, CHECK_SWITCH).critical_if(port.is_active))
 }
 
+/// Returns whether this is an access port on which its group has sessions.
+fn has_sessions(state: &State, port: &Port) -> bool {
+    let (Some(group), Some(access)) = (port.group(state), &port.access) else { return false };
+    state.ports_in_use(group.id).any(|used| used == access.port)
+}
+
+/// Reports a port that leads to the wrong port of another node, or on which no other node replies.
 fn unconfirmed(name: &str, state: &State, port: &Port) -> Option<Problem> {
     if let Some(other) = port.miswired_to() {
         let node = &state.node(other.node)?.name;
@@ -60,50 +76,52 @@ fn unconfirmed(name: &str, state: &State, port: &Port) -> Option<Problem> {
         let next_step = "Check the cables, and give each access network the same port number and group in every bngd.toml.";
         return Some(HealthCheck::Ports.warning(cause, next_step));
     }
-    let has_sessions = || {
-        let on = port.group(state).zip(port.access.as_ref());
-        on.is_some_and(|(group, access)| state.ports_in_use(group.id).any(|p| p == access.port))
-    };
+
     // Without sessions, it is not known which VLANs the switch should pass.
     let is_doubtful = match port.evidence()? {
         Evidence::Lost => true,
-        Evidence::Unverified => has_sessions(),
+        Evidence::Unverified => has_sessions(state, port),
         Evidence::Confirmed | Evidence::Heard | Evidence::Silent => false,
     };
-    (is_doubtful && clock::now() >= port.changed_at + REPORT_AFTER).then(|| {
-        let cause = format!("{name} hears no other data node on {}", describe(port));
-        let isolated = " If the switch isolates the nodes from each other, set probes = false for the port in bngd.toml.";
-        let isolated = if port.is_core() { "" } else { isolated };
-        HealthCheck::Ports.warning(cause, format!("{CHECK_SWITCH}{isolated}"))
-    })
+    if !is_doubtful || clock::now() < port.changed_at + REPORT_AFTER {
+        return None;
+    }
+    let cause = format!("{name} hears no other data node on {}", describe(port));
+    let isolated = " If the switch isolates the nodes from each other, set probes = false for the port in bngd.toml.";
+    let isolated = if port.is_core() { "" } else { isolated };
+    Some(HealthCheck::Ports.warning(cause, format!("{CHECK_SWITCH}{isolated}")))
 }
 
 fn missing_vlans(name: &str, port: &Port) -> Option<Problem> {
     let missing = port.access.as_ref()?.doubts.lacking_vlans();
-    let text = |vlan: u16| if vlan == 0 { "untagged".to_owned() } else { vlan.to_string() };
-    let missing: Vec<String> = missing.map(text).collect();
-    (!missing.is_empty()).then(|| {
-        let cause = format!("{name} lacks VLANs that subscribers use on {}", describe(port));
-        HealthCheck::Ports
-            .warning(cause, format!("Allow these on its switch port: {}.", missing.join(", ")))
-            .critical_if(port.is_active)
-    })
+    let missing: Vec<String> = missing
+        .map(|vlan| if vlan == 0 { "untagged".to_owned() } else { vlan.to_string() })
+        .collect();
+    if missing.is_empty() {
+        return None;
+    }
+    let cause = format!("{name} lacks VLANs that subscribers use on {}", describe(port));
+    let next_step = format!("Allow these on its switch port: {}.", missing.join(", "));
+    Some(HealthCheck::Ports.warning(cause, next_step).critical_if(port.is_active))
 }
 
 fn lost_subscribers(name: &str, port: &Port) -> Option<Problem> {
-    port.access.as_ref()?.doubts.has_lost_subscribers().then(|| {
-        let cause = format!("No subscriber answers {name} on {}", describe(port));
-        let next_step =
-            "The nodes hear each other there. Check the access network behind their switch.";
-        HealthCheck::Ports.warning(cause, next_step).critical_if(true)
-    })
+    if !port.access.as_ref()?.doubts.has_lost_subscribers() {
+        return None;
+    }
+    let cause = format!("No subscriber answers {name} on {}", describe(port));
+    let next_step =
+        "The nodes hear each other there. Check the access network behind their switch.";
+    Some(HealthCheck::Ports.warning(cause, next_step).critical_if(true))
 }
 
 fn router(name: &str, port: &Port) -> Option<Problem> {
     let router = port.router?;
-    (!port.has_router()?).then(|| {
-        let cause = format!("The core router {} does not answer {name}", router.address);
-        let next_step = "It is the next hop of the default route. Check the router, its switch port and the route.";
-        HealthCheck::Routing.warning(cause, next_step).critical_if(port.is_active)
-    })
+    if port.has_router()? {
+        return None;
+    }
+    let cause = format!("The core router {} does not answer {name}", router.address);
+    let next_step =
+        "It is the next hop of the default route. Check the router, its switch port and the route.";
+    Some(HealthCheck::Routing.warning(cause, next_step).critical_if(port.is_active))
 }

@@ -50,12 +50,15 @@ impl Rotation {
     ) -> (Sessions<'a>, Sessions<'a>) {
         let port = self.session.port;
         let from = |outer| state.sessions_from(group, first_in(port, outer)).next();
-        let after = |session: &&Arc<Session>| from(session.attachment.vlans.outer + 1);
+        // After the last VLAN, the rotation starts again at the first.
+        let start = from(self.outer).or_else(|| from(0));
         let firsts: Sessions<'a> =
-            std::iter::successors(from(self.outer).or_else(|| from(0)), after)
+            std::iter::successors(start, |session| from(session.attachment.vlans.outer + 1))
                 .take(PER_ROUND)
                 .collect();
         self.outer = firsts.last().map_or(0, |last| last.attachment.vlans.outer + 1);
+
+        // One session more than is asked shows where the next round continues.
         let mut further: Sessions<'a> =
             state.sessions_from(group, self.session).take(PER_ROUND + 1).collect();
         self.session = further.get(PER_ROUND).map_or(first_in(port, 0), |next| next.attachment);
@@ -66,7 +69,8 @@ impl Rotation {
 }
 
 fn arp_request(sender_mac: MacAddr, sender_ip: Ipv4Addr, target_ip: Ipv4Addr) -> Vec<u8> {
-    let (operation, target_mac) = (ArpOperation::Request, MacAddr::default());
+    let operation = ArpOperation::Request;
+    let target_mac = MacAddr::default();
     Arp { operation, sender_mac, sender_ip, target_mac, target_ip }.emit().to_vec()
 }
 
@@ -79,8 +83,8 @@ pub(super) fn to_subscriber(
     own_mac: Option<MacAddr>,
     s_tag: bool,
 ) -> Option<Vec<u8>> {
-    let (Attachment { mac: dst, vlans, .. }, src) =
-        (session.attachment, own_mac.unwrap_or(group.virtual_mac()));
+    let Attachment { mac: dst, vlans, .. } = session.attachment;
+    let src = own_mac.unwrap_or(group.virtual_mac());
     let (ethertype, payload) = match &session.kind {
         SessionKind::Ppp(link) if own_mac.is_none() => {
             let sid = session.kind.pppoe_sid()?;
@@ -90,7 +94,7 @@ pub(super) fn to_subscriber(
         }
         SessionKind::Dhcp(_) | SessionKind::Static(_) if session.station().mac == dst => {
             let gateway = state.pool(&session.pool)?.own_gateway()?;
-            let sender = own_mac.map_or(gateway, |_| STANDBY_ADDRESS);
+            let sender = if own_mac.is_some() { STANDBY_ADDRESS } else { gateway };
             (ethertype::ARP, arp_request(src, sender, session.address))
         }
         SessionKind::Ppp(_) | SessionKind::Dhcp(_) | SessionKind::Static(_) => return None,
@@ -100,6 +104,7 @@ pub(super) fn to_subscriber(
 
 /// Returns an ARP request for the core router.
 pub(super) fn to_router(src: MacAddr, hop: NextHop) -> Vec<u8> {
-    let (dst, payload) = (MacAddr::BROADCAST, &arp_request(src, hop.own, hop.router));
+    let dst = MacAddr::BROADCAST;
+    let payload = &arp_request(src, hop.own, hop.router);
     Frame { dst, src, vlans: Vlans::NONE, s_tag: false, ethertype: ethertype::ARP, payload }.emit()
 }

@@ -1,12 +1,13 @@
 //! Checks that the core router sends each of the groups' networks to its active node.
 //!
-//! The node hands the router packets between the network's first and last address, which must come back. Nothing leaves the site unless the
-//! route is missing.
+//! The node hands the router packets between the network's first and last address, which must come back. Nothing leaves
+//! the site unless the route is missing.
 
 use config::Configuration;
 use config::firewall::{NatRuleConfig, NatType, RuleProtocol};
 use context::NodeContext;
 use context::announced::{Announced, AnnouncedGroup};
+use context::findings::Findings;
 use context::settings::running;
 use dataplane::{PacketSocket, RETURN_PROBE_MAGIC, RETURN_PROBE_PROTOCOL, host};
 use ether::{Frame, Ipv4, Ipv6, ethertype};
@@ -25,48 +26,62 @@ const TIMEOUT: Duration = Duration::from_millis(400);
 /// Enough for the routers of a site.
 const HOP_LIMIT: u8 = 8;
 
+/// Returns whether a rule translates the source of all packets that go from `network` to the core.
+fn translates_all(rule: &NatRuleConfig, network: &IpNet) -> bool {
+    let is_source_nat = matches!(rule.nat_type, NatType::Snat | NatType::Masquerade);
+    let matches_all_to_core =
+        rule.interface == "core" && rule.dst_addr == "any" && rule.protocol == RuleProtocol::Any;
+    let covers_network = rule.src_addr == "any"
+        || rule.src_addr.parse::<IpNet>().is_ok_and(|source| source.contains(network));
+    rule.enabled && is_source_nat && matches_all_to_core && covers_network
+}
+
+/// Returns whether `network` is a single address on the core router's link, to which the router needs no route.
+fn is_on_link(network: &IpNet, group: &AnnouncedGroup, findings: &Findings) -> bool {
+    let IpNet::V4(host) = network else { return false };
+    if host.prefix_len() != 32 {
+        return false;
+    }
+    if findings.core_addresses.contains(&host.addr()) {
+        return true;
+    }
+    let Some(hop) = findings.routes.next_hop else { return false };
+    let core = model::Ipv4Net::around(group.core_address, group.core_prefix_len);
+    host.addr() == group.core_address && core.is_some_and(|core| core.contains(hop.router))
+}
+
 /// Returns whether a pool's network leaves only through a source NAT rule, so that the router never sees it.
 fn is_hidden(network: &IpNet, state: &State, config: &Configuration) -> bool {
-    let covers = |rule: &NatRuleConfig| {
-        let source = rule.src_addr.parse::<IpNet>();
-        rule.enabled
-            && matches!(rule.nat_type, NatType::Snat | NatType::Masquerade)
-            && (&*rule.interface, &*rule.dst_addr, rule.protocol)
-                == ("core", "any", RuleProtocol::Any)
-            && (rule.src_addr == "any" || source.is_ok_and(|source| source.contains(network)))
-    };
-    config.firewall.nat.values().any(covers)
+    config.firewall.nat.values().any(|rule| translates_all(rule, network))
         && state.pools().any(|pool| network.contains(&IpAddr::V4(pool.range.first)))
 }
 
 /// Returns the routes that the core router needs. Those of the groups that are active here are tested.
 pub async fn check(context: &NodeContext) -> Vec<CoreRoute> {
     let state = context.store.state();
-    let (announced, settings) = (Announced::of(&state, context), running(&state));
+    let announced = Announced::of(&state, context);
+    let settings = running(&state);
     let open = context.lease.status().borrow().open.clone();
     let mut networks = announced.networks(&settings.config);
-    // The probes already name some causes.
     let findings = context.eligibility.findings().borrow().clone();
-    // The router needs no route to an address on its link.
-    let is_on_link = |network: &IpNet, group: &AnnouncedGroup| {
-        let core = model::Ipv4Net::around(group.core_address, group.core_prefix_len);
-        let has_router =
-            core.zip(findings.routes.next_hop).is_some_and(|(core, hop)| core.contains(hop.router));
-        let answered =
-            findings.core_addresses.iter().chain(has_router.then_some(&group.core_address));
-        answered.map(|address| IpNet::from(IpAddr::V4(*address))).any(|host| host == *network)
-    };
-    networks.retain(|network, group| open.contains_key(&group.id) && !is_on_link(network, group));
+    networks.retain(|network, group| {
+        open.contains_key(&group.id) && !is_on_link(network, group, &findings)
+    });
     networks.retain(|network, _| !is_hidden(network, &state, &settings.config));
+
     let is_enabled = context.config.dataplane.as_ref().is_some_and(|plane| plane.test_routes);
+    // The port probes already report a router that does not answer.
     let has_router = findings.silent_core.is_none() && findings.has_router != Some(false);
+    // The test uses the router of the default route, which multi-WAN replaces with routing tables of its own.
     let can_send = is_enabled
         && has_router
         && context.has_kernel()
         && settings.config.uplinks.gateways.is_empty();
-    let tested: Vec<IpNet> = networks.keys().copied().filter(|_| can_send).collect();
+    let tested: Vec<IpNet> = if can_send { networks.keys().copied().collect() } else { Vec::new() };
     let arrivals = test(context, &tested).await;
-    let route = |(network, group): (&IpNet, &&AnnouncedGroup)| {
+
+    let mut routes = Vec::new();
+    for (network, group) in &networks {
         let via = match network {
             IpNet::V4(_) => IpAddr::V4(group.core_address),
             IpNet::V6(_) => IpAddr::V6(group.link_local),
@@ -74,9 +89,11 @@ pub async fn check(context: &NodeContext) -> Vec<CoreRoute> {
         let return_path = match arrivals.get(network) {
             None => ReturnPath::NotTested,
             Some(None) => ReturnPath::Missing,
+            // On a shared core, only packets to the virtual MAC address follow a failover.
             Some(Some(to)) if announced.is_routed || *to == MacAddr::virtual_router(group.vrid) => {
                 ReturnPath::Works
             }
+            // The group's core address is this node's own, so the router rightly uses this node's MAC address.
             Some(Some(_))
                 if network.addr().is_ipv4() && context.has_core_address(group.core_address) =>
             {
@@ -84,10 +101,16 @@ pub async fn check(context: &NodeContext) -> Vec<CoreRoute> {
             }
             Some(Some(_)) => ReturnPath::ToOneNode,
         };
-        let via = (!announced.is_routed).then_some(via);
-        CoreRoute { group: group.name.clone(), network: network.to_string(), via, return_path }
-    };
-    networks.iter().map(route).collect()
+        // On a routed core the next hop depends on which node is active, so none is named.
+        let via = if announced.is_routed { None } else { Some(via) };
+        routes.push(CoreRoute {
+            group: group.name.clone(),
+            network: network.to_string(),
+            via,
+            return_path,
+        });
+    }
+    routes
 }
 
 /// Returns the MAC address at which both probes of each network came back. Networks that cannot be tested are left out.
@@ -98,16 +121,21 @@ async fn test(context: &NodeContext, networks: &[IpNet]) -> BTreeMap<IpNet, Opti
     let arrivals = exchange(context, networks).await;
     let has_any = arrivals.values().any(Option::is_some);
     let is_known = context.eligibility.findings().borrow().router_returns_probes;
+    // If no probe comes back, the router may filter all of them, and then that says nothing about its routes.
     if !has_any && !is_known && !forwards_probes(context).await {
         return BTreeMap::new();
     }
     context.eligibility.update_findings(|findings| findings.router_returns_probes = true);
-    let of_network = |network: &IpNet| {
-        let (first, last) =
-            (arrivals.get(&network.network())?, arrivals.get(&network.broadcast())?);
-        Some((*network, first.and(*last)))
-    };
-    networks.iter().filter_map(of_network).collect()
+
+    let mut by_network = BTreeMap::new();
+    for network in networks {
+        if let Some(first) = arrivals.get(&network.network())
+            && let Some(last) = arrivals.get(&network.broadcast())
+        {
+            by_network.insert(*network, first.and(*last));
+        }
+    }
+    by_network
 }
 
 /// Returns whether the router returns a probe for this node's own address. Its filters may drop all of them.
@@ -120,10 +148,13 @@ async fn forwards_probes(context: &NodeContext) -> bool {
 /// Returns the source and destination of the probe for a network's first or last address. Routers drop packets in which the
 /// two are equal, so a single address gets its probe from one of `own`, if there is another of its IP version.
 fn addresses(network: IpNet, is_last: bool, own: &[IpAddr]) -> (IpAddr, IpAddr) {
-    let (first, last) = (network.network(), network.broadcast());
-    let (src, dst) = if is_last { (first, last) } else { (last, first) };
-    let is_usable = |own: &&IpAddr| src == dst && **own != dst && own.is_ipv4() == dst.is_ipv4();
-    (own.iter().find(is_usable).copied().unwrap_or(src), dst)
+    let first = network.network();
+    let last = network.broadcast();
+    if first == last {
+        let other = own.iter().find(|own| **own != last && own.is_ipv4() == last.is_ipv4());
+        return (other.copied().unwrap_or(first), last);
+    }
+    if is_last { (first, last) } else { (last, first) }
 }
 
 /// Returns a probe's frame. Its payload is `token`.
@@ -135,8 +166,14 @@ fn frame(addresses: (IpAddr, IpAddr), [src, dst]: [MacAddr; 2], token: &[u8]) ->
             (ethertype::IPV4, packet.emit())
         }
         (IpAddr::V6(src), IpAddr::V6(dst)) => {
-            let (next_header, hop_limit) = (RETURN_PROBE_PROTOCOL, HOP_LIMIT);
-            (ethertype::IPV6, Ipv6 { src, dst, next_header, hop_limit, payload: token }.emit())
+            let packet = Ipv6 {
+                src,
+                dst,
+                next_header: RETURN_PROBE_PROTOCOL,
+                hop_limit: HOP_LIMIT,
+                payload: token,
+            };
+            (ethertype::IPV6, packet.emit())
         }
         (IpAddr::V4(_) | IpAddr::V6(_), _) => return None,
     };
@@ -156,29 +193,45 @@ fn arrival(bytes: &[u8], token: &[u8]) -> Option<(IpAddr, MacAddr)> {
 /// Probes the first and last address of each network, and returns the MAC address at which each probe came back. Networks
 /// without a known router are left out.
 async fn exchange(context: &NodeContext, networks: &[IpNet]) -> BTreeMap<IpAddr, Option<MacAddr>> {
-    let open = |name: &str| Some((name.to_owned(), PacketSocket::open_return_probes(name).ok()?));
-    let sockets: BTreeMap<String, PacketSocket> =
-        context.config.core().interfaces().filter_map(open).collect();
+    let mut sockets: BTreeMap<String, PacketSocket> = BTreeMap::new();
+    for name in context.config.core().interfaces() {
+        if let Ok(socket) = PacketSocket::open_return_probes(name) {
+            sockets.insert(name.to_owned(), socket);
+        }
+    }
     let routers = join_all(super::routes::INTERNET.map(host::router_to)).await;
+    // The random part tells this exchange's probes from those of any other.
     let token = &[&RETURN_PROBE_MAGIC[..], &rand::random::<[u8; 12]>()].concat();
     let host_addresses = host::addresses();
-    let probe = |(network, is_last): (&IpNet, bool)| {
-        let (interface, router) = routers[usize::from(network.addr().is_ipv6())].as_ref()?;
-        let socket = sockets.get(interface)?;
+
+    // The socket and the frame of each probe, by its destination.
+    let mut probes: BTreeMap<IpAddr, (&PacketSocket, Vec<u8>)> = BTreeMap::new();
+    for network in networks {
+        let router = &routers[usize::from(network.addr().is_ipv6())];
+        let Some((interface, router_mac)) = router else { continue };
+        let Some(socket) = sockets.get(interface) else { continue };
         let own = host_addresses.iter().filter(|(name, _)| name == interface);
         let own: Vec<IpAddr> = own.map(|(_, net)| net.addr()).collect();
-        let (src, dst) = addresses(*network, is_last, &own);
-        Some((dst, (socket, frame((src, dst), [socket.mac()?, *router], token)?)))
-    };
-    let ends = networks.iter().flat_map(|network| [(network, false), (network, true)]);
-    let probes: BTreeMap<IpAddr, _> = ends.filter_map(probe).collect();
-    let mut arrivals: BTreeMap<IpAddr, _> = probes.keys().map(|dst| (*dst, None)).collect();
-    for _ in 0..ATTEMPTS {
-        for (socket, frame) in
-            probes.iter().filter(|(dst, _)| arrivals[*dst].is_none()).map(|(_, probe)| probe)
-        {
-            let _ = socket.send(frame);
+        for is_last in [false, true] {
+            let (src, dst) = addresses(*network, is_last, &own);
+            if let Some(own_mac) = socket.mac()
+                && let Some(frame) = frame((src, dst), [own_mac, *router_mac], token)
+            {
+                probes.insert(dst, (socket, frame));
+            }
         }
+    }
+
+    let mut arrivals: BTreeMap<IpAddr, Option<MacAddr>> =
+        probes.keys().map(|dst| (*dst, None)).collect();
+    for _ in 0..ATTEMPTS {
+        // A probe that cannot be sent counts as lost.
+        for (dst, (socket, frame)) in &probes {
+            if arrivals[dst].is_none() {
+                let _ = socket.send(frame);
+            }
+        }
+        // A probe may come back on another core interface than it left by.
         let receive = async {
             while arrivals.values().any(Option::is_none) {
                 let reads = sockets.values().map(|socket| {
@@ -194,6 +247,7 @@ async fn exchange(context: &NodeContext, networks: &[IpNet]) -> BTreeMap<IpAddr,
         };
         let _ = tokio::time::timeout(TIMEOUT, receive).await;
     }
+
     // Closing a packet socket waits for an RCU grace period, which would delay Raft's heartbeats on this thread.
     drop(probes);
     tokio::task::spawn_blocking(move || drop(sockets));

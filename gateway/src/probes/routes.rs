@@ -74,7 +74,8 @@ async fn route_to(context: &NodeContext, own: &Addresses, address: IpAddr) -> Op
     let management =
         management.map(|(name, _)| name).filter(|name| !context.config.core().has(name));
     let route = host::route_to(address).await?;
-    (management.is_none() || route.interface.as_ref() != management).then_some(route)
+    let is_through_management = management.is_some() && route.interface.as_ref() == management;
+    if is_through_management { None } else { Some(route) }
 }
 
 /// Checks the IPv6 router and the host's firewall.
@@ -82,7 +83,8 @@ async fn check_forwarding(context: &NodeContext) {
     if !context.has_kernel() || context.dataplane.is_none() {
         return;
     }
-    let (name, mut problems) = (&context.config.name, Vec::new());
+    let name = &context.config.name;
+    let mut problems = Vec::new();
     let needs_ipv6 = context.store.state().pools().any(|pool| pool.ipv6.is_some());
     if needs_ipv6
         && let Some(router) =
@@ -104,8 +106,12 @@ async fn check_forwarding(context: &NodeContext) {
     context.health.report("forwarding", problems);
 }
 
+/// Returns the router of an IPv4 route and this node's address in its network, if the route leaves by `core`.
 fn next_hop(route: &HostRoute, own: &Addresses, core: &str) -> Option<NextHop> {
-    let router = route.gateway.filter(|_| route.interface.as_deref() == Some(core))?;
+    if route.interface.as_deref() != Some(core) {
+        return None;
+    }
+    let router = route.gateway?;
     let (_, own) = own.iter().find(|(name, net)| name == core && net.contains(&router))?;
     match (router, own.addr()) {
         (IpAddr::V4(router), IpAddr::V4(own)) => Some(NextHop { router, own }),

@@ -19,11 +19,13 @@ pub(super) fn new_drops(
     before: &BTreeMap<SessionId, u64>,
     now: &[(SessionId, u64)],
 ) -> Vec<(SessionId, u64)> {
-    let of = |(id, packets): &(SessionId, u64)| {
+    let mut all: Vec<(SessionId, u64)> = Vec::new();
+    for (id, packets) in now {
         let more = packets.saturating_sub(before.get(id).copied().unwrap_or(0));
-        (more > 0).then_some((*id, more))
-    };
-    let mut all: Vec<_> = now.iter().filter_map(of).collect();
+        if more > 0 {
+            all.push((*id, more));
+        }
+    }
     all.sort_by_key(|(id, packets)| (std::cmp::Reverse(*packets), *id));
     all
 }
@@ -33,7 +35,8 @@ pub async fn watch(context: NodeContext) {
     let Some(plane) = context.dataplane.clone() else { return };
     // The counters outlive the daemon, so the first reading is only a baseline.
     let mut polled: BTreeMap<_, _> = plane.refused_ports().into_iter().collect();
-    let (mut logged, mut extended) = (polled.clone(), Vec::new());
+    let mut logged = polled.clone();
+    let mut extended = Vec::new();
     for poll in (1..=POLLS_PER_LOG).cycle() {
         clock::until(Some(clock::now() + POLL_INTERVAL)).await;
         // The poll locks the session table, which delays logins.
@@ -61,9 +64,10 @@ async fn add_blocks(
     sessions: impl Iterator<Item = SessionId>,
 ) -> Vec<SessionId> {
     let state = context.store.state();
-    let can_grow =
-        |id: &SessionId| state.session(*id).is_some_and(|s| state.next_port_block(s).is_some());
-    let sessions: Vec<_> = sessions.filter(can_grow).take(REQUESTS_MAX).collect();
+    let sessions: Vec<_> = sessions
+        .filter(|id| state.session(*id).is_some_and(|s| state.next_port_block(s).is_some()))
+        .take(REQUESTS_MAX)
+        .collect();
     let requests = sessions.iter().map(async |&session| {
         match context.store.propose(Command::AddPortBlock(session)).await {
             Ok(committed) if !matches!(committed.reply, raft_store::Reply::Refused(_)) => {

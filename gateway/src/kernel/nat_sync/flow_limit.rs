@@ -21,7 +21,8 @@ pub async fn watch(context: NodeContext) {
                 continue;
             }
         };
-        let (drops, state) = (new_drops(&logged, &now), context.store.state());
+        let drops = new_drops(&logged, &now);
+        let state = context.store.state();
         for (id, packets) in drops.iter().take(LOGGED_MAX) {
             let Some(session) = state.session(*id) else { continue };
             warn!(

@@ -71,7 +71,11 @@ impl Queue {
             Pending::Nothing => {}
             Pending::FullSync => self.schedule_full_sync(),
             Pending::Batch(_) if self.needs_full_sync => {}
-            Pending::Batch(part) => part.into_iter().rev().for_each(|m| self.waiting.push_front(m)),
+            Pending::Batch(part) => {
+                for entry in part.into_iter().rev() {
+                    self.waiting.push_front(entry);
+                }
+            }
         }
     }
 

@@ -54,34 +54,49 @@ impl AliasMembers {
             let session =
                 state.session(*id).filter(|session| session.policy.restriction.is_some())?;
             let is_same_subscriber = old.addresses == hash(session.networks());
-            (is_same_subscriber && old.filters != hash(session.filters())).then_some(session)
+            if is_same_subscriber && old.filters != hash(session.filters()) {
+                Some(session)
+            } else {
+                None
+            }
         })
     }
 
     /// Returns the running sessions that may have had flows under other filters.
     pub(super) fn refiltered_since(&self, old: &Self, state: &State) -> BTreeSet<SessionId> {
-        let filters = |members: &Self, id| members.digests.get(&id).map(|digest| digest.filters);
-        // A session that starts with filters makes the programmer install them first.
-        let had_flows =
-            |session: &Session| session.created <= old.at || session.modified > session.created;
-        let ids = self.digests.keys().chain(old.digests.keys()).copied();
-        ids.filter(|id| {
-            filters(self, *id) != filters(old, *id)
-                && state.session(*id).is_some_and(|s| had_flows(s))
-        })
-        .collect()
+        let mut refiltered = BTreeSet::new();
+        for &id in self.digests.keys().chain(old.digests.keys()) {
+            if self.filters_of(id) == old.filters_of(id) {
+                continue;
+            }
+            let Some(session) = state.session(id) else { continue };
+            // The filters of a new session are installed before the session, so it has no flows under other filters.
+            let had_flows = session.created <= old.at || session.modified > session.created;
+            if had_flows {
+                refiltered.insert(id);
+            }
+        }
+        refiltered
+    }
+
+    fn filters_of(&self, id: SessionId) -> Option<u64> {
+        self.digests.get(&id).map(|digest| digest.filters)
     }
 }
 
 fn hash(items: impl Iterator<Item = impl Hash>) -> u64 {
     let mut hasher = DefaultHasher::new();
-    items.for_each(|item| item.hash(&mut hasher));
+    for item in items {
+        item.hash(&mut hasher);
+    }
     hasher.finish()
 }
 
 /// Returns `None` for a subscriber that has no effect on any alias.
 fn digest(session: &Session, routes: &FilteredRoutes) -> Option<Digest> {
     let has_effect = session.filters().next().is_some() || routes.around(session).next().is_some();
-    has_effect
-        .then(|| Digest { filters: hash(session.filters()), addresses: hash(session.networks()) })
+    if !has_effect {
+        return None;
+    }
+    Some(Digest { filters: hash(session.filters()), addresses: hash(session.networks()) })
 }

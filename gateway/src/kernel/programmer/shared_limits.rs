@@ -1,7 +1,7 @@
 //! Installs the shared limits, and gives each session's entry its limit.
 
 use super::Plane;
-use config::{LimitNode, LimitTree};
+use config::LimitTree;
 use context::settings::{limit_tree, running};
 use dataplane::{DataplaneError, LimitId, SessionChange, SessionEntry, SharedLimit};
 use model::{Revision, Session};
@@ -20,12 +20,16 @@ impl InstalledLimits {
     pub(super) fn install(plane: &impl Plane, state: &State) -> Result<Self, DataplaneError> {
         plane.set_exempt_networks(&running(state).config.rate_exempt.parsed())?;
         let tree = limit_tree(state);
-        let shared = |limit: &LimitNode| SharedLimit {
-            name: limit.name.clone(),
-            parent: tree.parent(limit).map(|parent| parent.name.clone()),
-            rate: limit.rate,
-        };
-        let by_name = plane.set_shared_limits(&Vec::from_iter(tree.limits().iter().map(shared)))?;
+        let shared: Vec<SharedLimit> = tree
+            .limits()
+            .iter()
+            .map(|limit| SharedLimit {
+                name: limit.name.clone(),
+                parent: tree.parent(limit).map(|parent| parent.name.clone()),
+                rate: limit.rate,
+            })
+            .collect();
+        let by_name = plane.set_shared_limits(&shared)?;
         let ids = tree.limits().iter().map(|limit| by_name.get(&limit.name).copied()).collect();
         Ok(Self { tree, ids })
     }
@@ -44,10 +48,12 @@ impl InstalledLimits {
         if old.ids == self.ids && old.tree == self.tree {
             return Ok(());
         }
-        let has_moved = |session: &&Arc<Session>| {
-            session.modified <= programmed && old.id_of(session) != self.id_of(session)
-        };
-        let moved = Vec::from_iter(state.sessions().filter(has_moved).map(|s| self.change(s)));
+        let mut moved = Vec::new();
+        for session in state.sessions() {
+            if session.modified <= programmed && old.id_of(session) != self.id_of(session) {
+                moved.push(self.change(session));
+            }
+        }
         if moved.is_empty() { Ok(()) } else { plane.apply(&moved).await }
     }
 
