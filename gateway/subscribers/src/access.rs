@@ -110,11 +110,13 @@ impl Ports {
     }
 
     fn announce(&self, frames: &Frames) {
-        // Skip ports that do not own the untagged VLAN, which belongs to another group there. `announce_tagged` covers
-        // them.
-        let has_untagged = |port: &&PortId| self.vlans.get(port).is_none_or(|v| v.contains(0));
-        for port in self.access.keys().filter(has_untagged) {
-            self.send(*port, frames.access.clone());
+        for port in self.access.keys() {
+            // If a port does not own the untagged VLAN, that VLAN belongs to another group on the interface.
+            // `announce_tagged` covers such a port.
+            let owns_untagged_vlan = self.vlans.get(port).is_none_or(|vlans| vlans.contains(0));
+            if owns_untagged_vlan {
+                self.send(*port, frames.access.clone());
+            }
         }
         for frame in &frames.core {
             if let Some(core) = &self.core
@@ -128,20 +130,34 @@ impl Ports {
     /// Sends frames on their access ports, batched per port.
     fn send_all(&self, frames: impl Iterator<Item = (PortId, Vec<u8>)>) {
         let mut by_port: BTreeMap<PortId, Vec<Vec<u8>>> = BTreeMap::new();
-        frames.for_each(|(port, frame)| by_port.entry(port).or_default().push(frame));
-        by_port.into_iter().for_each(|(port, frames)| self.send(port, frames));
+        for (port, frame) in frames {
+            by_port.entry(port).or_default().push(frame);
+        }
+        for (port, frames) in by_port {
+            self.send(port, frames);
+        }
     }
 
     /// Sends frames on an access port, using its configured or learned outer TPID.
     fn send(&self, port: PortId, mut frames: Vec<Vec<u8>>) {
-        let Some(socket) = self.access.get(&port).filter(|_| !frames.is_empty()) else { return };
-        let (configured, learned) = (self.service_tags.get(&port), self.learned_tpids.of(port));
+        let Some(socket) = self.access.get(&port) else { return };
+        if frames.is_empty() {
+            return;
+        }
+
+        let configured = self.service_tags.get(&port).copied();
+        let learned = self.learned_tpids.of(port);
         for frame in &mut frames {
-            let learned = learned.filter(|_| ether::has_two_tags(frame));
-            if let Some(is_service) = configured.copied().or(learned) {
+            if let Some(is_service) = configured {
+                ether::set_outer_tag(frame, is_service);
+            } else if let Some(is_service) = learned
+                && ether::has_two_tags(frame)
+            {
+                // The TPID was learned from QinQ frames, and says nothing about frames with a single tag.
                 ether::set_outer_tag(frame, is_service);
             }
         }
+
         let frames: Vec<&[u8]> = frames.iter().map(Vec::as_slice).collect();
         match socket.send_batch(&frames) {
             Ok(sent) if sent == frames.len() => {}
@@ -184,7 +200,9 @@ async fn announce_on_takeover(context: NodeContext, id: GroupId, ports: Ports) {
         let Ok(open) = changed.map(|s| s.open.get(&id).copied()) else { return };
         announced = open;
         let state = context.store.state();
-        if let (Some(_), Some(group)) = (open, state.group(id)) {
+        if open.is_some()
+            && let Some(group) = state.group(id)
+        {
             let addresses = core_addresses(&context, group, &state);
             ports.announce(&Announcer::new(group, &state, &addresses).start(clock::now()));
         }
@@ -225,7 +243,7 @@ impl Drop for Access {
     }
 }
 
-/// Drops an engine after the failover has settled. Freeing its per-session state takes CPU time.
+/// Drops an engine after the failover has settled, because freeing its per-session state takes CPU time.
 async fn retire(engine: Engine) {
     clock::until(Some(clock::now() + clock::AFTER_MOVE)).await;
     platform::spawn_blocking(move || drop(engine));
@@ -246,9 +264,12 @@ impl Access {
         let fence = Fence { lease: context.lease.status(), group };
         let intake =
             Intake::start(&ports.access, &ports.vlans, fence.clone(), tags, counters.clone());
+
+        // The core port has receive queues of its own, in which it is the only port.
         let core = ports.core.iter().map(|core| (PortId(0), core.clone())).collect();
         let no_tags = LearnedTpids::default();
         let core_intake = Intake::start(&core, &BTreeMap::new(), fence, &no_tags, counters.clone());
+
         let proposer = Proposer::start(context.store.clone(), context.me, group);
         let announcing =
             context.lease.spawn(announce_on_takeover(context.clone(), group, ports.clone()));
@@ -299,6 +320,7 @@ impl Access {
             {
                 self.serve(epoch).await;
             }
+            // A standby keeps no received frames, and its L2TP port is closed.
             if !lease.borrow().open.contains_key(&self.group) {
                 self.intake.clear();
                 self.core_intake.clear();
@@ -308,13 +330,14 @@ impl Access {
     }
 
     /// Waits for the previous engine's proposals of the same epoch. Returns false if the epoch ends first. The new
-    /// engine does not know them, so it could renew a DHCP lease that an earlier release then ends.
+    /// engine does not know those proposals, so it could renew a DHCP lease that an earlier release then ends.
     async fn settle_leftover(
         &mut self,
         epoch: Epoch,
         lease: &mut watch::Receiver<LeaseStatus>,
     ) -> bool {
         let (proposed, leftover) = &mut self.leftover;
+        // A proposal of an earlier epoch is refused when it is applied, so there is no need to wait for it.
         if *proposed != epoch {
             *leftover = InFlight::default();
         }
@@ -326,17 +349,21 @@ impl Access {
         }
     }
 
+    /// Runs one engine until the fence closes, the change feed fails, or new settings need another engine.
     async fn serve(&mut self, mut epoch: Epoch) {
         let state = self.context.store.state();
         let Some(group) = state.group(self.group).cloned() else { return };
         let Ok(mut feed) = self.context.store.changes(state.applied()) else { return };
-        let is_own = self.context.has_core_address(group.core_address);
+
+        let owned_core_address = self.context.has_core_address(group.core_address);
         let mut announcer =
             Announcer::new(&group, &state, &core_addresses(&self.context, &group, &state));
         let mut moved = self.ports.moved.subscribe();
         self.ports.announce(&announcer.start(clock::now()));
         self.announce_vlans(epoch, &group, &state);
-        let (engine_settings, mtus) = (EngineSettings::of(self.group, &state), self.mtus());
+
+        let engine_settings = EngineSettings::of(self.group, &state);
+        let mtus = self.mtus();
         let mut engine = self.engine(&group, &state);
         // Holding the snapshot would keep old versions of all sessions in memory.
         drop(state);
@@ -344,26 +371,34 @@ impl Access {
         let _ = self.take_unknown();
         let mut poll_at = clock::now() + UNKNOWN_POLL;
         self.begin(epoch, &group.name, engine.pppoe_sessions());
+
         let mut lease = self.context.lease.status();
         let mut in_flight = InFlight::default();
-        let (mut received, mut received_from_core) = (Vec::new(), Vec::new());
-        // Work started under the old settings must finish first, or no engine would handle its outcome.
+        let mut received = Vec::new();
+        let mut received_from_core = Vec::new();
+        // Set once the settings are outdated. Work started under the old settings must finish first, or no engine would
+        // handle its outcome, so no further frames of subscribers are read meanwhile.
         let mut restart_at = None;
         loop {
-            let dhcp = self.proposer.load_percent() < BUSY_PERCENT;
-            let accepted = AcceptedQueues { dhcp, pppoe: dhcp && engine.admits(clock::now()) };
+            // New subscribers wait in their queues while the Raft log cannot keep up.
+            let log_has_room = self.proposer.load_percent() < BUSY_PERCENT;
+            let accepted = AcceptedQueues {
+                dhcp: log_has_room,
+                pppoe: log_has_room && engine.admits(clock::now()),
+            };
             let wake = [engine.deadline(), announcer.deadline(), Some(poll_at), restart_at];
             let wake = wake.into_iter().flatten().min();
             let mut is_outdated = false;
             tokio::select! {
                 // Finish in-flight work before accepting new work.
                 biased;
-                r = lease.changed() => {
-                    let open = r.ok().and_then(|()| lease.borrow_and_update().open.get(&self.group).copied());
-                    match open {
-                        Some(e) => epoch = e,
-                        None => break,
+                changed = lease.changed() => {
+                    if changed.is_err() {
+                        break;
                     }
+                    let open = lease.borrow_and_update().open.get(&self.group).copied();
+                    let Some(open_epoch) = open else { break };
+                    epoch = open_epoch;
                 }
                 Some(outcome) = in_flight.next(), if !in_flight.is_empty() => self.settle(&mut engine, outcome, &mut in_flight),
                 batch = feed.next() => match batch {
@@ -372,7 +407,9 @@ impl Access {
                 },
                 Ok(()) = moved.changed() => self.reannounce(&mut announcer, epoch, &group),
                 () = self.core_intake.next(AcceptedQueues::default(), epoch, &mut received_from_core) => {
-                    received_from_core.drain(..).for_each(|h| self.on_core_frame(&group, &h.frame));
+                    for ReceivedFrame { frame, .. } in received_from_core.drain(..) {
+                        self.on_core_frame(&group, &frame);
+                    }
                 }
                 () = self.intake.next(accepted, epoch, &mut received), if restart_at.is_none() => {
                     self.on_frames(&mut engine, &mut received);
@@ -380,18 +417,29 @@ impl Access {
                 datagrams = self.tunnel_port.next(), if restart_at.is_none() => self.on_datagrams(&mut engine, datagrams),
                 () = clock::until(wake) => {}
             }
-            let (state, now) = (self.context.store.state(), clock::now());
+
+            let state = self.context.store.state();
+            let now = clock::now();
             if now >= poll_at {
                 poll_at = now + UNKNOWN_POLL;
                 self.poll(&mut engine, &state, now);
-                is_outdated |= (self.mtus(), self.context.has_core_address(group.core_address))
-                    != (mtus, is_own);
+                // These two settings belong to the node, so the change feed does not report them.
+                let mtus_changed = self.mtus() != mtus;
+                let address_changed =
+                    self.context.has_core_address(group.core_address) != owned_core_address;
+                is_outdated |= mtus_changed || address_changed;
             }
-            restart_at = restart_at.or(is_outdated.then_some(now + SETTLE_TIMEOUT));
+            if is_outdated && restart_at.is_none() {
+                restart_at = Some(now + SETTLE_TIMEOUT);
+            }
+
             engine.on_time(&state, now);
             self.ports.announce(&announcer.step(now));
             self.execute(engine.take_output(), epoch, &mut in_flight);
-            if restart_at.is_some_and(|at| in_flight.is_empty() || now >= at) {
+
+            if let Some(at) = restart_at
+                && (in_flight.is_empty() || now >= at)
+            {
                 engine.abort_setups();
                 self.execute(engine.take_output(), epoch, &mut in_flight);
                 self.clients = engine.take_clients();
@@ -401,6 +449,7 @@ impl Access {
         self.end(epoch, &group.name, in_flight, engine);
     }
 
+    /// Creates an engine that continues with the client state of the previous engine.
     fn engine(&mut self, group: &Group, state: &State) -> Engine {
         self.tunnel_port.follow(state);
         let mut engine = Engine::new(group, state, self.shared(), clock::now());
@@ -450,11 +499,14 @@ impl Access {
             self.context.dataplane.as_ref().map(|plane| [plane.access_mtu(), plane.core_mtu()]);
         let [access, core] = mtus.unwrap_or_default();
         let has_lns = l2tp::address_of(self.group, &self.context.store.state()).is_some();
-        [access, core.filter(|_| has_lns)].map(|mtu| mtu.unwrap_or(ETHERNET_MTU))
+        // Only L2TP depends on the core's MTU, so without L2TP a change of that MTU must not recreate the engine.
+        let core = if has_lns { core } else { None };
+        [access.unwrap_or(ETHERNET_MTU), core.unwrap_or(ETHERNET_MTU)]
     }
 
     fn shared(&self) -> Shared {
-        let (dataplane, [mtu, core_mtu]) = (self.context.dataplane.clone(), self.mtus());
+        let dataplane = self.context.dataplane.clone();
+        let [mtu, core_mtu] = self.mtus();
         Shared {
             counters: self.counters.clone(),
             pending_hosts: self.pending_hosts.clone(),
@@ -497,13 +549,15 @@ impl Access {
     }
 
     fn on_frames(&self, engine: &mut Engine, received: &mut Vec<ReceivedFrame>) {
-        let (state, now, wall) =
-            (self.context.store.state(), clock::now(), self.context.store.now());
+        let state = self.context.store.state();
+        let now = clock::now();
+        let wall = self.context.store.now();
         for ReceivedFrame { port, frame, .. } in received.drain(..) {
             // Recorded first, because the engine may record a decision.
             self.counters.tracer.on_frame(Direction::In, port, &frame);
-            let handle = || engine.on_frame(port, &frame, &state, now, wall);
-            if let Some(reason) = EventCounters::drop_reason(handle) {
+            let dropped =
+                EventCounters::drop_reason(|| engine.on_frame(port, &frame, &state, now, wall));
+            if let Some(reason) = dropped {
                 self.counters.tracer.on_drop(port, &frame, reason);
             }
         }
@@ -512,7 +566,8 @@ impl Access {
     }
 
     fn on_datagrams(&self, engine: &mut Engine, datagrams: Vec<Datagram>) {
-        let (state, now) = (self.context.store.state(), clock::now());
+        let state = self.context.store.state();
+        let now = clock::now();
         for (from, datagram) in datagrams {
             engine.on_datagram(from, &datagram, &state, now);
         }
@@ -534,6 +589,7 @@ impl Access {
         })
     }
 
+    /// Carries out the engine's outputs. Frames are collected and sent last, in one batch for each port.
     fn execute(&self, outputs: Vec<Output>, epoch: Epoch, in_flight: &mut InFlight) {
         let mut frames = Vec::new();
         for output in outputs {
@@ -546,12 +602,13 @@ impl Access {
                     self.tunnel_port.send(&datagram, to)
                 }
                 Output::Tunnel(TunnelOutput::Inject(frame)) => {
-                    if !self
+                    // Any access port will do, so stop at the first that takes the frame.
+                    let is_sent = self
                         .ports
                         .access
                         .values()
-                        .any(|port| port.send_batch(&[&frame]).is_ok_and(|sent| sent == 1))
-                    {
+                        .any(|port| port.send_batch(&[&frame]).is_ok_and(|sent| sent == 1));
+                    if !is_sent {
                         self.counters.add("l2tp_drop", "not_forwarded");
                     }
                 }

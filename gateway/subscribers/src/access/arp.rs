@@ -1,7 +1,7 @@
 //! ARP replies from a group's virtual MAC address.
 
 use ether::{Arp, ArpOperation, Frame, ethertype};
-use model::{Attachment, Group, GroupId, SessionKind, Vlans};
+use model::{Attachment, Group, GroupId, Session, SessionKind, Vlans};
 use raft_store::State;
 use std::net::Ipv4Addr;
 
@@ -15,14 +15,16 @@ pub(super) fn proxy_arp_target(
     state: &State,
 ) -> Option<Ipv4Addr> {
     let arp = Arp::parse(arp).ok()?;
-    let ipoe = |address| {
-        let session = state.session_by_address(address).filter(|s| s.group == group)?;
-        (!matches!(session.kind, SessionKind::Ppp(_))).then_some(session)
-    };
-    let requester = ipoe(arp.sender_ip).filter(|requester| requester.attachment == from)?;
+    // Only known subscribers are answered.
+    let requester = ipoe_session(group, arp.sender_ip, state)
+        .filter(|requester| requester.attachment == from)?;
     let target = arp.target_ip;
+    if target == requester.address {
+        return None;
+    }
+
     let network = state.pool(&requester.pool)?.network()?;
-    // RADIUS may have given it another network and gateway.
+    // RADIUS may have given the requester another network and gateway.
     let own = requester.authorisation.as_ref().and_then(|given| given.dhcp).unwrap_or_default();
     let own_network = own.prefix_len.and_then(|len| model::Ipv4Net::around(requester.address, len));
     let is_on_link = network.contains(target)
@@ -30,7 +32,14 @@ pub(super) fn proxy_arp_target(
         || own.gateway == Some(target);
     let is_neighbour =
         is_on_link && state.session_by_address(target).is_none_or(|other| other.group == group);
-    (target != requester.address && (is_neighbour || ipoe(target).is_some())).then_some(target)
+    if is_neighbour || ipoe_session(group, target, state).is_some() { Some(target) } else { None }
+}
+
+/// Returns the group's IPoE session with this address.
+fn ipoe_session(group: GroupId, address: Ipv4Addr, state: &State) -> Option<&Session> {
+    let session: &Session = state.session_by_address(address)?;
+    let is_ipoe = !matches!(session.kind, SessionKind::Ppp(_));
+    (session.group == group && is_ipoe).then_some(session)
 }
 
 /// Builds the virtual MAC's reply to an ARP request for one of `addresses`.

@@ -83,7 +83,10 @@ struct LeaseView<'a> {
 
 impl LeaseView<'_> {
     fn lease(&self, session: &Session) -> Option<Lease> {
-        Some(session).filter(|session| self.ending != Some(session.id)).and_then(as_lease)
+        if self.ending == Some(session.id) {
+            return None;
+        }
+        as_lease(session)
     }
 }
 
@@ -102,12 +105,16 @@ impl Leases for LeaseView<'_> {
     }
 
     fn free(&self, wanted: Option<Ipv4Addr>) -> Option<Ipv4Addr> {
-        self.state.free_address(self.pool, wanted, &|_| false).filter(|_| !self.state.is_full())
+        if self.state.is_full() {
+            return None;
+        }
+        self.state.free_address(self.pool, wanted, &|_| false)
     }
 
     fn reserved(&self, client: &DhcpClient<'_>) -> Option<Ipv4Addr> {
-        let reserved = || self.state.reserved_address(self.group, Some(self.pool), client);
-        self.assigned.or_else(reserved).or(self.fixed)
+        self.assigned
+            .or_else(|| self.state.reserved_address(self.group, Some(self.pool), client))
+            .or(self.fixed)
     }
 
     fn is_reserved_for_other(&self, address: Ipv4Addr, client: &DhcpClient<'_>) -> bool {
@@ -133,8 +140,8 @@ impl DhcpAccess {
         let settings = context::settings::settings(state);
         let dhcp_config = settings.dhcp;
         let extras = pools().map(|pool| {
-            let (all, of) = dhcp_config.of_pool(pool);
-            (pool.name.clone(), Arc::new(CustomOptions { all, by_address: of }))
+            let (all, by_address) = dhcp_config.of_pool(pool);
+            (pool.name.clone(), Arc::new(CustomOptions { all, by_address }))
         });
         let host_logins = HostLogins::new(
             settings.radius.dhcp,
@@ -158,6 +165,7 @@ impl DhcpAccess {
         }
     }
 
+    /// Handles a DHCPv4 message from a client or a relay agent.
     pub(super) fn on_message(
         &mut self,
         wire: &mut Wire,
@@ -170,13 +178,18 @@ impl DhcpAccess {
         if self.is_stopped {
             return self.counters.add("dhcp_drop", "stopped");
         }
+
+        // Behind a relay agent the frame comes from the router, so `chaddr` identifies the client.
         let host = Attachment { mac: Origin::of(udp.payload).chaddr, ..from };
+        // A new lease could not be committed without a quorum.
         if wire.quorum.is_lost() && lease_of(state, wire.group, &host).is_none() {
             return self.counters.add("dhcp_drop", NO_QUORUM);
         }
+        // A pool's server does not know the leases that have outlived their sessions.
         if let Some(op) = reconnect::release(state, wire.group, host, udp.payload) {
             return wire.propose(Pending::Nothing, op);
         }
+
         let from_host = HostLine { host: &host, agent: &AgentIds::default() };
         if self.host_logins.checker.check_suspended(&host.mac.to_string(), from_host, state) {
             return self.counters.add("dhcp_drop", SUSPENDED);
@@ -203,40 +216,52 @@ impl DhcpAccess {
         let origin = Origin::of(udp.payload);
         let host = Attachment { mac: origin.chaddr, ..from };
         let (session, ending) = continuing_session(wire, &host, grant, udp.payload, state);
+
         // The customer record applies only to clients without an existing session.
         let user =
-            session.is_none().then(|| state.subscriber_by_login(&host.mac.to_string())).flatten();
+            if session.is_none() { state.subscriber_by_login(&host.mac.to_string()) } else { None };
         let known = pool_choice::ClientContext { host, grant, session, user };
-        let fits = |pool: &&Pool| is_in_pool_network(&origin, &from, pool);
-        let Some(pool) = pool_choice::for_client(state, wire.group, known, udp.payload, fits)
-        else {
+        let pool = pool_choice::for_client(state, wire.group, known, udp.payload, |pool| {
+            is_in_pool_network(&origin, &from, pool)
+        });
+        let Some(pool) = pool else {
             self.list_refusal(grant, &host, "no DHCP pool matches the client", state);
             return self.counters.add("dhcp_drop", "no_pool");
         };
+        // A relay agent may also forward the message to other servers. Only the copy for this group is answered.
         if pool.is_routed() && !self.addresses.contains(&udp.dst) {
             return self.counters.add("dhcp_drop", "other_server");
         }
+
         let assigned = grant.and_then(|grant| grant.address);
         if let Some(grant) = grant {
             if let Some((label, reason)) = address_problem(grant, &host, pool, state) {
                 self.counters.add("session_refused", label);
                 return self.log_refusal(&grant.authorisation.username, &host, &reason, state);
             }
-            session
-                .and_then(|session| reauthorisation(session, grant, state))
-                .into_iter()
-                .for_each(|op| wire.propose(Pending::Nothing, op));
+            if let Some(session) = session
+                && let Some(op) = reauthorisation(session, grant, state)
+            {
+                wire.propose(Pending::Nothing, op);
+            }
         }
+
         let fixed = user.and_then(|user| state.fixed_address(pool, user));
         let fixed = fixed.or_else(|| reconnect::kept_address(pool, host, state));
-        let pool = pool_choice::former(pool, &origin, udp.dst, state)
-            .filter(|_| session.is_none())
-            .unwrap_or(pool);
+        // A client without a session may be renewing with the gateway of a pool that it must leave. Only the server of
+        // that pool can send the NAK.
+        let pool = match pool_choice::former(pool, &origin, udp.dst, state) {
+            Some(former) if session.is_none() => former,
+            _ => pool,
+        };
         let view =
             LeaseView { state, group: wire.group, pool: &pool.name, assigned, fixed, ending };
+        // The lease limits apply only to new leases.
         if session.is_none() && !self.limiter.admits_message(&view, pool, host, udp.payload, now) {
             return;
         }
+
+        // A new answer from RADIUS overrides the settings that the session has stored.
         let mut client = session.map(settings::Client::from).unwrap_or_default();
         client.authorisation = grant.map(|grant| &grant.authorisation).or(client.authorisation);
         client.address = assigned.or(client.address);
@@ -245,6 +270,7 @@ impl DhcpAccess {
         else {
             return self.counters.add("dhcp_drop", NO_QUORUM);
         };
+
         self.renewals.on_message(host, udp.payload);
         let server = self.servers.entry(pool.name.clone()).or_default();
         let mut actions = server.on_message(&view, udp.payload, from, udp.dst, now, &cfg);
@@ -252,6 +278,7 @@ impl DhcpAccess {
             actions = no_quorum::answer(server, actions, session, now, &cfg);
         }
         self.limiter.on_actions(&actions, now);
+        // The server finds no free address in a full cluster either, so tell the two causes apart.
         if actions.iter().any(|action| matches!(action, Action::Drop(DropReason::PoolExhausted))) {
             let exhausted = Refusal::PoolExhausted { pool: pool.name.clone() };
             let refusal = if state.is_full() { Refusal::ClusterFull } else { exhausted };
@@ -260,10 +287,9 @@ impl DhcpAccess {
         self.act(wire, pool, s_tag, actions, state);
     }
 
-    /// Lists a client that gets no offer. The cause is logged once for all of them, if at all.
+    /// Lists a client that gets no offer among the refused logins. Nothing is logged for the single client.
     fn list_refusal(&self, grant: Option<&Grant>, host: &Attachment, reason: &str, state: &State) {
-        let user = grant
-            .map_or_else(|| host.mac.to_string(), |grant| grant.authorisation.username.clone());
+        let user = username(grant, host);
         let line = HostLine { host, agent: &AgentIds::default() };
         self.host_logins.checker.refuse(&user, line, reason, state);
     }
@@ -272,7 +298,8 @@ impl DhcpAccess {
     fn log_refusal(&self, user: &str, host: &Attachment, reason: &str, state: &State) {
         let line = HostLine { host, agent: &AgentIds::default() };
         if self.host_logins.checker.refuse(user, line, reason, state) {
-            let (mac, line) = (host.mac, host.line());
+            let mac = host.mac;
+            let line = host.line();
             warn!(event = "TANDEM-SESSION-REFUSED", user, %mac, %line, refusal = reason, "no session for an authenticated subscriber");
         }
     }
@@ -286,50 +313,63 @@ impl DhcpAccess {
         state: &State,
         now: Tick,
     ) {
-        if let Some((pending_login, label)) = self.host_logins.answer(wire, id, outcome, state, now)
-        {
-            self.counters.add("auth", label);
-            let PendingLogin { from, s_tag, trigger } = *pending_login;
-            match trigger {
-                Trigger::Dhcp { src, dst, payload } => {
-                    let (src_port, dst_port, payload) = (CLIENT_PORT, SERVER_PORT, &payload);
-                    let udp = Udp4 { src, dst, src_port, dst_port, ttl: TTL, payload };
-                    let host = Attachment { mac: Origin::of(payload).chaddr, ..from };
-                    if self.host_logins.grant(&host).is_some() {
-                        self.on_message(wire, from, s_tag, &udp, state, now);
-                    } else if label == "radius_silent"
-                        && has_authorised_lease(state, wire.group, &host)
-                    {
-                        // A RADIUS outage must not end an authorised lease.
-                        self.serve(wire, Ingress { from, s_tag }, &udp, None, state, now);
-                    } else if label == "radius_silent" {
-                        self.list_refusal(None, &host, status::refusal::RADIUS_TIMEOUT, state);
-                    }
+        let Some((pending_login, label)) = self.host_logins.answer(wire, id, outcome, state, now)
+        else {
+            return;
+        };
+        self.counters.add("auth", label);
+        let timed_out = label == "radius_silent";
+
+        // Continue with the event that has waited for the answer.
+        let PendingLogin { from, s_tag, trigger } = *pending_login;
+        match trigger {
+            Trigger::Dhcp { src, dst, payload } => {
+                let udp = Udp4 {
+                    src,
+                    dst,
+                    src_port: CLIENT_PORT,
+                    dst_port: SERVER_PORT,
+                    ttl: TTL,
+                    payload: &payload,
+                };
+                let host = Attachment { mac: Origin::of(&payload).chaddr, ..from };
+                if self.host_logins.grant(&host).is_some() {
+                    self.on_message(wire, from, s_tag, &udp, state, now);
+                } else if timed_out && has_authorised_lease(state, wire.group, &host) {
+                    // A RADIUS outage must not end an authorised lease.
+                    self.serve(wire, Ingress { from, s_tag }, &udp, None, state, now);
+                } else if timed_out {
+                    self.list_refusal(None, &host, status::refusal::RADIUS_TIMEOUT, state);
                 }
-                Trigger::Ipv6(address) if self.host_logins.grant(&from).is_some() => {
-                    probe_host(wire, from, s_tag, address)
+            }
+            Trigger::Ipv6(address) => {
+                // The host gets its session when it answers the probe.
+                if self.host_logins.grant(&from).is_some() {
+                    probe_host(wire, from, s_tag, address);
                 }
-                Trigger::Ended(previous)
-                    if label == "radius_silent"
-                        || self.host_logins.grant(&previous.attachment).is_some() =>
-                {
-                    let grant = self.host_logins.grant(&previous.attachment);
+            }
+            Trigger::Ended(previous) => {
+                // After a timeout, `propose_reconnect` decides whether the last Access-Accept still holds.
+                let grant = self.host_logins.grant(&previous.attachment);
+                if timed_out || grant.is_some() {
                     self.propose_reconnect(wire, &previous, grant.as_deref(), state);
                 }
-                Trigger::Renewal(id) => {
-                    let grant = self.host_logins.grant(&from);
-                    // A RADIUS outage must not end an authorised session.
-                    if let Some(session) = state.session(id).filter(|s| {
-                        grant.is_some() || (label == "radius_silent" && !s.policy.is_rejected)
-                    }) {
-                        ipv6_only::extend(wire, session, grant.as_deref(), state);
-                    }
-                }
-                Trigger::Ipv6(_) | Trigger::Relayed | Trigger::Ended(_) => {}
             }
+            Trigger::Renewal(id) => {
+                let grant = self.host_logins.grant(&from);
+                let Some(session) = state.session(id) else { return };
+                // A RADIUS outage must not end an authorised session.
+                let stays_authorised = timed_out && !session.policy.is_rejected;
+                if grant.is_some() || stays_authorised {
+                    ipv6_only::extend(wire, session, grant.as_deref(), state);
+                }
+            }
+            // The client repeats its message, which then finds the cached answer.
+            Trigger::Relayed => {}
         }
     }
 
+    /// Passes the outcome of a proposal to the pool's server that waits for it, and sends the server's reply.
     #[expect(
         clippy::too_many_arguments,
         reason = "single call site that passes the fields of one outcome"
@@ -349,7 +389,9 @@ impl DhcpAccess {
             OpOutcome::Committed(OpReply::Session(session)) => settings::Client::from(&**session),
             OpOutcome::Committed(_) | OpOutcome::Unknown => settings::Client::default(),
         };
-        let (cfg, mut reason) = (self.config(pool, client, state), None);
+        let cfg = self.config(pool, client, state);
+
+        let mut reason = None;
         let outcome = match outcome {
             OpOutcome::Committed(OpReply::Session(s)) => {
                 let grant = self.host_logins.grant(&s.attachment);
@@ -368,19 +410,21 @@ impl DhcpAccess {
                 Outcome::Refused
             }
         };
+
         let Some(server) = self.servers.get_mut(&pool.name) else { return };
         let actions = server.on_committed(token, outcome, now, &cfg);
-        if let (Some(reason), Some(Action::Reply { to, payload })) = (reason, actions.first()) {
+        // The reply to a refused request identifies the client.
+        if let Some(reason) = reason
+            && let Some(Action::Reply { to, payload }) = actions.first()
+        {
             let host = Attachment { mac: Origin::of(payload).chaddr, ..to.attachment };
-            let user = self
-                .host_logins
-                .grant(&host)
-                .map_or(host.mac.to_string(), |grant| grant.authorisation.username.clone());
+            let user = username(self.host_logins.grant(&host).as_deref(), &host);
             self.log_refusal(&user, &host, &reason, state);
         }
         self.act(wire, pool, s_tag, actions, state);
     }
 
+    /// Carries out the actions of a pool's server.
     fn act(
         &mut self,
         wire: &mut Wire,
@@ -400,6 +444,7 @@ impl DhcpAccess {
                             None
                         }
                     };
+                    // If a subscriber replaces its router, the old router's session must give up the address first.
                     if let Commit::Grant { key, address, .. } = &request
                         && let Some(previous) =
                             replaced_session(grant.as_deref(), key, *address, state)
@@ -414,6 +459,7 @@ impl DhcpAccess {
                         wire.propose(pending.clone(), op);
                     }
                 }
+                // In a full cluster, every pool appears exhausted to its server.
                 Action::Drop(DropReason::PoolExhausted) if state.is_full() => {
                     self.counters.add("session_refused", Refusal::ClusterFull.label());
                     self.exhausted.on_refusal(&Refusal::ClusterFull);
@@ -442,7 +488,16 @@ impl DhcpAccess {
     }
 }
 
-/// Returns a client's session if it goes on, and updates its line. Otherwise ends it, and returns its ID.
+/// Returns the name under which a client is listed: that of its RADIUS login, or else its MAC address.
+fn username(grant: Option<&Grant>, host: &Attachment) -> String {
+    match grant {
+        Some(grant) => grant.authorisation.username.clone(),
+        None => host.mac.to_string(),
+    }
+}
+
+/// Decides whether a client keeps its session. Returns the session if it continues, after updating its line IDs.
+/// Otherwise proposes the end of the session, and returns its ID as the second value.
 fn continuing_session<'a>(
     wire: &mut Wire,
     host: &Attachment,
@@ -452,20 +507,19 @@ fn continuing_session<'a>(
 ) -> (Option<&'a Session>, Option<SessionId>) {
     let mut sessions = state.sessions_by_attachment(wire.group, host);
     let session = sessions.find(|session| matches!(session.kind, SessionKind::Dhcp(_)));
-    match session.zip(grant) {
-        Some((session, grant)) if needs_new_session(session, grant, payload, state) => {
-            wire.propose(
-                Pending::Nothing,
-                SessionOp::Down { session: session.id, reason: DownReason::Replaced },
-            );
-            (None, Some(session.id))
-        }
-        _ => {
-            let op = session.and_then(|session| line_change(session, payload, state));
-            op.into_iter().for_each(|op| wire.propose(Pending::Nothing, op));
-            (session.map(|session| &**session), None)
-        }
+    let Some(session) = session else { return (None, None) };
+
+    if let Some(grant) = grant
+        && needs_new_session(session, grant, payload, state)
+    {
+        let down = SessionOp::Down { session: session.id, reason: DownReason::Replaced };
+        wire.propose(Pending::Nothing, down);
+        return (None, Some(session.id));
     }
+    if let Some(op) = line_change(session, payload, state) {
+        wire.propose(Pending::Nothing, op);
+    }
+    (Some(&**session), None)
 }
 
 fn reply(wire: &mut Wire, s_tag: bool, to: &Destination, payload: &[u8]) {
@@ -484,9 +538,12 @@ fn reply(wire: &mut Wire, s_tag: bool, to: &Destination, payload: &[u8]) {
 /// Returns whether a message belongs to a pool's network. Relayed messages match by the relay's link address and
 /// unicast renewals by `ciaddr`. All others match directly attached pools.
 fn is_in_pool_network(origin: &Origin, from: &Attachment, pool: &Pool) -> bool {
+    // A router has forwarded the message, without its relay agent.
     let bypasses_relay = origin.chaddr != from.mac && !origin.ciaddr.is_unspecified();
-    match origin.link.or(bypasses_relay.then_some(origin.ciaddr)) {
-        Some(address) => pool.network().is_some_and(|network| network.contains(address)),
-        None => !pool.is_routed(),
-    }
+    let address = match origin.link {
+        Some(link) => link,
+        None if bypasses_relay => origin.ciaddr,
+        None => return !pool.is_routed(),
+    };
+    pool.network().is_some_and(|network| network.contains(address))
 }

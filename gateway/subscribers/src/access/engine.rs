@@ -128,12 +128,24 @@ impl Engine {
     /// frame, or in small batches by `on_time`.
     #[must_use]
     pub fn new(group: &Group, state: &State, shared: Shared, now: Tick) -> Self {
-        let serves = |s| group.services.contains(&s);
-        let ppp = serves(GroupService::Pppoe).then(|| PppAccess::new(group, state, &shared, now));
-        let ipv6 =
-            ipv6::is_served(group, state).then(|| Ipv6Access::new(state, shared.clone(), now));
+        let ppp = if group.services.contains(&GroupService::Pppoe) {
+            Some(PppAccess::new(group, state, &shared, now))
+        } else {
+            None
+        };
+        let ipv6 = if ipv6::is_served(group, state) {
+            Some(Ipv6Access::new(state, shared.clone(), now))
+        } else {
+            None
+        };
         let Shared { counters, pending_hosts, packets_sent, .. } = shared;
         let unconfirmed = UnconfirmedLogins::new(group.id, state);
+        let dhcp = if group.services.contains(&GroupService::Dhcp) {
+            Some(DhcpAccess::new(group, state, counters.clone()))
+        } else {
+            None
+        };
+
         Self {
             wire: Wire {
                 group: group.id,
@@ -144,8 +156,7 @@ impl Engine {
                 unconfirmed,
             },
             ppp,
-            dhcp: serves(GroupService::Dhcp)
-                .then(|| DhcpAccess::new(group, state, counters.clone())),
+            dhcp,
             ipv6,
             statics: StaticAccess::new(pending_hosts.clone(), counters.clone()),
             first_packet: FirstPacketAccess::new(group.id, state, counters.clone(), now),
@@ -186,9 +197,12 @@ impl Engine {
             return self.counters.add("access_drop", "to_another");
         }
         let from = Attachment { port, vlans: frame.vlans, mac: frame.src };
+        // A new session could not be committed without a quorum.
         if self.wire.quorum.is_lost() && no_quorum::starts_pppoe_session(&frame) {
             return self.counters.add("pppoe_drop", NO_QUORUM);
         }
+
+        // A trusted router may be a subscriber too, so look for its relayed DHCPv6 before its own IPv6 packets.
         if self.on_router_frame(from, &frame, state, now) {
             return;
         }
@@ -198,6 +212,7 @@ impl Engine {
             ipv6.on_packet(&mut self.wire, &incoming, state, now);
             return self.extend_ipv6_hosts(state, now);
         }
+
         match frame.ethertype {
             ethertype::PPPOE_DISCOVERY => self.with_ppp(|PppAccess { links, pppoe, .. }, wire| {
                 pppoe.on_discovery(links, wire, from, &frame, state, Timestamps { now, wall });
@@ -205,35 +220,47 @@ impl Engine {
             ethertype::PPPOE_SESSION => self.with_ppp(|PppAccess { links, pppoe, .. }, wire| {
                 pppoe.on_session(links, wire, from, &frame, state, now);
             }),
-            ethertype::ARP => {
-                if let Some(reply) = arp_reply(&self.group, &self.gateways, bytes) {
-                    self.wire.output.push(Output::Send { port, frame: reply });
-                    self.on_arp_sender(from, frame.payload, state, now, wall);
-                } else if let Some(other) =
-                    proxy_arp_target(self.wire.group, from, frame.payload, state)
-                    && let Some(reply) = arp_reply(&self.group, &[other], bytes)
-                {
-                    self.wire.output.push(Output::Send { port, frame: reply });
-                } else if let Ok(arp) = Arp::parse(frame.payload)
-                    && (arp.operation, arp.sender_mac, frame.dst)
-                        == (ArpOperation::Reply, from.mac, self.wire.vmac)
-                {
-                    self.first_packet.on_source(
-                        &mut self.wire,
-                        (from, arp.sender_ip),
-                        true,
-                        state,
-                        now,
-                    );
-                }
-            }
+            ethertype::ARP => self.on_arp(from, &frame, bytes, state, Timestamps { now, wall }),
             ethertype::IPV4 => self.on_ipv4(from, &frame, state, now),
+            // The sender has no session with IPv6. DHCP may create a session for it as an IPv6-only host.
             ethertype::IPV6 => match &mut self.dhcp {
                 Some(_) if self.wire.quorum.is_lost() => self.counters.add("ipv6_drop", NO_QUORUM),
                 Some(dhcp) => dhcp.on_ipv6(&mut self.wire, from, &frame, state, now),
                 None => self.counters.add("ipv6_drop", "no_session"),
             },
             _other => self.counters.add("access_drop", "unknown_ethertype"),
+        }
+    }
+
+    /// Handles an ARP packet. `bytes` is the whole of `frame`.
+    fn on_arp(
+        &mut self,
+        from: Attachment,
+        frame: &Frame<'_>,
+        bytes: &[u8],
+        state: &State,
+        Timestamps { now, wall }: Timestamps,
+    ) {
+        // A request for a gateway address.
+        if let Some(reply) = arp_reply(&self.group, &self.gateways, bytes) {
+            self.wire.output.push(Output::Send { port: from.port, frame: reply });
+            return self.on_arp_sender(from, frame.payload, state, now, wall);
+        }
+
+        // A request for a neighbour, which the subscriber can reach only through the gateway.
+        if let Some(other) = proxy_arp_target(self.wire.group, from, frame.payload, state)
+            && let Some(reply) = arp_reply(&self.group, &[other], bytes)
+        {
+            return self.wire.output.push(Output::Send { port: from.port, frame: reply });
+        }
+
+        // A host's own reply to the gateway's probe shows that its source address is not spoofed.
+        if let Ok(arp) = Arp::parse(frame.payload)
+            && arp.operation == ArpOperation::Reply
+            && arp.sender_mac == from.mac
+            && frame.dst == self.wire.vmac
+        {
+            self.first_packet.on_source(&mut self.wire, (from, arp.sender_ip), true, state, now);
         }
     }
 
@@ -268,21 +295,21 @@ impl Engine {
     ) {
         for &UnknownSource { address, attachment } in sources {
             let wire = &mut self.wire;
-            if !self
-                .dhcp
-                .as_mut()
-                .is_some_and(|dhcp| dhcp.on_source(wire, (address, attachment), state, now))
+            // A DHCP client whose session has ended may still hold a lease for the address.
+            if let Some(dhcp) = &mut self.dhcp
+                && dhcp.on_source(wire, (address, attachment), state, now)
             {
-                self.statics.on_source(wire, address, attachment, state, now, wall);
-                self.first_packet.on_source(wire, (attachment, address), false, state, now);
+                continue;
             }
+            self.statics.on_source(wire, address, attachment, state, now, wall);
+            self.first_packet.on_source(wire, (attachment, address), false, state, now);
         }
     }
 
     fn on_ipv4(&mut self, from: Attachment, frame: &Frame<'_>, state: &State, now: Tick) {
         let Some(dhcp) = &mut self.dhcp else { return };
         match Udp4::parse(frame.payload) {
-            Ok(Some(udp)) if udp.dst_port == 67 => {
+            Ok(Some(udp)) if udp.dst_port == ::dhcp::wire::SERVER_PORT => {
                 dhcp.on_message(&mut self.wire, from, frame.s_tag, &udp, state, now);
             }
             Ok(_) => self.counters.add("access_drop", "not_dhcp"),
@@ -317,6 +344,7 @@ impl Engine {
                 if let Some(dhcp) = &mut self.dhcp {
                     dhcp.on_host(&at, outcome);
                 }
+                // The host still uses the DHCPv6 lease of its previous session.
                 if let Some(previous) = previous {
                     self.on_outcome(Pending::Reconnect { previous }, outcome, state, now);
                 }
@@ -331,12 +359,18 @@ impl Engine {
                 _ => {}
             },
             Pending::Down { session } => {
-                if let (OpOutcome::Unknown, Some(ppp)) = (outcome, &mut self.ppp) {
+                // The session may live on without a link. A resumed link sends LCP echoes, whose timeout ends it.
+                if matches!(outcome, OpOutcome::Unknown)
+                    && let Some(ppp) = &mut self.ppp
+                {
                     ppp.links.queue_resume(session);
                 }
             }
             Pending::Reauthorised { session } => {
-                if let (OpOutcome::Unknown, Some(ppp)) = (outcome, &mut self.ppp) {
+                // The server's answer may not have been stored, so ask for it again.
+                if matches!(outcome, OpOutcome::Unknown)
+                    && let Some(ppp) = &mut self.ppp
+                {
                     ppp.links.repeat_rechallenge(session, state, now);
                 }
             }
@@ -375,6 +409,7 @@ impl Engine {
             });
             dhcp.on_customers_changed(&mut self.wire, &names.collect(), state, now);
         }
+
         for change in &batch.changes {
             self.on_ipv6_change(change, state, now);
             if let Some(dhcp) = &mut self.dhcp {
@@ -388,20 +423,23 @@ impl Engine {
                 if let Some(dhcp) = &mut self.dhcp {
                     dhcp.host_logins.on_up(session);
                 }
-                if let Some(ppp) =
-                    self.ppp.as_mut().filter(|_| session.kind.ppp_transport().is_some())
+                if let Some(ppp) = &mut self.ppp
+                    && session.kind.ppp_transport().is_some()
                 {
                     ppp.pppoe.on_up(session);
-                    // Its link may have closed in the meantime.
+                    // The session's link may have closed during the commit. A session with a link is not resumed.
                     ppp.links.queue_resume(session.id);
                 }
             }
-            if let (Change::SessionChanged(session), Some(ppp)) = (change, &mut self.ppp) {
+            if let Change::SessionChanged(session) = change
+                && let Some(ppp) = &mut self.ppp
+            {
                 ppp.links.on_changed(session, state, now);
             }
             if let Change::SessionDown { session, reason } = change
                 && session.group == self.wire.group
             {
+                // The next session with this address must not inherit the unanswered probes.
                 self.first_packet.presence.on_heard(session.address);
                 if let Some(dhcp) = &mut self.dhcp {
                     dhcp.on_down(&mut self.wire, session, *reason, state, now);
@@ -429,10 +467,14 @@ impl Engine {
         }
         self.extend_ipv6_hosts(state, now);
         self.first_packet.presence.on_time(&mut self.wire, &*self.packets_sent, state, now);
+
+        // End the sessions that were committed after their links had given up.
         for session in self.wire.unconfirmed.on_time(self.wire.group, state, now) {
             let op = SessionOp::Down { session, reason: DownReason::NegotiationFailed };
             self.wire.propose(Pending::Down { session }, op);
         }
+
+        // These steps come last, because they handle the output of all the steps above.
         self.poll_tunnels(None, state, now);
         self.withhold_proposals(state, now);
     }
@@ -442,6 +484,7 @@ impl Engine {
         self.with_ppp(|ppp, wire| ppp.links.abort_setups(wire));
     }
 
+    /// Takes the state that the next engine continues with after a change of the settings.
     pub(super) fn take_clients(&mut self) -> ClientState {
         let presence = std::mem::take(&mut self.first_packet.presence);
         let mut clients = ClientState { presence, ppp: self.ppp.take(), ..ClientState::default() };
@@ -460,11 +503,15 @@ impl Engine {
         clients.unconfirmed = std::mem::take(&mut self.wire.unconfirmed);
     }
 
+    /// Continues with the client state of the previous engine.
     pub(super) fn set_clients(&mut self, clients: ClientState, state: &State, now: Tick) {
         let ClientState { reconnects, presence, renewals, renewals6, ppp, unconfirmed } = clients;
-        if let Some((ppp, former)) = self.ppp.as_mut().zip(ppp) {
+        if let Some(former) = ppp
+            && let Some(ppp) = &mut self.ppp
+        {
             ppp.succeed(former, self.group.id, state);
         }
+        // Continue the previous engine's round of probes, if it had one.
         if presence.deadline().is_some() {
             self.first_packet.presence = presence;
         }

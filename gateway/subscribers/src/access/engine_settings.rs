@@ -24,9 +24,11 @@ impl EngineSettings {
 
     /// Returns whether the engine must be recreated. That loses only incomplete session setups, which clients retry.
     pub(super) fn are_outdated(&self, batch: &ChangeBatch, group: GroupId, state: &State) -> bool {
-        let mut changes = batch.changes.iter();
-        changes.clone().any(|c| matches!(c, Change::GroupChanged(id) if *id == group))
-            || changes.any(may_affect_settings) && *self != Self::of(group, state)
+        if batch.changes.iter().any(|c| matches!(c, Change::GroupChanged(id) if *id == group)) {
+            return true;
+        }
+        // Reading the settings copies them, so compare them only after a change that may affect them.
+        batch.changes.iter().any(may_affect_settings) && *self != Self::of(group, state)
     }
 }
 

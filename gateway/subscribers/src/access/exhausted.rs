@@ -25,7 +25,10 @@ impl ExhaustedPools {
 
     /// Records a new session. Once there is capacity again, the next refusal is logged.
     pub(super) fn on_session(&mut self, pool: &str, state: &State) {
-        self.is_cluster_full &= state.sessions().len() > model::SESSIONS_MAX / 100 * 99;
+        // The cluster counts as full until 1% of its sessions are free, so that churn at the limit is logged once.
+        if state.sessions().len() <= model::SESSIONS_MAX / 100 * 99 {
+            self.is_cluster_full = false;
+        }
         self.granted(pool, || state.free_address(pool, None, &|_| false).is_some());
     }
 

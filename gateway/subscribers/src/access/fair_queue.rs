@@ -16,8 +16,13 @@ pub(super) struct FairQueue<T, L = Line> {
 
 impl<T, L: Copy + Ord> FairQueue<T, L> {
     pub(super) fn new(capacity: usize) -> Self {
-        let (lines, by_len) = (BTreeMap::new(), BTreeSet::new());
-        Self { lines, by_len, last_served: Bound::Unbounded, len: 0, capacity }
+        Self {
+            lines: BTreeMap::new(),
+            by_len: BTreeSet::new(),
+            last_served: Bound::Unbounded,
+            len: 0,
+            capacity,
+        }
     }
 
     /// Appends an item. If that exceeds the capacity, removes and returns the oldest item of the longest queue.

@@ -1,7 +1,7 @@
 //! RADIUS login of a host with a static address, at its first packet.
 //!
-//! An unknown source gets an ARP request, and only its reply starts a login, so a spoofed source costs no memory and no RADIUS
-//! request. A trusted router vouches for the hosts behind it.
+//! An unknown source gets an ARP request, and only its reply starts a login, so a spoofed source costs no memory and no
+//! RADIUS request. A trusted router vouches for the hosts behind it.
 
 mod presence;
 
@@ -45,7 +45,7 @@ struct Attempts {
     by_source: BTreeMap<Source, Tick>,
     by_end: BTreeSet<(Tick, Source)>,
     per_line: BTreeMap<Line, usize>,
-    /// Those that have failed because their customer is suspended.
+    /// The sources whose login has failed because their customer is suspended.
     suspended: BTreeSet<Source>,
 }
 
@@ -61,18 +61,24 @@ impl Attempts {
         let Some(until) = self.by_source.remove(&source) else { return };
         self.by_end.remove(&(until, source));
         self.suspended.remove(&source);
-        if let Some(count) = self.per_line.remove(&source.0.line()).filter(|count| *count > 1) {
+        if let Some(count) = self.per_line.remove(&source.0.line())
+            && count > 1
+        {
             self.per_line.insert(source.0.line(), count - 1);
         }
     }
 
+    /// Forgets the attempts that have expired, and returns whether this source has one left.
     fn contains(&mut self, source: Source, now: Tick) -> bool {
-        while let Some(&(_, old)) = self.by_end.first().filter(|(until, _)| *until <= now) {
+        while let Some(&(until, old)) = self.by_end.first()
+            && until <= now
+        {
             self.remove(old);
         }
         self.by_source.contains_key(&source)
     }
 
+    /// Returns whether the limits allow another login. A router speaks for many hosts, so it has no limit per host.
     fn has_room(&self, from: Attachment, is_router: bool) -> bool {
         let of_host =
             self.by_source.range((from, Ipv4Addr::UNSPECIFIED)..=(from, Ipv4Addr::BROADCAST));
@@ -104,9 +110,13 @@ fn is_rejected(session: &Session) -> bool {
 
 /// Sends a host an ARP request from its gateway.
 fn probe(wire: &mut Wire, (to, target_ip): Source, pool: &Pool) {
-    let (operation, target_mac) = (ArpOperation::Request, MacAddr::default());
-    let request =
-        Arp { operation, sender_mac: wire.vmac, sender_ip: pool.gateway, target_mac, target_ip };
+    let request = Arp {
+        operation: ArpOperation::Request,
+        sender_mac: wire.vmac,
+        sender_ip: pool.gateway,
+        target_mac: MacAddr::default(),
+        target_ip,
+    };
     wire.send(to, to.vlans.has_service_tag(), to.mac, ethertype::ARP, &request.emit());
 }
 
@@ -142,52 +152,65 @@ impl FirstPacketAccess {
         if session.is_some_and(|session| session.attachment == from) {
             return self.presence.on_heard(address);
         }
-        let is_taken = session
-            .is_some_and(|session| !session.is_first_packet_login() || pool.is_routed())
-            || state.reserved_for(address).is_some()
-            || state.kept_lease(address).is_some();
+
+        // Another first-packet login can lose its address if its host is silent, which only ARP on the link can show.
+        let is_held =
+            session.is_some_and(|session| !session.is_first_packet_login() || pool.is_routed());
+        let is_taken =
+            is_held || state.reserved_for(address).is_some() || state.kept_lease(address).is_some();
         let is_station = from.is_known() && !from.mac.is_multicast() && from.mac != wire.vmac;
-        if is_taken || !is_station || wire.quorum.is_lost() || self.attempts.contains(source, now) {
+        if is_taken || !is_station {
             return;
         }
+        // Without a quorum the session could not be committed. A source with a running or failed login waits too.
+        if wire.quorum.is_lost() || self.attempts.contains(source, now) {
+            return;
+        }
+
         if pool.is_routed() && !pool.relays.values().any(|router| router.admits(&from)) {
             self.counters.add("source_refused", "untrusted_router");
         } else if !self.attempts.has_room(from, pool.is_routed()) {
             self.counters.add("source_refused", "too_many_logins");
         } else if !is_verified && !pool.is_routed() {
+            // The source may be spoofed, so only its ARP reply starts a login.
             probe(wire, source, pool);
-        } else if let Some(session) = session.filter(|session| !is_rejected(session)) {
+        } else if let Some(session) = session
+            && !is_rejected(session)
+        {
+            // Another host has logged in with this address, and keeps it for as long as it answers.
             self.presence.challenge(wire, session, pool, now);
         } else {
             self.request(wire, source, state, now);
         }
     }
 
+    /// Sends the RADIUS request for a source, unless its customer is suspended.
     fn request(&mut self, wire: &mut Wire, source: Source, state: &State, now: Tick) {
-        let ((host, address), agent) = (source, AgentIds::default());
+        let (host, address) = source;
+        let agent = AgentIds::default();
         let values = TemplateValues {
             host: &host,
             agent: &agent,
             subscriber_id: "",
             address: Some(address),
         };
-        let render = |template| values.render(template).unwrap_or_default().0;
         let formats = self.checker.formats();
-        let username = render(
-            Some(&*formats.first_packet_username).filter(|t| !t.is_empty()).unwrap_or("{ip}"),
-        );
-        let password = formats
-            .dhcp_password
-            .as_ref()
-            .map_or(username.clone(), |secret| render(secret.expose()));
+        let template = match &*formats.first_packet_username {
+            "" => "{ip}",
+            template => template,
+        };
+        let (username, _) = values.render(template).unwrap_or_default();
+        let password = match &formats.dhcp_password {
+            Some(secret) => values.render(secret.expose()).unwrap_or_default().0,
+            None => username.clone(),
+        };
         if self.checker.check_suspended(&username, HostLine { host: &host, agent: &agent }, state) {
             self.counters.add("auth", SUSPENDED);
             return self.attempts.set(source, now + RETRY_DELAY);
         }
-        let (id, names) = (
-            self.checker.next_id(Requester::FirstPacket),
-            self.checker.names(&username, values, state),
-        );
+
+        let id = self.checker.next_id(Requester::FirstPacket);
+        let names = self.checker.names(&username, values, state);
         self.attempts.set(source, now + LOGIN_TIMEOUT);
         self.requests.insert(id, (source, names.clone()));
         let request = LoginRequest {
@@ -211,39 +234,56 @@ impl FirstPacketAccess {
         state: &State,
         now: Tick,
     ) {
-        let Some((source @ (attachment, address), names)) = self.requests.remove(&id) else {
-            return;
-        };
+        let Some((source, names)) = self.requests.remove(&id) else { return };
+        let (attachment, address) = source;
         let from = HostLine { host: &attachment, agent: &AgentIds::default() };
+        // A rejected host in the walled garden may hold the address. It gives way to a host that is accepted.
         let holder = state.session_by_address(address).filter(|session| is_rejected(session));
         let refuse = |reason: &str| self.checker.refuse(&names.username, from, reason, state);
+
         let (label, delay, grant) = match outcome {
+            // The server may return another User-Name than the one that was checked before the request.
             LoginOutcome::Accepted(grant)
                 if self.checker.check_suspended(&grant.authorisation.username, from, state) =>
             {
                 (SUSPENDED, REFUSED_DELAY, None)
             }
             LoginOutcome::Accepted(grant) => {
-                let other = grant.address.filter(|given| *given != address);
-                other.map(|other| refuse(&format!("it uses {address}, but RADIUS gives {other}")));
-                ("radius_accepted", REFUSED_DELAY, other.is_none().then_some(*grant))
+                // The host's address is static, so it cannot be given another.
+                if let Some(other) = grant.address
+                    && other != address
+                {
+                    refuse(&format!("it uses {address}, but RADIUS gives {other}"));
+                    ("radius_accepted", REFUSED_DELAY, None)
+                } else {
+                    ("radius_accepted", REFUSED_DELAY, Some(*grant))
+                }
             }
             LoginOutcome::Rejected { message } => {
                 refuse(&refusal(&message));
-                // Otherwise one line could take all of the DHCP clients' addresses.
+                // A rejected host gets the walled garden only for an address outside the pool's range. Otherwise one
+                // line could take all of the DHCP clients' addresses.
                 let is_static =
                     pool_of(address, wire.group, state).is_some_and(|pool| !pool.contains(address));
-                let grant = self.checker.restricted_grant(unauthenticated(&names.username, &names));
-                ("radius_rejected", REFUSED_DELAY, grant.filter(|_| is_static && holder.is_none()))
+                let grant = if is_static && holder.is_none() {
+                    self.checker.restricted_grant(unauthenticated(&names.username, &names))
+                } else {
+                    None
+                };
+                ("radius_rejected", REFUSED_DELAY, grant)
             }
             LoginOutcome::Timeout => {
                 refuse(status::refusal::RADIUS_TIMEOUT);
                 ("radius_silent", RETRY_DELAY, None)
             }
         };
+
         self.counters.add("auth", label);
         self.attempts.set(source, now + delay);
-        self.attempts.suspended.extend((label == SUSPENDED).then_some(source));
+        if label == SUSPENDED {
+            self.attempts.suspended.insert(source);
+        }
+
         if let Some(grant) = grant {
             if let Some(holder) = holder {
                 wire.propose(

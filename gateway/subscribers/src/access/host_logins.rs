@@ -21,7 +21,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The sub-option of option 82.
+/// The Subscriber-ID sub-option of option 82 (RFC 3993).
 const SUBSCRIBER_ID: u8 = 6;
 /// Maximum number of cached authorisations. The oldest is evicted first.
 const CACHE_MAX: usize = 4096;
@@ -59,21 +59,25 @@ pub(super) enum Trigger {
 impl Trigger {
     /// Returns sub-option 6 of option 82 (RFC 3993) from the message, or else from the host's lease.
     fn subscriber_id(&self, lease: Option<&Session>) -> String {
-        let of_session = |session: &Session| match &session.kind {
-            SessionKind::Dhcp(lease) => Some(lease.relay_info.clone()),
-            SessionKind::Ppp(_) | SessionKind::Static(_) => None,
-        };
         let relay_info = match self {
             Self::Dhcp { payload, .. } => Message::decode(payload)
                 .ok()
                 .and_then(|message| message.options.get(code::RELAY_INFO).map(<[u8]>::to_vec)),
-            Self::Ended(session) => of_session(session),
+            Self::Ended(session) => relay_info_of(session),
             Self::Ipv6(_) | Self::Relayed | Self::Renewal(_) => None,
         };
-        let relay_info = relay_info.or_else(|| of_session(lease?)).unwrap_or_default();
+        let relay_info = relay_info.or_else(|| relay_info_of(lease?)).unwrap_or_default();
         model::relay_sub_option(&relay_info, SUBSCRIBER_ID)
             .map(model::octets_text)
             .unwrap_or_default()
+    }
+}
+
+/// Returns option 82 as a DHCP session has stored it.
+fn relay_info_of(session: &Session) -> Option<Vec<u8>> {
+    match &session.kind {
+        SessionKind::Dhcp(lease) => Some(lease.relay_info.clone()),
+        SessionKind::Ppp(_) | SessionKind::Static(_) => None,
     }
 }
 
@@ -85,25 +89,47 @@ pub(super) fn is_known(
     agent: &AgentIds,
     trigger: &Trigger,
 ) -> bool {
-    let is_reserved = |client_id: &[u8]| {
-        let client = DhcpClient { attachment: host, client_id, relay_info: &agent.to_relay_info() };
-        state.reserved_address(group, None, &client).is_some()
-    };
-    state
+    let is_static = state
         .sessions_by_attachment(group, &host)
-        .any(|session| matches!(session.kind, SessionKind::Static(_)))
-        || state.subscriber_by_login(&host.mac.to_string()).is_some()
-        || match trigger {
-            Trigger::Dhcp { payload, .. } => Message::decode(payload).is_ok_and(|message| {
-                is_reserved(message.options.get(code::CLIENT_ID).unwrap_or_default())
-            }),
-            Trigger::Ended(session) => state.reserved_for(session.address).is_some(),
-            Trigger::Ipv6(_) | Trigger::Relayed | Trigger::Renewal(_) => is_reserved(&[]),
+        .any(|session| matches!(session.kind, SessionKind::Static(_)));
+    if is_static || state.subscriber_by_login(&host.mac.to_string()).is_some() {
+        return true;
+    }
+
+    // A reservation may name the client identifier, which only a DHCPv4 message has.
+    match trigger {
+        Trigger::Dhcp { payload, .. } => {
+            let Ok(message) = Message::decode(payload) else { return false };
+            let client_id = message.options.get(code::CLIENT_ID).unwrap_or_default();
+            has_reservation(state, group, host, agent, client_id)
         }
+        Trigger::Ended(session) => state.reserved_for(session.address).is_some(),
+        Trigger::Ipv6(_) | Trigger::Relayed | Trigger::Renewal(_) => {
+            has_reservation(state, group, host, agent, &[])
+        }
+    }
+}
+
+/// Returns whether any of the group's pools reserves an address for a host.
+fn has_reservation(
+    state: &State,
+    group: GroupId,
+    host: Attachment,
+    agent: &AgentIds,
+    client_id: &[u8],
+) -> bool {
+    let client = DhcpClient { attachment: host, client_id, relay_info: &agent.to_relay_info() };
+    state.reserved_address(group, None, &client).is_some()
+}
+
+/// Fills in a template. Returns `None` if the template is invalid, or if a placeholder has no value.
+fn render_complete(values: TemplateValues<'_>, template: &str) -> Option<String> {
+    let (text, is_complete) = values.render(template).ok()?;
+    is_complete.then_some(text)
 }
 
 enum AuthState {
-    /// With the identifiers that the request has.
+    /// An outstanding request, with the accounting identifiers that it carries.
     Pending(LoginId, Box<PendingLogin>, Box<Authorisation>),
     Accepted(Arc<Grant>),
     Rejected,
@@ -137,8 +163,14 @@ pub(super) struct HostLogins {
 
 impl HostLogins {
     pub(super) fn new(mode: DhcpLogin, is_for_customers: bool, checker: LoginChecker) -> Self {
-        let (cache, by_expiry, requests) = (BTreeMap::new(), BTreeSet::new(), BTreeMap::new());
-        Self { mode, is_for_customers, checker, cache, by_expiry, requests }
+        Self {
+            mode,
+            is_for_customers,
+            checker,
+            cache: BTreeMap::new(),
+            by_expiry: BTreeSet::new(),
+            requests: BTreeMap::new(),
+        }
     }
 
     /// Returns whether only known hosts are admitted, and RADIUS is not asked.
@@ -159,10 +191,12 @@ impl HostLogins {
         self.cache.get(host).map(|entry| &entry.agent)
     }
 
-    /// Keeps a second session from getting the Acct-Session-Id of this new one.
+    /// Removes a new session's Acct-Session-Id from the cached accept, so that a second session gets another ID.
     pub(super) fn on_up(&mut self, session: &Session) {
-        let cached = self.cache.get_mut(&session.attachment).map(|entry| &mut entry.auth);
-        if let (Some(AuthState::Accepted(grant)), Some(_)) = (cached, session.policy.early_id) {
+        if session.policy.early_id.is_some()
+            && let Some(entry) = self.cache.get_mut(&session.attachment)
+            && let AuthState::Accepted(grant) = &mut entry.auth
+        {
             Arc::make_mut(grant).authorisation.early_id = None;
         }
     }
@@ -182,17 +216,12 @@ impl HostLogins {
             ("", DhcpLogin::Open | DhcpLogin::Mac) => "{mac}",
             (template, _) => template,
         };
-        let render = |template| {
-            values
-                .render(template)
-                .ok()
-                .filter(|(_, is_complete)| *is_complete)
-                .map(|(text, _)| text)
+        let username = render_complete(values, template)?;
+        let password = match &formats.dhcp_password {
+            Some(secret) => render_complete(values, secret.expose())?,
+            None => username.clone(),
         };
-        Some((
-            render(template)?,
-            render(formats.dhcp_password.as_ref().map_or(template, |secret| secret.expose()))?,
-        ))
+        Some((username, password))
     }
 
     /// Decides whether to admit a DHCPv4 message.
@@ -204,26 +233,25 @@ impl HostLogins {
         state: &State,
         now: Tick,
     ) -> Admission {
+        if self.mode == DhcpLogin::Open && !self.is_for_customers {
+            return Admission::Admit(None);
+        }
         // Leave malformed messages to the pool's server, which counts them.
-        let is_open = self.mode == DhcpLogin::Open && !self.is_for_customers;
-        let message = if is_open { None } else { Message::decode(udp.payload).ok() };
-        let Some(message) = message else { return Admission::Admit(None) };
+        let Ok(message) = Message::decode(udp.payload) else { return Admission::Admit(None) };
+
         let host = Attachment { mac: message.chaddr, ..from };
         let wants_lease = matches!(message.kind, MessageType::Discover | MessageType::Request);
         let relay_info = message.options.get(code::RELAY_INFO).unwrap_or_default();
         let mut agent = AgentIds::of_relay_info(relay_info);
-        // Reauthorise if the session has a timeout, which only RADIUS can extend, or if the line changed, since that is
-        // another customer.
-        let stays_authorised = lease_of(state, wire.group, &host).is_some_and(|session| {
-            let login = session.authorisation.as_ref();
-            login.is_none_or(|login| login.terms.session_timeout_s.is_none())
-                && !session.policy.is_rejected
-                && !session.agent_ids().is_other_line(&agent)
-        });
+        let stays_authorised = match lease_of(state, wire.group, &host) {
+            Some(session) => !needs_reauthorisation(session, &agent),
+            None => false,
+        };
         // Without RADIUS, each renewal checks that the host is still a customer.
         if !wants_lease || (stays_authorised && self.mode != DhcpLogin::Open) {
             return Admission::Admit(None);
         }
+
         let trigger = Trigger::Dhcp { src: udp.src, dst: udp.dst, payload: udp.payload.to_vec() };
         let pending_login = PendingLogin { from, s_tag, trigger };
         // A unicast renewal bypasses the relay agent, so take the line IDs from the lease.
@@ -253,6 +281,8 @@ impl HostLogins {
         ) {
             return Admission::Deny(Some(SUSPENDED));
         }
+
+        // RADIUS is not asked in this mode.
         if self.mode == DhcpLogin::Open {
             if self.is_for_customers && !is_known(state, wire.group, host, agent, &newest.trigger) {
                 self.checker.refuse(
@@ -265,8 +295,11 @@ impl HostLogins {
             }
             return Admission::Admit(None);
         }
-        let is_stale = |entry: &CacheEntry| entry.until <= now || entry.agent.is_other_line(agent);
-        if self.cache.get(&host).is_some_and(is_stale) {
+
+        // A cached answer holds only for a while, and only for the line for which it was given.
+        if let Some(entry) = self.cache.get(&host)
+            && (entry.until <= now || entry.agent.is_other_line(agent))
+        {
             self.forget(wire, host);
         }
         match self.cache.get_mut(&host).map(|entry| &mut entry.auth) {
@@ -293,7 +326,8 @@ impl HostLogins {
         state: &State,
         now: Tick,
     ) -> Admission {
-        let (host, agent) = (*from.host, from.agent.clone());
+        let host = *from.host;
+        let agent = from.agent.clone();
         let subscriber_id = newest.trigger.subscriber_id(last_lease_of(state, wire.group, &host));
         let values = TemplateValues {
             host: &host,
@@ -313,6 +347,7 @@ impl HostLogins {
         if self.checker.check_suspended(&username, HostLine { host: &host, agent: &agent }, state) {
             return Admission::Deny(Some(SUSPENDED));
         }
+
         if self.requests.len() >= REQUESTS_MAX {
             // As in a RADIUS outage, an authorised lease continues.
             return if has_authorised_lease(state, wire.group, &host) {
@@ -321,18 +356,19 @@ impl HostLogins {
                 Admission::Deny(Some("radius_busy"))
             };
         }
-        if self.cache.len() >= CACHE_MAX {
-            let is_pending = |host: &Attachment| {
-                self.cache.get(host).is_some_and(|g| matches!(g.auth, AuthState::Pending(..)))
-            };
-            let oldest =
-                self.by_expiry.iter().map(|(_, host)| *host).find(|host| !is_pending(host));
-            oldest.into_iter().for_each(|oldest| self.forget(wire, oldest));
+        if self.cache.len() >= CACHE_MAX
+            && let Some(oldest) = self.oldest_answered()
+        {
+            self.forget(wire, oldest);
         }
+
         let mut names = self.checker.names(&username, values, state);
-        names
-            .early_id
-            .take_if(|_| state.sessions_by_attachment(wire.group, &host).next().is_some());
+        // A running session already has an Acct-Session-Id, so the request must not announce a new one.
+        if names.early_id.is_some()
+            && state.sessions_by_attachment(wire.group, &host).next().is_some()
+        {
+            names.early_id = None;
+        }
         let credentials = Credentials::Pap { password: SecretOctets::new(&*password), username };
         let id = self.checker.next_id(Requester::Host);
         let service = GroupService::Dhcp;
@@ -353,6 +389,14 @@ impl HostLogins {
         Admission::Deny(None)
     }
 
+    /// Returns the host whose cached answer expires first. Hosts that still wait for RADIUS are skipped.
+    fn oldest_answered(&self) -> Option<Attachment> {
+        self.by_expiry.iter().map(|(_, host)| *host).find(|host| {
+            let auth = self.cache.get(host).map(|entry| &entry.auth);
+            !matches!(auth, Some(AuthState::Pending(..)))
+        })
+    }
+
     /// Records the outcome of a request. Returns the waiting login and a counter label.
     pub(super) fn answer(
         &mut self,
@@ -369,8 +413,10 @@ impl HostLogins {
         else {
             return None;
         };
+
         let from = HostLine { host: &host, agent: &agent };
         let label = match outcome {
+            // The server may return another User-Name than the one that was checked before the request.
             LoginOutcome::Accepted(grant)
                 if self.checker.check_suspended(&grant.authorisation.username, from, state) =>
             {
@@ -381,18 +427,21 @@ impl HostLogins {
                 SUSPENDED
             }
             LoginOutcome::Accepted(grant) => {
-                let (auth, until) = (AuthState::Accepted(grant.into()), now + ACCEPT_TTL);
-                self.insert(host, CacheEntry { agent, auth, until });
+                let auth = AuthState::Accepted(grant.into());
+                self.insert(host, CacheEntry { agent, auth, until: now + ACCEPT_TTL });
                 "radius_accepted"
             }
             LoginOutcome::Rejected { message } => {
                 self.checker.refuse(&names.username, from, &refusal(&message), state);
                 let restricted = self.checker.restricted_grant(*names).map(Arc::new);
-                let kept = || Some(&state.kept_lease_of(wire.group, host)?.session);
+
+                // Unless the host is admitted to the walled garden, store the reject with its lease. Otherwise a later
+                // RADIUS outage would extend or restore the lease.
                 let lease = state
                     .sessions_by_attachment(wire.group, &host)
-                    .find(|s| matches!(s.kind, SessionKind::Dhcp(_)));
-                if let Some(session) = lease.or_else(kept)
+                    .find(|s| matches!(s.kind, SessionKind::Dhcp(_)))
+                    .or_else(|| Some(&state.kept_lease_of(wire.group, host)?.session));
+                if let Some(session) = lease
                     && restricted.is_none()
                     && !session.policy.is_rejected
                 {
@@ -401,9 +450,12 @@ impl HostLogins {
                         SessionOp::MarkRejected { address: session.address },
                     );
                 }
-                let (auth, until) =
-                    (restricted.map_or(AuthState::Rejected, AuthState::Accepted), now + REJECT_TTL);
-                self.insert(host, CacheEntry { agent, auth, until });
+
+                let auth = match restricted {
+                    Some(grant) => AuthState::Accepted(grant),
+                    None => AuthState::Rejected,
+                };
+                self.insert(host, CacheEntry { agent, auth, until: now + REJECT_TTL });
                 "radius_rejected"
             }
             // The client retransmits, which starts a new request.
@@ -429,6 +481,15 @@ impl HostLogins {
     }
 }
 
+/// Returns whether a client with a lease must log in again when it sends a request from the line `agent`.
+fn needs_reauthorisation(session: &Session, agent: &AgentIds) -> bool {
+    // Only RADIUS can extend a Session-Timeout.
+    let has_timeout =
+        session.authorisation.as_ref().is_some_and(|login| login.terms.session_timeout_s.is_some());
+    // After a reject, only an accept extends the lease. Another line belongs to another customer.
+    has_timeout || session.policy.is_rejected || session.agent_ids().is_other_line(agent)
+}
+
 /// Returns the session of a host that has a DHCPv4 lease.
 pub(super) fn lease_of<'a>(
     state: &'a State,
@@ -436,10 +497,9 @@ pub(super) fn lease_of<'a>(
     host: &Attachment,
 ) -> Option<&'a Session> {
     let mut sessions = state.sessions_by_attachment(group, host);
-    let has_lease = |session: &&Arc<Session>| {
-        matches!(session.kind, SessionKind::Dhcp(_)) && !session.waits_for_dhcp()
-    };
-    sessions.find(has_lease).map(|session| &**session)
+    sessions
+        .find(|session| matches!(session.kind, SessionKind::Dhcp(_)) && !session.waits_for_dhcp())
+        .map(|session| &**session)
 }
 
 /// Returns whether a host's lease continues while no server responds.

@@ -185,21 +185,24 @@ impl Shared {
         now: Tick,
         to: &mut Vec<ReceivedFrame>,
     ) -> bool {
-        let is_current = |queued: &Queued| {
-            let is_stale = now.since(queued.at) > AGE_MAX;
-            if is_stale {
-                self.counters.add(queued.counter, "stale");
-            }
-            !is_stale && queued.frame.epoch == epoch
-        };
         let mut queues = self.queues();
         let Queues { frames, pppoe, dhcp } = &mut *queues;
         let counts = [BATCH, usize::from(accepted.pppoe), usize::from(accepted.dhcp)];
         for (queue, count) in [frames, pppoe, dhcp].into_iter().zip(counts) {
-            let current = std::iter::from_fn(|| queue.pop()).filter(is_current);
+            let current = std::iter::from_fn(|| queue.pop())
+                .filter(|queued| self.check_current(queued, epoch, now));
             to.extend(current.take(count).map(|queued| queued.frame));
         }
         !to.is_empty()
+    }
+
+    /// Returns whether a frame is recent and was read in `epoch`. Counts a frame that has waited too long.
+    fn check_current(&self, queued: &Queued, epoch: Epoch, now: Tick) -> bool {
+        if now.since(queued.at) > AGE_MAX {
+            self.counters.add(queued.counter, "stale");
+            return false;
+        }
+        queued.frame.epoch == epoch
     }
 }
 
@@ -229,10 +232,11 @@ fn discovery_counter(bytes: &[u8]) -> Option<&'static str> {
 
 /// Returns whether a frame belongs to a port with these outer VLANs rather than to another group on the interface.
 fn is_for(vlans: Option<&VlanSet>, bytes: &[u8]) -> bool {
-    let has = |vlans: &VlanSet| Frame::parse(bytes).is_ok_and(|f| vlans.contains(f.vlans.outer));
-    vlans.is_none_or(has)
+    let Some(vlans) = vlans else { return true };
+    Frame::parse(bytes).is_ok_and(|frame| vlans.contains(frame.vlans.outer))
 }
 
+/// Moves a port's frames into the receive queues, until the queues are dropped.
 async fn read(port: PortId, vlans: Option<VlanSet>, socket: Arc<dyn FrameSocket>, to: Sender) {
     let mut bufs = vec![vec![0; FRAME_BYTES]; BATCH];
     let mut received: Vec<Received> = Vec::with_capacity(BATCH);
@@ -244,6 +248,7 @@ async fn read(port: PortId, vlans: Option<VlanSet>, socket: Arc<dyn FrameSocket>
             continue;
         }
         let Some(shared) = to.shared.upgrade() else { return };
+        // A standby discards what it reads.
         let Some(epoch) = to.fence.epoch() else { continue };
         let now = clock::now();
         let frames = bufs.iter().zip(&received).map(|(buf, got)| &buf[..got.len.min(buf.len())]);

@@ -69,7 +69,7 @@ pub(super) struct SubscriberPacket<'a> {
 impl<'a> SubscriberPacket<'a> {
     /// Returns a packet from a PPP link, if its session has IPv6.
     pub(super) fn of_link(session: &'a Session, packet: &'a [u8]) -> Option<Self> {
-        session.ipv6.as_ref().map(|_| Self {
+        session.ipv6.is_some().then_some(Self {
             session,
             from: session.attachment,
             s_tag: false,
@@ -91,14 +91,17 @@ impl<'a> SubscriberPacket<'a> {
                 (state.session_by_pppoe(group, sid)?, packet)
             }
             ethertype::IPV6 => {
-                let is_ipoe = |session: &&Arc<Session>| match session.kind {
-                    SessionKind::Ppp(_) => false,
-                    SessionKind::Dhcp(_) | SessionKind::Static(_) => session.ipv6.is_some(),
-                };
-                (state.sessions_by_attachment(group, &from).find(is_ipoe)?, frame.payload)
+                let session = state.sessions_by_attachment(group, &from).find(|session| {
+                    match session.kind {
+                        SessionKind::Ppp(_) => false,
+                        SessionKind::Dhcp(_) | SessionKind::Static(_) => session.ipv6.is_some(),
+                    }
+                })?;
+                (session, frame.payload)
             }
             _other => return None,
         };
+        // A PPPoE session ID can be spoofed, so the frame must come from the session's own neighbour.
         let is_valid = session.station() == from && session.ipv6.is_some();
         is_valid.then_some(Self { session, from, s_tag: frame.s_tag, packet })
     }
@@ -125,28 +128,31 @@ impl Leases for LeaseView<'_> {
         ipv6.get(purpose).or_else(|| self.state.free_ipv6(&ipv6.pool, purpose, wanted))
     }
 
-    /// The prefix follows the customer, or without a name the line, and not the router.
+    /// Derives the prefix from the customer's name, or else from the line, so that a new router gets the same prefix.
     fn first_position(&self, _key: &ClientKey) -> u64 {
         let circuit_id = self.session.agent_ids().circuit_id;
         let has_name = self.session.account() != self.session.attachment.mac.to_string();
-        raft_store::hash_name(if has_name || circuit_id.is_empty() {
-            self.session.account()
-        } else {
-            &circuit_id
-        })
+        let key =
+            if has_name || circuit_id.is_empty() { self.session.account() } else { &circuit_id };
+        raft_store::hash_name(key)
     }
 }
 
+/// Returns the binding of an assignment that the client has requested under an IAID.
+fn binding(iaid: Option<u32>, net: Option<Ipv6Net>) -> Option<Binding> {
+    Some(Binding { iaid: iaid?, net: net? })
+}
+
+/// Returns a session's DHCPv6 lease, in the server's format.
 fn lease_of(session: &Session) -> Option<Lease> {
     let ipv6 = session.ipv6.as_deref()?;
     let lease = ipv6.lease.as_ref()?;
-    let held = |iaid: Option<u32>, purpose| Some(Binding { iaid: iaid?, net: ipv6.get(purpose)? });
     Some(Lease {
         session: session.id,
         key: ClientKey { attachment: session.attachment, client_id: lease.duid.clone() },
         holding: Holding {
-            address: held(lease.address_iaid, Ipv6Use::Address),
-            prefix: held(lease.prefix_iaid, Ipv6Use::Delegated),
+            address: binding(lease.address_iaid, ipv6.get(Ipv6Use::Address)),
+            prefix: binding(lease.prefix_iaid, ipv6.get(Ipv6Use::Delegated)),
         },
     })
 }
@@ -162,29 +168,26 @@ fn op(request: Commit, session: &Session, now: UnixMs) -> SessionOp {
     let current = lease_of(session);
     let duid = current.as_ref().map(|lease| lease.key.client_id.clone()).unwrap_or_default();
     let current = current.map(|lease| lease.holding).unwrap_or_default();
-    let lease = |duid, holding: Holding, lease_s| {
-        let Holding { address, prefix } = holding;
-        SessionOp::Ipv6Lease(LeaseIpv6 { session: session.id, duid, address, prefix, lease_s })
-    };
-    match request {
-        Commit::Grant { key, holding, valid_s, .. } => lease(key.client_id, holding, valid_s),
-        Commit::Renew { valid_s, .. } => lease(duid, current, valid_s),
+
+    let (duid, Holding { address, prefix }, lease_s) = match request {
+        Commit::Grant { key, holding, valid_s, .. } => (key.client_id, holding, valid_s),
+        Commit::Renew { valid_s, .. } => (duid, current, valid_s),
         Commit::Release { holding: released, .. } => {
-            let remaining = |current: Option<Binding>, released: Option<Binding>| {
-                current.filter(|_| current != released)
-            };
-            let address = remaining(current.address, released.address);
+            let mut remaining = current;
+            if remaining.address == released.address {
+                remaining.address = None;
+            }
+            if remaining.prefix == released.prefix {
+                remaining.prefix = None;
+            }
             // The remaining bindings keep their expiry.
-            let until = session.ipv6.as_ref().and_then(|ipv6| ipv6.lease.as_ref());
-            let lease_s = until.map_or(1, |lease| remaining_s(lease.expires_at, now));
-            lease(
-                duid,
-                Holding { address, prefix: remaining(current.prefix, released.prefix) },
-                lease_s,
-            )
+            let lease = session.ipv6.as_ref().and_then(|ipv6| ipv6.lease.as_ref());
+            let lease_s = lease.map_or(1, |lease| remaining_s(lease.expires_at, now));
+            (duid, remaining, lease_s)
         }
-        Commit::Decline { .. } => SessionOp::Ipv6Decline { session: session.id },
-    }
+        Commit::Decline { .. } => return SessionOp::Ipv6Decline { session: session.id },
+    };
+    SessionOp::Ipv6Lease(LeaseIpv6 { session: session.id, duid, address, prefix, lease_s })
 }
 
 /// Per-subscriber router state.
@@ -229,6 +232,11 @@ fn gets_advertisements(session: &Session) -> bool {
             session.attachment.is_known() && session.station() == session.attachment
         }
     })
+}
+
+/// Returns the prefix that a session's router advertisements carry.
+fn link_prefix(session: &Session) -> Option<Ipv6Net> {
+    session.ipv6.as_ref()?.link
 }
 
 fn pool_of<'a>(session: &Session, state: &'a State) -> Option<&'a Pool> {
@@ -277,10 +285,13 @@ impl Ipv6Access {
                 self.on_udp(wire, incoming, pool, state, now);
             }
             Ok(ip) => {
-                let reply = ip.echo_reply().filter(|_| ip.dst == wire.vmac.link_local());
-                if let Some(reply) = reply {
+                // The gateway answers pings to its link-local address.
+                if ip.dst == wire.vmac.link_local()
+                    && let Some(reply) = ip.echo_reply()
+                {
                     return send(wire, incoming.session, incoming.s_tag, &reply);
                 }
+                // After a takeover, a subscriber is answered before its batch is resumed.
                 if !self.hosts.contains_key(&incoming.session.id) {
                     self.begin(wire, incoming.session, nd::Event::Resume, state, now);
                 }
@@ -294,6 +305,7 @@ impl Ipv6Access {
         }
     }
 
+    /// Passes a DHCPv6 message to the server of the subscriber's pool.
     fn on_udp(
         &mut self,
         wire: &mut Wire,
@@ -310,6 +322,7 @@ impl Ipv6Access {
         if !relayed::is_server(udp.dst, wire, state) {
             return self.counters.add("dhcpv6_drop", "other_server");
         }
+
         let mut cfg = self.link_config(Some(incoming.session), pool, state);
         let relayed = Relayed::decode(udp.payload).ok();
         if let Some(relayed) = &relayed {
@@ -320,6 +333,7 @@ impl Ipv6Access {
             let own = incoming.session.ipv6.as_deref().and_then(|ipv6| ipv6.address);
             cfg.on_link = cfg.on_link.map(|net| Ipv6Net::host(own.unwrap_or(net.address())));
         }
+        // A client without Reconfigure learns of changes only when it renews, so its first lease may be shorter.
         if Message::decode(udp.payload).is_ok_and(|message| accepts_reconfigure(&message)) {
             self.renewals.register(incoming.session.attachment, udp.src);
         } else if let Some(first_s) = self.first_lease_s
@@ -328,6 +342,7 @@ impl Ipv6Access {
             cfg.valid_s = cfg.valid_s.min(first_s);
             cfg.preferred_s = cfg.preferred_s.min(cfg.valid_s);
         }
+
         let view = LeaseView { state, session: incoming.session };
         let from = incoming.from;
         let datagram = Datagram { from, src: udp.src, dst: udp.dst, payload: udp.payload };
@@ -336,6 +351,7 @@ impl Ipv6Access {
         self.act(wire, incoming.session, incoming.s_tag, pool, state.time(), actions);
     }
 
+    /// Carries out the actions of a pool's DHCPv6 server.
     fn act(
         &self,
         wire: &mut Wire,
@@ -348,12 +364,11 @@ impl Ipv6Access {
         for action in actions {
             match action {
                 Action::Reply { to, payload } => {
+                    // Reply from the address that the client has used, unless that is a multicast group.
+                    let src =
+                        if to.server.is_multicast() { wire.vmac.link_local() } else { to.server };
                     let packet = Udp6 {
-                        src: if to.server.is_multicast() {
-                            wire.vmac.link_local()
-                        } else {
-                            to.server
-                        },
+                        src,
                         dst: to.ip,
                         src_port: SERVER_PORT,
                         dst_port: to.port,
@@ -390,6 +405,7 @@ impl Ipv6Access {
         now: Tick,
     ) {
         let Some(pool) = state.pool(pool) else { return };
+        // Prefer the committed session, because `state` may not have the change yet.
         let session = match outcome {
             OpOutcome::Committed(OpReply::Session(committed)) => Some(committed),
             OpOutcome::Committed(_) | OpOutcome::Unknown => state.session(session),
@@ -408,16 +424,16 @@ impl Ipv6Access {
             }
         };
         let actions = server.on_committed(token, outcome, now, &cfg);
+
         // If the session has ended, there is no client to reply to.
-        if let Some(session) = session {
-            self.act(wire, session, s_tag, pool, state.time(), actions);
-            if outcome == Outcome::Done {
-                presence::end_if_empty(wire, session);
-                let is_bound = lease_of(session).is_some();
-                self.to_extend.extend(
-                    (is_bound && session.waits_for_dhcp() && session.has_timeout())
-                        .then_some(session.id),
-                );
+        let Some(session) = session else { return };
+        self.act(wire, session, s_tag, pool, state.time(), actions);
+        if outcome == Outcome::Done {
+            presence::end_if_empty(wire, session);
+            // DHCPv6 does not extend an IPv6-only session with a Session-Timeout. Only RADIUS can do that.
+            let is_bound = lease_of(session).is_some();
+            if is_bound && session.waits_for_dhcp() && session.has_timeout() {
+                self.to_extend.push(session.id);
             }
         }
     }
@@ -441,7 +457,7 @@ impl Ipv6Access {
             }
             (true, false) => self.forget(session.id),
             (true, true) => {
-                let link = session.ipv6.as_ref().and_then(|ipv6| ipv6.link);
+                let link = link_prefix(session);
                 let s_tag = session.attachment.vlans.has_service_tag();
                 self.track_presence(session, state, now);
                 self.step(wire, session, s_tag, nd::Event::Prefix(link), state, now);
@@ -460,11 +476,12 @@ impl Ipv6Access {
         now: Tick,
     ) {
         let is_ppp = matches!(session.kind, SessionKind::Ppp(_));
-        let link = |session: &Session| session.ipv6.as_ref().and_then(|ipv6| ipv6.link);
         let mut successors = state.sessions_by_attachment(session.group, &session.attachment);
+        // The router must not be withdrawn if the host's next session has the same prefix.
         let keeps_prefix = reason == DownReason::Replaced
-            && successors
-                .any(|successor| successor.id != session.id && link(successor) == link(session));
+            && successors.any(|successor| {
+                successor.id != session.id && link_prefix(successor) == link_prefix(session)
+            });
         if !is_ppp && !keeps_prefix {
             let s_tag = session.attachment.vlans.has_service_tag();
             self.step(wire, session, s_tag, nd::Event::Stop, state, now);
@@ -474,10 +491,14 @@ impl Ipv6Access {
     }
 
     fn forget(&mut self, id: SessionId) {
-        let timer = self.hosts.remove(&id).and_then(|host| host.timer);
-        timer.map(|at| self.timers.remove(&(at, id)));
+        if let Some(host) = self.hosts.remove(&id)
+            && let Some(at) = host.timer
+        {
+            self.timers.remove(&(at, id));
+        }
     }
 
+    /// Creates a session's router state, and passes the first event to it.
     fn begin(
         &mut self,
         wire: &mut Wire,
@@ -486,14 +507,14 @@ impl Ipv6Access {
         state: &State,
         now: Tick,
     ) {
-        let link = session.ipv6.as_ref().and_then(|ipv6| ipv6.link);
-        let advertiser = Advertiser::new(link, session.id.0);
+        let advertiser = Advertiser::new(link_prefix(session), session.id.0);
         self.hosts.insert(session.id, Host { advertiser, timer: None, presence: None });
         self.track_presence(session, state, now);
         let s_tag = session.attachment.vlans.has_service_tag();
         self.step(wire, session, s_tag, event, state, now);
     }
 
+    /// Passes an event to a session's advertiser, carries out its actions, and updates the session's timer.
     fn step(
         &mut self,
         wire: &mut Wire,
@@ -515,8 +536,12 @@ impl Ipv6Access {
         let check = host.presence.as_ref().map(Presence::deadline);
         let next = host.advertiser.deadline().into_iter().chain(check).min();
         if next != host.timer {
-            host.timer.map(|at| self.timers.remove(&(at, session.id)));
-            next.map(|at| self.timers.insert((at, session.id)));
+            if let Some(at) = host.timer {
+                self.timers.remove(&(at, session.id));
+            }
+            if let Some(at) = next {
+                self.timers.insert((at, session.id));
+            }
             host.timer = next;
         }
     }
@@ -551,6 +576,7 @@ impl Ipv6Access {
         self.resume_at = None;
         for (n, session) in state.sessions_after(self.resumed).take(RESUME_BATCH).enumerate() {
             self.resumed = Some(session.id);
+            // More sessions may follow a full batch.
             if n + 1 == RESUME_BATCH {
                 self.resume_at = Some(now + RESUME_INTERVAL);
             }

@@ -35,6 +35,7 @@ impl KernelWait {
     pub(super) async fn wait(self, outcome: &OpOutcome) {
         let OpOutcome::Committed(OpReply::Session(session)) = outcome else { return };
         let Some((dataplane, mut programmed)) = self.kernel else { return };
+        // A session without an attachment cannot forward yet.
         if !session.attachment.is_known() {
             return;
         }

@@ -48,21 +48,26 @@ pub(super) struct L2tpAccess {
 /// Whether an IPv6 packet is for the link, like neighbour discovery and DHCPv6.
 fn stays_on_link(packet: &[u8]) -> bool {
     let to = packet.get(IPV6_DESTINATION_AT..).and_then(<[u8]>::first_chunk::<16>);
-    to.copied().map(Ipv6Addr::from).is_none_or(|to| to.is_multicast() || to.is_unicast_link_local())
+    // A truncated packet is not forwarded either.
+    let Some(to) = to else { return true };
+    let to = Ipv6Addr::from(*to);
+    to.is_multicast() || to.is_unicast_link_local()
 }
 
 impl L2tpAccess {
-    /// Returns `None` unless the group has the endpoint, or tunnels from when it had. The first audit resumes them.
+    /// Returns `None` unless the group has the endpoint or still has tunnels. The first audit resumes the tunnels.
     pub(super) fn new(group: &Group, state: &State, shared: &Shared) -> Option<Self> {
         let settings = Settings::of(group, state, shared.core_mtu);
         let is_needed =
             !settings.address.is_unspecified() || state.tunnels_of(group.id).next().is_some();
-        let (lns, commits, admission) = Default::default();
-        is_needed.then_some(Self {
-            lns,
+        if !is_needed {
+            return None;
+        }
+        Some(Self {
+            lns: Lns::default(),
             settings,
-            commits,
-            admission,
+            commits: Commits::default(),
+            admission: admission::Admission::default(),
             audit_at: Tick::ZERO,
             log_at: Tick::ZERO,
             counters: shared.counters.clone(),
@@ -97,15 +102,20 @@ impl L2tpAccess {
                 self.lns.reload(tunnel.id, Some(tunnel.saved.clone()), now);
                 self.readmit(tunnel, state);
             }
+
+            // A tunnel to an address that is no longer the endpoint's is closed.
             let end = if tunnel.address == self.settings.address {
                 tunnel.end
             } else {
                 Some(TunnelEnd::Close)
             };
-            match end.zip(self.lns.head(tunnel.id).map(|head| head.phase)) {
-                None | Some((_, Phase::Closed) | (TunnelEnd::Drain, Phase::Draining)) => {}
-                Some((TunnelEnd::Drain, _)) => self.lns.drain(tunnel.id, now),
-                Some((TunnelEnd::Close, _)) => self.lns.close(tunnel.id, now),
+            let Some(end) = end else { continue };
+            let Some(phase) = self.lns.head(tunnel.id).map(|head| head.phase) else { continue };
+            match (end, phase) {
+                // The request has already been carried out.
+                (_, Phase::Closed) | (TunnelEnd::Drain, Phase::Draining) => {}
+                (TunnelEnd::Drain, _) => self.lns.drain(tunnel.id, now),
+                (TunnelEnd::Close, _) => self.lns.close(tunnel.id, now),
             }
         }
         self.commits.repeat_failed(wire);
@@ -113,10 +123,13 @@ impl L2tpAccess {
 
     /// Continues the tunnels of the engine with the former settings. The outcomes of its commits are lost.
     pub(super) fn succeed(&mut self, former: Self, group: GroupId, state: &State) {
-        (self.lns, self.commits) = (former.lns, former.commits);
+        self.lns = former.lns;
+        self.commits = former.commits;
         self.lns.on_config();
         self.commits.fail_all();
-        state.tunnels_of(group).for_each(|tunnel| self.readmit(tunnel, state));
+        for tunnel in state.tunnels_of(group) {
+            self.readmit(tunnel, state);
+        }
     }
 
     /// Makes the calls without a session negotiate LCP again.
@@ -175,9 +188,12 @@ impl L2tpAccess {
         now: Tick,
     ) -> Vec<Action> {
         while let Some((call, proxy)) = self.admission.next(now) {
-            match self.new_link(call, proxy).filter(|_| links.agent(LinkId::L2tp(call)).is_none()) {
-                Some(new) => links.open(wire, Carrier::L2tp(call), new, state, now),
-                None => self.admission.end(call),
+            // The call may have ended, or got its link, while it waited.
+            let has_link = links.agent(LinkId::L2tp(call)).is_some();
+            if !has_link && let Some(new) = self.new_link(call, proxy) {
+                links.open(wire, Carrier::L2tp(call), new, state, now);
+            } else {
+                self.admission.end(call);
             }
         }
         self.send_frames(wire);
@@ -215,6 +231,7 @@ impl L2tpAccess {
             }
             Action::TunnelDown { tunnel, peer, was_open, reason } => {
                 self.counters.add("l2tp_tunnel", reason.label());
+                // Any sender can start a tunnel that never opens, so those messages are rate-limited.
                 if was_open || self.may_log(now) {
                     warn!(event = "TANDEM-L2TP-TUNNEL-DOWN", tunnel, lac = %peer, %reason, "an L2TP tunnel has ended");
                 }
@@ -232,7 +249,7 @@ impl L2tpAccess {
         None
     }
 
-    /// Limits the messages that any sender can cause.
+    /// Returns whether a log message that any sender can cause is allowed now, and starts the next interval if so.
     fn may_log(&mut self, now: Tick) -> bool {
         let is_due = now >= self.log_at;
         if is_due {
@@ -244,11 +261,15 @@ impl L2tpAccess {
     fn on_drop(&mut self, reason: DropReason, sender: Option<SocketAddr>, now: Tick) {
         self.counters.add("l2tp_drop", reason.label());
         let is_routine = matches!(reason, DropReason::Duplicate | DropReason::UnknownSession);
-        if let Some(lac) = sender.filter(|_| !is_routine && self.may_log(now)) {
+        if let Some(lac) = sender
+            && !is_routine
+            && self.may_log(now)
+        {
             warn!(event = "TANDEM-L2TP-REFUSED", %lac, %reason, "an L2TP packet was refused");
         }
     }
 
+    /// Handles a call's PPP frame. Returns a link-local IPv6 packet for the caller to handle.
     fn on_frame(
         &self,
         links: &mut PppLinks,
@@ -272,9 +293,17 @@ impl L2tpAccess {
                 return None;
             }
         };
+
+        // An IP packet that has reached the daemon is handed back to the kernel to be forwarded.
         self.counters.add("l2tp_data", "through_daemon");
-        let (dst, src) = (call.attachment().mac, LnsEndpoint::INJECTED);
-        let frame = Frame { dst, src, vlans: Vlans::NONE, s_tag: false, ethertype, payload };
+        let frame = Frame {
+            dst: call.attachment().mac,
+            src: LnsEndpoint::INJECTED,
+            vlans: Vlans::NONE,
+            s_tag: false,
+            ethertype,
+            payload,
+        };
         wire.output.push(Output::Tunnel(TunnelOutput::Inject(frame.emit())));
         None
     }

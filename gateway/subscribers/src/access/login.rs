@@ -8,7 +8,7 @@ use config::{LoginOrder, OnReject, RadiusConfig, RadiusFormats, TemplateValues};
 use context::settings::users::{account, is_known, is_suspended};
 use model::{
     AgentIds, Attachment, Authorisation, DownReason, EarlyId, GroupId, GroupService, Ipv6Request,
-    Ipv6Use, LoginResult, Pool, Rate, Session, StationIds, Terms,
+    Ipv6Use, LoginResult, Rate, Session, StationIds, Terms,
 };
 use ppp::{AuthOutcome, Credentials, Event, LinkParameters};
 use raft_store::{PppoeUp, SessionLimits, SessionOp, State};
@@ -35,7 +35,8 @@ pub(super) fn refusal(message: &str) -> String {
     }
 }
 
-/// Returns the identifiers for a rejected subscriber's session, which must get nothing of the customer whose name it claims.
+/// Returns the identifiers for a rejected subscriber's session. That session must get nothing of the customer whose
+/// name the subscriber claims.
 pub(super) fn unauthenticated(claimed: &str, names: &Authorisation) -> Authorisation {
     let mut username = format!("{UNAUTHENTICATED}{claimed}");
     username.truncate(username.floor_char_boundary(USERNAME_BYTES_MAX));
@@ -72,7 +73,7 @@ pub(super) enum Requester {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LoginId {
     pub(super) requester: Requester,
-    /// Distinguishes it from the requester's earlier ones.
+    /// Distinguishes the request from the requester's earlier requests.
     pub(super) number: u64,
 }
 
@@ -133,15 +134,15 @@ pub struct Grant {
 }
 
 impl Grant {
-    /// Returns whether only the server can have assigned a session's address, and now assigns none.
+    /// Returns whether the session has an address that only RADIUS can have assigned, and this accept assigns none.
     pub(super) fn withdraws_address(&self, session: &Session, state: &State) -> bool {
-        let is_own = |pool: &Pool| {
-            pool.contains(session.address) || pool.reservations.contains_key(&session.address)
-        };
-        self.address.is_none()
-            && self.authorisation.terms.result == LoginResult::Accepted
-            && state.pool(&session.pool).is_some_and(|pool| !is_own(pool))
-            && state.reserved_for(session.address).is_none()
+        if self.address.is_some() || self.authorisation.terms.result != LoginResult::Accepted {
+            return false;
+        }
+        let Some(pool) = state.pool(&session.pool) else { return false };
+        let is_from_pool =
+            pool.contains(session.address) || pool.reservations.contains_key(&session.address);
+        !is_from_pool && state.reserved_for(session.address).is_none()
     }
 
     /// Returns the granted rates, if any. A missing direction defaults to the rate of the granted plan, or of the pool.
@@ -151,7 +152,9 @@ impl Grant {
         service: GroupService,
         state: &State,
     ) -> Option<Rate> {
-        self.down_bps.or(self.up_bps)?;
+        if self.down_bps.is_none() && self.up_bps.is_none() {
+            return None;
+        }
         let pools = state.pools_for((group, service), self.pool.as_deref(), Default::default());
         let pool_rate = pools.first().map(|pool| pool.rate).unwrap_or_default();
         let default = state
@@ -223,38 +226,54 @@ impl Login {
         self.wish = granted.ipv6.clone();
         self.user = Some(link.username.clone());
         self.address = granted.address;
+
+        // A local login without accounting or CoA has no authorisation to store.
         let stores_authorisation = granted.authorisation != Authorisation::default();
         let is_rejected = granted.authorisation.terms.result == LoginResult::Rejected;
-        let mut names =
-            state.pools_of(group, GroupService::Pppoe).flat_map(|pool| &pool.options.service_names);
+        // A rejected subscriber must not get the name that it claims. A subscriber without a name may be known to the
+        // server by its line alone.
+        let username = if is_rejected || link.username.is_empty() {
+            granted.authorisation.username.clone()
+        } else {
+            link.username
+        };
+        // The service name is stored only if a pool has it, and in that pool's spelling.
+        let service_name = state
+            .pools_of(group, GroupService::Pppoe)
+            .flat_map(|pool| &pool.options.service_names)
+            .find(|name| name.eq_ignore_ascii_case(&self.service_name))
+            .cloned()
+            .unwrap_or_default();
+        // RADIUS can only lower the negotiated MTU.
+        let mtu = match granted.mtu {
+            Some(mtu) => mtu.max(MTU_MIN).min(link.mtu),
+            None => link.mtu,
+        };
         let (sid, limits) = match carrier.link() {
             LinkId::Pppoe { sid } => (sid, limits),
             // Each call is a host and a line of its own.
             LinkId::L2tp(_) => (0, SessionLimits { per_host: 1, per_line: 0, ..limits }),
         };
+
         SessionOp::PppoeUp(PppoeUp {
             attachment: carrier.attachment(),
             sid,
-            service_name: names
-                .find(|name| name.eq_ignore_ascii_case(&self.service_name))
-                .cloned()
-                .unwrap_or_default(),
-            // The server may know the subscriber by its line alone.
-            username: if is_rejected || link.username.is_empty() {
-                granted.authorisation.username.clone()
-            } else {
-                link.username
-            },
+            service_name,
+            username,
             local_magic: link.local_magic,
             peer_magic: link.peer_magic,
-            mtu: granted.mtu.map_or(link.mtu, |mtu| mtu.max(MTU_MIN).min(link.mtu)),
+            mtu,
             mru: link.mru,
             rate: granted.rate(group, GroupService::Pppoe, state),
             address: granted.address,
             pool: granted.pool,
             agent,
             limits,
-            authorisation: stores_authorisation.then(|| Box::new(granted.authorisation)),
+            authorisation: if stores_authorisation {
+                Some(Box::new(granted.authorisation))
+            } else {
+                None
+            },
             ipv6: granted.ipv6.map(Box::new),
         })
     }
@@ -271,19 +290,26 @@ pub(super) enum Step {
 /// Logs IPv6 attributes of a login that the session did not get. IPv4 is unaffected.
 pub(super) fn log_ipv6_mismatch(wish: Option<&Ipv6Request>, session: &Session) {
     let Some(wish) = wish else { return };
-    let has = |purpose| session.ipv6.as_ref().and_then(|ipv6| ipv6.get(purpose));
-    let wanted = Ipv6Use::ALL.into_iter().filter_map(|purpose| Some((purpose, wish.get(purpose)?)));
-    let lacks: Vec<String> = wanted
-        .filter(|(purpose, net)| has(*purpose) != Some(*net))
-        .map(|(_, net)| net.to_string())
-        .collect();
+    let mut lacks: Vec<String> = Vec::new();
+    for purpose in Ipv6Use::ALL {
+        let assigned = session.ipv6.as_ref().and_then(|ipv6| ipv6.get(purpose));
+        if let Some(wanted) = wish.get(purpose)
+            && assigned != Some(wanted)
+        {
+            lacks.push(wanted.to_string());
+        }
+    }
+    // The requested pool, if the session is not in it.
     let pool = wish
         .pool
         .as_ref()
         .filter(|pool| session.ipv6.as_ref().is_none_or(|ipv6| ipv6.pool != **pool));
     if !lacks.is_empty() || pool.is_some() {
-        let (user, mac, address) = (&session.username, session.attachment.mac, session.address);
-        let (line, lacks) = (session.line_name(), lacks.join(" "));
+        let user = &session.username;
+        let mac = session.attachment.mac;
+        let address = session.address;
+        let line = session.line_name();
+        let lacks = lacks.join(" ");
         warn!(event = "TANDEM-IPV6-UNFIT", user, %mac, %line, %address, lacks, pool, "the login's IPv6 attributes do not match its pool; the session continues without them");
     }
 }
@@ -291,8 +317,8 @@ pub(super) fn log_ipv6_mismatch(wish: Option<&Ipv6Request>, session: &Session) {
 /// Logs the networks that a new session does not get.
 pub(super) fn log_withheld_routes(session: &Session, state: &State) {
     for network in &session.policy.withheld_routes {
-        let (user, holder) =
-            (session.account(), state.session_by_route(*network).map(Session::account));
+        let user = session.account();
+        let holder = state.session_by_route(*network).map(Session::account);
         warn!(event = "TANDEM-ROUTE-TAKEN", user, %network, holder, "the network belongs to another session or to the cluster; this session gets it when it is free");
     }
 }
@@ -325,11 +351,17 @@ impl LoginChecker {
 
     /// Returns the grant for a rejected subscriber, if those are admitted to the walled garden.
     pub(super) fn restricted_grant(&self, names: Authorisation) -> Option<Grant> {
-        let (plan, session_timeout_s) = (self.cfg.reject_plan.clone(), Some(self.cfg.retry_s()));
-        let terms =
-            Terms { result: LoginResult::Rejected, plan, session_timeout_s, ..Terms::default() };
-        let grant = Grant { authorisation: Authorisation { terms, ..names }, ..Grant::default() };
-        (self.cfg.on_reject == OnReject::Restrict).then_some(grant)
+        if self.cfg.on_reject != OnReject::Restrict {
+            return None;
+        }
+        let terms = Terms {
+            result: LoginResult::Rejected,
+            plan: self.cfg.reject_plan.clone(),
+            // The timeout makes the subscriber log in again.
+            session_timeout_s: Some(self.cfg.retry_s()),
+            ..Terms::default()
+        };
+        Some(Grant { authorisation: Authorisation { terms, ..names }, ..Grant::default() })
     }
 
     /// Returns the accounting identifiers for a new session.
@@ -339,7 +371,8 @@ impl LoginChecker {
         values: TemplateValues<'_>,
         state: &State,
     ) -> Authorisation {
-        let (TemplateValues { host, agent, .. }, formats) = (values, &self.cfg.formats);
+        let TemplateValues { host, agent, .. } = values;
+        let formats = &self.cfg.formats;
         let [port_id, calling, called] =
             [&formats.nas_port_id, &formats.calling_station_id, &formats.called_station_id]
                 .map(|template| values.render(template).unwrap_or_default().0);
@@ -347,6 +380,8 @@ impl LoginChecker {
             .filter(|ids| *ids != StationIds::default());
         let nas_port =
             state.free_nas_port(self.group, host, agent, username, self.replaces_session);
+        let early_id =
+            if formats.session_id_in_request { Some(EarlyId(rand::random())) } else { None };
         Authorisation {
             nas_port: Some(nas_port),
             username: username.to_owned(),
@@ -356,7 +391,7 @@ impl LoginChecker {
             station_ids: station_ids.map(Box::new),
             accounts_services: self.cfg.accounting.services,
             has_line_kbps: formats.line_rate_kbit,
-            early_id: formats.session_id_in_request.then(|| EarlyId(rand::random())),
+            early_id,
             ..Authorisation::default()
         }
     }
@@ -369,8 +404,9 @@ impl LoginChecker {
         reason: &str,
         state: &State,
     ) -> bool {
-        let message = || format!("login of {username:?} refused: {reason}");
-        self.counters.tracer.on_decision(&[username], host, message);
+        self.counters
+            .tracer
+            .on_decision(&[username], host, || format!("login of {username:?} refused: {reason}"));
         self.counters.refused.note(Refused::new(username, host, agent, reason, state.time()))
     }
 
@@ -411,8 +447,10 @@ impl LoginChecker {
             self.counters.add("auth", SUSPENDED);
             return Step::Decided(AuthOutcome::Rejected { message: SUSPENDED.to_owned() });
         }
+
         let values =
             TemplateValues { host: from.host, agent: from.agent, subscriber_id: "", address: None };
+        // A session that reauthenticates keeps its accounting identifiers.
         let names = known.cloned().unwrap_or_else(|| self.names(username, values, state));
         let uses_radius = match self.cfg.login {
             LoginOrder::Local => false,
@@ -422,17 +460,18 @@ impl LoginChecker {
         if !uses_radius {
             return Step::Decided(self.check(login, &credentials, names, from, state));
         }
+
         let id = self.next_id(Requester::Link(link));
-        let (attachment, agent, service) = (*from.host, from.agent.clone(), GroupService::Pppoe);
         let request = LoginRequest {
             credentials,
-            attachment,
+            attachment: *from.host,
             group: self.group,
-            service,
-            agent,
+            service: GroupService::Pppoe,
+            agent: from.agent.clone(),
             names,
             address: None,
         };
+        // The credentials are kept for the answer, and for a local check if no server responds.
         let LoginRequest { credentials, names, .. } = request.clone();
         login.pending =
             Some(Box::new(PendingRequest { id, credentials, names, is_new: known.is_none() }));
@@ -449,7 +488,7 @@ impl LoginChecker {
         state: &State,
     ) -> Option<Event<'static>> {
         let pending = login.pending.take_if(|pending| pending.id == id)?;
-        Some(Event::Auth(match outcome {
+        let result = match outcome {
             // The server may know the customer by another spelling than the router's.
             LoginOutcome::Accepted(grant)
                 if self.check_suspended(&grant.authorisation.username, from, state) =>
@@ -468,10 +507,12 @@ impl LoginChecker {
                 let username = pending.credentials.username();
                 self.refuse(username, from, &refusal(&message), state);
                 let names = unauthenticated(username, &pending.names);
-                // An MS-CHAPv2 peer would notice that we do not know its password.
+                // Only a new link can be admitted to the walled garden. An MS-CHAPv2 peer cannot, because it verifies
+                // the server and would notice that we do not know its password.
                 let can_admit =
                     pending.is_new && !matches!(pending.credentials, Credentials::MsChapV2 { .. });
-                login.granted = self.restricted_grant(names).filter(|_| can_admit).map(Box::new);
+                login.granted =
+                    if can_admit { self.restricted_grant(names).map(Box::new) } else { None };
                 if login.granted.is_some() {
                     AuthOutcome::Accepted { message }
                 } else {
@@ -483,13 +524,15 @@ impl LoginChecker {
                 if self.cfg.login != LoginOrder::RadiusThenLocal {
                     let username = pending.credentials.username();
                     self.refuse(username, from, status::refusal::RADIUS_TIMEOUT, state);
-                    // Close without an authentication failure, which makes some routers stop retrying. RFC 1994 §4.2.
+                    // Close the link without an authentication failure (RFC 1994 §4.2), because some routers stop
+                    // retrying after such a failure.
                     return Some(Event::Close(DownReason::NegotiationFailed));
                 }
                 let PendingRequest { credentials, names, .. } = *pending;
                 self.check(login, &credentials, names, from, state)
             }
-        }))
+        };
+        Some(Event::Auth(result))
     }
 
     /// Authenticates against the local users.
@@ -513,6 +556,7 @@ impl LoginChecker {
             self.refuse(username, from, why, state);
             self.counters.add("auth", "rejected");
         } else if names.is_accounted || !self.cfg.coa.senders.is_empty() {
+            // Accounting and CoA need the identifiers, even for a local login.
             login.granted = Some(Box::new(Grant { authorisation: names, ..Grant::default() }));
         }
         outcome

@@ -120,7 +120,8 @@ impl EventCounters {
         wall: UnixMs,
     ) {
         let Some((mac, is_new)) = self.limited.add(host, limit, frames, now) else { return };
-        let (line, reason) = (host.line(), limit.reason());
+        let line = host.line();
+        let reason = limit.reason();
         let mut agent = AgentIds::default();
         if let Limit::CircuitLeases(circuit_id) = limit {
             agent.circuit_id.clone_from(circuit_id);
@@ -138,9 +139,13 @@ impl EventCounters {
     }
 }
 
+/// Raises a limit to the rate that is explicitly allowed. A limit of 0 is disabled, and stays so.
+fn at_least(per_s: u32, allowed: u32) -> u32 {
+    if per_s == 0 { 0 } else { per_s.max(allowed) }
+}
+
 /// Returns the limits for the kernel. They leave room for the PADI rates that `pppoe.calls` allows explicitly.
 fn control_limits(Configuration { policing, pppoe, .. }: &Configuration) -> ControlLimits {
-    let at_least = |per_s: u32, allowed: u32| if per_s == 0 { 0 } else { per_s.max(allowed) };
     ControlLimits {
         host_per_s: at_least(policing.per_host, pppoe.calls.per_host.into()),
         line_per_s: at_least(policing.per_line, pppoe.calls.per_vlan.unwrap_or(0)),
@@ -155,7 +160,8 @@ pub(super) async fn run(context: NodeContext, group: GroupId, counters: Arc<Even
         let limits = control_limits(&running(&context.store.state()).config);
         match dataplane.set_control_limits(limits).and_then(|()| dataplane.take_policed(group)) {
             Ok(lines) => {
-                let (now, wall) = (clock::now(), context.store.now());
+                let now = clock::now();
+                let wall = context.store.now();
                 for PolicedLine { first, kind, frames } in lines {
                     counters.report_limit(first, &Limit::Rate(kind), frames, now, wall);
                 }

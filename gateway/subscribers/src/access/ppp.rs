@@ -118,7 +118,8 @@ impl PppLinks {
         }
     }
 
-    /// Continues the echoes of these links, or frequent commits would keep a dead peer's session up.
+    /// Continues the LCP echoes of the previous engine's links. Otherwise frequent changes of the settings would keep a
+    /// dead peer's session up.
     pub(super) fn succeed(&mut self, former: Self) {
         self.former = former.links;
     }
@@ -171,9 +172,11 @@ impl PppLinks {
         now: Tick,
     ) -> bool {
         let id = from.link();
+        // The session of an abandoned login is about to end, so its host must not be given an address.
         if wire.unconfirmed.is_abandoned(wire.group, id, state) {
             return false;
         }
+        // After a failover, the first frame from a session's host creates its link.
         if !self.links.contains_key(&id)
             && let Some(session) = state.session_by_link(wire.group, id)
             && session.attachment == from.attachment()
@@ -193,6 +196,7 @@ impl PppLinks {
         if self.has_link(from) {
             return self.remove(wire, from.link(), reason).is_some();
         }
+        // The session may not have been resumed yet.
         if let Some(session) = state.session_by_link(wire.group, from.link())
             && session.attachment == from.attachment()
         {
@@ -202,15 +206,20 @@ impl PppLinks {
         false
     }
 
+    /// Passes an event to a link's state machine, carries out its actions, and updates the link's timer.
     fn step(&mut self, wire: &mut Wire, id: LinkId, event: Event<'_>, state: &State, now: Tick) {
         let Some(link) = self.links.get_mut(&id) else { return };
         let before = link.ppp.dropped().count;
         let actions = link.ppp.step(event, now, &self.ppp_cfg);
-        if let Some((session, echo)) = link.session.zip(link.ppp.take_echo()) {
+        if let Some(echo) = link.ppp.take_echo()
+            && let Some(session) = link.session
+        {
             self.shared.counters.record_echo(Echo(session, echo.answered_ms));
         }
         let dropped = link.ppp.dropped();
-        if let Some(why) = dropped.last.filter(|_| dropped.count != before) {
+        if dropped.count != before
+            && let Some(why) = dropped.last
+        {
             self.count("ppp_drop", why.label());
         }
         for action in actions {
@@ -255,13 +264,16 @@ impl PppLinks {
 
     /// Like [`Self::remove`], with a notice for the transport.
     fn finish(&mut self, wire: &mut Wire, id: LinkId, reason: DownReason) {
-        let carrier = self.remove(wire, id, reason);
-        self.notices.extend(carrier.map(Notice::Closed));
+        if let Some(carrier) = self.remove(wire, id, reason) {
+            self.notices.push(Notice::Closed(carrier));
+        }
     }
 
     /// Removes a link whose session, if it had one, has ended with its carrier.
     pub(super) fn forget(&mut self, wire: &mut Wire, id: LinkId, reason: DownReason) {
-        self.links.entry(id).and_modify(|link| link.session = None);
+        if let Some(link) = self.links.get_mut(&id) {
+            link.session = None;
+        }
         self.remove(wire, id, reason);
     }
 
@@ -286,6 +298,7 @@ impl PppLinks {
         Some(link.carrier)
     }
 
+    /// Handles the outcome of the proposal for a link's session.
     pub(super) fn on_outcome(
         &mut self,
         wire: &mut Wire,
@@ -297,19 +310,22 @@ impl PppLinks {
         match outcome {
             OpOutcome::Committed(OpReply::Session(session)) => {
                 let networks = self.networks(session, state);
+                // Another host may have been given the link ID in the meantime.
                 let ours = self
                     .links
                     .get_mut(&id)
                     .filter(|l| l.carrier.attachment() == session.attachment);
                 let (Some(link), Some(networks)) = (ours, networks) else {
                     // The peer disconnected while the session was being committed.
-                    let (session, reason) = (session.id, DownReason::UserRequest);
-                    let op = SessionOp::Down { session, reason };
+                    let session = session.id;
+                    let op = SessionOp::Down { session, reason: DownReason::UserRequest };
                     return wire.propose(Pending::Down { session }, op);
                 };
+                // The end of the session was reported before this outcome.
                 if link.ended == Some(session.id) {
                     return self.finish(wire, id, DownReason::Replaced);
                 }
+
                 link.session = Some(session.id);
                 link.rechallenge_at = rechallenge_at(session, state, now);
                 log_ipv6_mismatch(link.login.wish.take().as_ref(), session);
@@ -326,6 +342,7 @@ impl PppLinks {
                 let refused = Event::Session(SessionOutcome::Refused { message });
                 self.step(wire, id, refused, state, now);
             }
+            // If the session is committed after all, `UnconfirmedLogins` ends it.
             OpOutcome::Committed(OpReply::Done) | OpOutcome::Unknown => {
                 self.count("session_refused", "no_answer");
                 self.step(wire, id, Event::Close(DownReason::NegotiationFailed), state, now);
@@ -337,9 +354,12 @@ impl PppLinks {
     fn log_refusal(&self, id: LinkId, refusal: &Refusal, state: &State) {
         let Some(link) = self.links.get(&id) else { return };
         let Some(user) = link.login.user.as_deref() else { return };
-        let (host, agent) = (&link.carrier.attachment(), &link.agent);
+        let host = &link.carrier.attachment();
+        let agent = &link.agent;
         if self.checker.refuse(user, HostLine { host, agent }, &refusal.to_string(), state) {
-            let (mac, line, circuit) = (host.mac, host.line_name(), &agent.circuit_id);
+            let mac = host.mac;
+            let line = host.line_name();
+            let circuit = &agent.circuit_id;
             let address = link.login.address.map(|address| address.to_string());
             warn!(event = "TANDEM-SESSION-REFUSED", user, %mac, %line, circuit, address, %refusal, "no session for an authenticated subscriber");
         }
@@ -365,6 +385,7 @@ impl PppLinks {
                 }
                 self.step(wire, id, Event::Close(reason), state, now);
             }
+            // The link may still be waiting for the outcome that announces this session.
             Some(link) => link.ended = Some(session.id),
             None => self.notices.push(Notice::Closed(carrier)),
         }
@@ -391,11 +412,14 @@ impl PppLinks {
     fn has_recent_traffic(&mut self, id: LinkId, now: Tick) -> bool {
         let Some(link) = self.links.get_mut(&id) else { return false };
         link.timer = None;
-        let Some(session) = link.session.filter(|_| link.ppp.is_echo_due(now)) else {
+        let Some(session) = link.session else { return false };
+        if !link.ppp.is_echo_due(now) {
             return false;
-        };
+        }
         let packets_sent = (self.shared.packets_sent)(session).unwrap_or(link.packets_sent);
-        std::mem::replace(&mut link.packets_sent, packets_sent) < packets_sent
+        let has_sent = packets_sent > link.packets_sent;
+        link.packets_sent = packets_sent;
+        has_sent
     }
 
     pub(super) fn deadline(&self) -> Option<Tick> {
@@ -427,6 +451,7 @@ impl PppLinks {
         Some(Networks { ipv4: Some(ipv4), ipv6 })
     }
 
+    /// Sets a link's timer to its next PPP deadline or authentication, whichever comes first.
     fn arm(&mut self, id: LinkId) {
         let Some(link) = self.links.get_mut(&id) else { return };
         let next = link.ppp.deadline().into_iter().chain(link.rechallenge_at).min();

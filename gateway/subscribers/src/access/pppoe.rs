@@ -28,12 +28,14 @@ const PADT_PER_S: u32 = 200;
 pub(super) struct PppoeAccess {
     discovery: Discovery,
     sessions_per_host: usize,
-    /// For each link that this engine has opened: its PADO's time and its Host-Uniq, which identify a retransmitted PADR.
+    /// For each link that this engine has opened: the time of its PADO, and its Host-Uniq. Together they identify a
+    /// retransmitted PADR.
     offers: BTreeMap<u16, (UnixMs, Option<Vec<u8>>)>,
     setups: SetupTable,
     last_sid: u16,
     /// The last PADR found no free session ID.
     is_full: bool,
+    /// The current second, and the number of frames for unknown sessions in that second.
     padt_window: (u64, u32),
     /// Number of PPPoE sessions in the group.
     sessions: usize,
@@ -121,18 +123,26 @@ impl PppoeAccess {
         Timestamps { now, wall }: Timestamps,
     ) {
         let offer = (request.offered_at, request.host_uniq.clone());
-        let is_copy = |sid: &u16| self.offers.get(sid) == Some(&offer);
-        if let Some(sid) =
-            self.setups.of(from).chain(sids_of(wire.group, &from, state)).find(is_copy)
-        {
+        // A retransmitted PADR gets the same session ID again.
+        let repeated = self
+            .setups
+            .of(from)
+            .chain(sids_of(wire.group, &from, state))
+            .find(|sid| self.offers.get(sid) == Some(&offer));
+        if let Some(sid) = repeated {
             return send(wire, from, s_tag, &pppoe::pads(&self.discovery.cfg, request, sid));
         }
+
         let agent = agent_of(request);
         self.make_room(links, wire, from, &agent);
-        let is_taken = |sid| links.agent(LinkId::Pppoe { sid }).is_some();
-        let Some(sid) = state.next_sid(wire.group, self.last_sid, &is_taken) else {
+        // A link in setup has an ID that the replicated state does not know yet.
+        let free_sid = state.next_sid(wire.group, self.last_sid, &|sid| {
+            links.agent(LinkId::Pppoe { sid }).is_some()
+        });
+        let Some(sid) = free_sid else {
             self.count_drop("no_session_id");
-            if !std::mem::replace(&mut self.is_full, true) {
+            if !self.is_full {
+                self.is_full = true;
                 warn!(event = "TANDEM-SESSIONS-EXHAUSTED", group = %wire.group, "all PPPoE session IDs of the group are in use");
             }
             let text = "too many sessions";
@@ -140,17 +150,21 @@ impl PppoeAccess {
                 pppoe::pads_refused(&self.discovery.cfg, request, PadsError::AcSystemError, text);
             return send(wire, from, s_tag, &refusal);
         };
-        (self.last_sid, self.is_full) = (sid, false);
+        self.last_sid = sid;
+        self.is_full = false;
+
         send(wire, from, s_tag, &pppoe::pads(&self.discovery.cfg, request, sid));
         self.offers.insert(sid, offer);
         let is_prompt = wall.0.saturating_sub(request.offered_at.0) < PROMPT_MS;
         self.setups.begin(sid, from, is_prompt, now);
-        let (login, mru) = (Login::for_service(&request.service), self.discovery.mru(request));
+        let login = Login::for_service(&request.service);
+        let mru = self.discovery.mru(request);
         let carrier = Carrier::Pppoe { to: from, s_tag, sid };
         links.open(wire, carrier, NewLink { agent, login, mru, proxy: None }, state, now);
     }
 
-    /// Closes the unfinished links that a host's new one replaces, except those on other lines or within its session limit.
+    /// Closes the unfinished links that a host's new link replaces: those beyond the host's session limit, and one more
+    /// if the setup table is full.
     fn make_room(
         &mut self,
         links: &mut PppLinks,
@@ -158,10 +172,14 @@ impl PppoeAccess {
         host: Attachment,
         agent: &AgentIds,
     ) {
-        let is_host = |&sid: &u16| {
-            links.agent(LinkId::Pppoe { sid }).is_none_or(|known| !known.is_other_line(agent))
-        };
-        let unfinished: Vec<u16> = self.setups.of(host).filter(is_host).collect();
+        // An access node may connect several lines from one MAC address. The links of its other lines stay.
+        let unfinished: Vec<u16> = self
+            .setups
+            .of(host)
+            .filter(|&sid| {
+                links.agent(LinkId::Pppoe { sid }).is_none_or(|known| !known.is_other_line(agent))
+            })
+            .collect();
         let excess = (unfinished.len() + 1).saturating_sub(self.sessions_per_host);
         for sid in unfinished.into_iter().take(excess).chain(self.setups.link_to_evict(host)) {
             let removed = links.remove(wire, LinkId::Pppoe { sid }, DownReason::Replaced);
@@ -185,15 +203,12 @@ impl PppoeAccess {
             Ok(parsed) => parsed,
             Err(error) => return self.count_drop(error.label()),
         };
-        if links.on_frame(
-            wire,
-            Carrier::Pppoe { to: from, s_tag: frame.s_tag, sid },
-            ppp,
-            state,
-            now,
-        ) {
+        let carrier = Carrier::Pppoe { to: from, s_tag: frame.s_tag, sid };
+        if links.on_frame(wire, carrier, ppp, state, now) {
             return;
         }
+
+        // The PADT makes the host reconnect. Its rate is limited to prevent amplification.
         self.count_drop("unknown_session");
         let second = now.as_ms() / 1000;
         if self.padt_window.0 != second {
@@ -222,11 +237,15 @@ impl PppoeAccess {
 
     /// Counts a committed session.
     pub(super) fn on_up(&mut self, session: &Session) {
-        self.sessions += usize::from(session.kind.pppoe_sid().is_some());
+        if session.kind.pppoe_sid().is_some() {
+            self.sessions += 1;
+        }
     }
 
     pub(super) fn on_down(&mut self, session: &Session) {
-        self.sessions = self.sessions.saturating_sub(session.kind.pppoe_sid().is_some().into());
+        if session.kind.pppoe_sid().is_some() {
+            self.sessions = self.sessions.saturating_sub(1);
+        }
     }
 
     pub(super) fn on_time(&mut self, wire: &mut Wire, now: Tick) {

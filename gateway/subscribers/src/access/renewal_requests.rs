@@ -24,14 +24,18 @@ pub(in crate::access) struct RenewalRequests<Contact, Settings> {
 
 impl<Contact, Settings> Default for RenewalRequests<Contact, Settings> {
     fn default() -> Self {
-        let (clients, settings) = (BTreeMap::new(), BTreeMap::new());
-        Self { clients, settings, queue: VecDeque::new(), next: None }
+        Self {
+            clients: BTreeMap::new(),
+            settings: BTreeMap::new(),
+            queue: VecDeque::new(),
+            next: None,
+        }
     }
 }
 
 impl<Contact: Copy, Settings: PartialEq> RenewalRequests<Contact, Settings> {
     pub(super) fn deadline(&self) -> Option<Tick> {
-        self.next.filter(|_| !self.queue.is_empty())
+        if self.queue.is_empty() { None } else { self.next }
     }
 
     /// Records that a client supports forced renewal.

@@ -44,10 +44,13 @@ impl StaticAccess {
         now: Tick,
         wall: UnixMs,
     ) {
+        // Such an attachment cannot be that of a subscriber.
         if from.mac.is_multicast() || !from.is_known() || from.mac == wire.vmac {
             return self.counters.add("source_refused", "not_a_station");
         }
+
         let Some(session) = state.session_by_address(address) else {
+            // An operator can admit the host if its address is in one of the group's networks, and is not reserved.
             let is_in_group =
                 state.ipoe_pool_of(address).is_some_and(|pool| pool.group == wire.group);
             if is_in_group && state.reserved_for(address).is_none() {
@@ -57,9 +60,13 @@ impl StaticAccess {
             }
             return;
         };
+        // The session is already attached here.
         if session.group == wire.group && session.station() == from {
             return;
         }
+
+        // A static subscriber may move within its binding, and a routed subscriber between its trusted routers. Any
+        // other session stays where it has logged in.
         let is_admitted = match &session.kind {
             SessionKind::Static(fixed) => {
                 fixed.admits(&from) || state.is_reachable_via(session, &from)
@@ -78,6 +85,7 @@ impl StaticAccess {
         self.learn(wire, address, from, session.station(), now);
     }
 
+    /// Proposes `from` as the new attachment of an address.
     fn learn(
         &mut self,
         wire: &mut Wire,
@@ -92,6 +100,7 @@ impl StaticAccess {
         if self.pending.len() >= PENDING_MAX {
             return self.counters.add("source_refused", "busy");
         }
+        // The first attachment of a subscriber is not a move.
         if previous.is_known() && !self.may_move(address, now) {
             return self.counters.add("source_refused", "moves_too_often");
         }

@@ -4,7 +4,7 @@ use super::Ports;
 use context::NodeContext;
 use context::resync::{RESYNC_TIMEOUT, Resync};
 use ether::Frame;
-use model::{MacAddr, PortId};
+use model::PortId;
 use std::collections::BTreeMap;
 use tokio::sync::watch;
 use tracing::info;
@@ -18,11 +18,11 @@ impl LearnedTpids {
         if self.of(port).is_some() {
             return;
         }
-        // Ignore announcements from other nodes, which do not reflect the access network.
-        let is_virtual_mac = |mac: MacAddr| mac.0.starts_with(&[0, 0, 0x5e, 0, 1]);
-        let qinq =
-            Frame::parse(bytes).ok().filter(|f| f.vlans.inner != 0 && !is_virtual_mac(f.src));
-        if let Some(frame) = qinq {
+        let Ok(frame) = Frame::parse(bytes) else { return };
+        let is_qinq = frame.vlans.inner != 0;
+        // Announcements from the virtual MAC of another node do not reflect the access network.
+        let is_from_virtual_mac = frame.src.0.starts_with(&[0, 0, 0x5e, 0, 1]);
+        if is_qinq && !is_from_virtual_mac {
             self.0.send_modify(|all| {
                 all.entry(port).or_insert(frame.s_tag);
             });
@@ -68,7 +68,7 @@ pub async fn follow(context: NodeContext, resync: Resync, ports: Ports) {
 mod tests {
     use super::*;
     use ether::ethertype;
-    use model::Vlans;
+    use model::{MacAddr, Vlans};
 
     #[test]
     fn first_qinq_frame_sets_the_outer_tpid() {

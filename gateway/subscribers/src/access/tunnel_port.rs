@@ -32,14 +32,14 @@ const FAULT_AFTER: Duration = Duration::from_secs(2);
 
 pub(super) type Datagram = (SocketAddr, Vec<u8>);
 
-/// The senders that share the queue fairly. A flood cannot create further ones, except by its source addresses.
+/// The senders that share the queue fairly. A flood adds at most one sender for each value of `Other`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Sender {
     /// The control messages of a tunnel.
     Control(u16),
-    /// Its subscribers' control protocols.
+    /// The PPP control protocols of a tunnel's subscribers.
     Ppp(u16),
-    /// Their IP packets.
+    /// The IP packets of a tunnel's subscribers.
     Ip(u16),
     /// Anything else, by the last byte of its address.
     Other(u8),
@@ -47,12 +47,14 @@ enum Sender {
 
 impl Sender {
     fn of((from, bytes): &Datagram, group: GroupId, state: &State) -> Self {
+        // A datagram counts towards a tunnel only if it comes from that tunnel's peer.
         let is_own =
             |id| state.tunnel(group, id).is_some_and(|tunnel| tunnel.saved.head.peer == *from);
         match (Packet::parse(bytes), from) {
             (Ok(Packet::Control(control)), _) if is_own(control.tunnel) => {
                 Self::Control(control.tunnel)
             }
+            // The PPP protocol numbers of IPv4 and IPv6 start with a zero byte.
             (Ok(Packet::Data { tunnel, ppp: [0, ..], .. }), _) if is_own(tunnel) => {
                 Self::Ip(tunnel)
             }
@@ -77,7 +79,7 @@ impl Queue {
     fn take(&self) -> Vec<Datagram> {
         let mut datagrams = self.lock();
         let mut batch: Vec<_> = std::iter::from_fn(|| datagrams.pop()).take(BATCH).collect();
-        // A PPP frame that overtakes its ICCN is dropped.
+        // Restore the order of arrival, because a PPP frame that overtakes its ICCN would be dropped.
         batch.sort_unstable_by_key(|(number, _)| *number);
         batch.into_iter().map(|(_, datagram)| datagram).collect()
     }
@@ -133,6 +135,7 @@ async fn read(
     let mut buf = vec![0; DATAGRAM_BYTES];
     for number in 0..u64::MAX {
         match socket.receive(&mut buf).await {
+            // A datagram that fills the buffer may have been truncated.
             Ok((len, from)) if len < buf.len() => {
                 let datagram = (from, buf[..len].to_vec());
                 let sender = Sender::of(&datagram, group, &store.state());
@@ -160,34 +163,37 @@ impl TunnelPort {
     /// Opens, moves or closes the port as configured. A failure is reported, and the next call tries again.
     pub(super) fn follow(&mut self, state: &State) {
         let can_open = self.context.has_kernel() || self.simulated.is_some();
-        let Some(address) = address_of(self.group, state).filter(|_| can_open) else {
+        let address = if can_open { address_of(self.group, state) } else { None };
+        let Some(address) = address else {
             self.close();
             return self.report(None);
         };
         if self.open.as_ref().is_some_and(|open| open.address == address) {
             return;
         }
+
         self.open = None;
-        let opened = self.simulated.clone().map_or_else(|| bind(address), Ok).map(|socket| {
-            let queue = Arc::new(Queue {
-                datagrams: Mutex::new(FairQueue::new(DATAGRAMS_MAX)),
-                arrived: Notify::new(),
-            });
-            let reader = read(
-                socket.clone(),
-                queue.clone(),
-                self.context.store.clone(),
-                self.group,
-                self.counters.clone(),
-            );
-            self.open = Some(Open {
-                address,
-                socket,
-                queue,
-                reader: context::supervisor::spawn_vital(reader),
-            });
+        let socket = match &self.simulated {
+            Some(socket) => Ok(socket.clone()),
+            None => bind(address),
+        };
+        let socket = match socket {
+            Ok(socket) => socket,
+            Err(error) => return self.report(Some(error)),
+        };
+        let queue = Arc::new(Queue {
+            datagrams: Mutex::new(FairQueue::new(DATAGRAMS_MAX)),
+            arrived: Notify::new(),
         });
-        self.report(opened.err());
+        let reader = context::supervisor::spawn_vital(read(
+            socket.clone(),
+            queue.clone(),
+            self.context.store.clone(),
+            self.group,
+            self.counters.clone(),
+        ));
+        self.open = Some(Open { address, socket, queue, reader });
+        self.report(None);
     }
 
     pub(super) fn close(&mut self) {
@@ -205,25 +211,30 @@ impl TunnelPort {
         std::future::pending().await
     }
 
+    /// Raises the node's L2TP fault once the port has failed to open for a while. `None` clears the fault.
     fn report(&mut self, error: Option<io::Error>) {
-        let (eligibility, now) = (&self.context.eligibility, clock::now());
+        let eligibility = &self.context.eligibility;
+        let now = clock::now();
         let Some(error) = error else {
-            // Another group's fault must stay.
+            // All groups share the fault, so only the group that has failed may clear it.
             if self.failing_since.take().is_some() {
                 eligibility.set(Fault::L2tp, None);
             }
             return;
         };
         let why = format!("UDP port {PORT} cannot be opened: {error}");
-        if now.since(*self.failing_since.get_or_insert(now)) >= FAULT_AFTER
-            && eligibility.explain(Fault::L2tp, why)
-        {
+        let failing_since = *self.failing_since.get_or_insert(now);
+        if now.since(failing_since) >= FAULT_AFTER && eligibility.explain(Fault::L2tp, why) {
             warn!(%error, "cannot open the UDP port for L2TP; stop any other L2TP server on this node");
         }
     }
 
     pub(super) fn send(&self, datagram: &[u8], to: SocketAddr) {
-        if self.open.as_ref().is_none_or(|open| open.socket.transmit(datagram, to).is_err()) {
+        let is_sent = match &self.open {
+            Some(open) => open.socket.transmit(datagram, to).is_ok(),
+            None => false,
+        };
+        if !is_sent {
             self.counters.add("l2tp_drop", "send_failed");
         }
     }

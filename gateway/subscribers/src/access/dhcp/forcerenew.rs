@@ -54,14 +54,21 @@ impl DhcpAccess {
 
     /// Sends FORCERENEW to a session's client, if it supports it.
     pub(super) fn force_renew(&self, wire: &mut Wire, session: &Session, state: &State) {
-        let gateway = state.pool(&session.pool).and_then(Pool::own_gateway);
-        let last_xid = self.renewals.contact(session);
-        if let (SessionKind::Dhcp(_), Some(src), Some(xid)) = (&session.kind, gateway, last_xid) {
-            let (attachment, mac) = (session.station(), session.attachment.mac);
-            let payload = waker(state).force_renew(mac, xid, src);
-            let (ip, port) = (session.address, CLIENT_PORT);
-            let to = Destination { attachment, mac: attachment.mac, ip, src, port };
-            reply(wire, attachment.vlans.has_service_tag(), &to, &payload);
+        if !matches!(session.kind, SessionKind::Dhcp(_)) {
+            return;
         }
+        let Some(src) = state.pool(&session.pool).and_then(Pool::own_gateway) else { return };
+        let Some(last_xid) = self.renewals.contact(session) else { return };
+
+        let payload = waker(state).force_renew(session.attachment.mac, last_xid, src);
+        let attachment = session.station();
+        let to = Destination {
+            attachment,
+            mac: attachment.mac,
+            ip: session.address,
+            src,
+            port: CLIENT_PORT,
+        };
+        reply(wire, attachment.vlans.has_service_tag(), &to, &payload);
     }
 }

@@ -16,6 +16,7 @@ use std::net::Ipv4Addr;
 /// A smaller change of a line's rate is not worth an entry in the Raft log.
 const LINE_CHANGE_PERCENT: u64 = 2;
 
+/// Returns the operations for a commit that a pool's server requests.
 pub(super) fn ops(
     request: Commit,
     pool: &Pool,
@@ -25,14 +26,32 @@ pub(super) fn ops(
     match request {
         Commit::Grant { key, router, address, hostname, mut relay_info, lease_s } => {
             // The unicast renewal of a kept lease has no option 82.
-            let kept =
-                state.kept_lease_of(pool.group, key.attachment).filter(|_| relay_info.is_empty());
-            if let Some(SessionKind::Dhcp(lease)) = kept.map(|kept| &kept.session.kind) {
+            if relay_info.is_empty()
+                && let Some(kept) = state.kept_lease_of(pool.group, key.attachment)
+                && let SessionKind::Dhcp(lease) = &kept.session.kind
+            {
                 relay_info.clone_from(&lease.relay_info);
             }
-            // A host that only changes its address is not reauthorised and keeps its RADIUS attributes.
-            let login = lease_of(state, pool.group, &key.attachment)
-                .filter(|session| grant.is_none() && session.authorisation.is_some());
+
+            let mut rate = None;
+            let mut authorisation = None;
+            let mut ipv6 = None;
+            if let Some(grant) = grant {
+                rate = grant.rate(pool.group, pool.service, state);
+                authorisation = Some(Box::new(grant.authorisation.clone()));
+                // A router in front of the client is known to forward IPv6 only if its pool has IPv6.
+                if router.is_none() || pool.ipv6.is_some() {
+                    ipv6 = grant.ipv6.clone().map(Box::new);
+                }
+            } else if let Some(session) = lease_of(state, pool.group, &key.attachment)
+                && session.authorisation.is_some()
+            {
+                // A host that only changes its address is not reauthorised and keeps its RADIUS attributes. A rate that
+                // is not the session's own is derived again.
+                rate = session.policy.own_rate;
+                authorisation = session.current_authorisation();
+            }
+
             vec![SessionOp::LeaseGrant(LeaseGrant {
                 attachment: key.attachment,
                 client_id: key.client_id,
@@ -41,18 +60,9 @@ pub(super) fn ops(
                 address: Some(address),
                 lease_s,
                 pool: Some(pool.name.clone()),
-                // A rate that is not the session's own is derived again.
-                rate: grant
-                    .and_then(|grant| grant.rate(pool.group, pool.service, state))
-                    .or_else(|| login?.policy.own_rate),
-                authorisation: grant
-                    .map(|grant| Box::new(grant.authorisation.clone()))
-                    .or_else(|| login?.current_authorisation()),
-                // Only a pool with IPv6 says that its routers forward it.
-                ipv6: grant
-                    .filter(|_| router.is_none() || pool.ipv6.is_some())
-                    .and_then(|grant| grant.ipv6.clone())
-                    .map(Box::new),
+                rate,
+                authorisation,
+                ipv6,
                 router,
             })]
         }
@@ -89,8 +99,9 @@ pub(super) fn needs_new_session(
     payload: &[u8],
     state: &State,
 ) -> bool {
-    // A DHCPv6 Interface-Id need not equal the line's circuit ID.
-    (!session.waits_for_dhcp() && has_moved(session, payload))
+    // An IPv6-only session has its line from the DHCPv6 Interface-Id, which need not equal the line's circuit ID.
+    let is_on_other_line = !session.waits_for_dhcp() && has_moved(session, payload);
+    is_on_other_line
         || is_renamed(session, grant)
         || grant.withdraws_address(session, state)
         || super::pool_choice::needs_other_pool(session, grant, state)
@@ -119,8 +130,8 @@ pub(super) fn replaced_session(
     is_previous.then_some(holder.id)
 }
 
-/// Returns the counter label and the reason if a client cannot have the address that RADIUS assigns. Offering it would fail
-/// repeatedly.
+/// Returns the counter label and the reason if a client cannot have the address that RADIUS assigns. Offering that
+/// address would fail repeatedly.
 pub(super) fn address_problem(
     grant: &Grant,
     host: &Attachment,
@@ -131,7 +142,9 @@ pub(super) fn address_problem(
     let is_in_pool = state
         .ipoe_pool_of(address)
         .is_some_and(|own| own.name == pool.name || pool.leads_to(address.into()));
-    if !is_in_pool && (pool.is_routed() || !state.is_external(address)) {
+    // RADIUS may also assign an address outside all of the cluster's networks, but not to a client behind a router.
+    let is_available = is_in_pool || (!pool.is_routed() && state.is_external(address));
+    if !is_available {
         return Some((
             "address_outside_pool",
             format!(
@@ -139,14 +152,20 @@ pub(super) fn address_problem(
             ),
         ));
     }
+
+    // A holder with the same username is the subscriber's previous device, whose session the new lease replaces.
     let holder = state.session_by_address(address).filter(|holder| holder.attachment != *host)?;
     let is_other = holder
         .authorisation
         .as_ref()
         .is_none_or(|given| given.username != grant.authorisation.username);
-    is_other.then(|| {
-        ("address_taken", format!("{address}, which RADIUS gives, is that of {}", holder.username))
-    })
+    if !is_other {
+        return None;
+    }
+    Some((
+        "address_taken",
+        format!("{address}, which RADIUS gives, is that of {}", holder.username),
+    ))
 }
 
 /// Returns whether the server has named another customer than that of a client's session.
@@ -161,13 +180,18 @@ pub(super) fn reauthorisation(
     grant: &Grant,
     state: &State,
 ) -> Option<SessionOp> {
-    let (old, new) = (session.authorisation.as_deref()?, &grant.authorisation);
+    let old = session.authorisation.as_deref()?;
+    let new = &grant.authorisation;
     let has_changed = if Bug::RenewalIgnoresReply.is_planted() {
         old.terms.result != new.terms.result
     } else {
+        // An accept after a reject is stored even if its attributes are the same.
         old.with_answer_of(new) != *old || session.policy.is_rejected
     };
-    has_changed.then(|| SessionOp::Reauthorise {
+    if !has_changed {
+        return None;
+    }
+    Some(SessionOp::Reauthorise {
         session: session.id,
         rate: grant.rate(session.group, GroupService::Dhcp, state),
         authorisation: Box::new(grant.authorisation.clone()),
@@ -179,21 +203,35 @@ pub(super) fn reauthorisation(
 pub(super) fn line_change(session: &Session, payload: &[u8], state: &State) -> Option<SessionOp> {
     let message = Message::decode(payload).ok()?;
     let relay_info = message.options.get(code::RELAY_INFO)?;
-    let (old, new) = (session.agent_ids(), AgentIds::of_relay_info(relay_info));
-    let differs = |(old, new): (Option<u64>, Option<u64>)| {
-        new.is_some_and(|new| {
-            old.is_none_or(|old| old.abs_diff(new) * 100 >= old * LINE_CHANGE_PERCENT)
-        })
-    };
-    let has_changed = old.line_bps().into_iter().zip(new.line_bps()).any(differs);
+    let old = session.agent_ids();
+    let new = AgentIds::of_relay_info(relay_info);
     let client = DhcpClient { relay_info, ..DhcpClient::at(session.attachment, &session.kind)? };
-    // With RADIUS, another line starts another session. A renewal may have bypassed the access node, and a neighbour must
-    // not take a session away from the line for which its address is reserved.
-    let follows = session.authorisation.is_none()
-        && message.kind == MessageType::Request
-        && !new.circuit_id.is_empty()
-        && (message.ciaddr.is_unspecified() || old.circuit_id.is_empty())
-        && !state.is_reserved_for_other(session.address, Some(&client));
-    (if old.circuit_id == new.circuit_id { has_changed } else { follows })
-        .then(|| SessionOp::SetRelayInfo { session: session.id, relay_info: relay_info.to_vec() })
+
+    let should_store = if old.circuit_id == new.circuit_id {
+        old.line_bps().into_iter().zip(new.line_bps()).any(|(old, new)| rate_differs(old, new))
+    } else {
+        // With RADIUS, another line starts another session.
+        let is_local = session.authorisation.is_none();
+        let requests_from_line = message.kind == MessageType::Request && !new.circuit_id.is_empty();
+        // A renewal may have bypassed the access node, so it never replaces a known line.
+        let renews_known_line = !message.ciaddr.is_unspecified() && !old.circuit_id.is_empty();
+        // A neighbour must not take a session away from the line for which its address is reserved.
+        is_local
+            && requests_from_line
+            && !renews_known_line
+            && !state.is_reserved_for_other(session.address, Some(&client))
+    };
+    if !should_store {
+        return None;
+    }
+    Some(SessionOp::SetRelayInfo { session: session.id, relay_info: relay_info.to_vec() })
+}
+
+/// Returns whether a line's new rate is known, and differs enough from the old rate to be stored.
+fn rate_differs(old: Option<u64>, new: Option<u64>) -> bool {
+    match (old, new) {
+        (_, None) => false,
+        (None, Some(_)) => true,
+        (Some(old), Some(new)) => old.abs_diff(new) * 100 >= old * LINE_CHANGE_PERCENT,
+    }
 }

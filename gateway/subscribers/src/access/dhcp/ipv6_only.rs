@@ -4,7 +4,7 @@
 //! spoofed hosts exhaust neither the pool nor memory, and the next owner can handle the reply.
 
 use super::grants::{needs_new_session, reauthorisation};
-use super::{DhcpAccess, lease_s, reconnect};
+use super::{DhcpAccess, lease_s, pool_choice, reconnect};
 use crate::access::engine::{Ingress, Pending, Wire};
 use crate::access::host_logins::{Admission, PendingLogin, Trigger};
 use crate::access::ipv6::{dhcpv6_line, interface_id, probe_host};
@@ -55,6 +55,7 @@ impl Ipv6Host {
                 | Message::RouterAdvertisement(_) => return None,
             },
             None => {
+                // Not neighbour discovery, so only a DHCPv6 request can identify a host.
                 let udp = Udp6::parse(packet).ok()?.filter(|udp| udp.dst_port == SERVER_PORT)?;
                 (udp.src, dhcpv6_line(&Relayed::decode(udp.payload).ok()?)?, false)
             }
@@ -74,15 +75,22 @@ pub(super) fn extend(wire: &mut Wire, session: &Session, grant: Option<&Grant>, 
     }
     let lease_s =
         lease_s(pool, grant.map(|grant| &grant.authorisation).or(session.authorisation.as_deref()));
-    let answer = grant.and_then(|grant| reauthorisation(session, grant, state));
-    for op in answer.into_iter().chain([SessionOp::LeaseRenew { session: session.id, lease_s }]) {
+    if let Some(grant) = grant
+        && let Some(op) = reauthorisation(session, grant, state)
+    {
         wire.propose(Pending::Nothing, op);
     }
+    wire.propose(Pending::Nothing, SessionOp::LeaseRenew { session: session.id, lease_s });
 }
 
 /// Returns the ended session of an IPv6-only host that still uses its leases.
 fn previous(group: GroupId, host: Attachment, state: &State) -> Option<&Arc<Session>> {
     Some(&state.kept_lease_of(group, host)?.session).filter(|session| session.waits_for_dhcp())
+}
+
+/// Returns whether the ended session of an IPv6-only host was in this pool.
+fn was_in_pool(group: GroupId, host: Attachment, pool: &Pool, state: &State) -> bool {
+    previous(group, host, state).is_some_and(|old| old.pool == pool.name)
 }
 
 /// Returns the request for the session of a host with this link-local address.
@@ -95,13 +103,15 @@ fn host_up(
 ) -> HostUp {
     let previous = previous(pool.group, attachment, state).filter(|old| old.pool == pool.name);
     let client = DhcpClient { attachment, client_id: &[], relay_info: &[] };
-    let is_usable = |address: &Ipv4Addr| {
+    // The host gets its previous address again, unless the pool's ranges or a reservation now prevent that.
+    let kept_address = previous.map(|old| old.address).filter(|address| {
         pool.contains(*address)
             && state.reserved_address(pool.group, None, &client).is_none()
             && !state.is_reserved_for_other(*address, Some(&client))
-    };
-    let kept_address = previous.map(|old| old.address).filter(is_usable);
-    let kept_ipv6 = || reconnect::same_ipv6(previous?);
+    });
+    let ipv6 =
+        grant.and_then(|grant| grant.ipv6.clone()).or_else(|| reconnect::same_ipv6(previous?));
+
     HostUp {
         attachment,
         interface_id: interface_id(address),
@@ -110,7 +120,7 @@ fn host_up(
         pool: Some(pool.name.clone()),
         rate: grant.and_then(|grant| grant.rate(pool.group, pool.service, state)),
         authorisation: grant.map(|grant| Box::new(grant.authorisation.clone())),
-        ipv6: grant.and_then(|grant| grant.ipv6.clone()).or_else(kept_ipv6).map(Box::new),
+        ipv6: ipv6.map(Box::new),
         relay_info: agent.to_relay_info(),
         router: None,
     }
@@ -123,11 +133,12 @@ fn routed_pool<'a>(
     link: Option<Ipv6Addr>,
     state: &'a State,
 ) -> Option<&'a Pool> {
-    let is_behind = |pool: &&Pool| {
-        pool.ipv6.is_some() && pool.relays.values().any(|relay| relay.admits(router))
-    };
-    let mut pools: Vec<&Pool> =
-        state.pools_of(wire.group, GroupService::Dhcp).filter(is_behind).collect();
+    let mut pools: Vec<&Pool> = state
+        .pools_of(wire.group, GroupService::Dhcp)
+        .filter(|pool| {
+            pool.ipv6.is_some() && pool.relays.values().any(|relay| relay.admits(router))
+        })
+        .collect();
     if pools.len() > 1 {
         let network = Ipv6Net::around(link?, 64)?;
         pools.retain(|pool| {
@@ -137,11 +148,11 @@ fn routed_pool<'a>(
                 .is_some_and(|net| net.overlaps(network))
         });
     }
-    pools.pop().filter(|_| pools.is_empty())
+    if pools.len() == 1 { pools.pop() } else { None }
 }
 
 impl DhcpAccess {
-    /// Extends an IPv6-only session that is in use. One with a Session-Timeout is authorised again first.
+    /// Extends an IPv6-only session that is in use. A session with a Session-Timeout is authorised again first.
     pub(in crate::access) fn renew_host(
         &mut self,
         wire: &mut Wire,
@@ -149,6 +160,7 @@ impl DhcpAccess {
         state: &State,
         now: Tick,
     ) {
+        // Without a quorum, an answer from RADIUS could not be stored.
         if !session.has_timeout() || wire.quorum.is_lost() {
             return extend(wire, session, None, state);
         }
@@ -160,13 +172,13 @@ impl DhcpAccess {
         };
         match self.host_logins.admit(wire, from, &session.agent_ids(), login, state, now) {
             Admission::Admit(grant) => extend(wire, session, grant.as_deref(), state),
-            Admission::Deny(reason) => {
-                reason.into_iter().for_each(|reason| self.counters.add("ipv6_drop", reason))
-            }
+            Admission::Deny(None) => {}
+            Admission::Deny(Some(reason)) => self.counters.add("ipv6_drop", reason),
         }
     }
 
-    /// Handles a trusted router's message from a client without a session. The client gets its leases when it asks again.
+    /// Handles a message that a trusted router has relayed for a client without a session. The client gets its leases
+    /// when it asks again.
     pub(in crate::access) fn on_relayed(
         &mut self,
         wire: &mut Wire,
@@ -175,27 +187,33 @@ impl DhcpAccess {
         state: &State,
         now: Tick,
     ) {
-        let pool = routed_pool(wire, &router, relayed.link(), state)
-            .filter(|_| running(state).config.dhcp.routed_ipv6_only);
-        let (Some(pool), Some(agent), Some(&mac)) =
-            (pool, dhcpv6_line(relayed), relayed.client_macs().first())
-        else {
+        if !running(state).config.dhcp.routed_ipv6_only {
+            return self.counters.add("dhcpv6_drop", "no_session");
+        }
+        // The session needs an unambiguous pool, a message that requests service, and the client's MAC address.
+        let pool = routed_pool(wire, &router, relayed.link(), state);
+        let agent = dhcpv6_line(relayed);
+        let mac = relayed.client_macs().first().copied();
+        let (Some(pool), Some(agent), Some(mac)) = (pool, agent, mac) else {
             return self.counters.add("dhcpv6_drop", "no_session");
         };
         let from = Attachment { mac, ..router };
-        let leased = state.kept_lease_of(wire.group, from).map(|lease| lease.session.address);
-        if leased.is_some_and(|address| self.on_source(wire, (address, router), state, now)) {
+
+        // A client that still holds an IPv4 lease is reconnected with that lease instead.
+        if let Some(lease) = state.kept_lease_of(wire.group, from)
+            && self.on_source(wire, (lease.session.address, router), state, now)
+        {
             return;
         }
+
         let login = PendingLogin { from, s_tag, trigger: Trigger::Relayed };
         match self.host_logins.admit(wire, from, &agent, login, state, now) {
             Admission::Admit(grant) => {
                 let host = host_up((from, mac.link_local()), pool, grant.as_deref(), &agent, state);
                 self.propose(wire, HostUp { router: Some(router.mac), ..host }, state, now);
             }
-            Admission::Deny(reason) => {
-                reason.into_iter().for_each(|reason| self.counters.add("dhcpv6_drop", reason))
-            }
+            Admission::Deny(None) => {}
+            Admission::Deny(Some(reason)) => self.counters.add("dhcpv6_drop", reason),
         }
     }
 
@@ -225,10 +243,11 @@ impl DhcpAccess {
         state: &State,
         now: Tick,
     ) {
-        // A new answer has caused the replacement, and is for the next session.
+        // If the session was replaced, the cached accept has caused that and is meant for the next session.
         if reason != DownReason::Replaced {
             self.host_logins.on_down(wire, session);
         }
+        // A disconnected client goes on using its lease.
         if reason == DownReason::AdminReset && reconnect::has_lease(session, state) {
             return self.reconnects.add(session, now);
         }
@@ -237,6 +256,7 @@ impl DhcpAccess {
             self.force_renew(wire, session, state);
         }
         self.renewals.forget(&session.attachment);
+        // A host that has left by itself, or already has its next session, needs no probe.
         if !matches!(reason, DownReason::UserRequest | DownReason::Replaced) {
             self.probe_again(wire, session, state, now);
         }
@@ -250,17 +270,20 @@ impl DhcpAccess {
         state: &State,
         now: Tick,
     ) {
-        let address = session.ipv6.as_ref().and_then(|ipv6| ipv6.link_local());
+        let Some(address) = session.ipv6.as_ref().and_then(|ipv6| ipv6.link_local()) else {
+            return;
+        };
         let from = session.attachment;
-        if let Some(address) =
-            address.filter(|_| session.waits_for_dhcp() && session.station() == from)
-        {
+        // Neighbour discovery does not reach a host behind a router.
+        let is_on_link = session.station() == from;
+        if session.waits_for_dhcp() && is_on_link {
             let host = Ipv6Host { address, agent: session.agent_ids(), is_confirmed: false };
             let ingress = Ingress { from, s_tag: from.vlans.has_service_tag() };
             self.receive(wire, ingress, host, state, now);
         }
     }
 
+    /// Authorises an IPv6 host, then probes it, or proposes its session if the packet answers the probe.
     fn receive(
         &mut self,
         wire: &mut Wire,
@@ -269,17 +292,22 @@ impl DhcpAccess {
         state: &State,
         now: Tick,
     ) {
-        // A session without its IPv4 lease would leave the host's address unserved.
-        let leased = state.kept_lease_of(wire.group, from).map(|lease| lease.session.address);
-        if leased.is_some_and(|address| self.on_source(wire, (address, from), state, now)) {
+        // A host that still holds an IPv4 lease is reconnected with that lease. An IPv6-only session would leave its
+        // IPv4 address unserved.
+        if let Some(lease) = state.kept_lease_of(wire.group, from)
+            && self.on_source(wire, (lease.session.address, from), state, now)
+        {
             return;
         }
-        let is_known = state.sessions_by_attachment(wire.group, &from).next().is_some();
+
+        // A host gets no second session.
+        let has_session = state.sessions_by_attachment(wire.group, &from).next().is_some();
         let mut pools = state.pools_of(wire.group, GroupService::Dhcp);
         let has_ipv6 = pools.any(|pool| pool.ipv6.is_some() && !pool.is_routed());
-        if is_known || !has_ipv6 {
+        if has_session || !has_ipv6 {
             return self.counters.add("ipv6_drop", "no_session");
         }
+
         let Ipv6Host { address, agent, is_confirmed } = host;
         let pending_login = PendingLogin { from, s_tag, trigger: Trigger::Ipv6(address) };
         match self.host_logins.admit(wire, from, &agent, pending_login, state, now) {
@@ -302,56 +330,78 @@ impl DhcpAccess {
         state: &State,
         now: Tick,
     ) {
-        let known =
-            super::pool_choice::ClientContext { host: from, grant, session: None, user: None };
-        let candidates = super::pool_choice::candidates(state, wire.group, known);
-        let pools = || candidates.iter().copied().filter(|pool| !pool.is_routed());
-        let preferred = grant
-            .and_then(|grant| state.ipoe_pool_of(grant.address?))
-            .filter(|pool| pool.group == wire.group);
         let client = DhcpClient { attachment: from, client_id: &[], relay_info: &[] };
         let reserved = state.reserved_address(wire.group, None, &client);
-        let is_reserved =
-            |pool: &&Pool| reserved.is_some_and(|address| pool.reservations.contains_key(&address));
-        let was_in = |pool: &Pool| {
-            previous(wire.group, from, state).is_some_and(|old| old.pool == pool.name)
-        };
-        let has_free = |pool: &&Pool| state.has_room(pool);
-        // The host may be between OFFER and REQUEST. With another address, its lease would replace this session.
-        let offered = |pool: &Pool| {
-            let offered = self.servers.get(&pool.name)?.offered_to(from);
-            state
-                .free_address(&pool.name, offered, &|_| false)
-                .filter(|free| Some(*free) == offered)
-        };
-        let chosen = preferred
-            .or_else(|| {
-                state
-                    .pools_of(wire.group, GroupService::Dhcp)
-                    .filter(|pool| !pool.is_routed())
-                    .find(is_reserved)
-            })
-            .or_else(|| pools().find(|pool| was_in(pool) || offered(pool).is_some()))
-            .or_else(|| pools().find(has_free))
-            .or_else(|| pools().next());
-        let Some(pool) = chosen else {
+        let Some(pool) = self.host_pool(wire.group, from, grant, reserved, state) else {
             return self.counters.add("ipv6_drop", "no_pool");
         };
-        let offered = offered(pool).filter(|_| reserved.is_none());
-        let has_room = grant.is_some_and(|grant| grant.address.is_some())
-            || was_in(pool)
+        // The host may be between OFFER and REQUEST. With another address, its lease would replace this session.
+        let offered =
+            if reserved.is_none() { self.offered_address(pool, from, state) } else { None };
+
+        // The session needs both an IPv4 address and something for IPv6, from the pool or from RADIUS.
+        let has_ipv4 = grant.is_some_and(|grant| grant.address.is_some())
+            || was_in_pool(wire.group, from, pool, state)
             || state.free_address(&pool.name, None, &|_| false).is_some()
             || state.reserved_address(wire.group, Some(&pool.name), &client).is_some();
-        if !has_room || pool.ipv6.is_none() && grant.is_none_or(|grant| grant.ipv6.is_none()) {
+        let has_ipv6 = pool.ipv6.is_some() || grant.is_some_and(|grant| grant.ipv6.is_some());
+        if !has_ipv4 || !has_ipv6 {
             return self.counters.add("ipv6_drop", "no_address");
         }
+        // A host with an address of its own is exempt from the lease limits.
         let has_own_address = reserved.or(grant.and_then(|grant| grant.address)).is_some();
         if !has_own_address && !self.limiter.admits_ipv6_host(from, state, now) {
             return;
         }
+
         let agent = self.host_logins.line(&from).cloned().unwrap_or_default();
         let host = host_up((from, address), pool, grant, &agent, state);
         self.propose(wire, HostUp { address: host.address.or(offered), ..host }, state, now);
+    }
+
+    /// Chooses the pool of a directly attached IPv6-only host. `reserved` is the address of its reservation.
+    fn host_pool<'a>(
+        &self,
+        group: GroupId,
+        host: Attachment,
+        grant: Option<&Grant>,
+        reserved: Option<Ipv4Addr>,
+        state: &'a State,
+    ) -> Option<&'a Pool> {
+        // An address from RADIUS or from a reservation decides the pool.
+        if let Some(address) = grant.and_then(|grant| grant.address)
+            && let Some(pool) = state.ipoe_pool_of(address)
+            && pool.group == group
+        {
+            return Some(pool);
+        }
+        if let Some(address) = reserved
+            && let Some(pool) = state
+                .pools_of(group, GroupService::Dhcp)
+                .find(|pool| !pool.is_routed() && pool.reservations.contains_key(&address))
+        {
+            return Some(pool);
+        }
+
+        let known = pool_choice::ClientContext { host, grant, session: None, user: None };
+        let mut pools = pool_choice::candidates(state, group, known);
+        pools.retain(|pool| !pool.is_routed());
+        // Prefer a pool in which the host has had or been offered an address, and then a pool with room.
+        pools
+            .iter()
+            .find(|pool| {
+                was_in_pool(group, host, pool, state)
+                    || self.offered_address(pool, host, state).is_some()
+            })
+            .or_else(|| pools.iter().find(|pool| state.has_room(pool)))
+            .or(pools.first())
+            .copied()
+    }
+
+    /// Returns the address that a pool's DHCPv4 server has offered to a host, if that address is still free.
+    fn offered_address(&self, pool: &Pool, host: Attachment, state: &State) -> Option<Ipv4Addr> {
+        let offered = self.servers.get(&pool.name)?.offered_to(host)?;
+        state.free_address(&pool.name, Some(offered), &|_| false).filter(|free| *free == offered)
     }
 
     fn propose(&mut self, wire: &mut Wire, host: HostUp, state: &State, now: Tick) {

@@ -1,7 +1,7 @@
 //! Limits on the leases of one access line.
 //!
-//! Nothing in a request tells a subscriber's own VLAN or circuit ID from one that thousands share, so fixed limits apply
-//! only where they are configured. By default, a VLAN with many leases is only refused the last free addresses.
+//! Nothing in a request tells a subscriber's own VLAN or circuit ID from one that thousands share, so fixed limits
+//! apply only where they are configured. By default, a VLAN with many leases is only refused the last free addresses.
 //!
 //! All leases of a group are proposed by its active node, which counts the committed ones and its own proposals.
 
@@ -44,8 +44,14 @@ fn is_lease(session: &Session) -> bool {
 }
 
 fn circuit_key(session: &Session) -> Option<CircuitKey> {
-    let circuit_id = is_lease(session).then(|| session.agent_ids().circuit_id)?;
-    (!circuit_id.is_empty()).then(|| (session.attachment.line(), circuit_id, session.id))
+    if !is_lease(session) {
+        return None;
+    }
+    let circuit_id = session.agent_ids().circuit_id;
+    if circuit_id.is_empty() {
+        return None;
+    }
+    Some((session.attachment.line(), circuit_id, session.id))
 }
 
 /// Returns whether there are at least `limit` different hosts other than `own`.
@@ -70,29 +76,36 @@ impl LeaseLimiter {
         now: Tick,
     ) -> bool {
         self.expire(now);
+        // The VLAN of a routed pool is that of the router, which all of its subscribers share.
         let of_vlan = if pool.is_routed() { None } else { self.vlan_limit(host, view.state) };
         if of_vlan.is_none() && self.limits.per_circuit.is_none() {
             return true;
         }
+
         // Leave malformed messages to the pool's server, which counts them.
         let Ok(message) = Message::decode(payload) else { return true };
-        let option = |code| message.options.get(code).unwrap_or_default();
-        let (client_id, relay_info) = (option(code::CLIENT_ID), option(code::RELAY_INFO));
+        let client_id = message.options.get(code::CLIENT_ID).unwrap_or_default();
+        let relay_info = message.options.get(code::RELAY_INFO).unwrap_or_default();
         let client = DhcpClient { attachment: host, client_id, relay_info };
         let wants_lease = matches!(message.kind, MessageType::Discover | MessageType::Request);
+        // A client with an address of its own is exempt.
         if !wants_lease || view.reserved(&client).is_some() {
             return true;
         }
+
         let circuit_id = AgentIds::of_relay_info(relay_info).circuit_id;
         let limit = of_vlan.or_else(|| self.circuit_limit(host, circuit_id, view.state));
-        limit.inspect(|limit| self.report("dhcp_drop", host, limit, view.state, now)).is_none()
+        let Some(limit) = limit else { return true };
+        self.report("dhcp_drop", host, &limit, view.state, now);
+        false
     }
 
     /// Returns whether an IPv6-only host may get a session, which holds an IPv4 address. Reports a refusal.
     pub(super) fn admits_ipv6_host(&mut self, host: Attachment, state: &State, now: Tick) -> bool {
         self.expire(now);
-        let limit = self.vlan_limit(host, state);
-        limit.inspect(|limit| self.report("ipv6_drop", host, limit, state, now)).is_none()
+        let Some(limit) = self.vlan_limit(host, state) else { return true };
+        self.report("ipv6_drop", host, &limit, state, now);
+        false
     }
 
     /// Counts the grants among a server's actions.
@@ -159,8 +172,9 @@ impl LeaseLimiter {
 
     /// Returns the proposed hosts on the line of `host`, with their circuit IDs.
     fn proposed_beside(&self, host: Attachment) -> impl Iterator<Item = (MacAddr, &str)> {
-        let at = |octet| Attachment { mac: MacAddr([octet; 6]), ..host };
-        let on_line = self.proposed.range(at(0)..=at(u8::MAX));
+        let first = Attachment { mac: MacAddr([0; 6]), ..host };
+        let last = Attachment { mac: MacAddr([u8::MAX; 6]), ..host };
+        let on_line = self.proposed.range(first..=last);
         on_line.map(|(host, (circuit_id, _))| (host.mac, circuit_id.as_str()))
     }
 
@@ -169,18 +183,26 @@ impl LeaseLimiter {
         if host.vlans == Vlans::NONE {
             return None;
         }
-        let has = |leases| {
-            let committed = state.sessions_on_line(self.group, host.line());
-            let committed = committed.filter(|s| is_lease(s)).map(|s| s.attachment.mac);
-            let proposed = self.proposed_beside(host).map(|(mac, _)| mac);
-            reaches(leases, host.mac, committed.chain(proposed))
-        };
-        if self.limits.per_vlan.is_some_and(|limit| has(usize::from(limit))) {
+        if let Some(limit) = self.limits.per_vlan
+            && self.vlan_has_leases(host, usize::from(limit), state)
+        {
             return Some(Limit::VlanLeases);
         }
-        let is_refused =
-            self.is_in_reserve(host, state) && has(MANY_LEASES) && self.is_reserve_needed(state);
-        is_refused.then_some(Limit::Reserve)
+        if self.is_in_reserve(host, state)
+            && self.vlan_has_leases(host, MANY_LEASES, state)
+            && self.is_reserve_needed(state)
+        {
+            return Some(Limit::Reserve);
+        }
+        None
+    }
+
+    /// Returns whether at least `count` other hosts in the VLAN of `host` have a committed or proposed lease.
+    fn vlan_has_leases(&self, host: Attachment, count: usize, state: &State) -> bool {
+        let committed = state.sessions_on_line(self.group, host.line());
+        let committed = committed.filter(|s| is_lease(s)).map(|s| s.attachment.mac);
+        let proposed = self.proposed_beside(host).map(|(mac, _)| mac);
+        reaches(count, host.mac, committed.chain(proposed))
     }
 
     /// Returns whether the reserve is all that the proposals of other hosts leave free.
@@ -193,17 +215,20 @@ impl LeaseLimiter {
         let reserve = self.limits.reserve.map_or(default, u64::from);
         let proposed = self.proposed.len() - usize::from(self.proposed.contains_key(&host));
         let left = u64::saturating_sub(free, u64::try_from(proposed).unwrap_or(u64::MAX));
-        // A full pool is reported as such.
+        // With no free address at all, the refusal is reported as an exhausted pool instead.
         reserve > 0 && free > 0 && left <= reserve
     }
 
     /// Returns whether a line in service could use the reserve. A site with only shared VLANs keeps all its addresses.
     fn is_reserve_needed(&self, state: &State) -> bool {
         state.lines_of(self.group).any(|line| {
-            let is_small =
-                || state.sessions_on_line(self.group, line).nth(MANY_LEASES - 1).is_none();
             // Static subscribers that were never seen are on no line.
-            line != Attachment::UNKNOWN.line() && (line.vlans == Vlans::NONE || is_small())
+            if line == Attachment::UNKNOWN.line() {
+                return false;
+            }
+            // Untagged hosts and VLANs with few leases may use the reserve.
+            line.vlans == Vlans::NONE
+                || state.sessions_on_line(self.group, line).nth(MANY_LEASES - 1).is_none()
         })
     }
 
@@ -214,13 +239,18 @@ impl LeaseLimiter {
         circuit_id: String,
         state: &State,
     ) -> Option<Limit> {
-        let limit = self.limits.per_circuit.filter(|_| !circuit_id.is_empty())?;
+        let limit = self.limits.per_circuit?;
+        if circuit_id.is_empty() {
+            return None;
+        }
         if self.circuits.is_none() {
             self.circuits =
                 Some(state.sessions_of(self.group).filter_map(|s| circuit_key(s)).collect());
         }
-        let at = |id| (host.line(), circuit_id.clone(), SessionId(id));
-        let committed = self.circuits.as_ref()?.range(at(0)..=at(u64::MAX));
+
+        let first = (host.line(), circuit_id.clone(), SessionId(0));
+        let last = (host.line(), circuit_id.clone(), SessionId(u64::MAX));
+        let committed = self.circuits.as_ref()?.range(first..=last);
         let committed = committed.filter_map(|(.., id)| Some(state.session(*id)?.attachment.mac));
         let proposed = self.proposed_beside(host).filter(|(_, id)| *id == circuit_id);
         let hosts = committed.chain(proposed.map(|(mac, _)| mac));

@@ -19,7 +19,10 @@ pub(super) fn limit_lease(
     let Some(time) = time else { return Some(cfg) };
     let rest_s = session?.ends_at()?.0.saturating_sub(time.0) / 1000;
     let rest_s = u32::try_from(rest_s).unwrap_or(u32::MAX);
-    (rest_s >= REST_S_MIN).then(|| PoolConfig { lease_s: cfg.lease_s.min(rest_s), ..cfg })
+    if rest_s < REST_S_MIN {
+        return None;
+    }
+    Some(PoolConfig { lease_s: cfg.lease_s.min(rest_s), ..cfg })
 }
 
 /// Completes the server's `actions` without a commit. `cfg` comes from [`limit_lease`] for `session`.
@@ -30,18 +33,26 @@ pub(super) fn answer(
     now: Tick,
     cfg: &PoolConfig,
 ) -> Vec<Action> {
-    let is_nak =
-        |payload: &[u8]| Message::decode(payload).is_ok_and(|m| m.kind == MessageType::Nak);
-    let complete = |action: Action| match action {
-        Action::Commit { token, request: Commit::Renew { session: renewed, .. } }
-            if session.is_some_and(|session| session.id == renewed) =>
-        {
-            server.on_committed(token, Outcome::Renewed, now, cfg)
+    let mut completed = Vec::new();
+    for action in actions {
+        match action {
+            // The ACK promises no more than the committed rest of the lease, so the renewal needs no commit.
+            Action::Commit { token, request: Commit::Renew { session: renewed, .. } }
+                if session.is_some_and(|session| session.id == renewed) =>
+            {
+                completed.extend(server.on_committed(token, Outcome::Renewed, now, cfg));
+            }
+            Action::Commit { token, .. } => {
+                completed.extend(server.on_committed(token, Outcome::Unknown, now, cfg));
+            }
+            // After a NAK the client would give up its address, and could not get another.
+            Action::Reply { payload, .. } if is_nak(&payload) => {}
+            Action::Reply { .. } | Action::Drop(_) => completed.push(action),
         }
-        Action::Commit { token, .. } => server.on_committed(token, Outcome::Unknown, now, cfg),
-        // The client would give up its address and could not get another.
-        Action::Reply { payload, .. } if is_nak(&payload) => Vec::new(),
-        Action::Reply { .. } | Action::Drop(_) => vec![action],
-    };
-    actions.into_iter().flat_map(complete).collect()
+    }
+    completed
+}
+
+fn is_nak(payload: &[u8]) -> bool {
+    Message::decode(payload).is_ok_and(|message| message.kind == MessageType::Nak)
 }

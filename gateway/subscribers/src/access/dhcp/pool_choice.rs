@@ -27,8 +27,8 @@ pub(super) fn candidates<'a>(
     group: GroupId,
     ClientContext { host, grant, user, .. }: ClientContext<'_>,
 ) -> Vec<&'a Pool> {
-    let (scope, authorisation) =
-        ((group, GroupService::Dhcp), grant.map(|grant| &grant.authorisation));
+    let scope = (group, GroupService::Dhcp);
+    let authorisation = grant.map(|grant| &grant.authorisation);
     let selection = PoolSelection {
         vlan: host.vlans.outer,
         username: authorisation.map_or("", |given| &given.username),
@@ -38,26 +38,32 @@ pub(super) fn candidates<'a>(
         grant.and_then(|grant| grant.pool.as_deref()),
         state.named_pool(scope, authorisation, user),
     ];
-    let lists = named
-        .into_iter()
-        .flatten()
-        .map(Some)
-        .chain([None])
-        .map(|name| state.pools_for(scope, name, selection));
-    lists.into_iter().find(|pools| !pools.is_empty()).unwrap_or_default()
+    for name in named.into_iter().flatten() {
+        let pools = state.pools_for(scope, Some(name), selection);
+        if !pools.is_empty() {
+            return pools;
+        }
+    }
+    state.pools_for(scope, None, selection)
 }
 
 /// Returns whether the server's new answer puts a client into another pool than that of its session.
 pub(super) fn needs_other_pool(session: &Session, grant: &Grant, state: &State) -> bool {
     let Some(old) = session.authorisation.as_ref().map(|given| &given.terms) else { return false };
-    let (new, user) = (&grant.authorisation.terms, state.subscriber_by_login(&session.username));
-    // Otherwise a client whose relay agent does not fit the pool would lose its address at every renewal.
+    let new = &grant.authorisation.terms;
+    let user = state.subscriber_by_login(&session.username);
+
+    // Only a changed answer moves a client. Otherwise a client whose relay agent does not fit the named pool would lose
+    // its address at every renewal.
     let has_changed = (old.result, &old.pool, &old.plan) != (new.result, &new.pool, &new.plan);
+    // A fixed address decides the pool by itself.
     let is_fixed = grant.address.or(user.and_then(|user| user.address)).is_some()
         || state.reserved_for(session.address).is_some();
     if !has_changed || is_fixed || new.result != LoginResult::Accepted {
         return false;
     }
+
+    // A client moves only if a pool is named for it, or if its present pool takes only those for whom it is named.
     let own = state.pool(&session.pool).map(|pool| &pool.options);
     let is_named = grant.pool.is_some()
         || state
@@ -74,6 +80,7 @@ pub(super) fn needs_other_pool(session: &Session, grant: &Grant, state: &State) 
 /// Returns whether the customer of an ended session now has another address or pool that the client can get.
 pub(super) fn is_moved_by_record(previous: &Session, grant: Option<&Grant>, state: &State) -> bool {
     let Some(user) = state.subscriber_by_login(&previous.username) else { return false };
+    // The record does not override RADIUS or a reservation, and cannot move a client that is behind a router.
     let is_assigned = grant.is_some_and(|grant| grant.address.is_some() || grant.pool.is_some())
         || state
             .pool(&previous.pool)
@@ -81,21 +88,25 @@ pub(super) fn is_moved_by_record(previous: &Session, grant: Option<&Grant>, stat
     if is_assigned {
         return false;
     }
+
     if let Some(address) = user.address {
-        let is_free = |pool: &Pool| {
-            pool.group == previous.group
-                && !pool.is_routed()
-                && state.fixed_address(pool, user).is_some()
-        };
-        return address != previous.address && state.ipoe_pool_of(address).is_some_and(is_free);
+        if address == previous.address {
+            return false;
+        }
+        let Some(pool) = state.ipoe_pool_of(address) else { return false };
+        return pool.group == previous.group
+            && !pool.is_routed()
+            && state.fixed_address(pool, user).is_some();
     }
+
     let authorisation = grant.map(|grant| &grant.authorisation);
     let client =
         ClientContext { host: previous.attachment, grant, session: None, user: Some(user) };
     let pools = candidates(state, previous.group, client);
-    state.named_pool((previous.group, GroupService::Dhcp), authorisation, Some(user)).is_some()
-        && pools.iter().all(|pool| pool.name != previous.pool)
-        && pools.iter().any(|pool| !pool.is_routed() && state.has_room(pool))
+    let names_pool =
+        state.named_pool((previous.group, GroupService::Dhcp), authorisation, Some(user)).is_some();
+    let is_elsewhere = pools.iter().all(|pool| pool.name != previous.pool);
+    names_pool && is_elsewhere && pools.iter().any(|pool| !pool.is_routed() && state.has_room(pool))
 }
 
 /// Returns the pool that handles a client's message, among those that `fits` accepts.
@@ -109,66 +120,104 @@ pub(super) fn for_client<'a>(
     let ClientContext { host, grant, session, user } = known;
     let fits =
         |pool: &&'a Pool| (pool.group, pool.service) == (group, GroupService::Dhcp) && fits(pool);
-    let pools = || candidates(state, group, known).into_iter().filter(fits).collect::<Vec<_>>();
-    let own = session.and_then(|session| state.pool(&session.pool));
-    let kept = state.kept_lease_of(group, host).and_then(|lease| state.pool(&lease.session.pool));
-    let own = own.or_else(|| kept.filter(|kept| pools().iter().any(|pool| pool.name == kept.name)));
-    let named = || {
-        let pools =
-            grant?.pool.as_ref().filter(|name| state.pool(name).is_some()).map(|_| pools())?;
-        own.filter(|own| pools.iter().any(|pool| pool.name == own.name))
-            .or_else(|| choose(state, &pools, payload))
-    };
-    let of_address = |address: Option<Ipv4Addr>| state.ipoe_pool_of(address?);
-    let preferred = of_address(grant.and_then(|grant| grant.address))
-        .or_else(named)
+    let fitting_candidates =
+        |client| candidates(state, group, client).into_iter().filter(fits).collect::<Vec<_>>();
+
+    // The client's own pool is that of its session, or that of its kept lease if it may still use that pool.
+    let mut own = session.and_then(|session| state.pool(&session.pool));
+    if own.is_none()
+        && let Some(lease) = state.kept_lease_of(group, host)
+        && let Some(kept) = state.pool(&lease.session.pool)
+        && fitting_candidates(known).iter().any(|pool| pool.name == kept.name)
+    {
+        own = Some(kept);
+    }
+
+    // RADIUS comes first, with an address or else with a pool. The client stays in its own pool if that is the named
+    // pool or continues it.
+    let mut preferred = grant.and_then(|grant| state.ipoe_pool_of(grant.address?));
+    if preferred.is_none()
+        && let Some(name) = grant.and_then(|grant| grant.pool.as_ref())
+        && state.pool(name).is_some()
+    {
+        let pools = fitting_candidates(known);
+        let stays = own.is_some_and(|own| pools.iter().any(|pool| pool.name == own.name));
+        preferred = if stays { own } else { choose(state, &pools, payload) };
+    }
+    // Then come a reservation, the address in the customer record, and the client's own pool.
+    let preferred = preferred
         .or_else(|| reserved(state, group, host, payload))
-        .or_else(|| of_address(user?.address))
+        .or_else(|| state.ipoe_pool_of(user?.address?))
         .or(own);
-    // The named pools may not fit the relay agent through which the client asks.
-    preferred.filter(fits).or_else(|| choose(state, &pools(), payload)).or_else(|| {
-        let defaults = candidates(state, group, ClientContext { grant: None, user: None, ..known });
-        choose(state, &defaults.into_iter().filter(fits).collect::<Vec<_>>(), payload)
-    })
+    if let Some(pool) = preferred
+        && fits(&pool)
+    {
+        return Some(pool);
+    }
+
+    if let Some(pool) = choose(state, &fitting_candidates(known), payload) {
+        return Some(pool);
+    }
+    // The named pools may not fit the relay agent through which the client asks, so fall back to the defaults.
+    let defaults = fitting_candidates(ClientContext { grant: None, user: None, ..known });
+    choose(state, &defaults, payload)
 }
 
-/// Returns the pool with whose gateway a client renews, if it is to use another one. Only that pool's server can send the NAK.
+/// Returns the pool with whose gateway a client renews, if the client is to use the pool `new` with another gateway.
+/// Only the former pool's server can send the NAK.
 pub(super) fn former<'a>(
     new: &Pool,
     origin: &Origin,
     to: Ipv4Addr,
     state: &'a State,
 ) -> Option<&'a Pool> {
-    let is_former = |pool: &&Pool| pool.group == new.group && pool.own_gateway() == Some(to);
-    state.ipoe_pool_of(origin.ciaddr).filter(is_former).filter(|_| new.own_gateway() != Some(to))
+    if new.own_gateway() == Some(to) {
+        return None;
+    }
+    state
+        .ipoe_pool_of(origin.ciaddr)
+        .filter(|pool| pool.group == new.group && pool.own_gateway() == Some(to))
 }
 
 /// Chooses among `pools`: by server identifier, then by requested address, then the first with
 /// room for a session.
 fn choose<'a>(state: &State, pools: &[&'a Pool], payload: &[u8]) -> Option<&'a Pool> {
     let first = *pools.first()?;
-    // Leave malformed messages to the pool's server, which counts them.
-    let Some(message) = Message::decode(payload).ok().filter(|_| pools.len() > 1) else {
+    if pools.len() == 1 {
         return Some(first);
-    };
+    }
+    // Leave malformed messages to the pool's server, which counts them.
+    let Ok(message) = Message::decode(payload) else { return Some(first) };
     let find =
         |predicate: &dyn Fn(&Pool) -> bool| pools.iter().copied().find(|pool| predicate(pool));
     let options = &message.options;
     let requested = options.ipv4(code::REQUESTED_ADDRESS).ok().flatten().unwrap_or(message.ciaddr);
-    // Two pools may share a network and gateway.
-    let holds =
-        |pool: &Pool| pool.contains(requested) || pool.reservations.contains_key(&requested);
-    let server = options.ipv4(code::SERVER_ID).ok().flatten();
-    let is_server = |pool: &Pool| server.is_some() && pool.own_gateway() == server;
-    let by_server_id = || find(&|pool| is_server(pool) && holds(pool)).or_else(|| find(&is_server));
-    let has_free = |pool: &Pool| state.has_room(pool);
-    let by_address = || {
-        let is_in_subnet = |pool: &Pool| pool.network().is_some_and(|net| net.contains(requested));
-        let pool = find(&holds).or_else(|| find(&is_in_subnet))?;
-        // Other messages need this pool even when it is full, so that it can NAK them.
-        (message.kind != MessageType::Discover || has_free(pool)).then_some(pool)
-    };
-    by_server_id().or_else(by_address).or_else(|| find(&has_free)).or(Some(first))
+
+    // Two pools may share a network and gateway, so prefer the pool that has the requested address.
+    if let Ok(Some(server)) = options.ipv4(code::SERVER_ID) {
+        let by_server_id =
+            find(&|pool| pool.own_gateway() == Some(server) && has_address(pool, requested))
+                .or_else(|| find(&|pool| pool.own_gateway() == Some(server)));
+        if let Some(pool) = by_server_id {
+            return Some(pool);
+        }
+    }
+
+    let by_address = find(&|pool| has_address(pool, requested))
+        .or_else(|| find(&|pool| pool.network().is_some_and(|net| net.contains(requested))));
+    // Only a DISCOVER moves on from a full pool. Any other message needs that pool's server for its NAK.
+    if let Some(pool) = by_address
+        && (message.kind != MessageType::Discover || state.has_room(pool))
+    {
+        return Some(pool);
+    }
+
+    find(&|pool| state.has_room(pool)).or(Some(first))
+}
+
+/// Returns whether an address is in a pool's ranges or among its reservations.
+fn has_address(pool: &Pool, address: Ipv4Addr) -> bool {
+    pool.contains(address) || pool.reservations.contains_key(&address)
 }
 
 /// Returns the pool with a reservation for the client, if the group has several pools.

@@ -23,7 +23,8 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Delay before reconnecting, which gives the operator time to delete the pool. Also the least time between two attempts.
+/// Delay before reconnecting, which gives the operator time to delete the pool. Also the least time between two
+/// attempts.
 const RECONNECT_DELAY: Duration = Duration::from_secs(3);
 
 /// Ended sessions whose clients still hold their leases.
@@ -53,16 +54,15 @@ impl Reconnects {
 /// Returns whether the client of an ended session still holds a usable lease.
 pub(super) fn has_lease(session: &Session, state: &State) -> bool {
     let SessionKind::Dhcp(lease) = &session.kind else { return false };
-    let client = DhcpClient::of(session);
-    let matches_reservation = client.as_ref().is_some_and(|client| {
-        let reserved = state.reserved_address(session.group, None, client);
-        reserved.is_none_or(|address| address == session.address)
-    });
+    let Some(client) = DhcpClient::of(session) else { return false };
+    // The lease is unusable if the client now has a reservation for another address.
+    let reserved = state.reserved_address(session.group, None, &client);
+    let matches_reservation = reserved.is_none_or(|address| address == session.address);
     !session.waits_for_dhcp()
         && lease.expires_at > state.time()
         && state.session_by_address(session.address).is_none()
         && matches_reservation
-        && !state.is_reserved_for_other(session.address, client.as_ref())
+        && !state.is_reserved_for_other(session.address, Some(&client))
 }
 
 /// Returns the request for the IPv6 prefixes of an ended session.
@@ -75,7 +75,8 @@ pub(super) fn same_ipv6(previous: &Session) -> Option<Ipv6Request> {
     })
 }
 
-/// Returns the address in `pool` for which a host without a DHCP session still has a lease, or has logged in at its first packet.
+/// Returns the address in `pool` that a host without a DHCP session already uses: that of its login at the first
+/// packet, or that of the lease of its ended session.
 pub(super) fn kept_address(pool: &Pool, host: Attachment, state: &State) -> Option<Ipv4Addr> {
     let mut here = state.sessions_by_attachment(pool.group, &host);
     if let Some(session) = here.find(|s| s.is_first_packet_login() && pool.contains(s.address)) {
@@ -94,22 +95,24 @@ pub(super) fn release(
 ) -> Option<SessionOp> {
     let session = &state.kept_lease_of(group, host)?.session;
     let message = Message::decode(payload).ok()?;
-    (message.kind == MessageType::Release && message.ciaddr == session.address)
-        .then_some(SessionOp::Down { session: session.id, reason: DownReason::UserRequest })
+    if message.kind != MessageType::Release || message.ciaddr != session.address {
+        return None;
+    }
+    Some(SessionOp::Down { session: session.id, reason: DownReason::UserRequest })
 }
 
 /// Ends the sessions of removed customers, which would otherwise go on without their rates and restrictions.
 fn end_unknown(wire: &mut Wire, names: &CustomerNames, state: &State) {
     let group = wire.group;
-    let is_unknown = |session: &&Arc<Session>| {
-        let trigger = || Trigger::Ended(Arc::clone(session));
-        matches!(session.kind, SessionKind::Dhcp(_))
-            && names.may_own(session)
-            && !is_known(state, group, session.attachment, &session.agent_ids(), &trigger())
-    };
-    for session in state.sessions_of(group).filter(is_unknown) {
-        let down = SessionOp::Down { session: session.id, reason: DownReason::AdminReset };
-        wire.propose(Pending::Nothing, down);
+    for session in state.sessions_of(group) {
+        if !matches!(session.kind, SessionKind::Dhcp(_)) || !names.may_own(session) {
+            continue;
+        }
+        let trigger = Trigger::Ended(Arc::clone(session));
+        if !is_known(state, group, session.attachment, &session.agent_ids(), &trigger) {
+            let down = SessionOp::Down { session: session.id, reason: DownReason::AdminReset };
+            wire.propose(Pending::Nothing, down);
+        }
     }
 }
 
@@ -120,12 +123,18 @@ impl DhcpAccess {
             self.reconnects.delays.pop_front_if(|(at, ..)| *at <= now)
         {
             self.reconnects.delayed.remove(&session.id);
+            // This delay has only limited the rate of attempts.
+            if !is_due {
+                continue;
+            }
+
             // The client or an operator may have ended the lease meanwhile.
             let is_kept = state.kept_lease(session.address).is_some();
-            if is_due && is_kept && has_lease(&session, state) {
+            if is_kept && has_lease(&session, state) {
                 self.host_logins.forget(wire, session.attachment);
                 self.reauthorise(wire, &session, state, now);
-            } else if is_due && session.waits_for_dhcp() {
+            } else if session.waits_for_dhcp() {
+                // An IPv6-only host gets its next session by answering a probe.
                 self.host_logins.forget(wire, session.attachment);
                 self.probe_again(wire, &session, state, now);
             }
@@ -140,17 +149,24 @@ impl DhcpAccess {
         state: &State,
         now: Tick,
     ) -> bool {
-        let is_routed_to = |lease: &&KeptLease| {
-            lease.session.routes().any(|net| net.contains(&IpAddr::from(address)))
-        };
-        let of_network = || state.kept_lease_of(wire.group, from).filter(is_routed_to);
-        let kept = state.kept_lease(address).or_else(of_network).map(|lease| &lease.session);
-        let kept = kept.filter(|session| !session.waits_for_dhcp());
-        let Some(session) =
-            kept.filter(|session| session.group == wire.group && session.station() == from)
-        else {
+        // The source is the leased address itself, or lies in a network that was routed to the sender.
+        let kept = state.kept_lease(address).or_else(|| {
+            let lease = state.kept_lease_of(wire.group, from)?;
+            let is_routed_to_sender =
+                lease.session.routes().any(|net| net.contains(&IpAddr::from(address)));
+            is_routed_to_sender.then_some(lease)
+        });
+        let Some(KeptLease { session, .. }) = kept else { return false };
+        // An IPv6-only host was never given its IPv4 address.
+        if session.waits_for_dhcp() {
             return false;
-        };
+        }
+        let is_from_client = session.group == wire.group && session.station() == from;
+        if !is_from_client {
+            return false;
+        }
+
+        // The client keeps sending, so a later packet starts the attempt that is skipped here.
         let is_paused = self.is_stopped
             || wire.quorum.is_lost()
             || self.reconnects.delayed.contains(&session.id);
@@ -177,6 +193,7 @@ impl DhcpAccess {
                 self.reconnects.add(&lease.session, now);
             }
         }
+        // A changed MAC address that has no record belongs to a customer that was removed.
         if self.host_logins.needs_record()
             && names.macs().any(|mac| state.subscriber_by_login(&mac.to_string()).is_none())
         {
@@ -191,6 +208,7 @@ impl DhcpAccess {
         refusal: &Refusal,
         state: &State,
     ) {
+        // A stale epoch means that this node is no longer active, which says nothing about the client.
         if !matches!(refusal, Refusal::StaleEpoch { .. }) {
             self.counters.add("session_refused", refusal.label());
             self.log_refusal(previous.account(), &previous.attachment, &refusal.to_string(), state);
@@ -215,8 +233,8 @@ impl DhcpAccess {
         }
     }
 
-    /// Proposes the successor of an ended session, with the client's existing leases. Without an answer from RADIUS it has the
-    /// last one until its next renewal, unless that volume is used up or it has been rejected since.
+    /// Proposes the successor of an ended session, with the client's existing leases. If RADIUS has not answered, the
+    /// last Access-Accept holds until the next renewal, unless its volume is used up or the client was rejected since.
     pub(super) fn propose_reconnect(
         &self,
         wire: &mut Wire,
@@ -225,42 +243,48 @@ impl DhcpAccess {
         state: &State,
     ) {
         let SessionKind::Dhcp(lease) = &previous.kind else { return };
-        let (until, now) = (lease.expires_at.as_secs(), state.time().as_secs());
-        let is_other = |address| address != previous.address;
-        let uses_radius = running(state).config.radius.dhcp != DhcpLogin::Open;
-        let is_authorised = state.kept_lease(previous.address).is_none_or(KeptLease::is_authorised);
         // The client may have reconnected by itself.
-        if state.sessions_by_attachment(wire.group, &previous.attachment).next().is_some()
-            || (!is_authorised && uses_radius && grant.is_none())
-        {
+        if state.sessions_by_attachment(wire.group, &previous.attachment).next().is_some() {
             return;
         }
+        let uses_radius = running(state).config.radius.dhcp != DhcpLogin::Open;
+        let is_unanswered = uses_radius && grant.is_none();
+        let is_authorised = state.kept_lease(previous.address).is_none_or(KeptLease::is_authorised);
+        if is_unanswered && !is_authorised {
+            return;
+        }
+
+        // A client that is to get another address or pool must ask for a new lease. While RADIUS does not answer it
+        // could not get one, so a change of its customer record does not move it then.
         let is_moved_by_server = grant.is_some_and(|grant| {
-            grant.address.is_some_and(is_other)
+            grant.address.is_some_and(|address| address != previous.address)
                 || needs_other_pool(previous, grant, state)
                 || grant.withdraws_address(previous, state)
         });
-        // Without an answer the client could not get a new lease.
-        let can_move = grant.is_some() || !uses_radius;
-        if is_moved_by_server || (can_move && is_moved_by_record(previous, grant, state)) {
+        if is_moved_by_server || (!is_unanswered && is_moved_by_record(previous, grant, state)) {
             return self.force_renew(wire, previous, state);
         }
-        let mut last = previous.current_authorisation().filter(|_| grant.is_none());
-        if let Some(last) = last.as_mut().filter(|_| uses_radius) {
+
+        let mut last = if grant.is_none() { previous.current_authorisation() } else { None };
+        // With a Session-Timeout, the next renewal asks RADIUS again.
+        if uses_radius && let Some(last) = &mut last {
             last.terms.session_timeout_s.get_or_insert(running(state).config.radius.retry_s());
         }
+
         let Some(pool) = state.pool(&previous.pool) else { return };
+        let remaining_s = lease.expires_at.as_secs().saturating_sub(state.time().as_secs()).max(1);
         let op = SessionOp::LeaseGrant(LeaseGrant {
             attachment: previous.attachment,
             client_id: lease.client_id.clone(),
             hostname: lease.hostname.clone(),
             relay_info: lease.relay_info.clone(),
             address: Some(previous.address),
-            lease_s: u32::try_from(until.saturating_sub(now).max(1)).unwrap_or(u32::MAX),
+            lease_s: u32::try_from(remaining_s).unwrap_or(u32::MAX),
             pool: Some(previous.pool.clone()),
             rate: match grant {
                 Some(grant) => grant.rate(pool.group, pool.service, state),
-                None => previous.policy.own_rate.filter(|_| last.is_some()),
+                None if last.is_some() => previous.policy.own_rate,
+                None => None,
             },
             authorisation: grant.map(|grant| Box::new(grant.authorisation.clone())).or(last),
             ipv6: grant.and_then(|grant| grant.ipv6.clone()).or(same_ipv6(previous)).map(Box::new),

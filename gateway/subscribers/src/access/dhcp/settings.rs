@@ -25,9 +25,11 @@ pub(super) struct Client<'a> {
 
 impl<'a> From<&'a model::Session> for Client<'a> {
     fn from(session: &'a model::Session) -> Self {
-        let (authorisation, is_restricted) =
-            (session.authorisation.as_deref(), session.policy.restriction.is_some());
-        Self { authorisation, address: Some(session.address), is_restricted }
+        Self {
+            authorisation: session.authorisation.as_deref(),
+            address: Some(session.address),
+            is_restricted: session.policy.restriction.is_some(),
+        }
     }
 }
 
@@ -49,46 +51,63 @@ impl DhcpAccess {
             relays: pool.relays.clone(),
             signer: Some(waker(state)),
         };
+
         let DhcpSettings { mut gateway, mut prefix_len, .. } =
             client.authorisation.and_then(|given| given.dhcp).unwrap_or_default();
-        if let Some(address) = client
-            .address
-            .filter(|address| !pool.leads_to((*address).into()) && state.is_external(*address))
+        // RADIUS may assign an address outside all of the cluster's networks. The server then sees a pool with only
+        // that address, in the network that RADIUS describes.
+        if let Some(address) = client.address
+            && !pool.leads_to(address.into())
+            && state.is_external(address)
         {
             let network = prefix_len.and_then(|len| Ipv4Net::around(address, len));
-            let hosts = network
-                .into_iter()
-                .flat_map(|net| [1, 0, 2].map(|n| (net, net.address().to_bits() + n)));
-            let mut hosts = hosts.map(|(net, bits)| (net, Ipv4Addr::from_bits(bits)));
-            // The first host of its network. A /31 has no network address (RFC 3021).
-            let is_router = |(net, host): &(Ipv4Net, Ipv4Addr)| {
-                *host != address && (*host != net.address() || net.prefix_len() == 31)
-            };
-            gateway = gateway.or(hosts.find(is_router).map(|(_, host)| host));
-            (cfg.range, cfg.prefix_len) =
-                (Ipv4Range { first: address, last: address }, prefix_len.take().unwrap_or(32));
+            if let Some(network) = network {
+                gateway = gateway.or(default_gateway(network, address));
+            }
+            cfg.range = Ipv4Range { first: address, last: address };
+            cfg.prefix_len = prefix_len.take().unwrap_or(32);
             cfg.extra_ranges.clear();
             cfg.gateway = gateway.unwrap_or(pool.gateway);
         }
+
+        // The client's own options replace those of its pool.
+        if let Some(gateway) = gateway {
+            set_option(&mut cfg, code::ROUTER, gateway.octets().to_vec());
+        }
+        if let Some(len) = prefix_len {
+            let mask = !(u32::MAX >> len);
+            set_option(&mut cfg, code::SUBNET_MASK, mask.to_be_bytes().to_vec());
+        }
         let running = running(state);
-        let portal = Some(&running.config.walled_garden.api_url)
-            .filter(|url| client.is_restricted && !url.is_empty());
-        let options = [
-            (code::ROUTER, gateway.map(|gateway| gateway.octets().to_vec())),
-            (code::SUBNET_MASK, prefix_len.map(|len| (!(u32::MAX >> len)).to_be_bytes().to_vec())),
-            (CAPTIVE_PORTAL, portal.map(|url| url.as_bytes().to_vec())),
-        ];
-        for (code, value) in options.into_iter().filter_map(|(code, value)| Some((code, value?))) {
-            Arc::make_mut(&mut cfg.custom_options).all.insert(code, value);
+        let portal = &running.config.walled_garden.api_url;
+        if client.is_restricted && !portal.is_empty() {
+            set_option(&mut cfg, CAPTIVE_PORTAL, portal.as_bytes().to_vec());
         }
         cfg
     }
 }
 
+/// Returns the first host of a network other than `client`.
+fn default_gateway(network: Ipv4Net, client: Ipv4Addr) -> Option<Ipv4Addr> {
+    let hosts = [1, 0, 2].map(|n| Ipv4Addr::from_bits(network.address().to_bits() + n));
+    hosts.into_iter().find(|host| {
+        // A /31 has no network address (RFC 3021).
+        let is_host = *host != network.address() || network.prefix_len() == 31;
+        is_host && *host != client
+    })
+}
+
+/// Sets an option for one client. The pool's options are shared, so they are copied first.
+fn set_option(cfg: &mut PoolConfig, code: u8, value: Vec<u8>) {
+    Arc::make_mut(&mut cfg.custom_options).all.insert(code, value);
+}
+
 /// Returns the lease time in seconds: the shorter of Session-Timeout and a lease time from RADIUS, or else the pool's.
 pub(in crate::access) fn lease_s(pool: &Pool, authorisation: Option<&Authorisation>) -> u32 {
-    let given = authorisation.into_iter().flat_map(|given| {
-        [given.terms.session_timeout_s, given.dhcp.and_then(|dhcp| dhcp.lease_s)]
-    });
-    given.flatten().min().map_or(pool.lease_s, |lease_s| lease_s.max(LEASE_S_MIN))
+    let Some(given) = authorisation else { return pool.lease_s };
+    let times = [given.terms.session_timeout_s, given.dhcp.and_then(|dhcp| dhcp.lease_s)];
+    match times.into_iter().flatten().min() {
+        Some(lease_s) => lease_s.max(LEASE_S_MIN),
+        None => pool.lease_s,
+    }
 }

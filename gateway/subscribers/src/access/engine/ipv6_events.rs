@@ -15,7 +15,8 @@ impl Engine {
         state: &State,
         now: Tick,
     ) -> bool {
-        let (Some(ipv6), Some(dhcp)) = (&mut self.ipv6, &mut self.dhcp) else { return false };
+        let Some(ipv6) = &mut self.ipv6 else { return false };
+        let Some(dhcp) = &mut self.dhcp else { return false };
         match ipv6.on_router_frame(&mut self.wire, from, frame, state, now) {
             RouterFrame::Other => return false,
             RouterFrame::Handled => {}
@@ -35,8 +36,10 @@ impl Engine {
         true
     }
 
+    /// Has DHCP extend the sessions of the IPv6-only hosts that were found to be in use.
     pub(super) fn extend_ipv6_hosts(&mut self, state: &State, now: Tick) {
-        let (Some(ipv6), Some(dhcp)) = (&mut self.ipv6, &mut self.dhcp) else { return };
+        let Some(ipv6) = &mut self.ipv6 else { return };
+        let Some(dhcp) = &mut self.dhcp else { return };
         for session in ipv6.to_extend.drain(..).filter_map(|id| state.session(id)) {
             dhcp.renew_host(&mut self.wire, session, state, now);
         }

@@ -19,7 +19,7 @@ const ENDS_MAX: usize = 256;
 /// Whether the engine's proposals can commit.
 #[derive(Debug, Default)]
 pub(in crate::access) struct Quorum {
-    /// Since when they cannot.
+    /// Since when proposals cannot commit.
     missing_since: Option<Tick>,
     /// While the quorum counts as lost, a recent instant in local and in cluster time.
     lost: Option<(Tick, UnixMs)>,
@@ -52,22 +52,29 @@ impl Engine {
         let quorum = &mut self.wire.quorum;
         if !can_commit {
             let since = *quorum.missing_since.get_or_insert(now);
-            quorum.lost = (now.since(since) >= LOST_AFTER).then_some((now, wall));
+            quorum.lost = if now.since(since) >= LOST_AFTER { Some((now, wall)) } else { None };
             return;
         }
-        (quorum.missing_since, quorum.lost) = (None, None);
+
+        quorum.missing_since = None;
+        quorum.lost = None;
         for _ in 0..ENDS_MAX {
             let Some((session, op)) = self.wire.quorum.ends.pop_first() else { return };
             self.wire.propose(Pending::Down { session }, op);
         }
     }
 
-    /// Removes all proposals from the output while the quorum is lost. The end of a PPPoE session is postponed. Any other
-    /// fails at once, because the client repeats its request, or may have changed its mind when the quorum returns.
+    /// Removes all proposals from the output while the quorum is lost. The end of a PPPoE session is postponed. Any
+    /// other proposal fails at once, because the client repeats its request, or may have changed its mind when the
+    /// quorum returns.
     pub(super) fn withhold_proposals(&mut self, state: &State, now: Tick) {
+        // A failed proposal can cause further proposals.
         while self.wire.quorum.is_lost() {
-            let is_proposal = |output: &mut Output| matches!(output, Output::Propose { .. });
-            let withheld: Vec<Output> = self.wire.output.extract_if(.., is_proposal).collect();
+            let withheld: Vec<Output> = self
+                .wire
+                .output
+                .extract_if(.., |output| matches!(output, Output::Propose { .. }))
+                .collect();
             if withheld.is_empty() {
                 return;
             }

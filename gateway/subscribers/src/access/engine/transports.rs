@@ -33,7 +33,9 @@ impl PppAccess {
     pub(super) fn succeed(&mut self, former: Self, group: GroupId, state: &State) {
         if former.epoch == self.epoch {
             self.links.succeed(former.links);
-            if let Some((l2tp, former)) = self.l2tp.as_mut().zip(former.l2tp) {
+            if let Some(l2tp) = &mut self.l2tp
+                && let Some(former) = former.l2tp
+            {
                 l2tp.succeed(former, group, state);
             }
         }
@@ -58,23 +60,27 @@ impl Engine {
     /// Carries out the tunnels' actions, and those that follow from them. `sender` is named if its datagram is refused.
     pub(super) fn poll_tunnels(&mut self, sender: Option<SocketAddr>, state: &State, now: Tick) {
         loop {
-            let (mut is_idle, mut link_local) = (true, Vec::new());
+            let mut is_idle = true;
+            let mut link_local = Vec::new();
             self.with_l2tp(|l2tp, links, wire| {
                 for action in l2tp.poll(links, wire, state, now) {
                     is_idle = false;
-                    link_local.extend(l2tp.act(links, wire, (action, sender), state, now));
+                    if let Some(packet) = l2tp.act(links, wire, (action, sender), state, now) {
+                        link_local.push(packet);
+                    }
                 }
             });
+
+            // Neighbour discovery and DHCPv6 from the calls. The replies are sent in the next round.
             for (call, packet) in link_local {
                 let session = state.session_by_link(self.wire.group, LinkId::L2tp(call));
-                match (
-                    &mut self.ipv6,
-                    session.and_then(|session| SubscriberPacket::of_link(session, &packet)),
-                ) {
-                    (Some(ipv6), Some(incoming)) => {
-                        ipv6.on_packet(&mut self.wire, &incoming, state, now)
-                    }
-                    (None, _) | (_, None) => self.counters.add("ipv6_drop", "no_session"),
+                if let Some(ipv6) = &mut self.ipv6
+                    && let Some(session) = session
+                    && let Some(incoming) = SubscriberPacket::of_link(session, &packet)
+                {
+                    ipv6.on_packet(&mut self.wire, &incoming, state, now);
+                } else {
+                    self.counters.add("ipv6_drop", "no_session");
                 }
             }
             if is_idle {
@@ -110,10 +116,14 @@ impl Engine {
                     ppp.pppoe.on_closed(&mut self.wire, to, s_tag, sid);
                 }
                 Notice::Established(LinkId::L2tp(call)) => {
-                    ppp.l2tp.iter_mut().for_each(|l2tp| l2tp.on_established(call))
+                    if let Some(l2tp) = &mut ppp.l2tp {
+                        l2tp.on_established(call);
+                    }
                 }
                 Notice::Closed(Carrier::L2tp(call)) => {
-                    ppp.l2tp.iter_mut().for_each(|l2tp| l2tp.disconnect(call))
+                    if let Some(l2tp) = &mut ppp.l2tp {
+                        l2tp.disconnect(call);
+                    }
                 }
                 #[cfg(test)]
                 Notice::Closed(Carrier::Bare { .. }) => {}

@@ -44,10 +44,8 @@ impl Presence {
             || state
                 .pools_of(group, GroupService::Dhcp)
                 .any(|pool| pool.options.has_first_packet_login);
-        Self {
-            silent: BTreeMap::new(),
-            next: is_used.then_some((now + INTERVAL, Ipv4Addr::UNSPECIFIED)),
-        }
+        let next = if is_used { Some((now + INTERVAL, Ipv4Addr::UNSPECIFIED)) } else { None };
+        Self { silent: BTreeMap::new(), next }
     }
 
     /// Notes that the host with this address has answered, or that its session has ended.
@@ -67,6 +65,7 @@ impl Presence {
         }
     }
 
+    /// Probes the next batch of hosts if that is due, and ends the sessions of those that have stayed silent.
     pub(in crate::access) fn on_time(
         &mut self,
         wire: &mut Wire,
@@ -74,32 +73,43 @@ impl Presence {
         state: &State,
         now: Tick,
     ) {
-        let Some((_, first)) = self.next.filter(|(at, _)| *at <= now) else { return };
-        let (mut all, group) = (state.statics_from(first), wire.group);
-        for session in
-            all.by_ref().take(BATCH).filter(|s| s.group == group && s.is_first_packet_login())
-        {
-            match pool_of(session.address, group, state) {
-                None => end(wire, session, DownReason::AdminReset),
-                Some(pool) if pool.is_routed() => {}
-                Some(pool) => {
-                    let silence = self.silent.entry(session.address).or_default();
-                    // Some hosts ignore a unicast ARP request.
-                    let packets = (silence.probes > 0).then(|| packets_sent(session.id)).flatten();
-                    let has_sent =
-                        silence.packets.zip(packets).is_some_and(|(old, new)| old != new);
-                    (silence.probes, silence.packets) =
-                        (if has_sent { 1 } else { silence.probes.saturating_add(1) }, packets);
-                    if silence.probes > UNANSWERED_MAX {
-                        end(wire, session, DownReason::LostCarrier);
-                    } else {
-                        probe(wire, (session.attachment, session.address), pool);
-                    }
-                }
+        let Some((due_at, first)) = self.next else { return };
+        if now < due_at {
+            return;
+        }
+
+        let mut all = state.statics_from(first);
+        for session in all.by_ref().take(BATCH) {
+            if session.group != wire.group || !session.is_first_packet_login() {
+                continue;
+            }
+            let Some(pool) = pool_of(session.address, wire.group, state) else {
+                // No pool allows this address a login at the first packet any more.
+                end(wire, session, DownReason::AdminReset);
+                continue;
+            };
+            // ARP does not reach a host behind a router.
+            if pool.is_routed() {
+                continue;
+            }
+
+            // Some hosts ignore a unicast ARP request, so after an unanswered probe their traffic counts as an answer.
+            let silence = self.silent.entry(session.address).or_default();
+            let packets = if silence.probes > 0 { packets_sent(session.id) } else { None };
+            let has_sent = silence.packets.zip(packets).is_some_and(|(old, new)| old != new);
+            silence.probes = if has_sent { 1 } else { silence.probes.saturating_add(1) };
+            silence.packets = packets;
+            if silence.probes > UNANSWERED_MAX {
+                end(wire, session, DownReason::LostCarrier);
+            } else {
+                probe(wire, (session.attachment, session.address), pool);
             }
         }
-        let rest = all.next().map(|session| (now + BATCH_PAUSE, session.address));
-        self.next = rest.or(Some((now + INTERVAL, Ipv4Addr::UNSPECIFIED)));
+
+        self.next = match all.next() {
+            Some(session) => Some((now + BATCH_PAUSE, session.address)),
+            None => Some((now + INTERVAL, Ipv4Addr::UNSPECIFIED)),
+        };
     }
 
     pub(in crate::access) fn deadline(&self) -> Option<Tick> {

@@ -14,8 +14,7 @@ pub(in crate::access) fn core_reply(group: &Group, bytes: &[u8], now: Tick) -> O
     let frame = Frame::parse(bytes).ok().filter(|f| f.ethertype == ethertype::IPV6)?;
     let vmac = group.virtual_mac();
     let payload = neighbour_reply(vmac, frame.payload, now)?;
-    let (dst, payload) = (frame.src, payload.as_slice());
-    Some(Frame { dst, src: vmac, payload, ..frame }.emit())
+    Some(Frame { dst: frame.src, src: vmac, payload: &payload, ..frame }.emit())
 }
 
 /// Builds the reply to an IPv6 packet, if that is a neighbour solicitation for the virtual MAC's link-local address.
@@ -31,9 +30,13 @@ pub(super) fn neighbour_reply(vmac: MacAddr, packet: &[u8], now: Tick) -> Option
 pub(crate) fn announcement(group: &Group) -> Vec<u8> {
     let vmac = group.virtual_mac();
     let target: Ipv6Addr = vmac.link_local();
-    let (router, solicited, overrides, mac) = (true, false, true, Some(vmac));
-    let message =
-        nd::wire::Message::NeighborAdvertisement { target, router, solicited, overrides, mac };
+    let message = nd::wire::Message::NeighborAdvertisement {
+        target,
+        router: true,
+        solicited: false,
+        overrides: true,
+        mac: Some(vmac),
+    };
     let payload = nd::wire::Packet { src: target, dst: nd::wire::ALL_NODES, message }.encode();
     Frame {
         dst: ALL_NODES_MAC,

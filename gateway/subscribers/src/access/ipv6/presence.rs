@@ -7,7 +7,7 @@ use super::{Ipv6Access, SubscriberPacket, interface_id, probe_host};
 use crate::access::engine::{Pending, Wire};
 use dhcp::nd::wire::{Message, Packet};
 use ether::Ipv6;
-use model::{DownReason, Session, SessionId, SessionKind, Tick, UnixMs};
+use model::{DownReason, Session, SessionKind, Tick, UnixMs};
 use raft_store::{SessionOp, State};
 use std::time::Duration;
 
@@ -36,19 +36,22 @@ impl Presence {
         self.check_at
     }
 
+    /// Schedules the next check after two thirds of the session's remaining time.
     fn schedule(&mut self, now: Tick) {
         let left = self.ends_at.since(now);
         let wait = (left * 2 / 3).max(CHECK_INTERVAL_MIN);
         self.check_at = now + if wait < left { wait } else { OVERDUE_INTERVAL };
     }
 
-    /// Records the interface ID so that the next owner can probe the host. Returns the session's ID.
-    fn record(&self, wire: &mut Wire, session: &Session) -> SessionId {
-        let (interface_id, id) = (Some(self.interface_id), session.id);
+    /// Records the interface ID so that the next owner can probe the host.
+    fn record(&self, wire: &mut Wire, session: &Session) {
+        let interface_id = Some(self.interface_id);
         if session.ipv6.as_ref().is_some_and(|ipv6| ipv6.interface_id != interface_id) {
-            wire.propose(Pending::Nothing, SessionOp::Ipv6Link { session: id, interface_id });
+            wire.propose(
+                Pending::Nothing,
+                SessionOp::Ipv6Link { session: session.id, interface_id },
+            );
         }
-        id
     }
 }
 
@@ -57,15 +60,17 @@ impl Ipv6Access {
     pub(super) fn track_presence(&mut self, session: &Session, state: &State, now: Tick) {
         let Some(host) = self.hosts.get_mut(&session.id) else { return };
         let known = session.ipv6.as_ref().and_then(|ipv6| ipv6.interface_id);
-        let Some((expires_at, interface_id)) =
-            session.ends_at().zip(known).filter(|_| session.waits_for_dhcp())
-        else {
+        // Only IPv6-only hosts are tracked. They have no DHCPv4 renewals to show that they are present.
+        let expires_at = if session.waits_for_dhcp() { session.ends_at() } else { None };
+        let (Some(expires_at), Some(interface_id)) = (expires_at, known) else {
             host.presence = None;
             return;
         };
         if host.presence.as_ref().is_some_and(|presence| presence.expires_at == expires_at) {
             return;
         }
+
+        // The session is new or was extended. The packet count and the last used interface ID carry over.
         let remaining = Duration::from_millis(expires_at.0.saturating_sub(state.time().0));
         let before = host.presence.take();
         let packets_sent = before.as_ref().map(|presence| presence.packets_sent);
@@ -88,8 +93,11 @@ impl Ipv6Access {
         let Some(presence) = presence.filter(|presence| presence.check_at <= now) else { return };
         presence.schedule(now);
         let packets_sent = (self.packets_sent)(session.id).unwrap_or(presence.packets_sent);
-        if std::mem::replace(&mut presence.packets_sent, packets_sent) < packets_sent {
-            return self.to_extend.push(presence.record(wire, session));
+        let has_sent = packets_sent > presence.packets_sent;
+        presence.packets_sent = packets_sent;
+        if has_sent {
+            presence.record(wire, session);
+            return self.to_extend.push(session.id);
         }
         presence.is_probed = true;
         let to = session.attachment;
@@ -110,10 +118,12 @@ impl Ipv6Access {
             presence.interface_id = interface_id(src);
         }
         let is_reply = matches!(message, Message::NeighborAdvertisement { solicited: true, .. });
-        if !is_reply || !std::mem::take(&mut presence.is_probed) {
+        if !is_reply || !presence.is_probed {
             return false;
         }
-        self.to_extend.push(presence.record(wire, session));
+        presence.is_probed = false;
+        presence.record(wire, session);
+        self.to_extend.push(session.id);
         true
     }
 }
@@ -125,8 +135,8 @@ pub(super) fn end_if_empty(wire: &mut Wire, session: &Session) {
         .as_ref()
         .is_some_and(|ipv6| ipv6.link.is_none() && ipv6.lease.is_none() && ipv6.declined.is_none());
     if has_nothing && session.waits_for_dhcp() {
-        let (session, reason) = (session.id, DownReason::UserRequest);
-        wire.propose(Pending::Nothing, SessionOp::Down { session, reason });
+        let down = SessionOp::Down { session: session.id, reason: DownReason::UserRequest };
+        wire.propose(Pending::Nothing, down);
     }
 }
 

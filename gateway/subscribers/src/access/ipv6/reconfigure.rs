@@ -5,7 +5,7 @@ use crate::access::engine::Wire;
 use crate::access::renewal_requests::{RenewalRequests, waker};
 use dhcp::v6::wire::{CLIENT_PORT, SERVER_PORT};
 use ether::Udp6;
-use model::{PoolIpv6, Session, Tick};
+use model::{PoolIpv6, Tick};
 use raft_store::State;
 use std::net::Ipv6Addr;
 
@@ -21,16 +21,11 @@ impl Ipv6Access {
         now: Tick,
     ) {
         for pool in state.pools() {
-            let is_in_pool = |session: &&Session| {
-                session.ipv6.as_ref().is_some_and(|ipv6| ipv6.pool == pool.name)
-            };
-            let sessions = state.sessions_of(pool.group).map(|session| &**session);
-            renewals.update_pool(
-                pool,
-                (pool.ipv6.clone(), pool.lease_s),
-                sessions.filter(is_in_pool),
-                now,
-            );
+            let sessions = state
+                .sessions_of(pool.group)
+                .map(|session| &**session)
+                .filter(|session| session.ipv6.as_ref().is_some_and(|ipv6| ipv6.pool == pool.name));
+            renewals.update_pool(pool, (pool.ipv6.clone(), pool.lease_s), sessions, now);
         }
         self.renewals = renewals;
     }
@@ -39,10 +34,10 @@ impl Ipv6Access {
     pub(super) fn send_due_renewals(&mut self, wire: &mut Wire, state: &State, now: Tick) {
         for id in self.renewals.due(now) {
             let Some(session) = state.session(id) else { continue };
-            let Some((dst, lease)) = self.renewals.contact(session).zip(lease_of(session)) else {
-                continue;
-            };
-            let (mac, duid) = (session.attachment.mac, &lease.key.client_id);
+            let Some(dst) = self.renewals.contact(session) else { continue };
+            let Some(lease) = lease_of(session) else { continue };
+            let mac = session.attachment.mac;
+            let duid = &lease.key.client_id;
             let payload = waker(state).reconfigure(mac, duid, &self.server_id);
             let packet = Udp6 {
                 src: wire.vmac.link_local(),

@@ -53,12 +53,15 @@ pub(super) fn is_server(address: Ipv6Addr, wire: &Wire, state: &State) -> bool {
         || pools.any(|pool| pool.ipv6.as_ref().and_then(|ipv6| ipv6.router()) == Some(address))
 }
 
-/// Returns the destination and the message of a packet that a router has relayed. A lightweight relay agent (RFC 6221) keeps the client's
-/// source address.
+/// Returns the destination and the message of a packet that a router has relayed.
 fn relayed_by_router(packet: &[u8]) -> Option<(Ipv6Addr, Relayed)> {
     let udp = Udp6::parse(packet).ok()?.filter(|udp| udp.dst_port == SERVER_PORT)?;
     let relayed = Relayed::decode(udp.payload).ok()?;
-    (relayed.relays.first()?.peer != udp.src).then_some((udp.dst, relayed))
+    // A lightweight relay agent (RFC 6221) is not a router, and keeps the client's source address.
+    if relayed.relays.first()?.peer == udp.src {
+        return None;
+    }
+    Some((udp.dst, relayed))
 }
 
 /// The result of handling a frame as a router's.
@@ -85,17 +88,25 @@ impl Ipv6Access {
         if frame.ethertype != ethertype::IPV6 || !relays.any(|relay| relay.admits(&from)) {
             return RouterFrame::Other;
         }
-        let (s_tag, packet) = (frame.s_tag, frame.payload);
+
+        let Frame { s_tag, payload: packet, .. } = *frame;
         let Some((server, relayed)) = relayed_by_router(packet) else {
-            let is_subscriber = SubscriberPacket::of(frame, from, wire.group, state).is_some();
-            let reply = neighbour_reply(wire.vmac, packet, now).filter(|_| !is_subscriber);
-            reply.iter().for_each(|reply| wire.send(from, s_tag, from.mac, ethertype::IPV6, reply));
-            return if reply.is_some() { RouterFrame::Handled } else { RouterFrame::Other };
+            // A router with an IPv6 session of its own is answered like any subscriber.
+            if SubscriberPacket::of(frame, from, wire.group, state).is_some() {
+                return RouterFrame::Other;
+            }
+            let Some(reply) = neighbour_reply(wire.vmac, packet, now) else {
+                return RouterFrame::Other;
+            };
+            wire.send(from, s_tag, from.mac, ethertype::IPV6, &reply);
+            return RouterFrame::Handled;
         };
         if !is_server(server, wire, state) {
             self.counters.add("dhcpv6_drop", "other_server");
             return RouterFrame::Handled;
         }
+
+        // The message may name several MAC addresses. The first with a session behind this router is the client's.
         let group = wire.group;
         let session = relayed.client_macs().into_iter().find_map(|mac| {
             let mut sessions = state.sessions_by_attachment(group, &Attachment { mac, ..from });

@@ -2,7 +2,6 @@
 
 use super::{Holding, lease_of, remaining_s};
 use crate::access::engine::{Pending, Wire};
-use dhcp::v6::Binding;
 use model::{Ipv6Use, Session};
 use raft_store::{LeaseIpv6, SessionOp, State};
 
@@ -14,19 +13,23 @@ pub(in crate::access) fn transfer_lease(
     state: &State,
 ) {
     let Some(lease) = lease_of(previous) else { return };
-    let is_kept = |held: &Binding| {
-        let ipv6 = session.ipv6.as_deref();
-        let assigned = [Ipv6Use::Address, Ipv6Use::Delegated].map(|purpose| ipv6?.get(purpose));
-        assigned.contains(&Some(held.net))
-    };
+    // Only the bindings that the successor was assigned again are carried over.
+    let ipv6 = session.ipv6.as_deref();
+    let assigned = [Ipv6Use::Address, Ipv6Use::Delegated].map(|purpose| ipv6?.get(purpose));
     let Holding { address, prefix } = lease.holding;
-    let (address, prefix) = (address.filter(is_kept), prefix.filter(is_kept));
+    let address = address.filter(|held| assigned.contains(&Some(held.net)));
+    let prefix = prefix.filter(|held| assigned.contains(&Some(held.net)));
+    if address.is_none() && prefix.is_none() {
+        return;
+    }
+
     let until = previous.ipv6.as_ref().and_then(|ipv6| ipv6.lease.as_ref()).map(|l| l.expires_at);
-    if let Some(until) = until.filter(|until| *until > state.time() && address.or(prefix).is_some())
+    if let Some(until) = until
+        && until > state.time()
     {
-        let (session, duid) = (session.id, lease.key.client_id);
         let lease_s = remaining_s(until, state.time());
-        let lease = LeaseIpv6 { session, duid, address, prefix, lease_s };
+        let lease =
+            LeaseIpv6 { session: session.id, duid: lease.key.client_id, address, prefix, lease_s };
         wire.propose(Pending::Nothing, SessionOp::Ipv6Lease(lease));
     }
 }

@@ -25,9 +25,13 @@ impl Admission {
 
     /// Returns a call that may log in now. The tunnels take turns.
     pub(super) fn next(&mut self, now: Tick) -> Option<(CallId, Option<Box<Proxy>>)> {
+        if self.logins.len() >= LOGINS_MAX {
+            return None;
+        }
+        // Start at the tunnel after the one that was served last, and wrap around.
         let tunnel = self.last.map_or(0, |last| last.tunnel.wrapping_add(1));
         let mut calls = self.waiting.range(CallId { tunnel, session: 0 }..).chain(&self.waiting);
-        let call = *calls.next().filter(|_| self.logins.len() < LOGINS_MAX)?.0;
+        let call = *calls.next()?.0;
         self.last = Some(call);
         self.logins.insert(call, now + LOGIN_TIME);
         self.waiting.remove_entry(&call)

@@ -1,7 +1,8 @@
 //! Stores the changes of tunnels exactly once.
 //!
-//! A proposal of an earlier engine, or one that has timed out, may be applied at any later time. So each change names the version
-//! that it follows, and versions grow by random steps, which tell this engine's changes from another's.
+//! A proposal of an earlier engine, or a proposal that has timed out, may be applied at any later time. So each change
+//! names the version that it follows, and versions grow by random steps, which tell this engine's changes from those of
+//! another engine.
 
 use crate::access::engine::{Pending, Wire};
 use crate::proposer::OpOutcome;
@@ -75,7 +76,9 @@ impl Commits {
         };
         self.under_way.remove(&id);
         if is_removed {
-            self.removed.extend(self.versions.remove_entry(&id));
+            if let Some(last) = self.versions.remove(&id) {
+                self.removed.insert(id, last);
+            }
         } else {
             self.versions.insert(id, version);
         }
@@ -84,9 +87,11 @@ impl Commits {
 
     /// Returns whether another engine has written this version. A change under way is then given up.
     pub(super) fn adopt_if_newer(&mut self, &Tunnel { id, version, .. }: &Tunnel) -> bool {
-        let is_newer = self.versions.get(&id).is_none_or(|known| version > *known)
-            && self.under_way.get(&id).is_none_or(|change| change.version != version)
-            && self.removed.get(&id).is_none_or(|last| version > *last);
+        let is_known = self.versions.get(&id).is_some_and(|known| version <= *known);
+        // The state may show this engine's own change before its outcome arrives, or a tunnel after its removal.
+        let is_own = self.under_way.get(&id).is_some_and(|change| change.version == version);
+        let is_removed = self.removed.get(&id).is_some_and(|last| version <= *last);
+        let is_newer = !is_known && !is_own && !is_removed;
         if is_newer {
             self.versions.insert(id, version);
             self.under_way.remove(&id);

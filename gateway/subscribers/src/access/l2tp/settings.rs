@@ -13,8 +13,12 @@ use std::time::Duration;
 pub(crate) fn address_of(group: GroupId, state: &State) -> Option<Ipv4Addr> {
     let running = running(state);
     let config = &running.config.l2tp;
-    let is_named = |group: &&Group| config.group.as_ref().is_none_or(|name| *name == group.name);
-    config.address.filter(|_| state.groups().find(is_named).is_some_and(|named| named.id == group))
+    let address = config.address?;
+    // Unless a group is named, the first group has the endpoint.
+    let holder = state
+        .groups()
+        .find(|group| config.group.as_ref().is_none_or(|name| *name == group.name))?;
+    (holder.id == group).then_some(address)
 }
 
 /// Returns the endpoint, if L2TP is enabled.
@@ -39,18 +43,24 @@ impl Settings {
         let running = running(state);
         let config = &running.config.l2tp;
         let address = address_of(group.id, state);
-        let lacs = config.lacs.values().filter(|_| address.is_some()).filter_map(|lac| {
-            Some(l2tp::Lac {
-                network: lac.network()?,
-                secret: lac.secret.clone(),
-                tunnels_max: lac.max_tunnels,
-                sessions_max: lac.max_sessions,
-            })
-        });
+        // A group without the endpoint accepts no LAC.
+        let mut lacs = Vec::new();
+        if address.is_some() {
+            for lac in config.lacs.values() {
+                let Some(network) = lac.network() else { continue };
+                lacs.push(l2tp::Lac {
+                    network,
+                    secret: lac.secret.clone(),
+                    tunnels_max: lac.max_tunnels,
+                    sessions_max: lac.max_sessions,
+                });
+            }
+        }
+
         let host_name = config.host_name.as_ref().unwrap_or(&group.ac_name).clone();
         let server = l2tp::Config {
             host_name,
-            lacs: lacs.collect(),
+            lacs,
             hello_interval: Duration::from_secs(config.hello_interval.into()),
         };
         Self {

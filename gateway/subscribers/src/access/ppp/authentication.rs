@@ -5,7 +5,11 @@ use super::PppLinks;
 use crate::access::carrier::LinkId;
 use crate::access::engine::{Output, Pending, Wire};
 use crate::access::login::{Grant, HostLine, LoginId, LoginOutcome, Step};
-use model::{AgentIds, Attachment, DownReason, GroupService, Session, SessionId, Tick, fold_name};
+use config::L2tpConfig;
+use model::{
+    AgentIds, Attachment, Authorisation, DownReason, GroupService, Session, SessionId, Tick,
+    fold_name,
+};
 use ppp::{AuthOutcome, AuthProtocol, Credentials, Event, Seed};
 use raft_store::{SessionOp, State};
 use rand::Rng as _;
@@ -24,31 +28,40 @@ pub(super) fn random_seed() -> Seed {
 
 /// Returns when a session's peer is to be authenticated again, on the local clock.
 pub(super) fn rechallenge_at(session: &Session, state: &State, now: Tick) -> Option<Tick> {
-    Some(now + Duration::from_millis(session.rechallenge_at()?.0.saturating_sub(state.time().0)))
+    let remaining_ms = session.rechallenge_at()?.0.saturating_sub(state.time().0);
+    Some(now + Duration::from_millis(remaining_ms))
 }
 
 /// Returns whether a later answer names another address, pool or customer than that of the session.
 fn needs_new_session(session: &Session, grant: &Grant, state: &State) -> bool {
-    let (old, new) = (session.authorisation.as_deref(), Some(&grant.authorisation));
-    let [old_pools, new_pools] = [old, new].map(|given| {
-        let named = state.named_pool((session.group, GroupService::Pppoe), given, None);
-        given.and_then(|given| given.terms.pool.as_deref()).or(named)
-    });
-    grant.address.is_some_and(|address| address != session.address)
-        || grant.withdraws_address(session, state)
-        || (old_pools != new_pools && new_pools != Some(&session.pool))
-        || fold_name(session.account()) != fold_name(&grant.authorisation.username)
+    let old_pool = assigned_pool(session, session.authorisation.as_deref(), state);
+    let new_pool = assigned_pool(session, Some(&grant.authorisation), state);
+    let is_other_pool = old_pool != new_pool && new_pool != Some(session.pool.as_str());
+    let is_other_address = grant.address.is_some_and(|address| address != session.address)
+        || grant.withdraws_address(session, state);
+    let is_other_customer =
+        fold_name(session.account()) != fold_name(&grant.authorisation.username);
+    is_other_address || is_other_pool || is_other_customer
+}
+
+/// Returns the pool that an answer names for a session, directly or through its plan.
+fn assigned_pool<'a>(
+    session: &Session,
+    given: Option<&'a Authorisation>,
+    state: &'a State,
+) -> Option<&'a str> {
+    let of_plan = state.named_pool((session.group, GroupService::Pppoe), given, None);
+    given.and_then(|given| given.terms.pool.as_deref()).or(of_plan)
 }
 
 impl PppLinks {
     /// Follows a change of a session's Session-Timeout.
     pub(in crate::access) fn on_changed(&mut self, session: &Session, state: &State, now: Tick) {
         let Some(link_id) = session.kind.ppp_transport() else { return };
-        let Some(link) =
-            self.links.get_mut(&link_id).filter(|link| link.session == Some(session.id))
-        else {
+        let Some(link) = self.links.get_mut(&link_id) else { return };
+        if link.session != Some(session.id) {
             return;
-        };
+        }
         // A time in the past has been handled, or is about to be.
         if session.rechallenge_at().is_none_or(|at| at > state.time()) {
             link.rechallenge_at = rechallenge_at(session, state, now);
@@ -63,17 +76,18 @@ impl PppLinks {
         state: &State,
         now: Tick,
     ) {
-        let Some((session, link_id)) =
-            state.session(id).and_then(|s| Some((s, s.kind.ppp_transport()?)))
-        else {
-            return;
-        };
-        if let Some(link) = self.links.get_mut(&link_id).filter(|link| link.session == Some(id)) {
-            link.rechallenge_at = session.rechallenge_at().map(|_| now + QUORUM_POLL);
+        let Some(session) = state.session(id) else { return };
+        let Some(link_id) = session.kind.ppp_transport() else { return };
+        if let Some(link) = self.links.get_mut(&link_id)
+            && link.session == Some(id)
+        {
+            link.rechallenge_at =
+                if session.rechallenge_at().is_some() { Some(now + QUORUM_POLL) } else { None };
             self.arm(link_id);
         }
     }
 
+    /// Challenges a link's peer again if its Session-Timeout has been reached.
     pub(super) fn rechallenge_if_due(
         &mut self,
         wire: &mut Wire,
@@ -86,11 +100,16 @@ impl PppLinks {
             return;
         }
         // Without a quorum the answer could not be stored, and a subscriber who is dropped could not reconnect.
-        link.rechallenge_at = wire.quorum.is_lost().then(|| now + QUORUM_POLL);
+        if wire.quorum.is_lost() {
+            link.rechallenge_at = Some(now + QUORUM_POLL);
+            return;
+        }
+
+        link.rechallenge_at = None;
         let given = link
             .session
             .and_then(|id| state.session(id)?.authorisation.as_ref()?.rechallenge.as_ref());
-        if let Some(given) = given.filter(|_| link.rechallenge_at.is_none()) {
+        if let Some(given) = given {
             let protocol =
                 if given.is_ms_chap { AuthProtocol::MsChapV2 } else { AuthProtocol::ChapMd5 };
             self.step(wire, link_id, Event::Rechallenge(protocol, random_seed()), state, now);
@@ -126,27 +145,31 @@ impl PppLinks {
         now: Tick,
     ) {
         let Some(link) = self.links.get_mut(&link_id) else { return };
-        let is_refused = matches!(outcome, LoginOutcome::Rejected { .. });
-        let refused =
-            link.login.pending_username().filter(|_| is_refused && link.session.is_none());
-        let refused = refused
-            .map(|username| (link.carrier.attachment(), link.agent.clone(), username.to_owned()));
+        // Note who is rejected now, because `answer` consumes the pending request.
+        let is_rejected = matches!(outcome, LoginOutcome::Rejected { .. });
+        let mut rejected = None;
+        if is_rejected
+            && link.session.is_none()
+            && let Some(username) = link.login.pending_username()
+        {
+            rejected = Some((link.carrier.attachment(), link.agent.clone(), username.to_owned()));
+        }
         let from = HostLine { host: &link.carrier.attachment(), agent: &link.agent };
-        if let Some(event) = self.checker.answer(&mut link.login, from, id, outcome, state) {
-            if let Some(session) = link.session.and_then(|id| state.session(id)) {
-                let event = reauthorise(wire, session, event, link.login.take_grant(), state);
-                return self.step(wire, link_id, event, state, now);
-            }
+        let Some(mut event) = self.checker.answer(&mut link.login, from, id, outcome, state) else {
+            return;
+        };
+
+        if let Some(session) = link.session.and_then(|id| state.session(id)) {
+            event = reauthorise(wire, session, event, link.login.take_grant(), state);
+        } else if let Some((host, agent, username)) = rejected {
             // A simultaneous-use check may have rejected the user because of a stale session. Avoid an authentication
             // failure then, since it makes some routers stop retrying.
-            let has_stale_session = refused.is_some_and(|(host, agent, username)| {
-                self.end_stale_sessions(wire, host, &agent, &username, state)
-                    || has_unsent_stop(&username, state)
-            });
-            let event =
-                if has_stale_session { Event::Close(DownReason::NegotiationFailed) } else { event };
-            self.step(wire, link_id, event, state, now);
+            let had_stale_session = self.end_stale_sessions(wire, host, &agent, &username, state);
+            if had_stale_session || has_unsent_stop(&username, state) {
+                event = Event::Close(DownReason::NegotiationFailed);
+            }
         }
+        self.step(wire, link_id, event, state, now);
     }
 
     /// Ends a reconnecting user's stale sessions from the same host or the same line. RADIUS would otherwise reject the
@@ -159,31 +182,41 @@ impl PppLinks {
         username: &str,
         state: &State,
     ) -> bool {
-        let is_host = |s: &&Arc<Session>| {
-            s.kind.ppp_transport().is_some() && !s.agent_ids().is_other_line(agent)
-        };
-        let of_host = || state.sessions_by_attachment(wire.group, &host).filter(is_host);
-        let excess = (of_host().count() + 1).saturating_sub(self.limits.per_host.max(1).into());
-        let of_user = of_host().filter(|s| s.username == username).map(|session| session.id);
-        // One wholesaler must not name another's lines.
+        // From the same host, the user's sessions that leave no room for a new session are stale. An access node may
+        // connect several lines from one MAC address, so its other lines do not count.
+        let of_host: Vec<&Arc<Session>> = state
+            .sessions_by_attachment(wire.group, &host)
+            .filter(|s| s.kind.ppp_transport().is_some() && !s.agent_ids().is_other_line(agent))
+            .collect();
+        let excess = (of_host.len() + 1).saturating_sub(self.limits.per_host.max(1).into());
+        let of_user = of_host.iter().filter(|s| s.username == username).map(|session| session.id);
+
+        // From another host on the same line, all of the user's sessions are stale. The LAC must be the same, because
+        // one wholesaler must not name another wholesaler's lines.
         let running = context::settings::running(state);
-        let lac = |agent: &AgentIds| {
-            Some(running.config.l2tp.lac((*agent.tunnel.as_ref()?.lac.ip()).into())?.0)
-        };
+        let l2tp = &running.config.l2tp;
         let of_line = state.sessions_of_user(username).filter(|s| {
             s.group == wire.group
                 && s.attachment != host
                 && s.is_on_line(&host, agent)
-                && lac(&s.agent_ids()) == lac(agent)
+                && lac_name(l2tp, &s.agent_ids()) == lac_name(l2tp, agent)
         });
+
         let stale: Vec<SessionId> =
             of_user.take(excess).chain(of_line.map(|session| session.id)).collect();
-        for session in &stale {
-            let (session, reason) = (*session, DownReason::Replaced);
-            wire.propose(Pending::Down { session }, SessionOp::Down { session, reason });
+        for &session in &stale {
+            let down = SessionOp::Down { session, reason: DownReason::Replaced };
+            wire.propose(Pending::Down { session }, down);
         }
         !stale.is_empty()
     }
+}
+
+/// Returns the name of the configured LAC through which a subscriber is connected.
+fn lac_name<'a>(config: &'a L2tpConfig, agent: &AgentIds) -> Option<&'a String> {
+    let address = *agent.tunnel.as_ref()?.lac.ip();
+    let (name, _) = config.lac(address.into())?;
+    Some(name)
 }
 
 /// Stores the answer to a running session's authentication. Returns the event for its link.
@@ -194,7 +227,7 @@ fn reauthorise(
     grant: Option<Grant>,
     state: &State,
 ) -> Event<'static> {
-    // Some routers stop retrying after an authentication failure.
+    // The session ends as if it had timed out, because some routers stop retrying after an authentication failure.
     let end = Event::Close(DownReason::SessionTimeout);
     let is_accepted = matches!(event, Event::Auth(AuthOutcome::Accepted { .. }));
     let grant = if is_accepted && session.authorisation.is_some() { grant } else { None };
@@ -213,6 +246,7 @@ fn reauthorise(
             );
             event
         }
+        // At its Session-Timeout, a session continues only with an accept.
         None if !is_accepted && session.rechallenge_at().is_some() => end,
         None => event,
     }

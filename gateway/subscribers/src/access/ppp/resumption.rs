@@ -18,7 +18,7 @@ const NEGOTIATION_S: u64 = 120;
 /// The sessions that have yet to be resumed.
 pub(super) struct Backlog {
     queued: VecDeque<SessionId>,
-    /// Whether the group's sessions after `last` are among them.
+    /// Whether the scan of the group's sessions is unfinished. It continues after `last`.
     is_scanning: bool,
     last: Option<LinkId>,
     next_at: Tick,
@@ -49,6 +49,7 @@ impl PppLinks {
         backlog.next_at = now + INTERVAL;
         let queued = backlog.queued.drain(..BATCH.min(backlog.queued.len()));
         let mut next: Vec<_> = queued.filter_map(|id| state.session(id)).collect();
+        // Fill the batch from the scan. A batch that stays short means that the scan has reached its end.
         if backlog.is_scanning {
             for session in state.links_after(group, backlog.last).take(BATCH - next.len()) {
                 backlog.last = session.kind.ppp_transport();
@@ -84,11 +85,14 @@ impl PppLinks {
             rechallenge_at: rechallenge_at(session, state, now),
             ..Link::new(carrier, ppp, saved.agent.clone())
         };
+
+        // The previous owner may have failed between the commit and its CHAP Success, for which the peer then waits.
         if link.packets_sent == 0 && state.time() < session.started_at.plus_secs(NEGOTIATION_S) {
             link.ppp = link.ppp.with_success_in_doubt(now, &self.ppp_cfg);
         }
-        if let Some(former) =
-            self.former.remove(&saved.transport).filter(|former| former.session == link.session)
+        // After a change of the settings, the session's unanswered echoes keep counting.
+        if let Some(former) = self.former.remove(&saved.transport)
+            && former.session == link.session
         {
             link.ppp = link.ppp.with_echoes_of(&former.ppp, now, &self.ppp_cfg);
             link.packets_sent = former.packets_sent;

@@ -10,20 +10,23 @@ use tracing::debug;
 
 /// Returns the PPP server configuration.
 pub(super) fn ppp_config(config: &PppoeConfig, group: &Group, state: &State) -> ppp::ServerConfig {
-    let protocol = |auth: &PppAuth| match auth {
-        PppAuth::ChapMd5 => AuthProtocol::ChapMd5,
-        PppAuth::MsChapV2 => AuthProtocol::MsChapV2,
-        PppAuth::Pap => AuthProtocol::Pap,
-    };
     let default = ppp::ServerConfig::default();
     ppp::ServerConfig {
         mru_octets: default.mru_octets.min(config.mtu.unwrap_or(u16::MAX)),
         name: group.ac_name.clone(),
-        auth: config.auth.iter().map(protocol).collect(),
+        auth: config.auth.iter().map(auth_protocol).collect(),
         echo_interval: Duration::from_secs(config.lcp_echo_interval.into()),
         echo_unanswered_max: config.lcp_echo_failure,
         ipv6: ipv6::is_served(group, state),
         ..default
+    }
+}
+
+fn auth_protocol(auth: &PppAuth) -> AuthProtocol {
+    match auth {
+        PppAuth::ChapMd5 => AuthProtocol::ChapMd5,
+        PppAuth::MsChapV2 => AuthProtocol::MsChapV2,
+        PppAuth::Pap => AuthProtocol::Pap,
     }
 }
 
@@ -39,15 +42,15 @@ pub(super) fn session_limits(config: &PppoeConfig) -> SessionLimits {
 
 /// Returns the IPCP parameters of a session.
 pub(super) fn addresses(session: &Session, state: &State) -> Option<Addresses> {
-    let pool = state.pool(&session.pool);
-    if pool.is_none() {
+    let Some(pool) = state.pool(&session.pool) else {
         debug!(pool = session.pool, "a session's pool is gone");
-    }
+        return None;
+    };
     let assigned = session.authorisation.as_ref().map(|assigned| &assigned.dns);
     let assigned = assigned.filter(|dns| !dns.is_empty());
-    pool.map(|p| Addresses {
-        local: p.gateway,
+    Some(Addresses {
+        local: pool.gateway,
         peer: session.address,
-        dns: assigned.unwrap_or(&p.dns).clone(),
+        dns: assigned.unwrap_or(&pool.dns).clone(),
     })
 }

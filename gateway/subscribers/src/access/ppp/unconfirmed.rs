@@ -83,8 +83,8 @@ impl UnconfirmedLogins {
         link: LinkId,
         state: &State,
     ) -> bool {
-        let session = || state.session_by_link(group, link);
-        self.abandoned.get(&link).is_some_and(|login| session().is_some_and(|s| login.created(s)))
+        let Some(login) = self.abandoned.get(&link) else { return false };
+        state.session_by_link(group, link).is_some_and(|session| login.created(session))
     }
 
     /// Returns the sessions that abandoned logins have created, and whose end must be proposed now.
@@ -102,10 +102,12 @@ impl UnconfirmedLogins {
         if self.deadline().is_none_or(|at| now < at) {
             return to_end;
         }
+
         self.check_at = now + CHECK_INTERVAL;
         self.abandoned.retain(|link, login| {
             let session = state.session_by_link(group, *link);
             let Some(session) = session.filter(|session| login.created(session)) else {
+                // Either the session has been ended, and the login is done with, or it may still be committed.
                 return login.ended_at.is_none() && now < login.forget_at;
             };
             if login.ended_at.is_none_or(|at| now >= at + RETRY_DELAY) {

@@ -47,14 +47,13 @@ pub(super) enum DiscoveryResult {
 
 impl Discovery {
     pub(super) fn new(group: &Group, state: &State, mtu: u16, config: &PppoeConfig) -> Self {
-        let prefixes = |list: &[String]| list.iter().filter_map(|host| mac_prefix(host)).collect();
         let key = state.cookie_key().copied().unwrap_or_default();
         let cfg = ServerConfig {
             services: config.services.clone(),
             accept_blank: !config.refuse_blank_service,
             hosts: HostFilter {
-                allow: prefixes(&config.hosts.allow),
-                deny: prefixes(&config.hosts.deny),
+                allow: config.hosts.allow.iter().filter_map(|host| mac_prefix(host)).collect(),
+                deny: config.hosts.deny.iter().filter_map(|host| mac_prefix(host)).collect(),
             },
             mtu,
             padi_per_s: config.calls.per_port,
@@ -96,6 +95,7 @@ impl Discovery {
                 if is_padi {
                     return self.offer(wire, reply, sessions, now);
                 }
+                // The server's only other reply is an error. The caller sends the PADS of an accepted PADR.
                 send(wire, &reply);
                 DiscoveryResult::Refused
             }
@@ -106,6 +106,7 @@ impl Discovery {
         }
     }
 
+    /// Sends a PADO, or schedules it with the delay that is configured for the group's session count.
     fn offer(
         &mut self,
         wire: &mut Wire,
@@ -113,18 +114,21 @@ impl Discovery {
         sessions: usize,
         now: Tick,
     ) -> DiscoveryResult {
-        let reached =
-            |step: &&PadoDelay| usize::try_from(step.sessions).is_ok_and(|n| n <= sessions);
-        match self.delays.iter().rev().find(reached).map_or(0, |step| step.delay_ms) {
-            0 => send(wire, &pado),
-            _ if self.delayed.len() >= DELAYED_MAX => {
-                return DiscoveryResult::Dropped("too_many_late");
-            }
-            ms => {
-                self.sequence += 1;
-                self.delayed.insert((now + Duration::from_millis(ms.into()), self.sequence), pado);
-            }
+        let step = self
+            .delays
+            .iter()
+            .rev()
+            .find(|step| usize::try_from(step.sessions).is_ok_and(|n| n <= sessions));
+        let delay_ms = step.map_or(0, |step| step.delay_ms);
+        if delay_ms == 0 {
+            send(wire, &pado);
+            return DiscoveryResult::Offered;
         }
+        if self.delayed.len() >= DELAYED_MAX {
+            return DiscoveryResult::Dropped("too_many_late");
+        }
+        self.sequence += 1;
+        self.delayed.insert((now + Duration::from_millis(delay_ms.into()), self.sequence), pado);
         DiscoveryResult::Offered
     }
 
@@ -152,7 +156,7 @@ fn send(wire: &mut Wire, pado: &PendingReply) {
 
 /// Returns what a PADR says about the access line.
 pub(super) fn agent_of(request: &Padr) -> AgentIds {
-    let [circuit_id, remote_id] =
-        [&request.circuit_id, &request.remote_id].map(|id| id.as_deref().unwrap_or_default());
+    let circuit_id = request.circuit_id.as_deref().unwrap_or_default();
+    let remote_id = request.remote_id.as_deref().unwrap_or_default();
     AgentIds::new(circuit_id, remote_id).with_characteristics(&request.characteristics)
 }

@@ -27,7 +27,7 @@ pub(super) struct SetupTable {
 }
 
 impl SetupTable {
-    /// Adds a link. One that answers an old PADO does not count as fresh, since an attacker may hoard offers.
+    /// Adds a link. A link that answers an old PADO does not count as fresh, since an attacker may hoard offers.
     pub(super) fn begin(&mut self, sid: u16, host: Attachment, is_prompt: bool, now: Tick) {
         self.began.insert(sid, (now, host));
         self.by_host.insert((host, sid));
@@ -61,10 +61,13 @@ impl SetupTable {
             return None;
         }
         let from = (host.port, host.vlans, Tick::ZERO, 0);
-        let same_line = self.by_line.range(from..).next();
-        let same_line =
-            same_line.filter(|(port, vlans, ..)| (*port, *vlans) == (host.port, host.vlans));
-        same_line.map(|(.., sid)| *sid).or_else(|| self.by_age.first().map(|(_, sid)| *sid))
+        if let Some(&(port, vlans, _, sid)) = self.by_line.range(from..).next()
+            && port == host.port
+            && vlans == host.vlans
+        {
+            return Some(sid);
+        }
+        self.by_age.first().map(|(_, sid)| *sid)
     }
 
     /// Records a sent PADO.
@@ -87,7 +90,7 @@ impl SetupTable {
         if self.fresh.len() + self.offers < FRESH_MAX {
             return None;
         }
-        let offers = (self.offers > 0).then_some(self.offers_until);
+        let offers = if self.offers > 0 { Some(self.offers_until) } else { None };
         let fresh = self.fresh.first().map(|(began, _)| *began + FRESH_FOR);
         offers.into_iter().chain(fresh).min()
     }
