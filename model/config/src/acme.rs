@@ -212,6 +212,7 @@ impl DnsProviderConfig {
             DnsProviderKind::Cloudflare
             | DnsProviderKind::Route53
             | DnsProviderKind::DigitalOcean => {
+                // An empty `server` means the provider's usual API.
                 require(
                     self.server.is_empty() || is_secure_url(&self.server),
                     "server",
@@ -278,6 +279,7 @@ impl AcmeConfig {
         let is_unused = self.contact_email.is_empty() && self.certificates.is_empty();
         let why = "must be an address such as noc@example.net; setting it accepts the CA's terms of service";
         problems.require(is_unused || is_address(&self.contact_email), &["contact_email"], why);
+
         problems.names("certificates", &self.certificates, 64);
         problems.names("dns_providers", &self.dns_providers, 32);
         problems.names("targets", &self.targets, 128);
@@ -294,8 +296,10 @@ impl AcmeConfig {
                 &["targets", name, "certificate"],
                 "is not in acme.certificates",
             );
-            let has_url = target.kind != AcmeTargetKind::Webhook || is_secure_url(&target.url);
-            problems.require(has_url, &["targets", name, "url"], NOT_SECURE);
+            if target.kind == AcmeTargetKind::Webhook {
+                // The webhook receives the private key.
+                problems.require(is_secure_url(&target.url), &["targets", name, "url"], NOT_SECURE);
+            }
         }
         problems.into_errors()
     }
@@ -309,29 +313,28 @@ impl AcmeConfig {
         let by_dns = certificate.challenge_type == AcmeChallenge::Dns01;
         let provider =
             certificate.dns_provider.as_ref().and_then(|name| self.dns_providers.get(name));
-        let why = "must name one of acme.dns_providers, for the challenge dns-01";
-        problems.require(
-            !by_dns || provider.is_some(),
-            &["certificates", name, "dns_provider"],
-            why,
-        );
+        if by_dns && provider.is_none() {
+            let why = "must name one of acme.dns_providers, for the challenge dns-01";
+            problems.reject(&["certificates", name, "dns_provider"], why);
+        }
+
         let sans = certificate.sans.iter().map(|host| ("sans", host));
         for (key, host) in sans.chain([("common_name", &certificate.common_name)]) {
-            let (base, at) = (host.strip_prefix("*.").unwrap_or(host), ["certificates", name, key]);
+            let at = ["certificates", name, key];
+            let base = host.strip_prefix("*.").unwrap_or(host);
+            // An IPv4 address has the syntax of a host name too.
             let is_host = is_name(base) && base.parse::<std::net::IpAddr>().is_err();
             problems.require(is_host, &at, &format!("{host:?} is not a host name"));
-            problems.require(
-                by_dns || base == host,
-                &at,
-                "has a wildcard, which needs the challenge dns-01",
-            );
-            let is_in_zone =
-                provider.is_none_or(|provider| !by_dns || is_within(base, &provider.zone));
-            problems.require(
-                is_in_zone,
-                &at,
-                &format!("{host:?} is not in the DNS provider's zone"),
-            );
+            if host.starts_with("*.") && !by_dns {
+                problems.reject(&at, "has a wildcard, which needs the challenge dns-01");
+            }
+            // The provider can create the challenge's TXT record only in its own zone.
+            if by_dns
+                && let Some(provider) = provider
+                && !is_within(base, &provider.zone)
+            {
+                problems.reject(&at, &format!("{host:?} is not in the DNS provider's zone"));
+            }
         }
     }
 }

@@ -82,8 +82,7 @@ impl Validator {
     fn group(&mut self, i: usize, (name, g): (&str, &GroupConfig)) -> Option<GroupPlan> {
         let at = |field: &str| format!("groups[{i}].{field}");
         self.name(&at("name"), name);
-        let vrid = Some(g.vrid).filter(|vrid| *vrid != 0);
-        if vrid.is_none() {
+        if g.vrid == 0 {
             self.reject(at("vrid"), format!("{} is not 1 to 255", g.vrid));
         }
         let core = self.core_address(&at("core_address"), &g.core_address);
@@ -97,11 +96,16 @@ impl Validator {
             self.name(&at(&format!("preferred[{k}]")), node);
         }
         self.distinct(&at("preferred"), "", g.preferred.iter().map(Some));
+
+        // Give up only now, so that the errors of all fields are reported.
         let (core_address, core_prefix_len) = core?;
+        if g.vrid == 0 {
+            return None;
+        }
         Some(GroupPlan {
             id: group_id(i),
             name: name.to_owned(),
-            vrid: vrid?,
+            vrid: g.vrid,
             core_address,
             core_prefix_len,
             preferred: g.preferred.clone(),
@@ -122,6 +126,7 @@ impl Validator {
             return None;
         }
         let host = self.host(path, &core.addr().into())?;
+        // Both addresses of a /31 are host addresses (RFC 3021).
         if len <= 30 && is_network_or_broadcast(host, len) {
             self.reject(path, format!("{host} is the network or broadcast address of its /{len}"));
             return None;
@@ -152,16 +157,18 @@ impl Validator {
             }
             Some(_) => {}
         }
+
         let range = self.range(&at("range"), &p.range);
         self.count(&at("extra_ranges"), p.extra_ranges.len(), 0..=EXTRA_RANGES_MAX);
         let extra_ranges: Vec<_> = (p.extra_ranges.iter().take(EXTRA_RANGES_MAX).enumerate())
             .map(|(k, text)| self.range(&at(&range_key(k + 1)), text))
             .collect();
         let gateway = self.host(&at("gateway"), &p.gateway);
-        let prefix_len = Some(p.prefix_len).filter(|len| (8..=32).contains(len));
-        if prefix_len.is_none() {
+        let has_valid_prefix_len = (8..=32).contains(&p.prefix_len);
+        if !has_valid_prefix_len {
             self.reject(at("prefix_len"), format!("{} is not 8 to 32", p.prefix_len));
         }
+
         self.count(&at("dns"), p.dns.len(), 0..=DNS_MAX);
         let dns = (p.dns.iter().take(DNS_MAX).enumerate())
             .filter_map(|(k, d)| self.host(&at(&format!("dns[{k}]")), d))
@@ -170,23 +177,30 @@ impl Validator {
             let (low, high) = LEASE_S.into_inner();
             self.reject(at("lease_s"), format!("{} is not {low} to {high}", p.lease_s));
         }
+
         let nat = match &p.nat {
             None => None,
             Some(nat) => Some(self.nat(&at("nat"), nat, group.map(|g| groups[g].1))?),
         };
-        // An invalid rate is reported under its own path.
-        let bps = |rate: &Option<BitRate>| rate.as_ref().and_then(BitRate::get);
-        let [down_bps, up_bps] = [&p.rate_down, &p.rate_up].map(|rate| bps(rate).unwrap_or(0));
+        // An invalid rate is reported by the check of the section `pools`.
+        let down_bps = p.rate_down.as_ref().and_then(BitRate::get).unwrap_or(0);
+        let up_bps = p.rate_up.as_ref().and_then(BitRate::get).unwrap_or(0);
         let ipv6 = p.ipv6.as_ref().map(|ipv6| ipv6.plan().map(Box::new)).transpose();
         if let Err(error) = &ipv6 {
             self.reject(format!("{}.{}", at("ipv6"), error.path), error.message.clone());
         }
+
+        // An invalid field has been reported above. It leaves the pool out of the checks that follow.
+        let group = group_id(group?);
+        if !has_valid_prefix_len {
+            return None;
+        }
         let pool = Pool {
             name: name.to_owned(),
-            group: group_id(group?),
+            group,
             service: p.service.into(),
             range: range?,
-            prefix_len: prefix_len?,
+            prefix_len: p.prefix_len,
             gateway: gateway?,
             dns,
             lease_s: p.lease_s,
@@ -222,14 +236,16 @@ impl Validator {
                     return;
                 }
                 let network = Ipv4Range::around(pool.gateway, len);
-                let inside = |a: Ipv4Addr| network.contains(a) && !is_network_or_broadcast(a, len);
-                let ranges = pool.ranges().enumerate();
-                for (k, _) in
-                    ranges.filter(|(_, range)| !inside(range.first) || !inside(range.last))
-                {
-                    let text =
-                        format!("is outside the host addresses of the gateway's network {network}");
-                    self.reject(format!("pools[{i}].{}", range_key(k)), text);
+                for (k, range) in pool.ranges().enumerate() {
+                    let has_only_hosts = [range.first, range.last]
+                        .into_iter()
+                        .all(|end| network.contains(end) && !is_network_or_broadcast(end, len));
+                    if !has_only_hosts {
+                        let text = format!(
+                            "is outside the host addresses of the gateway's network {network}"
+                        );
+                        self.reject(format!("pools[{i}].{}", range_key(k)), text);
+                    }
                 }
             }
         }
@@ -242,20 +258,30 @@ impl Validator {
                 format!("{:?} is not an address, a network or a range first-last", nat.public);
             self.reject(format!("{path}.public"), text);
         }
-        let ports = Some(nat.ports_per_block).filter(|ports| PORTS_PER_BLOCK.contains(ports));
-        if ports.is_none() {
+        let ports_per_block = nat.ports_per_block;
+        let has_valid_block_size = PORTS_PER_BLOCK.contains(&ports_per_block);
+        if !has_valid_block_size {
             let (low, high) = PORTS_PER_BLOCK.into_inner();
-            let text = format!("{} is not {low} to {high}", nat.ports_per_block);
+            let text = format!("{ports_per_block} is not {low} to {high}");
             self.reject(format!("{path}.ports_per_block"), text);
         }
         if nat.extra_blocks > ExtraBlock::MAX {
             let text = format!("{} is not 0 to {}", nat.extra_blocks, ExtraBlock::MAX);
             self.reject(format!("{path}.extra_blocks"), text);
         }
-        let (public, ports_per_block) = (public?, ports?);
+        let public = public?;
+        if !has_valid_block_size {
+            return None;
+        }
+
         let core_address = group.and_then(|group| group.core_address.ipv4());
-        let is_shared = core_address.is_some_and(|core| public.contains(core.addr()));
-        let last_port = nat.last_port.or(is_shared.then_some(NatConfig::SHARED_LAST_PORT));
+        let has_core_address = core_address.is_some_and(|core| public.contains(core.addr()));
+        let last_port = match nat.last_port {
+            Some(port) => Some(port),
+            // The nodes use the higher ports of the core address for their own connections.
+            None if has_core_address => Some(NatConfig::SHARED_LAST_PORT),
+            None => None,
+        };
         let nat = NatPool { public, ports_per_block, extra_blocks: nat.extra_blocks, last_port };
         if nat.blocks_per_address() == 0 {
             let text = format!("no block of this size ends at or below port {}", last_port?);

@@ -49,11 +49,13 @@ impl AiProviderConfig {
     /// Returns what is wrong with the endpoint, if anything.
     #[must_use]
     pub fn endpoint_problem(&self) -> Option<&'static str> {
-        if self.api_key.is_some() {
-            return (!super::is_secure_url(&self.endpoint))
-                .then_some("must be an https URL, because there is an API key");
+        if self.api_key.is_some() && !super::is_secure_url(&self.endpoint) {
+            Some("must be an https URL, because there is an API key")
+        } else if url::Url::parse(&self.endpoint).is_err() {
+            Some("is not a URL")
+        } else {
+            None
         }
-        url::Url::parse(&self.endpoint).is_err().then_some("is not a URL")
     }
 }
 
@@ -61,7 +63,7 @@ impl AiConfig {
     /// Returns the provider in use, while enabled.
     #[must_use]
     pub fn active(&self) -> Option<&AiProviderConfig> {
-        self.providers.get(&self.active_provider).filter(|_| self.enabled)
+        if self.enabled { self.providers.get(&self.active_provider) } else { None }
     }
 
     pub(super) fn errors(&self) -> Vec<FieldError> {
@@ -74,12 +76,9 @@ impl AiConfig {
             "must name one of ai.providers that has a model",
         );
         for (name, provider) in &self.providers {
-            let why = provider.endpoint_problem();
-            problems.require(
-                why.is_none(),
-                &["providers", name, "endpoint"],
-                why.unwrap_or_default(),
-            );
+            if let Some(why) = provider.endpoint_problem() {
+                problems.reject(&["providers", name, "endpoint"], why);
+            }
         }
         problems.into_errors()
     }

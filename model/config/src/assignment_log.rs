@@ -1,6 +1,7 @@
 //! The log of address assignments.
 
 use super::is_default;
+use super::problems::Problems;
 use crate::{Address, FieldError, Section};
 use model::Permission;
 use serde::{Deserialize, Serialize};
@@ -99,21 +100,16 @@ impl CollectorConfig {
 
 impl AssignmentLogConfig {
     pub(super) fn errors(&self) -> Vec<FieldError> {
-        let error = |(key, collector): (&str, &Option<CollectorConfig>)| match collector
-            .as_ref()?
-            .socket(0)
-        {
-            None => Some(FieldError::new(
-                format!("assignment_log.{key}.address"),
-                "is not a unicast IP address",
-            )),
-            Some(_) => (self.days == 0).then(|| {
-                FieldError::new(
-                    format!("assignment_log.{key}"),
-                    "needs assignment_log.days above 0: records are sent from the disk",
-                )
-            }),
-        };
-        [("syslog", &self.syslog), ("ipfix", &self.ipfix)].into_iter().filter_map(error).collect()
+        let mut problems = Problems::new("assignment_log");
+        for (key, collector) in [("syslog", &self.syslog), ("ipfix", &self.ipfix)] {
+            let Some(collector) = collector else { continue };
+            if collector.address.unicast().is_none() {
+                problems.reject(&[key, "address"], "is not a unicast IP address");
+            } else if self.days == 0 {
+                let why = "needs assignment_log.days above 0: records are sent from the disk";
+                problems.reject(&[key], why);
+            }
+        }
+        problems.into_errors()
     }
 }

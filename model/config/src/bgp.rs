@@ -108,15 +108,20 @@ fn is_link_local(address: IpAddr) -> bool {
 /// Whether this is a well-known community, a standard one (RFC 1997) or a large one (RFC 8092).
 fn is_community(text: &str) -> bool {
     let parts: Vec<&str> = text.split(':').collect();
-    let all_below = |max: u32| {
-        parts.iter().all(|part| part.parse().is_ok_and(|n: u32| n <= max && n.to_string() == *part))
+    let max = match parts.len() {
+        1 => return ["no-export", "no-advertise", "local-AS", "no-peer"].contains(&text),
+        2 => u32::from(u16::MAX),
+        3 => u32::MAX,
+        _ => return false,
     };
-    match parts.len() {
-        1 => ["no-export", "no-advertise", "local-AS", "no-peer"].contains(&text),
-        2 => all_below(u16::MAX.into()),
-        3 => all_below(u32::MAX),
-        _ => false,
-    }
+    // The comparison with the text refuses a plus sign and leading zeros, which `parse` accepts.
+    parts.iter().all(|part| part.parse().is_ok_and(|n: u32| n <= max && n.to_string() == *part))
+}
+
+/// Whether a custom line starts with `router bgp` and continues with anything but the local AS number.
+fn is_other_instance(line: &str, local_asn: u32) -> bool {
+    let words: Vec<&str> = line.split_whitespace().collect();
+    words.starts_with(&["router", "bgp"]) && words[2..] != [local_asn.to_string()]
 }
 
 /// Returns why FRR cannot take a password.
@@ -136,10 +141,10 @@ impl BgpNeighborConfig {
     /// Returns its name in FRR: the address, or else the interface.
     #[must_use]
     pub fn peer(&self) -> String {
-        self.address.map_or_else(
-            || self.interface.clone().unwrap_or_default(),
-            |address| address.to_string(),
-        )
+        match self.address {
+            Some(address) => address.to_string(),
+            None => self.interface.clone().unwrap_or_default(),
+        }
     }
 
     /// Returns whether the session carries a family's routes.
@@ -157,32 +162,49 @@ impl BgpNeighborConfig {
         self.node.as_ref().is_none_or(|only| only == node)
     }
 
+    /// Returns the first invalid key and its problem.
     fn error(&self, local_asn: u32) -> Option<(&'static str, &'static str)> {
-        let is_special = |a: IpAddr| a.is_unspecified() || a.is_multicast() || a.is_loopback();
+        if let Some(address) = self.address
+            && (address.is_unspecified() || address.is_multicast() || address.is_loopback())
+        {
+            return Some(("address", "is not a unicast address"));
+        }
+        if self.interface.as_ref().is_some_and(|name| !is_link_name(name)) {
+            return Some(("interface", INVALID_LINK_NAME));
+        }
+        if self.address.is_none() && self.interface.is_none() {
+            return Some(("address", "is missing"));
+        }
+
+        // A link-local or unnumbered neighbour can be found only by its interface.
         let is_on_link = self.address.is_none_or(is_link_local);
-        Some(if self.address.is_some_and(is_special) {
-            ("address", "is not a unicast address")
-        } else if self.interface.as_ref().is_some_and(|name| !is_link_name(name)) {
-            ("interface", INVALID_LINK_NAME)
-        } else if self.address.is_none() && self.interface.is_none() {
-            ("address", "is missing")
-        } else if is_on_link != self.interface.is_some() {
-            ("interface", "must be set for a link-local or unnumbered neighbour, and only then")
-        } else if self.source.is_some_and(|source| {
-            is_on_link
-                || self.node.is_none()
-                || self.address.map(IpFamily::of) != Some(IpFamily::of(source))
-        }) {
-            ("source", "needs `node`, and an `address` of the same family that is not link-local")
-        } else if self.multihop.is_some() && (is_on_link || self.asn == local_asn) {
-            ("multihop", "applies only to an eBGP neighbour that is not link-local")
-        } else if self.carries(IpFamily::Ipv6) && self.address.is_some_and(|a| a.is_ipv4()) {
-            ("families", "IPv6 routes need a session over IPv6: add a second neighbour")
-        } else if !self.communities.iter().all(|text| is_community(text)) {
-            ("communities", "must be such as 65001:100, 65001:1:100 or no-export")
-        } else {
-            ("password", self.password.as_ref().and_then(password_error)?)
-        })
+        if is_on_link != self.interface.is_some() {
+            let why = "must be set for a link-local or unnumbered neighbour, and only then";
+            return Some(("interface", why));
+        }
+        if let Some(source) = self.source {
+            let is_same_family = self.address.map(IpFamily::of) == Some(IpFamily::of(source));
+            // A source address belongs to one node, so the other nodes cannot use this entry.
+            if is_on_link || self.node.is_none() || !is_same_family {
+                let why =
+                    "needs `node`, and an `address` of the same family that is not link-local";
+                return Some(("source", why));
+            }
+        }
+        let is_ibgp = self.asn == local_asn;
+        if self.multihop.is_some() && (is_on_link || is_ibgp) {
+            return Some(("multihop", "applies only to an eBGP neighbour that is not link-local"));
+        }
+
+        if self.carries(IpFamily::Ipv6) && self.address.is_some_and(|a| a.is_ipv4()) {
+            let why = "IPv6 routes need a session over IPv6: add a second neighbour";
+            return Some(("families", why));
+        }
+        if !self.communities.iter().all(|text| is_community(text)) {
+            return Some(("communities", "must be such as 65001:100, 65001:1:100 or no-export"));
+        }
+        let why = password_error(self.password.as_ref()?)?;
+        Some(("password", why))
     }
 }
 
@@ -195,26 +217,28 @@ impl Configuration {
         if bgp.enabled && bgp.asn == 0 {
             errors.push(FieldError::new("bgp.asn", "is missing"));
         }
-        let is_other_instance = |line: &String| {
-            let words: Vec<&str> = line.split_whitespace().collect();
-            words.starts_with(&["router", "bgp"]) && words[2..] != [bgp.asn.to_string()]
-        };
-        if bgp.custom.iter().any(is_other_instance) {
+        if bgp.custom.iter().any(|line| is_other_instance(line, bgp.asn)) {
             errors.push(FieldError::new(
                 "bgp.custom",
                 format!("may configure only `router bgp {}`", bgp.asn),
             ));
         }
+
         let mut seen: BTreeSet<(String, Option<&str>)> = BTreeSet::new();
         for (id, neighbor) in &bgp.neighbors {
-            let (peer, node) = (neighbor.peer(), neighbor.node.as_deref());
-            let is_twice = seen.iter().any(|(other, on)| {
-                *other == peer && (*on == node || on.is_none() || node.is_none())
+            let peer = neighbor.peer();
+            let node = neighbor.node.as_deref();
+            // Different nodes may have the same neighbour. An entry without `node` applies to every node.
+            let is_duplicate = seen.iter().any(|(other_peer, other_node)| {
+                let shares_node = *other_node == node || other_node.is_none() || node.is_none();
+                *other_peer == peer && shares_node
             });
             seen.insert((peer, node));
-            let twice = is_twice.then_some(("address", "is already used by another neighbour"));
-            if let Some((field, why)) = neighbor.error(bgp.asn).or(twice) {
+            if let Some((field, why)) = neighbor.error(bgp.asn) {
                 errors.push(FieldError::new(path(&["bgp", "neighbors", id, field]), why));
+            } else if is_duplicate {
+                let why = "is already used by another neighbour";
+                errors.push(FieldError::new(path(&["bgp", "neighbors", id, "address"]), why));
             }
         }
         errors

@@ -8,6 +8,7 @@ use crate::{FieldError, Section};
 use jsonschema::Validator;
 use model::{GroupService, Pool, PoolOptions, VlanSet};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::sync::LazyLock;
 use utoipa::openapi::{RefOr, Schema};
 use utoipa::{PartialSchema, ToSchema as _};
@@ -74,12 +75,10 @@ pub(super) fn check(tree: &Value) -> Result<Configuration, Vec<FieldError>> {
         return Err(errors);
     }
     // The schema matches the types, except for what it cannot express (rates, addresses).
-    let config: Configuration = serde_path_to_error::deserialize(tree).map_err(|error| {
-        let message = error.inner().to_string();
-        let kind = message.strip_prefix("invalid ").and_then(|rest| rest.strip_suffix(" syntax"));
-        let plain = kind.map(|kind| format!("is not a valid {kind}"));
-        vec![FieldError::new(error.path().to_string(), plain.unwrap_or(message))]
-    })?;
+    let config: Configuration =
+        serde_path_to_error::deserialize(tree).map_err(|error| vec![parse_error(&error)])?;
+
+    // The sections are checked even if the pools are invalid, so that one response has all errors.
     let (pools, mut errors) = match config.plan() {
         Ok((_, pools)) => (pools, Vec::new()),
         Err(errors) => (Vec::new(), errors),
@@ -89,6 +88,18 @@ pub(super) fn check(tree: &Value) -> Result<Configuration, Vec<FieldError>> {
     }
     errors.truncate(ERRORS_MAX);
     if errors.is_empty() { Ok(config) } else { Err(errors) }
+}
+
+/// Converts an error of serde. "invalid IP address syntax" becomes "is not a valid IP address".
+fn parse_error(error: &serde_path_to_error::Error<serde_json::Error>) -> FieldError {
+    let path = error.path().to_string();
+    let message = error.inner().to_string();
+    if let Some(rest) = message.strip_prefix("invalid ")
+        && let Some(kind) = rest.strip_suffix(" syntax")
+    {
+        return FieldError::new(path, format!("is not a valid {kind}"));
+    }
+    FieldError::new(path, message)
 }
 
 impl Configuration {
@@ -105,12 +116,19 @@ impl Configuration {
         let pools = Vec::from_iter(self.pools.iter().map(|(name, pool)| (&**name, pool)));
         let mut check = validator::Validator::default();
         let (groups, mut pools) = check.network_plan(&groups, &pools);
-        check.finish().map_err(|errors| {
-            let named = |e: FieldError| FieldError::new(self.path_by_name(&e.path), e.message);
-            errors.into_iter().map(named).collect::<Vec<_>>()
-        })?;
+        if let Err(mut errors) = check.finish() {
+            for error in &mut errors {
+                error.path = self.path_by_name(&error.path);
+            }
+            return Err(errors);
+        }
         self.add_reservations_and_relays(&mut pools)?;
         Ok((groups, pools))
+    }
+
+    /// Returns the pool that continues `pool` when it is full, and its name.
+    fn next_pool(&self, pool: &PoolConfig) -> Option<(&String, &PoolConfig)> {
+        self.pools.get_key_value(pool.next.as_ref()?)
     }
 
     /// Returns a pool's options without its ranges, or an invalid key and its problem.
@@ -119,34 +137,37 @@ impl Configuration {
         name: &str,
         pool: &PoolConfig,
     ) -> Result<PoolOptions, (&'static str, String)> {
-        let next_of = |pool: &PoolConfig| self.pools.get_key_value(pool.next.as_ref()?);
-        if pool.next.is_some()
-            && next_of(pool).is_none_or(|(_, next)| {
-                next.group != pool.group || (next.service != pool.service && !next.pppoe)
-            })
-        {
-            return Err(("next", "must be a pool of the same group and service".to_owned()));
+        if pool.next.is_some() {
+            // A DHCP pool with `pppoe` takes PPPoE subscribers too, so it can continue a PPPoE pool.
+            let takes_same_subscribers = self.next_pool(pool).is_some_and(|(_, next)| {
+                next.group == pool.group && (next.service == pool.service || next.pppoe)
+            });
+            if !takes_same_subscribers {
+                return Err(("next", "must be a pool of the same group and service".to_owned()));
+            }
         }
-        let chain = std::iter::successors(next_of(pool), |(_, pool)| next_of(pool));
+        // The chain may run into a cycle of other pools, so the search is bounded.
+        let chain = std::iter::successors(self.next_pool(pool), |(_, pool)| self.next_pool(pool));
         if chain.take(self.pools.len()).any(|(next, _)| next == name) {
             return Err(("next", "leads back to this pool".to_owned()));
         }
+
         if !pool.service_names.is_empty() && pool.service != ServiceName::Pppoe {
             return Err(("service_names", "applies only to a PPPoE pool".to_owned()));
         }
-        let has_service = self
+        let group_serves_pppoe = self
             .groups
             .get(&pool.group)
             .is_some_and(|group| group.services.contains(&ServiceName::Pppoe));
-        if pool.pppoe
-            && (pool.service != ServiceName::Dhcp || !pool.relays.is_empty() || !has_service)
-        {
+        let is_connected_dhcp = pool.service == ServiceName::Dhcp && pool.relays.is_empty();
+        if pool.pppoe && !(is_connected_dhcp && group_serves_pppoe) {
             return Err((
                 "pppoe",
                 "applies only to a DHCP pool without relays, in a group that serves PPPoE"
                     .to_owned(),
             ));
         }
+
         let has_first_packet_login = pool.first_packet == super::FirstPacket::Radius;
         if has_first_packet_login && pool.service != ServiceName::Dhcp {
             return Err(("first_packet", "applies only to a DHCP pool".to_owned()));
@@ -157,18 +178,19 @@ impl Configuration {
                 "needs a server in radius.authentication.servers".to_owned(),
             ));
         }
-        let vlans =
-            Some(&pool.vlans).filter(|text| !text.is_empty()).map(|text| text.parse::<VlanSet>());
+
+        let vlans = if pool.vlans.is_empty() {
+            VlanSet::default()
+        } else {
+            pool.vlans.parse::<VlanSet>().map_err(|error| ("vlans", error.to_string()))?
+        };
         Ok(PoolOptions {
             extra_ranges: Vec::new(),
             plan: pool.plan.clone(),
             is_on_request: pool.on_request,
             is_restricted: pool.restricted,
             next: pool.next.clone(),
-            vlans: vlans
-                .transpose()
-                .map_err(|error| ("vlans", error.to_string()))?
-                .unwrap_or_default(),
+            vlans,
             service_names: pool.service_names.clone(),
             realms: pool.realms.clone(),
             has_first_packet_login,
@@ -185,6 +207,7 @@ impl Configuration {
             let Some(config) = self.pools.get(&pool.name) else { continue };
             match self.pool_options(&pool.name, config) {
                 Ok(options) => {
+                    // `network_plan` has already parsed the ranges.
                     let extra_ranges = std::mem::take(&mut pool.options.extra_ranges);
                     pool.options = PoolOptions { extra_ranges, ..options };
                 }
@@ -192,6 +215,7 @@ impl Configuration {
                     errors.push(FieldError::new(super::path(&["pools", &pool.name, key]), why))
                 }
             }
+
             for (key, config) in &config.reservations {
                 match address(key).and_then(|address| Ok((address, config.plan()?))) {
                     Ok((address, planned)) => {
@@ -202,6 +226,7 @@ impl Configuration {
                     }
                 }
             }
+
             for (key, config) in &config.relays {
                 match address(key).and_then(|address| Ok((address, config.plan()?))) {
                     Ok((address, planned)) => {
@@ -217,16 +242,18 @@ impl Configuration {
 
     /// Replaces an index in a path by the name: `pools[0].range` becomes `pools.home.range`.
     fn path_by_name(&self, path: &str) -> String {
-        let by_name = |list: &str, names: Vec<&String>| {
-            let rest = path.strip_prefix(list)?.strip_prefix('[')?;
-            let (index, rest) = rest.split_once(']')?;
-            let name = names.get(index.parse::<usize>().ok()?)?;
-            Some(format!("{list}.{name}{rest}"))
-        };
-        by_name("groups", self.groups.keys().collect())
-            .or_else(|| by_name("pools", self.pools.keys().collect()))
+        replace_index(path, "groups", &self.groups)
+            .or_else(|| replace_index(path, "pools", &self.pools))
             .unwrap_or_else(|| path.to_owned())
     }
+}
+
+/// Replaces the index in a path that starts with `list[index]` by the name of that entry.
+fn replace_index<T>(path: &str, list: &str, entries: &BTreeMap<String, T>) -> Option<String> {
+    let rest = path.strip_prefix(list)?.strip_prefix('[')?;
+    let (index, rest) = rest.split_once(']')?;
+    let name = entries.keys().nth(index.parse::<usize>().ok()?)?;
+    Some(format!("{list}.{name}{rest}"))
 }
 
 /// Prefixes an error with the path of a pool's reservation or relay agent.
@@ -237,23 +264,26 @@ fn pool_entry_error(
     FieldError { path, message }: FieldError,
 ) -> FieldError {
     let mut keys = ["pools", pool, list, key].to_vec();
-    keys.extend(Some(path.as_str()).filter(|field| !field.is_empty()));
+    // An error of the entry as a whole has an empty path.
+    if !path.is_empty() {
+        keys.push(path.as_str());
+    }
     FieldError::new(super::path(&keys), message)
 }
 
 /// Validates the pools that are behind relay agents.
 fn relay_errors(pools: &[Pool]) -> impl Iterator<Item = FieldError> + '_ {
     pools.iter().filter(|pool| pool.is_routed()).filter_map(|pool| {
-        let is_transit = |other: &Pool| {
-            (other.group, other.service) == (pool.group, pool.service) && !other.is_routed()
-        };
+        let has_transit_pool = pools.iter().any(|other| {
+            other.group == pool.group && other.service == pool.service && !other.is_routed()
+        });
         let problem = if pool.service != GroupService::Dhcp {
             "only a DHCP pool can have relay agents"
         } else if pool.ipv6.as_ref().is_some_and(|ipv6| ipv6.links.is_some()) {
             "the routers advertise the link's prefix themselves: remove ipv6.links, and use ipv6.addresses or ipv6.delegated"
         } else if pool.relays.keys().any(|address| pool.contains(*address)) {
             "a relay agent's address is inside the range and could be leased to a client"
-        } else if !pools.iter().any(is_transit) {
+        } else if !has_transit_pool {
             "the group needs a directly connected DHCP pool through which the relay agents reach its gateway"
         } else {
             return None;

@@ -1,6 +1,7 @@
 //! Dynamic DNS configuration: TSIG-signed updates to the operator's name server (RFC 2136, RFC 8945).
 
 use super::ntp::is_name;
+use super::problems::Problems;
 use super::{AcmeConfig, DnsProviderKind, Upstream};
 use crate::{FieldError, Section};
 use base64::Engine as _;
@@ -200,7 +201,9 @@ impl Default for DdnsRecordConfig {
 /// Returns whether `name` is the zone's apex or below it.
 #[must_use]
 pub fn is_within(name: &str, zone: &str) -> bool {
-    let [name, zone] = [name, zone].map(|text| format!(".{}", text.trim_end_matches('.')));
+    // The leading dots make the comparison match whole labels only.
+    let name = format!(".{}", name.trim_end_matches('.'));
+    let zone = format!(".{}", zone.trim_end_matches('.'));
     name.to_ascii_lowercase().ends_with(&zone.to_ascii_lowercase())
 }
 
@@ -216,8 +219,12 @@ impl DdnsRecordConfig {
                 ));
             }
         };
-        let versions = self.explicit_ip.map(|address| [address.is_ipv4()]);
-        let fits = versions.is_some_and(|versions| versions == self.record_type.versions());
+        let has_matching_ip = match self.record_type {
+            DdnsTypes::A => matches!(self.explicit_ip, Some(IpAddr::V4(_))),
+            DdnsTypes::Aaaa => matches!(self.explicit_ip, Some(IpAddr::V6(_))),
+            // One address cannot fill both records.
+            DdnsTypes::Both => false,
+        };
         if !is_name(&self.hostname) || !is_within(&self.hostname, zone) {
             Some((
                 "hostname",
@@ -225,7 +232,7 @@ impl DdnsRecordConfig {
             ))
         } else if self.source == DdnsSource::Interface && self.interface.is_none() {
             Some(("interface", "is missing"))
-        } else if self.source == DdnsSource::Explicit && !fits {
+        } else if self.source == DdnsSource::Explicit && !has_matching_ip {
             Some(("explicit_ip", "must be a single address that matches record_type"))
         } else {
             None
@@ -238,9 +245,13 @@ impl DdnsConfig {
     #[must_use]
     pub fn server(&self) -> Option<SocketAddr> {
         let text = self.dns_server.trim();
-        let plain = text.parse::<Upstream>().ok().filter(|server| server.tls_name.is_none());
-        let plain = plain.map(|server| (server.address, server.port.unwrap_or(DNS_PORT)).into());
-        plain.or_else(|| text.parse().ok())
+        if let Ok(server) = text.parse::<Upstream>()
+            && server.tls_name.is_none()
+        {
+            return Some(SocketAddr::new(server.address, server.port.unwrap_or(DNS_PORT)));
+        }
+        // `Upstream` does not read the form `192.0.2.53:5353`.
+        text.parse().ok()
     }
 
     /// Returns the decoded TSIG secret.
@@ -252,37 +263,45 @@ impl DdnsConfig {
 
     /// Returns all validation errors. An incomplete configuration is accepted while there are no records to update.
     pub(super) fn errors(&self, acme: &AcmeConfig) -> Vec<FieldError> {
+        let mut problems = Problems::new("ddns");
+        // A record with a provider is sent to that provider instead of `dns_server`.
         let uses_server =
             self.leases || self.records.values().any(|record| record.provider.is_none());
+        if uses_server {
+            self.check_server(&mut problems);
+        }
+        if self.records.len() > RECORDS_MAX {
+            problems.reject(&["records"], &format!("must have at most {RECORDS_MAX} entries"));
+        }
+        for (id, record) in &self.records {
+            if let Some((key, why)) = record.error(&self.forward_zone, acme) {
+                problems.reject(&["records", id, key], why);
+            }
+        }
+        problems.into_errors()
+    }
+
+    /// Checks the name server, its key and its zones.
+    fn check_server(&self, problems: &mut Problems) {
+        if self.server().is_none() {
+            let why = "is not an address such as 192.0.2.53 or 192.0.2.53:5353";
+            problems.reject(&["dns_server"], why);
+        }
+        if !is_name(&self.tsig_key) {
+            problems.reject(&["tsig_key"], "is not a valid key name");
+        }
+        if self.key().is_none() {
+            let why = "is not a Base64 key as printed by tsig-keygen or keymgr";
+            problems.reject(&["tsig_secret"], why);
+        }
+        if !is_name(&self.forward_zone) {
+            problems.reject(&["forward_zone"], "is not a zone such as dyn.example.net");
+        }
         let reverse = &self.reverse_zone_v4;
-        let is_reverse =
-            reverse.is_empty() || (is_name(reverse) && is_within(reverse, "in-addr.arpa"));
-        let too_many = format!("must have at most {RECORDS_MAX} entries");
-        let checks = [
-            (
-                self.server().is_some(),
-                "dns_server",
-                "is not an address such as 192.0.2.53 or 192.0.2.53:5353",
-            ),
-            (is_name(&self.tsig_key), "tsig_key", "is not a valid key name"),
-            (
-                self.key().is_some(),
-                "tsig_secret",
-                "is not a Base64 key as printed by tsig-keygen or keymgr",
-            ),
-            (is_name(&self.forward_zone), "forward_zone", "is not a zone such as dyn.example.net"),
-            (is_reverse, "reverse_zone_v4", "is not a zone such as 65.100.in-addr.arpa"),
-            (self.records.len() <= RECORDS_MAX, "records", &too_many),
-        ];
-        let failed = checks
-            .iter()
-            .filter(|(is_valid, key, _)| !is_valid && (uses_server || *key == "records"));
-        let own = failed.map(|(_, key, why)| FieldError::new(format!("ddns.{key}"), *why));
-        let records = self.records.iter().filter_map(|(id, record)| {
-            let (key, why) = record.error(&self.forward_zone, acme)?;
-            Some(FieldError::new(super::path(&["ddns", "records", id, key]), why))
-        });
-        own.chain(records).collect()
+        let is_reverse_zone = is_name(reverse) && is_within(reverse, "in-addr.arpa");
+        if !reverse.is_empty() && !is_reverse_zone {
+            problems.reject(&["reverse_zone_v4"], "is not a zone such as 65.100.in-addr.arpa");
+        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! DNS resolver configuration.
 
 use super::ntp::is_name;
+use super::problems::Problems;
 use crate::{Address, FieldError, Network, Section};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -312,8 +313,10 @@ impl FromStr for Upstream {
             Some((address, port)) => (address, Some(port.parse().map_err(|_| why)?)),
             None => (endpoint, None),
         };
-        let is_named = name.is_none_or(is_name);
-        let address = address.parse().ok().filter(|_| is_named && port != Some(0)).ok_or(why)?;
+        if port == Some(0) || name.is_some_and(|name| !is_name(name)) {
+            return Err(why);
+        }
+        let address: IpAddr = address.parse().map_err(|_| why)?;
         Ok(Self { address, port, tls_name: name.map(str::to_owned) })
     }
 }
@@ -354,13 +357,12 @@ impl DnsHostConfig {
 
 impl BlocklistConfig {
     fn error(&self) -> Option<(&'static str, &'static str)> {
-        let address = self.redirect_ip.as_ref().map(Address::get);
         let is_web = ["http://", "https://"].iter().any(|scheme| self.url.starts_with(scheme));
         if !is_web || self.url.chars().any(|c| c.is_control() || c.is_whitespace()) {
             Some(("url", "is not a URL that starts with http:// or https://"))
-        } else if address == Some(None) {
+        } else if self.redirect_ip.as_ref().is_some_and(|address| address.get().is_none()) {
             Some(("redirect_ip", "is not an IP address"))
-        } else if self.action == BlockAction::Redirect && address.is_none() {
+        } else if self.action == BlockAction::Redirect && self.redirect_ip.is_none() {
             Some(("redirect_ip", "is required for the action redirect"))
         } else {
             None
@@ -371,53 +373,57 @@ impl BlocklistConfig {
 impl DnsConfig {
     /// Returns all validation errors, each with its path.
     pub(super) fn errors(&self) -> Vec<FieldError> {
-        let mut errors = Vec::new();
-        let mut report = |keys: &[&str], why: &str| {
-            errors.push(FieldError::new(super::path(&[&["dns"][..], keys].concat()), why));
-        };
-        let upstreams: Vec<Result<Upstream, _>> =
-            self.forwarding_servers.iter().map(|text| text.parse()).collect();
-        for (i, upstream) in upstreams.iter().enumerate() {
-            if let Err(why) = upstream {
-                report(&[&format!("forwarding_servers[{i}]")], why);
+        let mut problems = Problems::new("dns");
+        let mut tls_servers = 0;
+        for (i, text) in self.forwarding_servers.iter().enumerate() {
+            match text.parse::<Upstream>() {
+                Ok(server) if server.tls_name.is_some() => tls_servers += 1,
+                Ok(_) => {}
+                Err(why) => problems.reject(&[&format!("forwarding_servers[{i}]")], why),
             }
         }
-        let tls = upstreams.iter().flatten().filter(|server| server.tls_name.is_some()).count();
-        if tls > 0 && tls < upstreams.len() {
-            report(&["forwarding_servers"], "must either all use TLS or all be plain DNS");
+        // unbound sets TLS for a forward zone as a whole, not for each of its servers.
+        if tls_servers > 0 && tls_servers < self.forwarding_servers.len() {
+            problems.reject(&["forwarding_servers"], "must either all use TLS or all be plain DNS");
         }
         if !self.rebind_exceptions.iter().all(|domain| is_name(domain)) {
-            report(&["rebind_exceptions"], "must be valid domains");
+            problems.reject(&["rebind_exceptions"], "must be valid domains");
         }
+
         for (id, host) in &self.hosts {
-            host.error().into_iter().for_each(|(field, why)| report(&["hosts", id, field], why));
+            if let Some((field, why)) = host.error() {
+                problems.reject(&["hosts", id, field], why);
+            }
         }
         for (id, domain) in &self.domains {
             if !is_name(&domain.domain) {
-                report(&["domains", id, "domain"], "is not a valid domain");
+                problems.reject(&["domains", id, "domain"], "is not a valid domain");
             }
-            if domain.server.parse::<Upstream>().is_ok_and(|server| server.tls_name.is_none()) {
-                continue;
+            let is_plain_dns =
+                domain.server.parse::<Upstream>().is_ok_and(|server| server.tls_name.is_none());
+            if !is_plain_dns {
+                let why = "is not an address such as 192.0.2.53 or 192.0.2.53@5353";
+                problems.reject(&["domains", id, "server"], why);
             }
-            report(
-                &["domains", id, "server"],
-                "is not an address such as 192.0.2.53 or 192.0.2.53@5353",
-            );
         }
-        for (id, _) in self.acls.iter().filter(|(_, acl)| acl.network.get().is_none()) {
-            report(&["acls", id, "network"], "is not an address or network");
+        for (id, acl) in &self.acls {
+            if acl.network.get().is_none() {
+                problems.reject(&["acls", id, "network"], "is not an address or network");
+            }
         }
+
         for (id, list) in &self.blocklists {
-            list.error()
-                .into_iter()
-                .for_each(|(field, why)| report(&["blocklists", id, field], why));
+            if let Some((field, why)) = list.error() {
+                problems.reject(&["blocklists", id, field], why);
+            }
         }
         for (section, all) in [("customblocks", &self.customblocks), ("whitelist", &self.whitelist)]
         {
-            for domain in all.keys().filter(|domain| !is_name(domain)) {
-                report(&[section, domain], "is not a valid domain");
+            for domain in all.keys() {
+                problems.require(is_name(domain), &[section, domain], "is not a valid domain");
             }
         }
+
         for (section, count, max) in [
             ("hosts", self.hosts.len(), ITEMS_MAX),
             ("domains", self.domains.len(), ITEMS_MAX),
@@ -427,10 +433,10 @@ impl DnsConfig {
             ("blocklists", self.blocklists.len(), LISTS_MAX),
         ] {
             if count > max {
-                report(&[section], &format!("must have at most {max} entries"));
+                problems.reject(&[section], &format!("must have at most {max} entries"));
             }
         }
-        errors
+        problems.into_errors()
     }
 }
 

@@ -1,7 +1,7 @@
 //! Export of sampled flows.
 
+use super::is_default;
 use super::problems::Problems;
-use super::{CollectorConfig, is_default};
 use crate::{Address, FieldError, Section};
 use model::Permission;
 use serde::{Deserialize, Serialize};
@@ -77,49 +77,50 @@ impl FlowCollectorConfig {
     /// Returns its socket address. `None` only in an unvalidated configuration.
     #[must_use]
     pub fn socket(&self) -> Option<SocketAddr> {
-        CollectorConfig { address: self.address.clone(), port: self.port, transport: None }.socket(
-            match self.protocol {
-                FlowProtocol::Ipfix => 4739,
-                FlowProtocol::NetflowV9 => 2055,
-            },
-        )
+        let default_port = match self.protocol {
+            FlowProtocol::Ipfix => 4739,
+            FlowProtocol::NetflowV9 => 2055,
+        };
+        Some(SocketAddr::new(self.address.unicast()?, self.port.unwrap_or(default_port)))
     }
 }
 
 impl FlowExportConfig {
     pub(super) fn errors(&self) -> Vec<FieldError> {
-        let (mut problems, mut names) = (Problems::new("flow_export"), BTreeMap::new());
+        let mut problems = Problems::new("flow_export");
         problems.names("collectors", &self.collectors, 4);
+        let mut names_by_socket = BTreeMap::new();
         for (name, collector) in &self.collectors {
-            let mut require = |is_valid, key, why: &str| {
-                problems.require(is_valid, &["collectors", name, key], why)
-            };
-            require(collector.socket().is_some(), "address", "is not a unicast IP address");
-            require(
-                !matches!(collector.address.get(), Some(IpAddr::V6(to)) if to.is_unicast_link_local()),
-                "address",
-                "is link-local: use another address of the collector",
-            );
-            require(
-                !collector.usernames || collector.protocol == FlowProtocol::Ipfix,
-                "usernames",
-                "needs the protocol ipfix",
-            );
-            let fits = |source: &IpAddr| {
-                !(source.is_unspecified() || source.is_multicast())
-                    && collector.socket().is_none_or(|to| to.is_ipv4() == source.is_ipv4())
-            };
-            require(
-                collector.source_addresses.iter().all(fits),
-                "source_addresses",
-                "must be unicast addresses of the collector's IP version",
-            );
-            if let Some(other) = collector.socket().and_then(|socket| names.insert(socket, name)) {
-                require(
-                    false,
-                    "address",
-                    &format!("and port are also those of {other}, which would get each flow twice"),
-                );
+            let socket = collector.socket();
+            let address_keys = ["collectors", name, "address"];
+            problems.require(socket.is_some(), &address_keys, "is not a unicast IP address");
+            // A link-local address needs an interface, and a collector has no such setting.
+            if let Some(IpAddr::V6(address)) = collector.address.get()
+                && address.is_unicast_link_local()
+            {
+                let why = "is link-local: use another address of the collector";
+                problems.reject(&address_keys, why);
+            }
+            if collector.usernames && collector.protocol != FlowProtocol::Ipfix {
+                problems.reject(&["collectors", name, "usernames"], "needs the protocol ipfix");
+            }
+
+            let are_sources_usable = collector.source_addresses.iter().all(|source| {
+                let is_unicast = !source.is_unspecified() && !source.is_multicast();
+                let is_same_version = socket.is_none_or(|to| to.is_ipv4() == source.is_ipv4());
+                is_unicast && is_same_version
+            });
+            if !are_sources_usable {
+                let why = "must be unicast addresses of the collector's IP version";
+                problems.reject(&["collectors", name, "source_addresses"], why);
+            }
+
+            if let Some(socket) = socket
+                && let Some(other) = names_by_socket.insert(socket, name)
+            {
+                let why =
+                    format!("and port are also those of {other}, which would get each flow twice");
+                problems.reject(&address_keys, &why);
             }
         }
         problems.into_errors()

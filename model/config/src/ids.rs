@@ -166,7 +166,10 @@ impl IdsConfig {
     /// Returns the networks whose traffic is inspected; none while disabled.
     #[must_use]
     pub fn inspected(&self) -> BTreeSet<IpNet> {
-        let all = self.home_net.iter().filter(|_| self.enabled).filter_map(Network::get);
+        if !self.enabled {
+            return BTreeSet::new();
+        }
+        let all = self.home_net.iter().filter_map(Network::get);
         IpNet::aggregate(&all.collect()).into_iter().collect()
     }
 
@@ -191,6 +194,7 @@ impl IdsConfig {
                 );
             }
         }
+
         problems.names("rulesets", &self.rulesets, 16);
         problems.names("overrides", &self.overrides, 5000);
         problems.names("suppressions", &self.suppressions, 5000);
@@ -206,14 +210,16 @@ impl IdsConfig {
                 problems.require(is_rule, &["rulesets", name, "rules"], &why);
             }
         }
-        let is_sid = |sid: u32| sid > 0;
+
         for key in self.overrides.keys() {
-            let is_valid = key.parse().is_ok_and(|sid: u32| is_sid(sid) && sid.to_string() == *key);
+            // `override_of` looks a rule up by its number as text, so it would never find a key such as `007`.
+            let is_valid = key.parse().is_ok_and(|sid: u32| sid > 0 && sid.to_string() == *key);
             problems.require(is_valid, &["overrides", key], "is not a signature ID");
         }
-        for (name, one) in &self.suppressions {
-            problems.require(is_sid(one.sid), &["suppressions", name, "sid"], "is missing");
-            let is_network = one.ip_cidr.as_ref().is_none_or(|network| network.get().is_some());
+        for (name, suppression) in &self.suppressions {
+            problems.require(suppression.sid > 0, &["suppressions", name, "sid"], "is missing");
+            let is_network =
+                suppression.ip_cidr.as_ref().is_none_or(|network| network.get().is_some());
             problems.require(
                 is_network,
                 &["suppressions", name, "ip_cidr"],

@@ -20,11 +20,10 @@ impl<'a> RuleHeader<'a> {
     /// Reads a line of a rule file. Returns `None` for a comment and for anything else that is no rule.
     #[must_use]
     pub fn parse(line: &'a str) -> Option<Self> {
-        let (head, options) = line
-            .trim()
-            .strip_suffix(')')
-            .filter(|_| line.len() <= Self::BYTES_MAX)?
-            .split_once('(')?;
+        if line.len() > Self::BYTES_MAX {
+            return None;
+        }
+        let (head, options) = line.trim().strip_suffix(')')?.split_once('(')?;
         let action = match head.split_whitespace().next()? {
             "alert" => IdsAction::Alert,
             "drop" => IdsAction::Drop,
@@ -32,20 +31,31 @@ impl<'a> RuleHeader<'a> {
             "reject" | "rejectsrc" | "rejectdst" | "rejectboth" => IdsAction::Reject,
             _ => return None,
         };
-        let option = |wanted: &str| {
-            // A semicolon ends an option unless it is escaped, even inside quotes.
-            let mut previous = ' ';
-            let mut all =
-                options.split(move |c| std::mem::replace(&mut previous, c) != '\\' && c == ';');
-            all.find_map(|one| one.split_once(':').filter(|(name, _)| name.trim() == wanted))
-                .map(|(_, value)| value.trim())
-        };
         Some(Self {
             action,
-            sid: option("sid")?.parse().ok()?,
-            msg: option("msg").unwrap_or_default().trim_matches('"'),
+            sid: option_value(options, "sid")?.parse().ok()?,
+            msg: option_value(options, "msg").unwrap_or_default().trim_matches('"'),
         })
     }
+}
+
+/// Returns the value of the first of a rule's options that has the name `wanted`.
+fn option_value<'a>(options: &'a str, wanted: &str) -> Option<&'a str> {
+    // A semicolon ends an option unless it is escaped, even inside quotes.
+    let mut previous = ' ';
+    let all = options.split(move |c: char| {
+        let is_end = c == ';' && previous != '\\';
+        previous = c;
+        is_end
+    });
+    for option in all {
+        if let Some((name, value)) = option.split_once(':')
+            && name.trim() == wanted
+        {
+            return Some(value.trim());
+        }
+    }
+    None
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Site-to-site IPsec configuration: IKEv2 with a pre-shared key, ESP in tunnel mode.
 
+use crate::problems::Problems;
 use crate::{FieldError, Network};
 use ipnet::{IpNet, Ipv4Net};
 use model::Secret;
@@ -57,9 +58,14 @@ pub struct IpsecTunnelConfig {
 
 impl Default for IpsecTunnelConfig {
     fn default() -> Self {
-        let (name, preshared_key, local_networks, remote_networks) = Default::default();
-        let remote_addr = Ipv4Addr::UNSPECIFIED;
-        Self { name, remote_addr, preshared_key, local_networks, remote_networks, enabled: true }
+        Self {
+            name: String::new(),
+            remote_addr: Ipv4Addr::UNSPECIFIED,
+            preshared_key: None,
+            local_networks: Vec::new(),
+            remote_networks: Vec::new(),
+            enabled: true,
+        }
     }
 }
 
@@ -67,33 +73,42 @@ fn ipv4_network(network: &Network) -> Option<Ipv4Net> {
     if let IpNet::V4(net) = network.get()? { Some(net) } else { None }
 }
 
+fn are_ipv4_networks(networks: &[Network]) -> bool {
+    networks.iter().all(|network| ipv4_network(network).is_some())
+}
+
+/// Returns the traffic selectors of one end of a tunnel: its networks, or else only its own address.
+fn traffic_selectors(networks: &[Network], endpoint: Ipv4Addr) -> Vec<Ipv4Net> {
+    if networks.is_empty() {
+        return vec![Ipv4Net::from(endpoint)];
+    }
+    networks.iter().filter_map(ipv4_network).collect()
+}
+
 impl IpsecTunnelConfig {
     /// Returns the local and remote traffic selectors, given the local endpoint address.
     #[must_use]
     pub fn networks(&self, local: Ipv4Addr) -> [Vec<Ipv4Net>; 2] {
-        [(&self.local_networks, local), (&self.remote_networks, self.remote_addr)].map(
-            |(all, end)| {
-                let end = all.is_empty().then(|| Ipv4Net::from(end));
-                all.iter().filter_map(ipv4_network).chain(end).collect()
-            },
-        )
+        [
+            traffic_selectors(&self.local_networks, local),
+            traffic_selectors(&self.remote_networks, self.remote_addr),
+        ]
     }
 
     fn error(&self, id: &str) -> Option<(&'static str, &'static str)> {
         const INVALID_NETWORKS: &str = "must contain only IPv4 addresses and networks";
-        let are_networks =
-            |all: &[Network]| all.iter().all(|network| ipv4_network(network).is_some());
-        let is_id = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'_');
+        let is_valid_id = (1..=63).contains(&id.len())
+            && id.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'_'));
         let address = self.remote_addr;
-        if id.is_empty() || id.len() > 63 || !id.bytes().all(is_id) {
+        if !is_valid_id {
             Some(("name", "the tunnel ID must be 1 to 63 letters, digits, '-' or '_'"))
         } else if address.is_unspecified() || address.is_multicast() || address.is_loopback() {
             Some(("remote_addr", "is not a valid gateway address"))
         } else if self.preshared_key.as_ref().is_none_or(|key| key.expose().len() < KEY_CHARS_MIN) {
             Some(("preshared_key", "is missing, or has fewer than 16 characters"))
-        } else if !are_networks(&self.local_networks) {
+        } else if !are_ipv4_networks(&self.local_networks) {
             Some(("local_networks", INVALID_NETWORKS))
-        } else if !are_networks(&self.remote_networks) {
+        } else if !are_ipv4_networks(&self.remote_networks) {
             Some(("remote_networks", INVALID_NETWORKS))
         } else {
             None
@@ -109,14 +124,18 @@ impl IpsecConfig {
 
     /// Returns all validation errors, each with its path.
     pub(super) fn errors(&self) -> Vec<FieldError> {
+        let mut problems = Problems::new("vpn");
         let mut gateways = BTreeSet::new();
-        let validate = |(id, tunnel): (&String, &IpsecTunnelConfig)| {
-            let duplicate = !gateways.insert(tunnel.remote_addr);
-            let duplicate =
-                duplicate.then_some(("remote_addr", "is already used by another tunnel"));
-            let (key, why) = tunnel.error(id).or(duplicate)?;
-            Some(FieldError::new(super::path(&["vpn", "ipsec", "tunnels", id, key]), why))
-        };
-        self.tunnels.iter().filter_map(validate).collect()
+        for (id, tunnel) in &self.tunnels {
+            // The remote address is also the IKE identity, so it must select one tunnel.
+            let is_new_gateway = gateways.insert(tunnel.remote_addr);
+            if let Some((key, why)) = tunnel.error(id) {
+                problems.reject(&["ipsec", "tunnels", id, key], why);
+            } else if !is_new_gateway {
+                let why = "is already used by another tunnel";
+                problems.reject(&["ipsec", "tunnels", id, "remote_addr"], why);
+            }
+        }
+        problems.into_errors()
     }
 }

@@ -94,12 +94,11 @@ fn default_max_sessions() -> u16 {
 
 impl Default for LacConfig {
     fn default() -> Self {
-        let (max_tunnels, max_sessions) = (default_max_tunnels(), default_max_sessions());
         Self {
             address: Network::default(),
             secret: None,
-            max_tunnels,
-            max_sessions,
+            max_tunnels: default_max_tunnels(),
+            max_sessions: default_max_sessions(),
             service_name: None,
         }
     }
@@ -130,86 +129,111 @@ fn is_unicast(address: Ipv4Addr) -> bool {
     !address.is_loopback() && (1..224).contains(&address.octets()[0])
 }
 
+fn serves_pppoe(group: &GroupConfig) -> bool {
+    group.services.contains(&ServiceName::Pppoe)
+}
+
 impl Configuration {
     /// Returns why an address cannot be the endpoint.
     fn l2tp_address_error(&self, address: Ipv4Addr, pools: &[Pool]) -> Option<String> {
         if !is_unicast(address) {
             return Some("is not a unicast address".to_owned());
         }
-        let of_group = self.groups.iter().filter_map(|(name, group)| {
-            let core = group.core_address.ipv4()?;
+        let conflict = self.l2tp_address_conflict(address, pools)?;
+        Some(format!("{conflict}: L2TP needs an address of its own"))
+    }
+
+    /// Describes the first other use of the endpoint address.
+    fn l2tp_address_conflict(&self, address: Ipv4Addr, pools: &[Pool]) -> Option<String> {
+        for (name, group) in &self.groups {
+            let Some(core) = group.core_address.ipv4() else { continue };
             if core.addr() == address {
                 return Some(format!("is the core address of group {name}"));
             }
-            let is_reserved =
-                core.prefix_len() < 31 && [core.network(), core.broadcast()].contains(&address);
-            is_reserved.then(|| format!("is not a host address of {}", core.trunc()))
-        });
-        let of_pool = pools.iter().filter(|pool| {
-            pool.gateway == address
-                || pool.ip_networks().any(|network| network.contains(&IpAddr::V4(address)))
-                || pool
-                    .nat
-                    .iter()
-                    .any(|nat| (nat.public.first..=nat.public.last).contains(&address))
-        });
-        let others = [
+            // A /31 has no network or broadcast address (RFC 3021).
+            if core.prefix_len() < 31 && [core.network(), core.broadcast()].contains(&address) {
+                return Some(format!("is not a host address of {}", core.trunc()));
+            }
+        }
+
+        for pool in pools {
+            let is_in_network = pool.ip_networks().any(|net| net.contains(&IpAddr::V4(address)));
+            let is_cgnat_address = pool
+                .nat
+                .as_ref()
+                .is_some_and(|nat| (nat.public.first..=nat.public.last).contains(&address));
+            if pool.gateway == address || is_in_network || is_cgnat_address {
+                return Some(format!("belongs to pool {}", pool.name));
+            }
+        }
+
+        let other_endpoints = [
             ("radius.nas_address", self.radius.nas_address()),
             ("vpn.address", self.vpn.address),
             ("proxy.address", self.proxy.address),
         ];
-        let same = others.iter().filter(|(_, other)| *other == Some(address));
-        let own = Some(IpNet::from(IpAddr::V4(address)));
-        let of_lac = self.l2tp.lacs.iter().filter(|(_, lac)| lac.network() == own);
-        let conflict = of_group
-            .chain(of_pool.map(|pool| format!("belongs to pool {}", pool.name)))
-            .chain(same.map(|(key, _)| format!("is also {key}")))
-            .chain(of_lac.map(|(name, _)| format!("is the address of LAC {name}")))
-            .next()?;
-        Some(format!("{conflict}: L2TP needs an address of its own"))
+        for (key, other) in other_endpoints {
+            if other == Some(address) {
+                return Some(format!("is also {key}"));
+            }
+        }
+
+        // A network of LACs may contain the endpoint. Only an entry for exactly this address is a conflict.
+        let host = IpNet::from(IpAddr::V4(address));
+        let (name, _) = self.l2tp.lacs.iter().find(|(_, lac)| lac.network() == Some(host))?;
+        Some(format!("is the address of LAC {name}"))
     }
 
     fn l2tp_group_error(&self) -> Option<&'static str> {
-        let serves = |group: &GroupConfig| group.services.contains(&ServiceName::Pppoe);
-        match self.l2tp.group.as_ref().map(|name| self.groups.get(name)) {
-            Some(None) => Some("is not a redundancy group"),
-            _ if self.l2tp.address.is_none() => None,
-            Some(Some(group)) => (!serves(group))
-                .then_some("must have pppoe in its `services`, since L2TP uses its PPPoE pools"),
-            // The first group is the oldest, which the tree does not show.
-            None => (self.groups.is_empty() || !self.groups.values().all(serves))
-                .then_some("is missing: name a group that has pppoe in its `services`"),
+        let is_enabled = self.l2tp.address.is_some();
+        if let Some(name) = &self.l2tp.group {
+            let Some(group) = self.groups.get(name) else {
+                return Some("is not a redundancy group");
+            };
+            if is_enabled && !serves_pppoe(group) {
+                return Some("must have pppoe in its `services`, since L2TP uses its PPPoE pools");
+            }
+            return None;
         }
+        // The default is the oldest group. The tree does not show which group that is, so all must serve PPPoE.
+        let has_default = !self.groups.is_empty() && self.groups.values().all(serves_pppoe);
+        if is_enabled && !has_default {
+            return Some("is missing: name a group that has pppoe in its `services`");
+        }
+        None
     }
 
     /// Validates the L2TP section.
     pub(super) fn l2tp_errors(&self, pools: &[Pool]) -> Vec<FieldError> {
-        let (l2tp, mut problems) = (&self.l2tp, Problems::new("l2tp"));
-        if let Some(why) = l2tp.address.and_then(|address| self.l2tp_address_error(address, pools))
+        let l2tp = &self.l2tp;
+        let mut problems = Problems::new("l2tp");
+        if let Some(address) = l2tp.address
+            && let Some(why) = self.l2tp_address_error(address, pools)
         {
-            problems.require(false, &["address"], &why);
+            problems.reject(&["address"], &why);
         }
         if let Some(why) = self.l2tp_group_error() {
-            problems.require(false, &["group"], why);
+            problems.reject(&["group"], why);
         }
-        let is_text = |name: &String| !name.trim().is_empty() && !name.contains(char::is_control);
-        problems.require(
-            l2tp.host_name.iter().all(is_text),
-            &["host_name"],
-            "must be printable text",
-        );
+        if let Some(name) = &l2tp.host_name
+            && (name.trim().is_empty() || name.contains(char::is_control))
+        {
+            problems.reject(&["host_name"], "must be printable text");
+        }
+
         problems.names("lacs", &l2tp.lacs, L2tpConfig::LACS_MAX);
         let mut names = BTreeMap::new();
         for (name, lac) in &l2tp.lacs {
             let keys = ["lacs", name, "address"];
             let Some(IpNet::V4(network)) = lac.network() else {
-                problems.require(false, &keys, "is not an IPv4 address or network");
+                problems.reject(&keys, "is not an IPv4 address or network");
                 continue;
             };
+            // A network such as 0.0.0.0/0 has unicast hosts, although its first address is not unicast.
             let has_hosts = network.prefix_len() < 8 || is_unicast(network.addr());
             problems.require(has_hosts, &keys, "is not a unicast address or network");
             if let Some(other) = names.insert(network, name) {
-                problems.require(false, &keys, &format!("is also the address of LAC {other}"));
+                problems.reject(&keys, &format!("is also the address of LAC {other}"));
             }
         }
         problems.into_errors()

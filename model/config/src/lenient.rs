@@ -31,14 +31,16 @@ impl Configuration {
 
 /// Converts an error path to keys and indexes, up to the first segment that is neither.
 fn keys(path: &serde_path_to_error::Path) -> Vec<String> {
-    let key = |segment: &Segment| match segment {
-        Segment::Seq { index } => Some(index.to_string()),
-        Segment::Map { key } => Some(key.clone()),
-        Segment::Enum { .. } | Segment::Unknown => None,
-    };
-    path.iter().map_while(key).collect()
+    path.iter()
+        .map_while(|segment| match segment {
+            Segment::Seq { index } => Some(index.to_string()),
+            Segment::Map { key } => Some(key.clone()),
+            Segment::Enum { .. } | Segment::Unknown => None,
+        })
+        .collect()
 }
 
+/// Removes the value at `keys`. Returns whether there was such a value.
 fn remove(tree: &mut Value, keys: &[String]) -> bool {
     let Some((last, parents)) = keys.split_last() else { return false };
     let at = parents.iter().try_fold(tree, |at, key| match at {

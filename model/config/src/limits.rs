@@ -92,17 +92,20 @@ impl RateExemptConfig {
         BTreeSet::from_iter(all).into_iter().collect()
     }
 
-    /// Names the networks that are larger than any one organisation's.
+    /// Warns about each network that is too large to belong to one organisation.
     #[must_use]
     fn warnings(&self) -> Vec<FieldError> {
-        let is_large = |net: &IpNet| net.prefix_len() < if net.addr().is_ipv4() { 8 } else { 16 };
-        let warning = |net| {
-            let why = format!(
-                "{net} is much of the Internet, for which no subscriber has a rate any more"
-            );
-            FieldError::new("rate_exempt.networks", why)
-        };
-        self.parsed().into_iter().filter(is_large).map(warning).collect()
+        let mut warnings = Vec::new();
+        for net in self.parsed() {
+            let prefix_len_min = if net.addr().is_ipv4() { 8 } else { 16 };
+            if net.prefix_len() < prefix_len_min {
+                let why = format!(
+                    "{net} is much of the Internet, for which no subscriber has a rate any more"
+                );
+                warnings.push(FieldError::new("rate_exempt.networks", why));
+            }
+        }
+        warnings
     }
 }
 

@@ -1,7 +1,7 @@
 //! Email notification: the SMTP server and the recipients.
 
 use super::ntp::is_name;
-use super::problems::{NOT_A_CERTIFICATE, is_optional_ca};
+use super::problems::{NOT_A_CERTIFICATE, Problems, is_optional_ca};
 use crate::{FieldError, Section};
 use model::Secret;
 use serde::{Deserialize, Serialize};
@@ -95,42 +95,51 @@ pub enum MailEvent {
 
 /// Returns whether this is a plain address, which needs no quoting. RFC 5322 §3.2.3.
 pub(super) fn is_address(text: &str) -> bool {
-    let is_allowed = |c: char| c.is_ascii_alphanumeric() || "!#$%&'*+-/=?^_`{|}~".contains(c);
-    let is_atom = |atom: &str| !atom.is_empty() && atom.chars().all(is_allowed);
-    let is_label = |label: &str| {
-        !label.is_empty() && label.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
-    };
-    text.split_once('@').is_some_and(|(local, domain)| {
-        local.len() <= 64
-            && local.split('.').all(is_atom)
-            && is_name(domain)
-            && domain.split('.').all(is_label)
-    })
+    let Some((local, domain)) = text.split_once('@') else { return false };
+    let is_local_part = local.len() <= 64 && local.split('.').all(is_atom);
+    // `is_name` alone would allow underscores and a trailing dot.
+    let is_domain = is_name(domain) && domain.split('.').all(is_label);
+    is_local_part && is_domain
+}
+
+/// Whether this can stand between the dots of an address's local part.
+fn is_atom(text: &str) -> bool {
+    !text.is_empty()
+        && text.chars().all(|c| c.is_ascii_alphanumeric() || "!#$%&'*+-/=?^_`{|}~".contains(c))
+}
+
+/// Whether this can stand between the dots of an address's domain.
+fn is_label(text: &str) -> bool {
+    !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
 }
 
 impl MailConfig {
     /// Returns the invalid settings. Missing ones count only if the settings are to be used.
     #[must_use]
     pub fn errors(&self, is_used: bool) -> Vec<FieldError> {
-        let is_checked = |text: &str| is_used || !text.is_empty();
-        let is_host = is_name(&self.host) || self.host.parse::<IpAddr>().is_ok();
-        let has_login = !self.username.is_empty();
-        let address = "must be an address such as noc@example.net, without a name";
-        let problems = [
-            (is_checked(&self.host) && !is_host, "host", "must be a host name or an IP address"),
-            (is_checked(&self.from) && !is_address(&self.from), "from", address),
-            (is_used && self.to.is_empty(), "to", "needs at least one address"),
-            (!self.to.iter().all(|to| is_address(to)), "to", address),
-            (has_login && self.password.is_none(), "password", "is missing"),
-            (
-                has_login && self.tls == MailTls::None,
-                "tls",
-                "cannot be none with a username: the password would be readable",
-            ),
-            (!is_optional_ca(&self.ca_certificate), "ca_certificate", NOT_A_CERTIFICATE),
-        ];
-        let found = problems.into_iter().filter(|(is_wrong, ..)| *is_wrong);
-        found.map(|(_, key, why)| FieldError::new(format!("mail.{key}"), why)).collect()
+        const NOT_AN_ADDRESS: &str = "must be an address such as noc@example.net, without a name";
+        let mut problems = Problems::new("mail");
+        if is_used || !self.host.is_empty() {
+            let is_host = is_name(&self.host) || self.host.parse::<IpAddr>().is_ok();
+            problems.require(is_host, &["host"], "must be a host name or an IP address");
+        }
+        if is_used || !self.from.is_empty() {
+            problems.require(is_address(&self.from), &["from"], NOT_AN_ADDRESS);
+        }
+        if is_used && self.to.is_empty() {
+            problems.reject(&["to"], "needs at least one address");
+        }
+        problems.require(self.to.iter().all(|to| is_address(to)), &["to"], NOT_AN_ADDRESS);
+
+        if !self.username.is_empty() {
+            problems.require(self.password.is_some(), &["password"], "is missing");
+            let why = "cannot be none with a username: the password would be readable";
+            problems.require(self.tls != MailTls::None, &["tls"], why);
+        }
+        if !is_optional_ca(&self.ca_certificate) {
+            problems.reject(&["ca_certificate"], NOT_A_CERTIFICATE);
+        }
+        problems.into_errors()
     }
 }
 

@@ -7,8 +7,10 @@ use model::MacAddr;
 pub fn customer_name(name: &str) -> String {
     // Without separators, the name may be a customer number.
     let has_separators = name.contains([':', '-', '.']);
-    let mac = name.parse::<MacAddr>().ok().filter(|_| has_separators);
-    mac.map_or_else(|| name.to_owned(), |mac| mac.to_string())
+    if has_separators && let Ok(mac) = name.parse::<MacAddr>() {
+        return mac.to_string();
+    }
+    name.to_owned()
 }
 
 /// Checks the name of a node.

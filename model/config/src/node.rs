@@ -115,9 +115,8 @@ pub(super) fn all_default(nodes: &BTreeMap<String, NodeConfig>) -> bool {
 
 /// Returns whether `name` is a valid interface name that is also safe in scripts.
 pub(super) fn is_link_name(name: &str) -> bool {
-    let plain = |b: u8| b.is_ascii_alphanumeric() || b"._-".contains(&b);
     (1..=LINK_NAME_BYTES_MAX).contains(&name.len())
-        && name.bytes().all(plain)
+        && name.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b))
         && !name.starts_with('.')
 }
 
@@ -126,13 +125,19 @@ impl InterfaceConfig {
     #[must_use]
     pub fn settings(&self, name: &str) -> LinkSettings {
         let vlan = self.vlan.as_ref();
+        let up = match self.enabled {
+            Some(enabled) => Some(enabled),
+            // A VLAN device is up by default. Other interfaces keep the host's setting.
+            None if vlan.is_some() => Some(true),
+            None => None,
+        };
         LinkSettings {
             name: name.to_owned(),
             vlan: vlan.map(|vlan| VlanLink { parent: vlan.parent.clone(), id: vlan.id }),
             // The running configuration has been validated.
             addresses: self.addresses.iter().filter_map(InterfaceAddress::get).collect(),
             mtu: self.mtu,
-            up: self.enabled.or_else(|| vlan.map(|_| true)),
+            up,
         }
     }
 }
@@ -163,9 +168,12 @@ impl Configuration {
     /// Validates the interfaces of all nodes.
     pub(super) fn node_errors(&self, pools: &[Pool]) -> Vec<FieldError> {
         let mut errors = Vec::new();
+        // 0.0.0.0 counts as taken, so that one test refuses both it and duplicates.
         let mut router_ids = BTreeSet::from([Ipv4Addr::UNSPECIFIED]);
         for (node, config) in &self.nodes {
-            if config.router_id.is_some_and(|id| !router_ids.insert(id)) {
+            if let Some(id) = config.router_id
+                && !router_ids.insert(id)
+            {
                 let at = super::path(&["nodes", node, "router_id"]);
                 errors.push(FieldError::new(at, "must be unique, and not 0.0.0.0"));
             }
@@ -176,33 +184,28 @@ impl Configuration {
                     format!("must have at most {INTERFACES_MAX} entries"),
                 ));
             }
+
             let mut used = UsedValues::default();
             for (name, interface) in &config.interfaces {
                 let prefix = super::path(&["nodes", node, "interfaces", name]);
-                let mut report = |field: &str, message: String| {
-                    errors.push(FieldError::new(format!("{prefix}{field}"), message));
-                };
                 if !is_link_name(name) {
-                    report("", INVALID_LINK_NAME.to_owned());
+                    errors.push(FieldError::new(&prefix, INVALID_LINK_NAME));
                 }
                 for (i, address) in interface.addresses.iter().enumerate() {
                     let address = self.host_address(address, pools);
-                    let address = address.and_then(|address| used.address(address));
-                    if let Err(message) = address {
-                        report(&format!(".addresses[{i}]"), message);
+                    if let Err(message) = address.and_then(|address| used.claim_address(address)) {
+                        errors.push(FieldError::new(format!("{prefix}.addresses[{i}]"), message));
                     }
                 }
                 if let Some(message) = self.gateway_error(interface, &mut used) {
-                    report(".gateway", message);
+                    errors.push(FieldError::new(format!("{prefix}.gateway"), message));
                 }
                 if let Some((field, message)) = vlan_error(name, interface, config, &mut used) {
-                    report(field, message);
+                    errors.push(FieldError::new(format!("{prefix}{field}"), message));
                 }
                 if name == "lo" && interface.enabled == Some(false) {
-                    report(
-                        ".enabled",
-                        "cannot be false: lo holds the subscribers' gateway addresses".to_owned(),
-                    );
+                    let message = "cannot be false: lo holds the subscribers' gateway addresses";
+                    errors.push(FieldError::new(format!("{prefix}.enabled"), message));
                 }
             }
         }
@@ -216,18 +219,21 @@ impl Configuration {
                 .to_owned()
         })?;
         let address = net.addr();
-        let has_hosts = net.max_prefix_len() - net.prefix_len() > 1;
+        let is_special =
+            address.is_unspecified() || address.is_loopback() || address.is_multicast();
+        // In a network of one or two addresses, such as a /31 (RFC 3021), every address is a host's.
+        let has_reserved_addresses = net.max_prefix_len() - net.prefix_len() > 1;
         let is_broadcast = address.is_ipv4() && address == net.broadcast();
-        if address.is_unspecified()
-            || address.is_loopback()
-            || address.is_multicast()
-            || has_hosts && (address == net.network() || is_broadcast)
-        {
+        let is_reserved = has_reserved_addresses && (address == net.network() || is_broadcast);
+        if is_special || is_reserved {
             return Err("is not a host address in its network".to_owned());
         }
-        let is_core =
-            |core: &InterfaceAddress| core.get().is_some_and(|core| core.addr() == address);
-        if let Some((group, _)) = self.groups.iter().find(|(_, g)| is_core(&g.core_address)) {
+
+        let group = self
+            .groups
+            .iter()
+            .find(|(_, group)| group.core_address.get().is_some_and(|core| core.addr() == address));
+        if let Some((group, _)) = group {
             return Err(format!(
                 "is the virtual address of group {group:?} and cannot be assigned to a node"
             ));
@@ -242,9 +248,11 @@ impl Configuration {
         if router(interface.gateway.as_ref()?).is_none() {
             return Some(INVALID_NEXT_HOP.to_owned());
         }
-        if std::mem::replace(&mut used.gateway, true) {
+        if used.gateway {
             return Some("is a second default gateway; a node can have only one".to_owned());
         }
+        used.gateway = true;
+        // The node's own default route has metric 0, so it conflicts only with a static route of that metric.
         let common = self.routes.get("0.0.0.0/0").filter(|r| r.enabled && r.metric == 0)?;
         let gateway = &common.gateway;
         Some(format!(
@@ -262,17 +270,18 @@ struct UsedValues {
 }
 
 impl UsedValues {
-    fn address(&mut self, address: IpNet) -> Result<(), String> {
+    fn claim_address(&mut self, address: IpNet) -> Result<(), String> {
         let is_new = self.addresses.insert(address.addr());
         if is_new { Ok(()) } else { Err("is assigned twice on this node".to_owned()) }
     }
 }
 
 fn belongs_to_pool(pool: &Pool, address: IpAddr) -> bool {
-    pool.leads_to(address)
-        || pool.nat.as_ref().is_some_and(
-            |nat| matches!(address, IpAddr::V4(address) if nat.public.contains(address)),
-        )
+    let is_cgnat_address = match (&pool.nat, address) {
+        (Some(nat), IpAddr::V4(address)) => nat.public.contains(address),
+        _ => false,
+    };
+    pool.leads_to(address) || is_cgnat_address
 }
 
 fn vlan_error(
@@ -291,8 +300,10 @@ fn vlan_error(
     if node.interfaces.get(parent).is_some_and(|parent| parent.vlan.is_some()) {
         return Some((".vlan.parent", "is a VLAN device itself".to_owned()));
     }
-    let is_new = used.tags.insert((parent.clone(), *id));
-    (!is_new).then(|| (".vlan.id", format!("{parent} already has a device with this VLAN ID")))
+    if !used.tags.insert((parent.clone(), *id)) {
+        return Some((".vlan.id", format!("{parent} already has a device with this VLAN ID")));
+    }
+    None
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! NTP client and server configuration.
 
 use super::Configuration;
+use super::problems::Problems;
 use crate::{FieldError, Network, Section};
 use model::Permission;
 use serde::{Deserialize, Serialize};
@@ -117,14 +118,15 @@ fn yes() -> bool {
 /// Returns whether `text` is a valid host or domain name. Names are written into other programs' configuration files,
 /// so nothing else may pass.
 pub(super) fn is_name(text: &str) -> bool {
-    let plain = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'_');
-    let is_label = |label: &str| {
-        (1..=LABEL_BYTES_MAX).contains(&label.len())
-            && label.bytes().all(plain)
-            && !label.starts_with('-')
-    };
     let name = text.strip_suffix('.').unwrap_or(text);
     name.len() <= HOST_BYTES_MAX && name.split('.').all(is_label)
+}
+
+/// Returns whether `label` can stand between the dots of a name.
+fn is_label(label: &str) -> bool {
+    (1..=LABEL_BYTES_MAX).contains(&label.len())
+        && label.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'_'))
+        && !label.starts_with('-')
 }
 
 /// Returns whether `text` is a host name or an IP address.
@@ -139,6 +141,7 @@ impl TimeSourceConfig {
         } else if self.nts && self.address.parse::<IpAddr>().is_ok() {
             Some(("address", "must be a host name: NTS checks it against the server's certificate"))
         } else if self.min_poll > self.max_poll.max(min_poll()) {
+            // The default `min_poll` passes even with a lower `max_poll`, which then overrides it.
             Some(("min_poll", "is greater than max_poll"))
         } else {
             None
@@ -154,31 +157,25 @@ impl TimeConfig {
 
     /// Returns all validation errors, each with its path.
     pub(super) fn errors(&self) -> Vec<FieldError> {
-        let mut errors = Vec::new();
-        let mut report = |keys: &[&str], message: String| {
-            errors.push(FieldError::new(super::path(keys), message));
-        };
+        let mut problems = Problems::new("time");
         if self.sources.len() > SOURCES_MAX {
-            report(&["time", "sources"], format!("must have at most {SOURCES_MAX} entries"));
+            problems.reject(&["sources"], &format!("must have at most {SOURCES_MAX} entries"));
         }
         for (name, source) in &self.sources {
             if let Some((field, why)) = source.error() {
-                report(&["time", "sources", name, field], why.to_owned());
+                problems.reject(&["sources", name, field], why);
             }
         }
         for (i, network) in self.allowed.iter().enumerate() {
             if network.get().is_none() {
-                report(
-                    &["time", &format!("allowed[{i}]")],
-                    "is not an address or network".to_owned(),
-                );
+                problems.reject(&[&format!("allowed[{i}]")], "is not an address or network");
             }
         }
         if self.enabled && self.local_stratum == 0 && self.enabled_sources().next().is_none() {
             let why = "needs an enabled source, unless `time.local_stratum` is set";
-            report(&["time", "sources"], why.to_owned());
+            problems.reject(&["sources"], why);
         }
-        errors
+        problems.into_errors()
     }
 }
 
@@ -186,9 +183,14 @@ impl Configuration {
     /// Returns the ports of the services that data nodes offer on the subscribers' gateway addresses.
     #[must_use]
     pub fn served_ports(&self) -> BTreeSet<u16> {
-        let time = self.time.enabled && self.time.ntp_enabled;
-        let services = [(time, NTP_PORT), (self.dns.enabled, DNS_PORT)];
-        services.into_iter().filter(|(on, _)| *on).map(|(_, port)| port).collect()
+        let mut ports = BTreeSet::new();
+        if self.time.enabled && self.time.ntp_enabled {
+            ports.insert(NTP_PORT);
+        }
+        if self.dns.enabled {
+            ports.insert(DNS_PORT);
+        }
+        ports
     }
 }
 

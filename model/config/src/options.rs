@@ -169,16 +169,16 @@ fn parse_option<'a>(key: &str, value: &'a str) -> Result<(u8, ValueType, &'a str
     if is_server_managed(code) {
         return Err(OptionError::ServerManaged);
     }
-    let declared = value.split_once(':').and_then(|(token, rest)| {
-        ValueType::PREFIXES
-            .into_iter()
-            .find(|(known, _)| *known == token)
-            .map(|(_, value_type)| (value_type, rest))
-    });
-    let (value_type, value) = declared
-        .or(named.map(|(_, _, value_type)| (*value_type, value)))
-        .ok_or(OptionError::NoType)?;
-    Ok((code, value_type, value.trim()))
+
+    // A type prefix overrides the type of a well-known option.
+    if let Some((token, rest)) = value.split_once(':')
+        && let Some((_, declared)) =
+            ValueType::PREFIXES.into_iter().find(|(known, _)| *known == token)
+    {
+        return Ok((code, declared, rest.trim()));
+    }
+    let Some((_, _, value_type)) = named else { return Err(OptionError::NoType) };
+    Ok((code, *value_type, value.trim()))
 }
 
 /// Returns a configured option's code, type prefix and bare value, or `None` if it is invalid. Domain names and routes
@@ -222,24 +222,14 @@ pub fn option_code(key: &str) -> Option<u8> {
 /// Encodes an option value, keyed by its code.
 fn encode(key: &str, value: &str, gateway: Ipv4Addr) -> Result<OptionOctets, OptionError> {
     let (code, value_type, value) = parse_option(key, value)?;
-    let number = |octets: usize| {
-        let number: u32 = value.parse().map_err(|_| OptionError::Number(value.to_owned()))?;
-        let all = number.to_be_bytes();
-        let (high, low) = all.split_at(all.len() - octets);
-        if high.iter().all(|b| *b == 0) {
-            Ok(low.to_vec())
-        } else {
-            Err(OptionError::NumberTooLarge(value.to_owned()))
-        }
-    };
     let octets = match value_type {
         ValueType::Text => value.as_bytes().to_vec(),
         ValueType::Addresses => addresses(value)?,
         ValueType::Names => names(value)?,
         ValueType::Routes => return routes(code, value, gateway),
-        ValueType::U8 => number(1)?,
-        ValueType::U16 => number(2)?,
-        ValueType::U32 => number(4)?,
+        ValueType::U8 => number(value, 1)?,
+        ValueType::U16 => number(value, 2)?,
+        ValueType::U32 => number(value, 4)?,
         ValueType::Octets => hex::decode(value.replace([' ', ':'], ""))
             .map_err(|_| OptionError::Hex(value.to_owned()))?,
     };
@@ -249,27 +239,40 @@ fn encode(key: &str, value: &str, gateway: Ipv4Addr) -> Result<OptionOctets, Opt
     Ok([(code, octets)].into())
 }
 
+/// Encodes a number in network byte order, in a field of 1, 2 or 4 octets.
+fn number(value: &str, octets: usize) -> Result<Vec<u8>, OptionError> {
+    let number: u32 = value.parse().map_err(|_| OptionError::Number(value.to_owned()))?;
+    let all = number.to_be_bytes();
+    let (high, low) = all.split_at(all.len() - octets);
+    if high.iter().any(|b| *b != 0) {
+        return Err(OptionError::NumberTooLarge(value.to_owned()));
+    }
+    Ok(low.to_vec())
+}
+
 fn words(value: &str) -> impl Iterator<Item = &str> {
     value.split([',', ' ']).filter(|token| !token.is_empty())
 }
 
 fn addresses(value: &str) -> Result<Vec<u8>, OptionError> {
-    let address = |token: &str| {
-        let parsed: Result<Ipv4Addr, _> = token.parse();
-        parsed.map(|a| a.octets()).map_err(|_| OptionError::Address(token.to_owned()))
-    };
-    words(value).map(address).collect::<Result<Vec<_>, _>>().map(|all| all.concat())
+    let mut octets = Vec::new();
+    for token in words(value) {
+        let address: Ipv4Addr =
+            token.parse().map_err(|_| OptionError::Address(token.to_owned()))?;
+        octets.extend_from_slice(&address.octets());
+    }
+    Ok(octets)
 }
 
 fn names(value: &str) -> Result<Vec<u8>, OptionError> {
-    const LABEL_OCTETS_MAX: usize = 63;
+    const LABEL_OCTETS_MAX: u8 = 63;
     let mut octets = Vec::new();
     for name in words(value) {
         for label in name.trim_end_matches('.').split('.') {
-            let length = u8::try_from(label.len())
-                .ok()
-                .filter(|n| (1..=LABEL_OCTETS_MAX).contains(&usize::from(*n)) && label.is_ascii());
-            octets.push(length.ok_or_else(|| OptionError::DomainName(name.to_owned()))?);
+            match u8::try_from(label.len()) {
+                Ok(length @ 1..=LABEL_OCTETS_MAX) if label.is_ascii() => octets.push(length),
+                _ => return Err(OptionError::DomainName(name.to_owned())),
+            }
             octets.extend_from_slice(label.as_bytes());
         }
         octets.push(0);
@@ -281,27 +284,36 @@ fn names(value: &str) -> Result<Vec<u8>, OptionError> {
 ///
 /// A client that accepts option 121 ignores the router option, so the default route is always included.
 fn routes(code: u8, value: &str, gateway: Ipv4Addr) -> Result<OptionOctets, OptionError> {
-    let (mut new, mut old) = (Vec::new(), Vec::new());
+    let mut classless = Vec::new();
+    let mut classful = Vec::new();
     let mut has_default = false;
     for route in value.split(',').map(str::trim).filter(|route| !route.is_empty()) {
-        let parsed = route.split_once(" via ").and_then(|(network, router)| {
-            Some((network.trim().parse().ok()?, router.trim().parse().ok()?))
-        });
-        let (network, router): (model::Ipv4Net, Ipv4Addr) =
-            parsed.ok_or_else(|| OptionError::Route(route.to_owned()))?;
+        let (network, router) =
+            parse_route(route).ok_or_else(|| OptionError::Route(route.to_owned()))?;
         has_default |= network.prefix_len() == 0;
-        put_route(&mut new, network.address(), network.prefix_len(), router);
+        put_route(&mut classless, network.address(), network.prefix_len(), router);
         if is_classful(network) {
-            old.extend([network.address().octets(), router.octets()].concat());
+            classful.extend([network.address().octets(), router.octets()].concat());
         }
     }
     if !has_default {
-        put_route(&mut new, Ipv4Addr::UNSPECIFIED, 0, gateway);
+        put_route(&mut classless, Ipv4Addr::UNSPECIFIED, 0, gateway);
     }
-    if code != ROUTES || new.len() > OCTETS_MAX {
+    if code != ROUTES || classless.len() > OCTETS_MAX {
         return Err(OptionError::RoutesCodeOrLength);
     }
-    Ok([(ROUTES, new), (CLASSFUL_ROUTES, old)].into_iter().filter(|(_, o)| !o.is_empty()).collect())
+
+    let mut options = OptionOctets::from([(ROUTES, classless)]);
+    if !classful.is_empty() {
+        options.insert(CLASSFUL_ROUTES, classful);
+    }
+    Ok(options)
+}
+
+/// Parses a route such as `10.0.0.0/8 via 192.0.2.1` into its network and its router.
+fn parse_route(text: &str) -> Option<(model::Ipv4Net, Ipv4Addr)> {
+    let (network, router) = text.split_once(" via ")?;
+    Some((network.trim().parse().ok()?, router.trim().parse().ok()?))
 }
 
 /// Appends one RFC 3442 route: prefix length, significant octets of the network, router.
@@ -322,47 +334,70 @@ fn is_classful(network: model::Ipv4Net) -> bool {
     [class, 32].contains(&network.prefix_len())
 }
 
+/// Encodes the options of one scope. Invalid options are skipped.
+fn encode_all(options: &Options, gateway: Ipv4Addr) -> OptionOctets {
+    options.iter().filter_map(|(key, value)| encode(key, value, gateway).ok()).flatten().collect()
+}
+
+/// Returns the seconds in the option `code`, if it is set and has four octets.
+fn timer(options: &OptionOctets, code: u8) -> Option<u32> {
+    let octets: [u8; 4] = options.get(&code)?.as_slice().try_into().ok()?;
+    Some(u32::from_be_bytes(octets))
+}
+
+/// Validates the options of one scope: all pools, one pool or one address. `scope` has its keys below `dhcp`.
+fn scope_errors(scope: &[&str], options: &Options) -> Vec<FieldError> {
+    let mut errors = Vec::new();
+    if options.len() > OPTIONS_MAX {
+        let problem = format!("must have at most {OPTIONS_MAX} options");
+        errors.push(FieldError::new(option_path(scope, ""), problem));
+    }
+    for (key, value) in options {
+        // The gateway only fills in the default route, so any address will do for validation.
+        if let Err(problem) = encode(key, value, Ipv4Addr::UNSPECIFIED) {
+            errors.push(FieldError::new(option_path(scope, key), problem.to_string()));
+        }
+    }
+    errors
+}
+
+/// Returns the path of an option. Empty keys are left out, so an empty `key` gives the path of the scope.
+fn option_path(scope: &[&str], key: &str) -> String {
+    let mut keys = vec!["dhcp"];
+    keys.extend_from_slice(scope);
+    keys.push(key);
+    keys.retain(|key| !key.is_empty());
+    path(&keys)
+}
+
+fn is_dhcp_pool(name: &str, pools: &[Pool]) -> bool {
+    pools.iter().any(|pool| pool.name == name && pool.service == GroupService::Dhcp)
+}
+
 impl DhcpConfig {
     /// Returns all validation errors, each with its path.
     pub(super) fn errors(&self, pools: &[Pool]) -> Vec<FieldError> {
-        let mut errors = Vec::new();
-        let mut check = |scope: &[&str], options: &Options| {
-            let at = |more: &str| {
-                let keys = ["dhcp"].iter().chain(scope).chain([&more]).map(|key| (*key).to_owned());
-                path(&keys.filter(|key| !key.is_empty()).collect::<Vec<_>>())
-            };
-            if options.len() > OPTIONS_MAX {
-                errors.push(FieldError::new(
-                    at(""),
-                    format!("must have at most {OPTIONS_MAX} options"),
-                ));
-            }
-            for (key, value) in options {
-                if let Err(problem) = encode(key, value, Ipv4Addr::UNSPECIFIED) {
-                    errors.push(FieldError::new(at(key), problem.to_string()));
-                }
-            }
-        };
-        check(&["options"], &self.options);
-        self.pools.iter().for_each(|(name, options)| check(&["pools", name], options));
-        self.addresses
-            .iter()
-            .for_each(|(address, options)| check(&["addresses", address], options));
-        let is_pool = |name: &String| {
-            pools.iter().any(|pool| pool.name == *name && pool.service == GroupService::Dhcp)
-        };
-        for name in self.pools.keys().filter(|name| !is_pool(name)) {
+        let mut errors = scope_errors(&["options"], &self.options);
+        for (name, options) in &self.pools {
+            errors.extend(scope_errors(&["pools", name], options));
+        }
+        for (address, options) in &self.addresses {
+            errors.extend(scope_errors(&["addresses", address], options));
+        }
+        for name in self.pools.keys().filter(|name| !is_dhcp_pool(name, pools)) {
             let at = path(&["dhcp", "pools", name]);
             errors.push(FieldError::new(at, "there is no DHCP pool of that name"));
         }
+
         errors.extend(self.timer_errors(pools));
         if self.first_lease_s.is_some_and(|lease_s| lease_s < FIRST_LEASE_S_MIN) {
             let at = path(&["dhcp", "first_lease_s"]);
             errors.push(FieldError::new(at, format!("must be at least {FIRST_LEASE_S_MIN}")));
         }
+
         for (name, description) in &self.descriptions {
             let at = path(&["dhcp", "descriptions", name]);
-            if !is_pool(name) {
+            if !is_dhcp_pool(name, pools) {
                 errors.push(FieldError::new(at, "there is no DHCP pool of that name"));
             } else if description.len() > DESCRIPTION_MAX
                 || description.chars().any(char::is_control)
@@ -380,47 +415,51 @@ impl DhcpConfig {
 
     /// Checks that T1 < T2 < lease time. RFC 2131 §4.4.5.
     fn timer_errors(&self, pools: &[Pool]) -> Vec<FieldError> {
-        let is_invalid = |pool: &&Pool| {
-            let (all, _) = self.of_pool(pool);
-            let set = |code| all.get(&code)?.as_slice().try_into().ok().map(u32::from_be_bytes);
-            let default = lease_timers(pool.lease_s);
-            let timers = (set(RENEWAL), set(REBINDING));
-            let (t1, t2) = (timers.0.unwrap_or(default.0), timers.1.unwrap_or(default.1));
-            timers != (None, None) && !(t1 < t2 && t2 < pool.lease_s)
-        };
-        let dhcp =
-            pools.iter().filter(|pool| pool.service == GroupService::Dhcp).filter(is_invalid);
-        let error = |pool: &Pool| {
-            let own = self.pools.contains_key(&pool.name);
-            let place =
-                if own { vec!["dhcp", "pools", &pool.name] } else { vec!["dhcp", "options"] };
-            let at = path(&place);
-            let (t1, t2) = lease_timers(pool.lease_s);
+        let mut errors = Vec::new();
+        for pool in pools.iter().filter(|pool| pool.service == GroupService::Dhcp) {
+            let (options, _) = self.of_pool(pool);
+            let renewal = timer(&options, RENEWAL);
+            let rebinding = timer(&options, REBINDING);
+            if renewal.is_none() && rebinding.is_none() {
+                continue;
+            }
+            // A timer that is set must also be in order with the default of the other timer.
+            let (default_t1, default_t2) = lease_timers(pool.lease_s);
+            let t1 = renewal.unwrap_or(default_t1);
+            let t2 = rebinding.unwrap_or(default_t2);
+            if t1 < t2 && t2 < pool.lease_s {
+                continue;
+            }
+
+            let at = if self.pools.contains_key(&pool.name) {
+                path(&["dhcp", "pools", &pool.name])
+            } else {
+                path(&["dhcp", "options"])
+            };
             let problem = format!(
-                "renewal_time ({t1} unless set) must be less than rebinding_time ({t2}), which must be less than the {} s lease time of pool {}",
+                "renewal_time ({default_t1} unless set) must be less than rebinding_time ({default_t2}), which must be less than the {} s lease time of pool {}",
                 pool.lease_s, pool.name
             );
-            FieldError::new(at, problem)
-        };
-        dhcp.map(error).collect()
+            errors.push(FieldError::new(at, problem));
+        }
+        errors
     }
 
     /// Returns the encoded options for all clients of a pool, and the overrides per address. Invalid options are
     /// skipped.
     #[must_use]
     pub fn of_pool(&self, pool: &Pool) -> (OptionOctets, BTreeMap<Ipv4Addr, OptionOctets>) {
-        let octets = |options: &Options| -> OptionOctets {
-            let known = |(key, value): (&String, &String)| encode(key, value, pool.gateway).ok();
-            options.iter().filter_map(known).flatten().collect()
-        };
-        let mut all = octets(&self.options);
+        let mut all = encode_all(&self.options, pool.gateway);
         if let Some(own) = self.pools.get(&pool.name) {
-            all.extend(octets(own));
+            all.extend(encode_all(own, pool.gateway));
         }
-        let single = |(address, options): (&String, &Options)| {
-            Some((address.parse().ok()?, octets(options)))
-        };
-        (all, self.addresses.iter().filter_map(single).collect())
+        let mut by_address = BTreeMap::new();
+        for (address, options) in &self.addresses {
+            if let Ok(address) = address.parse::<Ipv4Addr>() {
+                by_address.insert(address, encode_all(options, pool.gateway));
+            }
+        }
+        (all, by_address)
     }
 }
 

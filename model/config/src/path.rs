@@ -58,11 +58,12 @@ fn is_separator(c: char) -> bool {
 /// Joins keys into a dotted path, quoting them where needed.
 #[must_use]
 pub fn path<K: AsRef<str>>(keys: &[K]) -> String {
-    let quoted = |key: &K| {
-        let key: &str = key.as_ref();
-        if key.contains(is_separator) { format!("\"{key}\"") } else { key.to_owned() }
-    };
-    keys.iter().map(quoted).collect::<Vec<_>>().join(".")
+    keys.iter().map(|key| quoted(key.as_ref())).collect::<Vec<_>>().join(".")
+}
+
+/// Puts a key in quotes if it contains a separator.
+fn quoted(key: &str) -> String {
+    if key.contains(is_separator) { format!("\"{key}\"") } else { key.to_owned() }
 }
 
 /// Formats changes as a diff: `-` for old values, `+` for new ones.

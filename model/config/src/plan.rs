@@ -187,18 +187,34 @@ pub struct RateScheduleConfig {
 pub(super) fn bytes_in(unit: &str) -> Option<u64> {
     let unit = unit.to_ascii_lowercase();
     let prefix = unit.trim_end_matches("ytes").trim_end_matches("yte").trim_end_matches('b');
-    let (letter, base) =
-        prefix.strip_suffix('i').map_or((prefix, 1000_u64), |letter| (letter, 1024));
-    Some(base.pow(["", "k", "m", "g", "t"].into_iter().zip(0..).find(|(one, _)| *one == letter)?.1))
+    let (letter, base) = match prefix.strip_suffix('i') {
+        Some(letter) => (letter, 1024_u64),
+        None => (prefix, 1000),
+    };
+    let exponent = match letter {
+        "" => 0,
+        "k" => 1,
+        "m" => 2,
+        "g" => 3,
+        "t" => 4,
+        _ => return None,
+    };
+    Some(base.pow(exponent))
 }
 
 /// Parses a volume with a unit and at most two decimals.
 fn parse_volume(text: &str) -> Option<u64> {
-    let (number, unit) = text.trim().split_at(text.trim().find(char::is_alphabetic)?);
-    let (whole, fraction) = number.trim().split_once(['.', ',']).unwrap_or((number.trim(), ""));
-    let hundredths: u64 =
-        format!("{whole}{fraction:0<2}").parse().ok().filter(|_| fraction.len() <= 2)?;
-    Some(hundredths.checked_mul(bytes_in(unit)?)? / 100).filter(|bytes| *bytes > 0)
+    let text = text.trim();
+    let (number, unit) = text.split_at(text.find(char::is_alphabetic)?);
+    let number = number.trim();
+    let (whole, fraction) = number.split_once(['.', ',']).unwrap_or((number, ""));
+    // In `1.000GB`, the dot could be a thousands separator.
+    if fraction.len() > 2 {
+        return None;
+    }
+    let hundredths: u64 = format!("{whole}{fraction:0<2}").parse().ok()?;
+    let bytes = hundredths.checked_mul(bytes_in(unit)?)? / 100;
+    (bytes > 0).then_some(bytes)
 }
 
 fn bps(rate: &Option<BitRate>) -> Option<u64> {
@@ -209,47 +225,75 @@ impl QuotaConfig {
     /// Returns the limit, and the first local day that counts towards it at `now`.
     #[must_use]
     pub fn at(&self, timezone: &str, now: UnixMs) -> (Quota, u32) {
-        let (bytes, today) =
-            (parse_volume(&self.volume).unwrap_or(0), zone::local_day(timezone, now));
-        let quota = match self.download_only {
-            true => Quota { down_bytes: bytes, ..Quota::default() },
-            false => Quota { total_bytes: bytes, ..Quota::default() },
+        let bytes = parse_volume(&self.volume).unwrap_or(0);
+        let quota = if self.download_only {
+            Quota { down_bytes: bytes, ..Quota::default() }
+        } else {
+            Quota { total_bytes: bytes, ..Quota::default() }
         };
-        let shift = u32::from(self.start_day.unwrap_or(1).saturating_sub(1));
-        let month = zone::first_of_month(today.saturating_sub(shift)) + shift;
-        (quota, if self.period == QuotaPeriod::Day { today } else { month })
+
+        let today = zone::local_day(timezone, now);
+        let first_day = match self.period {
+            QuotaPeriod::Day => today,
+            QuotaPeriod::Month => {
+                // Before `start_day`, the shift leads into the previous month, in which the period began.
+                let shift = u32::from(self.start_day.unwrap_or(1).saturating_sub(1));
+                zone::first_of_month(today.saturating_sub(shift)) + shift
+            }
+        };
+        (quota, first_day)
+    }
+
+    /// Returns the rates of a customer who has used up the volume, if both are set.
+    fn over_quota_rate(&self) -> Option<Rate> {
+        Some(Rate { down_bps: bps(&self.rate_down)?, up_bps: bps(&self.rate_up)? })
+    }
+}
+
+impl BurstConfig {
+    fn burst(&self) -> Burst {
+        let ms = u32::from(self.seconds) * 1000;
+        Burst {
+            down_bps: bps(&self.rate_down).unwrap_or(0),
+            up_bps: bps(&self.rate_up).unwrap_or(0),
+            down_ms: ms,
+            up_ms: ms,
+        }
+    }
+}
+
+impl RateScheduleConfig {
+    fn is_active(&self, local_time: UnixMs) -> bool {
+        parse_schedule(&self.time_ranges, &self.days_of_week)
+            .is_ok_and(|times| times.contains(local_time))
     }
 }
 
 impl PlanConfig {
+    /// Returns the plan as it applies at `local_time`.
     fn at(&self, name: &str, local_time: UnixMs) -> Plan {
-        let is_active = |one: &&RateScheduleConfig| {
-            parse_schedule(&one.time_ranges, &one.days_of_week)
-                .is_ok_and(|times| times.contains(local_time))
+        let mut down_bps = bps(&self.rate_down);
+        let mut up_bps = bps(&self.rate_up);
+        // The first active schedule replaces only the rates that it sets.
+        if let Some(schedule) = self.schedules.values().find(|one| one.is_active(local_time)) {
+            down_bps = bps(&schedule.rate_down).or(down_bps);
+            up_bps = bps(&schedule.rate_up).or(up_bps);
+        }
+        let guaranteed = Rate {
+            down_bps: bps(&self.guaranteed_down).unwrap_or(0),
+            up_bps: bps(&self.guaranteed_up).unwrap_or(0),
         };
-        let schedule = self.schedules.values().find(is_active);
-        let burst = |burst: &BurstConfig| {
-            let ms = u32::from(burst.seconds) * 1000;
-            let [down_bps, up_bps] =
-                [&burst.rate_down, &burst.rate_up].map(|rate| bps(rate).unwrap_or(0));
-            Burst { down_bps, up_bps, down_ms: ms, up_ms: ms }
-        };
-        let throttled = |quota: &QuotaConfig| {
-            Some(Rate { down_bps: bps(&quota.rate_down)?, up_bps: bps(&quota.rate_up)? })
-        };
-        let [down_bps, up_bps] =
-            [&self.guaranteed_down, &self.guaranteed_up].map(|rate| bps(rate).unwrap_or(0));
         Plan {
             name: name.to_owned(),
-            down_bps: schedule.and_then(|one| bps(&one.rate_down)).or(bps(&self.rate_down)),
-            up_bps: schedule.and_then(|one| bps(&one.rate_up)).or(bps(&self.rate_up)),
-            burst: self.burst.as_ref().map(burst),
+            down_bps,
+            up_bps,
+            burst: self.burst.as_ref().map(BurstConfig::burst),
             pools: self.pools.clone(),
             filters: self.filters.clone(),
             is_restricted: self.restricted,
-            over_quota_rate: self.quota.as_ref().and_then(throttled),
+            over_quota_rate: self.quota.as_ref().and_then(QuotaConfig::over_quota_rate),
             line_share: self.line_rate.map(Into::into),
-            guaranteed: Some(Rate { down_bps, up_bps }).filter(|rate| *rate != Rate::default()),
+            guaranteed: if guaranteed == Rate::default() { None } else { Some(guaranteed) },
         }
     }
 
@@ -277,6 +321,8 @@ impl PlanConfig {
     /// Returns each problem with its keys below the plan.
     fn problems(&self, config: &Configuration) -> Vec<(Vec<&str>, String)> {
         let mut problems = self.guarantee_problems();
+
+        // All pairs of rates are collected with their keys, and their syntax is checked below.
         let mut rates = vec![(vec![], [&self.rate_down, &self.rate_up])];
         if let Some(burst) = &self.burst {
             rates.push((vec!["burst"], [&burst.rate_down, &burst.rate_up]));
@@ -285,9 +331,10 @@ impl PlanConfig {
                 ("rate_up", &burst.rate_up, &self.rate_up),
             ];
             for (key, peak, rate) in pairs {
-                if bps(peak)
-                    .is_some_and(|peak| bps(rate).is_none_or(|rate| rate == 0 || peak <= rate))
-                {
+                let Some(peak) = bps(peak) else { continue };
+                // A rate of 0 is unlimited, so no peak is above it.
+                let is_above_rate = bps(rate).is_some_and(|rate| rate > 0 && peak > rate);
+                if !is_above_rate {
                     problems.push((
                         vec!["burst", key],
                         format!("must be above the plan's {key}, which must be set"),
@@ -318,13 +365,18 @@ impl PlanConfig {
         }
         for (keys, pair) in rates {
             for (key, rate) in ["rate_down", "rate_up"].into_iter().zip(pair) {
-                let error = rate.as_ref().and_then(BitRate::error);
-                problems
-                    .extend(error.map(|error| ([&keys[..], &[key]].concat(), error.to_string())));
+                if let Some(error) = rate.as_ref().and_then(BitRate::error) {
+                    problems.push(([&keys[..], &[key]].concat(), error.to_string()));
+                }
             }
         }
-        let of_main_plan = self.quota.is_some() || self.burst.is_some() || self.line_rate.is_some();
-        if self.additive && (of_main_plan || !self.pools.is_empty()) {
+
+        // An additive service is added to the session's main plan, and only the main plan has these settings.
+        let has_main_plan_settings = self.quota.is_some()
+            || self.burst.is_some()
+            || self.line_rate.is_some()
+            || !self.pools.is_empty();
+        if self.additive && has_main_plan_settings {
             problems.push((
                 vec!["additive"],
                 "cannot be combined with quota, burst, line_rate or pools".to_owned(),
@@ -361,32 +413,31 @@ impl Configuration {
 
     /// Validates the plans and the settings that name one.
     pub(super) fn plan_errors(&self) -> Vec<FieldError> {
-        let mut errors = Vec::new();
         if self.plans.len() > PLANS_MAX {
             return vec![FieldError::new(
                 "plans",
                 format!("must have at most {PLANS_MAX} entries"),
             )];
         }
+        let mut errors = Vec::new();
         for (name, plan) in &self.plans {
-            let error = |(keys, why): (Vec<&str>, _)| {
-                FieldError::new(path(&[&["plans", name][..], &keys].concat()), why)
-            };
-            errors.extend(plan.problems(self).into_iter().map(error));
+            for (keys, why) in plan.problems(self) {
+                errors.push(FieldError::new(path(&[&["plans", name][..], &keys].concat()), why));
+            }
         }
-        let of_pools =
-            self.pools.iter().map(|(name, pool)| (path(&["pools", name, "plan"]), &pool.plan));
-        let of_radius = [
-            ("reject_plan", &self.radius.reject_plan),
-            ("timeout_plan", &self.radius.timeout_plan),
-        ];
-        for (place, name) in
-            of_pools.chain(of_radius.map(|(key, name)| (format!("radius.{key}"), name)))
-        {
-            let unknown = name.as_ref().filter(|name| !self.plans.contains_key(*name));
-            errors.extend(
-                unknown.map(|name| FieldError::new(place, format!("there is no plan {name:?}"))),
-            );
+
+        let mut references: Vec<(String, &Option<String>)> = Vec::new();
+        for (name, pool) in &self.pools {
+            references.push((path(&["pools", name, "plan"]), &pool.plan));
+        }
+        references.push(("radius.reject_plan".to_owned(), &self.radius.reject_plan));
+        references.push(("radius.timeout_plan".to_owned(), &self.radius.timeout_plan));
+        for (at, name) in references {
+            if let Some(name) = name
+                && !self.plans.contains_key(name)
+            {
+                errors.push(FieldError::new(at, format!("there is no plan {name:?}")));
+            }
         }
         errors
     }

@@ -87,12 +87,11 @@ impl PluginsConfig {
             let why = format!("{text:?} is not an IPv4 address, or a network of at most /8");
             problems.require(is_valid, &["ip_reputation", "blocklist"], &why);
         }
-        let url = self.webhook.url.as_ref();
-        problems.require(
-            url.map_or(!self.webhook.enabled, |url| is_secure_url(url.expose())),
-            &["webhook", "url"],
-            NOT_SECURE,
-        );
+        let is_url_valid = match &self.webhook.url {
+            Some(url) => is_secure_url(url.expose()),
+            None => !self.webhook.enabled,
+        };
+        problems.require(is_url_valid, &["webhook", "url"], NOT_SECURE);
         problems.into_errors()
     }
 }

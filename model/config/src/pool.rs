@@ -52,14 +52,13 @@ impl GroupConfig {
         ac_name: String,
         services: Vec<ServiceName>,
     ) -> Self {
-        let (preferred, preempt) = Default::default();
         Self {
             vrid,
             core_address,
             ac_name,
             services,
-            preferred,
-            preempt,
+            preferred: Vec::new(),
+            preempt: false,
             hold_down_s: hold_down_s(),
         }
     }
@@ -281,9 +280,14 @@ impl NatConfig {
     pub fn public_range(&self) -> Option<Ipv4Range> {
         let text = self.public.trim();
         // With host bits, a network could mean one address or all of it.
-        let network = text.parse::<ipnet::Ipv4Net>().ok().filter(|net| net.trunc() == *net);
-        (network.map(|net| Ipv4Range::around(net.addr(), net.prefix_len())))
-            .or_else(|| text.parse::<Ipv4Addr>().ok().map(Ipv4Range::from))
-            .or_else(|| text.parse().ok())
+        if let Ok(net) = text.parse::<ipnet::Ipv4Net>()
+            && net.trunc() == net
+        {
+            return Some(Ipv4Range::around(net.addr(), net.prefix_len()));
+        }
+        if let Ok(address) = text.parse::<Ipv4Addr>() {
+            return Some(Ipv4Range::from(address));
+        }
+        text.parse().ok()
     }
 }

@@ -193,11 +193,14 @@ pub struct PadoDelay {
 #[must_use]
 pub fn mac_prefix(text: &str) -> Option<Vec<u8>> {
     const MAC_OCTETS: usize = 6;
-    let octet = |part: &str| {
-        let digits = part.len() == 2 && part.bytes().all(|b| b.is_ascii_hexdigit());
-        digits.then(|| u8::from_str_radix(part, 16).ok()).flatten()
-    };
-    let octets: Vec<u8> = text.split(':').map(octet).collect::<Option<_>>()?;
+    let mut octets = Vec::new();
+    for part in text.split(':') {
+        // `from_str_radix` alone would accept a single digit or a plus sign.
+        if part.len() != 2 || !part.bytes().all(|b| b.is_ascii_hexdigit()) {
+            return None;
+        }
+        octets.push(u8::from_str_radix(part, 16).ok()?);
+    }
     (octets.len() <= MAC_OCTETS).then_some(octets)
 }
 
@@ -207,26 +210,26 @@ impl PppoeConfig {
         /// Maximum length of a Service-Name, in bytes: several must fit into one PADO.
         const SERVICE_OCTETS_MAX: usize = 64;
         let mut errors = Vec::new();
-        let mut report = |path: String, message: &str| errors.push(FieldError::new(path, message));
         for (i, service) in self.services.iter().enumerate() {
             let path = format!("pppoe.services[{i}]");
             if service.is_empty() || service.len() > SERVICE_OCTETS_MAX {
-                report(path, "must be 1 to 64 bytes long");
+                errors.push(FieldError::new(path, "must be 1 to 64 bytes long"));
             } else if self.services[..i].contains(service) {
-                report(path, "is a duplicate");
+                errors.push(FieldError::new(path, "is a duplicate"));
             }
         }
         for (name, list) in [("allow", &self.hosts.allow), ("deny", &self.hosts.deny)] {
-            for (i, host) in list.iter().enumerate().filter(|(_, host)| mac_prefix(host).is_none())
-            {
-                let message = format!("{host:?} is not a MAC address or prefix");
-                report(format!("pppoe.hosts.{name}[{i}]"), &message);
+            for (i, host) in list.iter().enumerate() {
+                if mac_prefix(host).is_none() {
+                    let message = format!("{host:?} is not a MAC address or prefix");
+                    errors.push(FieldError::new(format!("pppoe.hosts.{name}[{i}]"), message));
+                }
             }
         }
         for (i, pair) in self.pado_delay.windows(2).enumerate() {
             if pair[0].sessions >= pair[1].sessions {
                 let path = format!("pppoe.pado_delay[{}].sessions", i + 1);
-                report(path, "must be greater than in the previous step");
+                errors.push(FieldError::new(path, "must be greater than in the previous step"));
             }
         }
         errors

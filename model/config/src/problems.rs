@@ -22,10 +22,15 @@ impl Problems {
         Self { section, errors: Vec::new() }
     }
 
+    /// Reports the value at `keys` below the section.
+    pub(super) fn reject(&mut self, keys: &[&str], why: &str) {
+        self.errors.push(FieldError::new(super::path(&[&[self.section], keys].concat()), why));
+    }
+
     /// Reports the value at `keys` below the section, unless it `is_valid`.
     pub(super) fn require(&mut self, is_valid: bool, keys: &[&str], why: &str) {
         if !is_valid {
-            self.errors.push(FieldError::new(super::path(&[&[self.section], keys].concat()), why));
+            self.reject(keys, why);
         }
     }
 
@@ -73,10 +78,18 @@ pub fn is_secure_url(text: &str) -> bool {
 
 /// Whether the text is empty, or holds CA certificates in PEM format.
 pub(super) fn is_optional_ca(text: &str) -> bool {
+    if text.is_empty() {
+        return true;
+    }
     let mut roots = rustls::RootCertStore::empty();
-    let mut all = CertificateDer::pem_slice_iter(text.as_bytes());
-    text.is_empty()
-        || (all.all(|one| one.is_ok_and(|one| roots.add(one).is_ok())) && !roots.is_empty())
+    for certificate in CertificateDer::pem_slice_iter(text.as_bytes()) {
+        let Ok(certificate) = certificate else { return false };
+        if roots.add(certificate).is_err() {
+            return false;
+        }
+    }
+    // Text without any PEM block yields no certificate and no error.
+    !roots.is_empty()
 }
 
 /// Returns the paths of a tree's errors.

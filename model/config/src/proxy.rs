@@ -230,7 +230,7 @@ impl ProxyConfig {
     /// Returns the address while the proxy is enabled.
     #[must_use]
     pub fn served_address(&self) -> Option<Ipv4Addr> {
-        self.address.filter(|_| self.enabled)
+        if self.enabled { self.address } else { None }
     }
 
     /// Returns the UDP or TCP ports of the enabled entry points.
@@ -257,41 +257,55 @@ impl ProxyConfig {
             problems.names(&key, routers, OBJECTS_MAX);
             problems.names(&format!("{protocol}_services"), services, OBJECTS_MAX);
             for (name, router) in routers.iter().filter(|(_, router)| router.enabled) {
-                let mut require =
-                    |is_valid, field, why| problems.require(is_valid, &[&key, name, field], why);
                 let has_service = services.get(&router.service).is_some_and(|one| one.enabled);
-                require(has_service, "service", "is not an enabled service of this protocol");
-                let fits =
-                    |one: &ProxyEntrypointConfig| one.enabled && one.udp == (protocol == "udp");
-                let are_open = router
-                    .entry_points
-                    .iter()
-                    .all(|name| self.entrypoints.get(name).is_some_and(fits));
-                require(
-                    are_open && self.entrypoints.values().any(fits),
-                    "entry_points",
-                    "must be enabled entry points of this protocol",
-                );
-                let is_enabled = |name| {
-                    protocol == "http"
-                        && self.http_middlewares.get(name).is_some_and(|one| one.enabled)
-                };
-                require(
-                    router.middlewares.iter().all(is_enabled),
-                    "middlewares",
-                    "must be enabled middlewares, and only in an HTTP router",
-                );
-                require(protocol == "udp" || !router.rule.is_empty(), "rule", "is missing");
-                require(protocol != "udp" || router.tls.is_none(), "tls", "does not apply to UDP");
-                let resolver =
-                    router.tls.as_ref().and_then(|tls| tls.get("certResolver")?.as_str());
-                require(
-                    resolver.is_none_or(|name| self.cert_resolvers.contains_key(name)),
-                    "tls",
-                    "names an unknown certResolver",
-                );
+                if !has_service {
+                    let why = "is not an enabled service of this protocol";
+                    problems.reject(&[&key, name, "service"], why);
+                }
+                for (field, why) in self.router_errors(protocol, router) {
+                    problems.reject(&[&key, name, field], why);
+                }
             }
         }
+    }
+
+    /// Returns the invalid keys of a router, apart from `service`, each with its problem.
+    fn router_errors(
+        &self,
+        protocol: &str,
+        router: &ProxyRouterConfig,
+    ) -> Vec<(&'static str, &'static str)> {
+        let mut errors = Vec::new();
+        let is_udp = protocol == "udp";
+
+        let are_open = router.entry_points.iter().all(|name| {
+            self.entrypoints.get(name).is_some_and(|one| one.enabled && one.udp == is_udp)
+        });
+        // A router that names no entry point uses all of them, so its protocol needs at least one.
+        if !are_open || self.ports(is_udp).is_empty() {
+            errors.push(("entry_points", "must be enabled entry points of this protocol"));
+        }
+
+        let are_usable = router.middlewares.iter().all(|name| {
+            protocol == "http" && self.http_middlewares.get(name).is_some_and(|one| one.enabled)
+        });
+        if !are_usable {
+            errors.push(("middlewares", "must be enabled middlewares, and only in an HTTP router"));
+        }
+
+        if !is_udp && router.rule.is_empty() {
+            errors.push(("rule", "is missing"));
+        }
+        if is_udp && router.tls.is_some() {
+            errors.push(("tls", "does not apply to UDP"));
+        }
+        if let Some(tls) = &router.tls
+            && let Some(resolver) = tls.get("certResolver").and_then(Value::as_str)
+            && !self.cert_resolvers.contains_key(resolver)
+        {
+            errors.push(("tls", "names an unknown certResolver"));
+        }
+        errors
     }
 }
 
@@ -315,6 +329,7 @@ impl Configuration {
         problems.require(!proxy.enabled || proxy.address.is_some(), &["address"], why);
         let is_group = proxy.group.as_ref().is_none_or(|name| self.groups.contains_key(name));
         problems.require(is_group, &["group"], "is not a redundancy group");
+
         let Some(address) = proxy.address else { return };
         let is_host = !address.is_loopback() && (1..224).contains(&address.octets()[0]);
         problems.require(is_host, &["address"], "is not a host address");
@@ -322,17 +337,16 @@ impl Configuration {
             .used_networks(pools)
             .into_iter()
             .find(|used| used.network.contains(&IpAddr::V4(address)));
-        let is_shared = [self.vpn.address, self.radius.nas_address()].contains(&Some(address));
-        if let Some(user) = used
-            .map(|used| used.used_by)
-            .or_else(|| is_shared.then(|| "the VPN or RADIUS".to_owned()))
-        {
-            problems.require(false, &["address"], &format!("belongs to {user}"));
+        if let Some(used) = used {
+            problems.reject(&["address"], &format!("belongs to {}", used.used_by));
+        } else if [self.vpn.address, self.radius.nas_address()].contains(&Some(address)) {
+            problems.reject(&["address"], "belongs to the VPN or RADIUS");
         }
     }
 
     pub(super) fn proxy_errors(&self, pools: &[Pool]) -> Vec<FieldError> {
-        let (proxy, mut problems) = (&self.proxy, Problems::new("proxy"));
+        let proxy = &self.proxy;
+        let mut problems = Problems::new("proxy");
         self.check_proxy_address(pools, &mut problems);
         let is_address = proxy.metrics_address.parse::<SocketAddr>().is_ok();
         problems.require(
@@ -345,44 +359,44 @@ impl Configuration {
         problems.names("tls_certs", &proxy.tls_certs, OBJECTS_MAX);
         problems.names("tls_options", &proxy.tls_options, OBJECTS_MAX);
         problems.names("cert_resolvers", &proxy.cert_resolvers, 16);
+
         let mut ports = BTreeSet::new();
-        for (name, one) in proxy.entrypoints.iter().filter(|(_, one)| one.enabled) {
-            let is_free =
-                ports.insert((one.port, one.udp)) && !self.served_ports().contains(&one.port);
-            problems.require(
-                is_free,
-                &["entrypoints", name, "port"],
-                "is used by another entry point, or by DNS or NTP",
-            );
-            problems.require(
-                !has_key(&one.config, "address"),
-                &["entrypoints", name, "config"],
-                "cannot have an address: set port",
-            );
+        for (name, entrypoint) in proxy.entrypoints.iter().filter(|(_, one)| one.enabled) {
+            let is_new = ports.insert((entrypoint.port, entrypoint.udp));
+            if !is_new || self.served_ports().contains(&entrypoint.port) {
+                let why = "is used by another entry point, or by DNS or NTP";
+                problems.reject(&["entrypoints", name, "port"], why);
+            }
+            // An entry point listens on `proxy.address` and its `port`.
+            if has_key(&entrypoint.config, "address") {
+                let why = "cannot have an address: set port";
+                problems.reject(&["entrypoints", name, "config"], why);
+            }
         }
-        for (name, one) in &proxy.http_middlewares {
-            let why = "cannot have users, which are secret: set them in the key users beside it";
-            problems.require(
-                !has_key(&one.config, "users"),
-                &["http_middlewares", name, "config"],
-                why,
-            );
+        for (name, middleware) in &proxy.http_middlewares {
+            // The schema does not mark `config` as a secret, so responses would show the password hashes.
+            if has_key(&middleware.config, "users") {
+                let why =
+                    "cannot have users, which are secret: set them in the key users beside it";
+                problems.reject(&["http_middlewares", name, "config"], why);
+            }
         }
-        for (name, one) in &proxy.tls_certs {
-            let is_valid = match &one.acme {
+
+        for (name, cert) in &proxy.tls_certs {
+            let is_valid = match &cert.acme {
                 Some(name) => self.acme.certificates.contains_key(name),
-                None => one.cert_file.starts_with('/') && one.key_file.starts_with('/'),
+                None => cert.cert_file.starts_with('/') && cert.key_file.starts_with('/'),
             };
-            problems.require(is_valid, &["tls_certs", name], "needs one of acme.certificates in acme, or absolute paths in cert_file and key_file");
+            let why = "needs one of acme.certificates in acme, or absolute paths in cert_file and key_file";
+            problems.require(is_valid, &["tls_certs", name], why);
         }
-        for (name, one) in &proxy.cert_resolvers {
-            let acme = one.config.get("acme").and_then(Value::as_object);
-            let is_valid = one.config.len() == 1 && acme.is_some_and(|acme| !has_key(acme, "eab"));
-            problems.require(
-                is_valid,
-                &["cert_resolvers", name, "config"],
-                "must be one object acme, without the secret eab",
-            );
+        for (name, resolver) in &proxy.cert_resolvers {
+            let acme = resolver.config.get("acme").and_then(Value::as_object);
+            // `eab` has the key of an external account binding, which responses would show too.
+            let is_valid =
+                resolver.config.len() == 1 && acme.is_some_and(|acme| !has_key(acme, "eab"));
+            let why = "must be one object acme, without the secret eab";
+            problems.require(is_valid, &["cert_resolvers", name, "config"], why);
         }
         proxy.check_routers(&mut problems);
         problems.into_errors()

@@ -1,5 +1,6 @@
 //! RADIUS configuration: authentication, accounting and CoA.
 
+use super::problems::Problems;
 use super::{AttributeConfig, RadiusFormats};
 use crate::{Address, FieldError, Section};
 use model::{ClusterId, Secret};
@@ -196,8 +197,13 @@ pub struct AuthenticationConfig {
 
 impl Default for AuthenticationConfig {
     fn default() -> Self {
-        let (servers, status_server, unsigned_answers) = (BTreeMap::new(), false, false);
-        Self { servers, timeout_s: 2, tries: 2, status_server, unsigned_answers }
+        Self {
+            servers: BTreeMap::new(),
+            timeout_s: 2,
+            tries: 2,
+            status_server: false,
+            unsigned_answers: false,
+        }
     }
 }
 
@@ -326,70 +332,54 @@ impl RadiusConfig {
         self.retry_s.unwrap_or(300)
     }
 
+    /// Returns the authentication servers and the accounting servers, each with the key of their section.
+    fn server_lists(&self) -> [(&'static str, &BTreeMap<String, RadiusServerConfig>); 2] {
+        [("authentication", &self.authentication.servers), ("accounting", &self.accounting.servers)]
+    }
+
     /// Returns a warning for each secret that is easy to guess.
     #[must_use]
     fn warnings(&self) -> Vec<FieldError> {
-        let servers = [
-            ("authentication", &self.authentication.servers),
-            ("accounting", &self.accounting.servers),
-        ];
-        let servers = servers.into_iter().flat_map(|(section, all)| {
-            all.iter().map(move |(name, one)| ([section, "servers", name], &one.secret))
-        });
-        let senders =
-            self.coa.senders.iter().map(|(name, one)| (["coa", "senders", &**name], &one.secret));
-        let short =
-            servers.chain(senders).filter(|(_, secret)| secret.expose().len() < SECRET_LEN_ADVISED);
         let why = format!(
             "has fewer than {SECRET_LEN_ADVISED} characters, and can be guessed from one captured packet"
         );
-        short
-            .map(|([section, list, name], _)| {
-                FieldError::new(
-                    super::path(&["radius", section, list, name, "secret"]),
-                    why.clone(),
-                )
-            })
-            .collect()
+        let mut warnings = Problems::new("radius");
+        for (section, servers) in self.server_lists() {
+            for (name, server) in servers {
+                if server.secret.expose().len() < SECRET_LEN_ADVISED {
+                    warnings.reject(&[section, "servers", name, "secret"], &why);
+                }
+            }
+        }
+        for (name, sender) in &self.coa.senders {
+            if sender.secret.expose().len() < SECRET_LEN_ADVISED {
+                warnings.reject(&["coa", "senders", name, "secret"], &why);
+            }
+        }
+        warnings.into_errors()
     }
 
-    /// Returns the problems of the settings for billing systems, each with its keys below `radius`.
-    fn billing_problems(&self) -> Vec<(Vec<&str>, String)> {
-        let mut problems: Vec<_> = self
-            .formats
-            .problems()
-            .into_iter()
-            .map(|(key, why)| (vec!["formats", key], why))
-            .collect();
-        let needs = [
-            (
-                "source",
-                self.source == RadiusSource::NasAddress && self.nas_address.is_none(),
-                "radius.nas_address",
-            ),
-            (
-                "on_timeout",
-                self.on_timeout == OnTimeout::Plan && self.timeout_plan.is_none(),
-                "radius.timeout_plan",
-            ),
-            (
-                "formats",
-                !self.formats.dhcp_username.is_empty() && self.dhcp == DhcpLogin::Open,
-                "radius.dhcp to be mac or circuit-id",
-            ),
-        ];
-        problems.extend(
-            needs
-                .into_iter()
-                .filter(|(_, lacks, _)| *lacks)
-                .map(|(key, _, what)| (vec![key], format!("needs {what}"))),
-        );
-        for (name, _) in self.attributes.iter().filter(|(_, row)| row.factor().is_none()) {
-            let why =
-                "must be a unit such as kbit for a rate or MiB for a quota, and empty otherwise";
-            problems.push((vec!["attributes", name, "unit"], why.to_owned()));
+    /// Checks the settings for billing systems.
+    fn check_billing(&self, problems: &mut Problems) {
+        for (key, why) in self.formats.problems() {
+            problems.reject(&["formats", key], &why);
         }
-        problems
+        if self.source == RadiusSource::NasAddress && self.nas_address.is_none() {
+            problems.reject(&["source"], "needs radius.nas_address");
+        }
+        if self.on_timeout == OnTimeout::Plan && self.timeout_plan.is_none() {
+            problems.reject(&["on_timeout"], "needs radius.timeout_plan");
+        }
+        // With `open`, DHCP clients are not authenticated, so the template would have no effect.
+        if !self.formats.dhcp_username.is_empty() && self.dhcp == DhcpLogin::Open {
+            problems.reject(&["formats"], "needs radius.dhcp to be mac or circuit-id");
+        }
+        for (name, mapping) in &self.attributes {
+            if mapping.factor().is_none() {
+                let why = "must be a unit such as kbit for a rate or MiB for a quota, and empty otherwise";
+                problems.reject(&["attributes", name, "unit"], why);
+            }
+        }
     }
 
     /// Returns the NAS-Identifier, which defaults to the cluster ID.
@@ -404,49 +394,50 @@ impl RadiusConfig {
 
     /// Returns all validation errors, each with its path.
     pub(super) fn errors(&self) -> Vec<FieldError> {
-        let mut errors = Vec::new();
-        let mut report = |keys: &[&str], message: &str| {
-            let keys: Vec<String> =
-                ["radius"].iter().chain(keys).map(|key| (*key).to_owned()).collect();
-            errors.push(FieldError::new(super::path(&keys), message));
-        };
-        self.billing_problems().iter().for_each(|(keys, why)| report(keys, why));
-        let uses_radius = self.login != LoginOrder::Local;
-        for (key, uses_radius) in [("login", uses_radius), ("dhcp", self.dhcp != DhcpLogin::Open)] {
-            if uses_radius && self.authentication.servers.is_empty() {
-                report(&[key], "needs a server in radius.authentication.servers");
+        let mut problems = Problems::new("radius");
+        self.check_billing(&mut problems);
+        if self.authentication.servers.is_empty() {
+            let why = "needs a server in radius.authentication.servers";
+            if self.login != LoginOrder::Local {
+                problems.reject(&["login"], why);
+            }
+            if self.dhcp != DhcpLogin::Open {
+                problems.reject(&["dhcp"], why);
             }
         }
+
         if self.nas_address.is_some() && self.nas_address().is_none() {
-            report(&["nas_address"], "is not a unicast IPv4 address");
+            problems.reject(&["nas_address"], "is not a unicast IPv4 address");
         }
         if self.nas_address.is_none() && !self.accounting.servers.is_empty() {
             let why = "is required with accounting servers: otherwise they see each node as a separate NAS";
-            report(&["nas_address"], why);
+            problems.reject(&["nas_address"], why);
         }
-        let authentication = self.authentication.servers.iter();
-        let authentication = authentication.map(|(name, s)| ("authentication", name, &s.address));
-        let accounting = self.accounting.servers.iter();
-        let accounting = accounting.map(|(name, s)| ("accounting", name, &s.address));
-        for (section, name, address) in authentication.chain(accounting) {
-            if address.unicast().is_none() {
-                let keys = [section, "servers", name, "address"];
-                report(&keys, "is not a unicast IP address");
+
+        for (section, servers) in self.server_lists() {
+            for (name, server) in servers {
+                if server.address.unicast().is_none() {
+                    let keys = [section, "servers", name, "address"];
+                    problems.reject(&keys, "is not a unicast IP address");
+                }
             }
         }
         for (name, server) in &self.accounting.servers {
             if server.address.unicast().is_some_and(|address| address.is_ipv6()) {
                 let keys = ["accounting", "servers", name, "address"];
-                report(&keys, "must be an IPv4 address, like radius.nas_address");
+                problems.reject(&keys, "must be an IPv4 address, like radius.nas_address");
             }
         }
         for (name, sender) in &self.coa.senders {
             if sender.host().is_none() {
-                report(&["coa", "senders", name, "address"], "is not a unicast IP address");
+                let keys = ["coa", "senders", name, "address"];
+                problems.reject(&keys, "is not a unicast IP address");
             }
         }
+
+        // RFC 2869 §5.16 allows no interval below 60 seconds. 0 disables interim updates.
         if (1..60).contains(&self.accounting.interim_s) {
-            report(&["accounting", "interim_s"], "must be 0 or at least 60");
+            problems.reject(&["accounting", "interim_s"], "must be 0 or at least 60");
         }
         for (keys, count) in [
             (["authentication", "servers"], self.authentication.servers.len()),
@@ -454,24 +445,29 @@ impl RadiusConfig {
             (["coa", "senders"], self.coa.senders.len()),
         ] {
             if count > SERVERS_MAX {
-                report(&keys, "must have at most 16 entries");
+                problems.reject(&keys, "must have at most 16 entries");
             }
         }
-        errors
+        problems.into_errors()
     }
 }
 
 /// Names the mappings that keep Filter-Id from putting a subscriber in the walled garden.
 fn filter_warnings(config: &crate::Configuration) -> Vec<FieldError> {
-    let hiding = config.radius.attributes.iter().filter(|(_, mapping)| {
-        (mapping.attribute.eq_ignore_ascii_case("Filter-Id") || mapping.attribute == "11")
-            && mapping.meaning != crate::AttributeMeaning::Filter
-            && config.walled_garden.filters.iter().any(|name| name.starts_with(&mapping.prefix))
-    });
     let why = "gives Filter-Id another meaning, so one of walled_garden.filters in it restricts nobody; use another attribute or a prefix";
-    hiding
-        .map(|(name, _)| FieldError::new(crate::path(&["radius", "attributes", name]), why))
-        .collect()
+    let mut warnings = Vec::new();
+    for (name, mapping) in &config.radius.attributes {
+        let is_filter_id =
+            mapping.attribute.eq_ignore_ascii_case("Filter-Id") || mapping.attribute == "11";
+        let has_other_meaning = mapping.meaning != crate::AttributeMeaning::Filter;
+        // A mapping applies only to the values that start with its prefix.
+        let covers_garden_filter =
+            config.walled_garden.filters.iter().any(|filter| filter.starts_with(&mapping.prefix));
+        if is_filter_id && has_other_meaning && covers_garden_filter {
+            warnings.push(FieldError::new(crate::path(&["radius", "attributes", name]), why));
+        }
+    }
+    warnings
 }
 
 #[cfg(test)]

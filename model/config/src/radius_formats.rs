@@ -70,7 +70,8 @@ impl TemplateValues<'_> {
     /// The part of the template that is invalid.
     pub fn render(&self, template: &str) -> Result<(String, bool), String> {
         let mut parts = template.split('{');
-        let (mut text, mut is_complete) = (parts.next().unwrap_or_default().to_owned(), true);
+        let mut text = parts.next().unwrap_or_default().to_owned();
+        let mut is_complete = true;
         for part in parts {
             let (placeholder, rest) = part.split_once('}').ok_or_else(|| format!("{{{part}"))?;
             let value = self.value(placeholder).ok_or_else(|| format!("{{{placeholder}}}"))?;
@@ -81,6 +82,7 @@ impl TemplateValues<'_> {
         Ok((text, is_complete))
     }
 
+    /// Returns the value of a placeholder such as `mac:dash:upper`; `None` if its name or a modifier is unknown.
     fn value(&self, placeholder: &str) -> Option<String> {
         let mut words = placeholder.split(':');
         let name = words.next()?;
@@ -132,16 +134,20 @@ impl RadiusFormats {
             ("calling_station_id", &self.calling_station_id),
             ("called_station_id", &self.called_station_id),
         ];
-        let problem = |(key, template)| {
-            let address = (key == "first_packet_username").then_some(Ipv4Addr::UNSPECIFIED);
-            let part = TemplateValues { address, ..values }.render(template).err()?;
+        let mut problems = Vec::new();
+        for (key, template) in templates {
+            // Only a host that logs in at its first packet already has an address for `{ip}`.
+            let address =
+                if key == "first_packet_username" { Some(Ipv4Addr::UNSPECIFIED) } else { None };
+            let values = TemplateValues { address, ..values };
+            let Err(part) = values.render(template) else { continue };
+            // The password is a secret, so the error must not quote it.
             let part = if key == "dhcp_password" { "a part in braces" } else { &part };
-            Some((
-                key,
-                format!("{part} is no placeholder; see `bngctl config explain radius.formats`"),
-            ))
-        };
-        templates.into_iter().filter_map(problem).collect()
+            let why =
+                format!("{part} is no placeholder; see `bngctl config explain radius.formats`");
+            problems.push((key, why));
+        }
+        problems
     }
 }
 
@@ -201,12 +207,14 @@ impl AttributeConfig {
     #[must_use]
     pub fn factor(&self) -> Option<u64> {
         use AttributeMeaning as M;
-        let unit = Some(&self.unit).filter(|unit| unit.starts_with(char::is_alphabetic));
+        let unit = self.unit.as_str();
+        let has_unit = unit.starts_with(char::is_alphabetic);
         match self.meaning {
-            M::RateDown | M::RateUp | M::RateDownUp | M::RateUpDown => {
-                model::parse_rate(&format!("1{}", unit?)).ok()
+            M::RateDown | M::RateUp | M::RateDownUp | M::RateUpDown if has_unit => {
+                model::parse_rate(&format!("1{unit}")).ok()
             }
-            M::Quota => super::plan::bytes_in(unit?),
+            M::Quota if has_unit => super::plan::bytes_in(unit),
+            M::RateDown | M::RateUp | M::RateDownUp | M::RateUpDown | M::Quota => None,
             M::Plan
             | M::Filter
             | M::Pool
@@ -214,7 +222,7 @@ impl AttributeConfig {
             | M::Gateway
             | M::Netmask
             | M::LeaseTime
-            | M::Ignore => self.unit.is_empty().then_some(1),
+            | M::Ignore => unit.is_empty().then_some(1),
         }
     }
 }

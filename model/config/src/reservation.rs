@@ -60,8 +60,11 @@ impl ReservationConfig {
                 ));
             }
         };
-        let (hostname, description) = (self.hostname.clone(), self.description.clone());
-        Ok(Reservation { client, hostname, description })
+        Ok(Reservation {
+            client,
+            hostname: self.hostname.clone(),
+            description: self.description.clone(),
+        })
     }
 }
 

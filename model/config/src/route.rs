@@ -75,14 +75,18 @@ impl Configuration {
 
     /// Reports routes that would divert traffic from a pool's network.
     pub(super) fn route_pool_conflicts(&self, pools: &[Pool]) -> Vec<FieldError> {
-        let diverts = |key: &String| {
-            let destination: IpNet = key.parse().ok()?;
-            let within = |pool: &&Pool| pool.ip_networks().any(|net| net.contains(&destination));
-            let pool = pools.iter().find(within)?;
-            let message = format!("is inside the network of pool {:?}", pool.name);
-            Some(FieldError::new(super::path(&["routes", key]), message))
-        };
-        self.routes.keys().filter_map(diverts).collect()
+        let mut errors = Vec::new();
+        for key in self.routes.keys() {
+            // A key with `@` does not parse, so only the routes of the main table are checked.
+            let Ok(destination) = key.parse::<IpNet>() else { continue };
+            let pool =
+                pools.iter().find(|pool| pool.ip_networks().any(|net| net.contains(&destination)));
+            if let Some(pool) = pool {
+                let message = format!("is inside the network of pool {:?}", pool.name);
+                errors.push(FieldError::new(super::path(&["routes", key]), message));
+            }
+        }
+        errors
     }
 
     /// Validates the routes.
@@ -94,63 +98,84 @@ impl Configuration {
         }
         for (key, route) in &self.routes {
             if let Err((field, message)) = route_of(key, route) {
-                let mut keys = vec!["routes".to_owned(), key.clone()];
-                keys.extend(field.map(str::to_owned));
-                errors.push(FieldError::new(super::path(&keys), message));
+                let at = match field {
+                    Some(field) => super::path(&["routes", key, field]),
+                    None => super::path(&["routes", key]),
+                };
+                errors.push(FieldError::new(at, message));
             }
         }
         errors
     }
 }
 
+/// Parses a route's key into its destination and its routing table.
+fn parse_route_key(key: &str) -> Option<(IpNet, u32)> {
+    let (destination, table) = match key.split_once('@') {
+        Some((destination, table)) => (destination, table.parse::<u32>().ok()?),
+        None => (key, StaticRoute::MAIN),
+    };
+    let destination = destination.parse::<IpNet>().ok()?.trunc();
+    // Require the canonical form, so that a network has only one key.
+    if route_key(destination, table) != key {
+        return None;
+    }
+    Some((destination, table))
+}
+
+/// Converts a route to the domain type. The error has the invalid field, or `None` for the key, and the message.
 fn route_of(
     key: &str,
     route: &RouteConfig,
 ) -> Result<StaticRoute, (Option<&'static str>, &'static str)> {
-    let (destination, table) = match key.split_once('@') {
-        Some((destination, table)) => (destination, table.parse().ok()),
-        None => (key, Some(StaticRoute::MAIN)),
-    };
-    let parsed = destination.parse::<IpNet>().ok().map(|net| net.trunc()).zip(table);
-    // Require the canonical form, so that a network has only one key.
-    let parsed = parsed.filter(|(net, table)| route_key(*net, *table) == key);
-    let (destination, table) = parsed.ok_or((None, INVALID_DESTINATION))?;
+    let (destination, table) = parse_route_key(key).ok_or((None, INVALID_DESTINATION))?;
     if [0, LOCAL].contains(&table) {
         return Err((None, "uses a routing table that the kernel reserves"));
     }
     if route.interface.as_ref().is_some_and(|name| !is_link_name(name)) {
         return Err((Some("interface"), INVALID_LINK_NAME));
     }
-    let (gateway, metric): (IpAddr, _) = match destination {
-        IpNet::V4(_) => (
-            router(&route.gateway).ok_or((Some("gateway"), INVALID_NEXT_HOP))?.into(),
-            route.metric,
-        ),
+
+    let gateway = match destination {
+        IpNet::V4(_) => {
+            IpAddr::V4(router(&route.gateway).ok_or((Some("gateway"), INVALID_NEXT_HOP))?)
+        }
         IpNet::V6(_) => {
-            let is_usable =
-                |a: &Ipv6Addr| !(a.is_unspecified() || a.is_loopback() || a.is_multicast());
-            let gateway = match route.gateway.get() {
-                Some(IpAddr::V6(gateway)) if is_usable(&gateway) => Some(gateway),
-                _ => None,
+            let Some(gateway) = ipv6_router(&route.gateway) else {
+                return Err((Some("gateway"), "is not a valid IPv6 next hop"));
             };
-            let gateway = gateway.ok_or((Some("gateway"), "is not a valid IPv6 next hop"))?;
             if gateway.is_unicast_link_local() && route.interface.is_none() {
                 return Err((Some("interface"), "is required for a link-local next hop"));
             }
-            (
-                gateway.into(),
-                if route.metric == 0 { StaticRoute::DEFAULT_METRIC6 } else { route.metric },
-            )
+            IpAddr::V6(gateway)
         }
+    };
+    // The kernel gives an IPv6 route with metric 0 its default metric.
+    let metric = if gateway.is_ipv6() && route.metric == 0 {
+        StaticRoute::DEFAULT_METRIC6
+    } else {
+        route.metric
     };
     Ok(StaticRoute { destination, gateway, metric, interface: route.interface.clone(), table })
 }
 
 /// Parses the IPv4 address of a next hop.
 pub(super) fn router(address: &Address) -> Option<Ipv4Addr> {
-    let usable = |a: &Ipv4Addr| !(a.is_unspecified() || a.is_loopback() || a.octets()[0] >= 224);
     let IpAddr::V4(address) = address.get()? else { return None };
-    Some(address).filter(usable)
+    let is_multicast_or_reserved = address.octets()[0] >= 224;
+    if address.is_unspecified() || address.is_loopback() || is_multicast_or_reserved {
+        return None;
+    }
+    Some(address)
+}
+
+/// Parses the IPv6 address of a next hop.
+fn ipv6_router(address: &Address) -> Option<Ipv6Addr> {
+    let IpAddr::V6(address) = address.get()? else { return None };
+    if address.is_unspecified() || address.is_loopback() || address.is_multicast() {
+        return None;
+    }
+    Some(address)
 }
 
 #[cfg(test)]

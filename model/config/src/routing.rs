@@ -145,39 +145,46 @@ pub(super) fn network_errors(
     networks: &BTreeMap<String, String>,
     groups: &BTreeMap<String, GroupConfig>,
 ) -> Vec<FieldError> {
-    let is_network = |text: &str| text.parse().is_ok_and(|net: IpNet| net == net.trunc());
-    let invalid = networks
-        .iter()
-        .filter(|(network, group)| !is_network(network) || !groups.contains_key(*group));
-    let why = "must be a network with zero host bits, and its value must be a group name";
-    invalid
-        .map(|(network, _)| FieldError::new(path(&[section, "networks", network]), why))
-        .collect()
+    let mut errors = Vec::new();
+    for (network, group) in networks {
+        let is_network = network.parse().is_ok_and(|net: IpNet| net == net.trunc());
+        if !is_network || !groups.contains_key(group) {
+            let why = "must be a network with zero host bits, and its value must be a group name";
+            errors.push(FieldError::new(path(&[section, "networks", network]), why));
+        }
+    }
+    errors
 }
 
 /// Validates custom lines, apart from their syntax.
 pub(super) fn custom_errors(at: &str, lines: &[String]) -> Vec<FieldError> {
-    let problem = |line: &str| {
-        let mut words = line.split_whitespace();
-        let command =
-            words.next().and_then(|first| if first == "no" { words.next() } else { Some(first) });
-        if line.len() > CUSTOM_LINE_BYTES_MAX
-            || !line.bytes().all(|b| b == b' ' || b.is_ascii_graphic())
-        {
-            Some(format!("must be one line of at most {CUSTOM_LINE_BYTES_MAX} ASCII characters"))
-        } else if command
-            .is_some_and(|command| !CUSTOM_COMMANDS.split(' ').any(|known| known == command))
-        {
-            Some(format!("must start with one of these words: {CUSTOM_COMMANDS}"))
-        } else {
-            None
+    let mut errors = Vec::new();
+    for (i, line) in lines.iter().enumerate() {
+        if let Some(why) = custom_line_error(line) {
+            errors.push(FieldError::new(format!("{at}[{i}]"), why));
         }
-    };
-    lines
-        .iter()
-        .enumerate()
-        .filter_map(|(i, line)| Some(FieldError::new(format!("{at}[{i}]"), problem(line)?)))
-        .collect()
+    }
+    errors
+}
+
+/// Returns why a custom line may not be passed to FRR.
+fn custom_line_error(line: &str) -> Option<String> {
+    // A line break would start a second command, whose first word is not checked.
+    let is_printable = line.bytes().all(|b| b == b' ' || b.is_ascii_graphic());
+    if line.len() > CUSTOM_LINE_BYTES_MAX || !is_printable {
+        return Some(format!(
+            "must be one line of at most {CUSTOM_LINE_BYTES_MAX} ASCII characters"
+        ));
+    }
+    let mut words = line.split_whitespace();
+    let mut command = words.next()?;
+    if command == "no" {
+        command = words.next()?;
+    }
+    if !CUSTOM_COMMANDS.split(' ').any(|known| known == command) {
+        return Some(format!("must start with one of these words: {CUSTOM_COMMANDS}"));
+    }
+    None
 }
 
 impl Configuration {
@@ -199,12 +206,9 @@ impl Configuration {
         let mut errors = network_errors("ospf", &ospf.networks, &self.groups);
         errors.extend(custom_errors("ospf.custom", &ospf.custom));
         errors.extend(custom_errors("ospf.custom6", &ospf.custom6));
-        errors.extend(
-            ospf.password
-                .as_ref()
-                .and_then(password_error)
-                .map(|why| FieldError::new("ospf.password", why)),
-        );
+        if let Some(why) = ospf.password.as_ref().and_then(password_error) {
+            errors.push(FieldError::new("ospf.password", why));
+        }
         if ospf.dead_s <= ospf.hello_s {
             errors.push(FieldError::new("ospf.dead_s", "must be greater than hello_s"));
         }

@@ -1,5 +1,6 @@
 //! Scheduled backups to an S3 bucket.
 
+use crate::problems::Problems;
 use crate::{FieldError, Section};
 use model::{Permission, Secret};
 use serde::{Deserialize, Serialize};
@@ -73,8 +74,8 @@ impl Default for S3BackupConfig {
 
 /// Returns whether a name needs no escaping in a URL's host or path.
 fn is_plain(name: &str) -> bool {
-    let is_allowed = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
-    name.starts_with(|c: char| c.is_ascii_alphanumeric()) && name.chars().all(is_allowed)
+    name.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
 }
 
 impl S3BackupConfig {
@@ -84,8 +85,12 @@ impl S3BackupConfig {
         let amazon = format!("https://s3.{}.amazonaws.com", self.region);
         let url =
             Url::parse(if self.endpoint.is_empty() { &amazon } else { &self.endpoint }).ok()?;
-        let has_more = url.authority().contains('@') || url.query().or(url.fragment()).is_some();
-        (matches!(url.scheme(), "http" | "https") && !has_more).then_some(url)
+        let is_http = matches!(url.scheme(), "http" | "https");
+        let has_login = url.authority().contains('@');
+        if !is_http || has_login || url.query().is_some() || url.fragment().is_some() {
+            return None;
+        }
+        Some(url)
     }
 
     /// Returns the start of the objects' keys: empty, or a folder with its slash.
@@ -98,29 +103,39 @@ impl S3BackupConfig {
     /// Returns the invalid settings. Missing ones count only if the bucket is to be used, and the key only if `enabled`.
     #[must_use]
     pub fn errors(&self, is_used: bool) -> Vec<FieldError> {
-        let plain = "must consist of letters, digits, dots, dashes and underscores";
-        let has_address = self.url().is_some_and(|url| url.domain().is_none());
-        let has_key = self.key.as_ref().map(is_backup_key);
-        let problems = [
-            (!is_plain(&self.region), "region", plain),
-            (self.url().is_none(), "endpoint", "must be a URL such as https://s3.example.net"),
-            ((is_used || !self.bucket.is_empty()) && !is_plain(&self.bucket), "bucket", plain),
-            (!self.folder().split_terminator('/').all(is_plain), "prefix", plain),
-            (
-                has_address && !self.path_style,
-                "path_style",
-                "must be true if the endpoint is an IP address",
-            ),
-            (is_used && self.access_key_id.is_empty(), "access_key_id", "is missing"),
-            (is_used && self.secret_access_key.is_none(), "secret_access_key", "is missing"),
-            (
-                !has_key.unwrap_or(!self.enabled),
-                "key",
-                "must be a backup key: run `bngctl s3 key FILE` and keep the file outside the cluster",
-            ),
-        ];
-        let found = problems.into_iter().filter(|(is_wrong, ..)| *is_wrong);
-        found.map(|(_, key, why)| FieldError::new(format!("s3_backup.{key}"), why)).collect()
+        const NOT_PLAIN: &str = "must consist of letters, digits, dots, dashes and underscores";
+        let mut problems = Problems::new("s3_backup");
+        let url = self.url();
+        problems.require(is_plain(&self.region), &["region"], NOT_PLAIN);
+        if url.is_none() {
+            problems.reject(&["endpoint"], "must be a URL such as https://s3.example.net");
+        }
+        if is_used || !self.bucket.is_empty() {
+            problems.require(is_plain(&self.bucket), &["bucket"], NOT_PLAIN);
+        }
+        problems.require(self.folder().split_terminator('/').all(is_plain), &["prefix"], NOT_PLAIN);
+        // Without `path_style`, the bucket's name becomes part of the host name.
+        let is_ip_address = url.is_some_and(|url| url.domain().is_none());
+        if is_ip_address && !self.path_style {
+            problems.reject(&["path_style"], "must be true if the endpoint is an IP address");
+        }
+
+        if is_used {
+            problems.require(!self.access_key_id.is_empty(), &["access_key_id"], "is missing");
+            problems.require(
+                self.secret_access_key.is_some(),
+                &["secret_access_key"],
+                "is missing",
+            );
+        }
+        let is_key_valid = match &self.key {
+            Some(key) => is_backup_key(key),
+            None => !self.enabled,
+        };
+        let why =
+            "must be a backup key: run `bngctl s3 key FILE` and keep the file outside the cluster";
+        problems.require(is_key_valid, &["key"], why);
+        problems.into_errors()
     }
 }
 

@@ -9,18 +9,26 @@ use serde_json::Value;
 /// The start of the error for a section with unknown keys, which follow it.
 pub const NO_SETTING: &str = "has no setting ";
 
-fn type_name(kind: &TypeKind) -> &'static str {
-    let has = |wanted| match kind {
+fn allows_type(kind: &TypeKind, wanted: JsonType) -> bool {
+    match kind {
         TypeKind::Single(only) => *only == wanted,
         TypeKind::Multiple(all) => all.contains(wanted),
-    };
+    }
+}
+
+fn type_name(kind: &TypeKind) -> &'static str {
     let names = [
         (JsonType::Integer, "a whole number"),
         (JsonType::Boolean, "true or false"),
         (JsonType::Array, "a list"),
         (JsonType::Object, "a section"),
     ];
-    names.into_iter().find(|(kind, _)| has(*kind)).map_or("text", |(_, name)| name)
+    for (json_type, name) in names {
+        if allows_type(kind, json_type) {
+            return name;
+        }
+    }
+    "text"
 }
 
 fn plain(value: &Value) -> String {
@@ -40,7 +48,7 @@ pub(super) fn field_error(error: &ValidationError<'_>) -> FieldError {
         reason = "the other errors keep the validator's text"
     )]
     let message = match error.kind() {
-        // An optional section is either null or the section, whose own error says more.
+        // An optional section has two alternatives: null, and the section. The error inside the section is more useful.
         Kind::OneOfNotValid { context } if context.len() == 2 && !context[1].is_empty() => {
             return field_error(&context[1][0]);
         }

@@ -126,50 +126,53 @@ impl SnmpConfig {
 
     pub(super) fn errors(&self) -> Vec<FieldError> {
         let mut problems = Problems::new("snmp");
-        let has_credential = self.community.is_some() || !self.users.is_empty();
-        problems.require(
-            !self.enabled || has_credential || !self.receivers.is_empty(),
-            &["enabled"],
-            "needs a community, a user or a receiver",
-        );
-        problems.require(
-            !self.enabled || !self.allowed.is_empty() || !self.receivers.is_empty(),
-            &["allowed"],
-            "must list the addresses that may send requests",
-        );
+        // A node that only sends traps needs neither a credential nor a list of clients.
+        if self.enabled && self.receivers.is_empty() {
+            let has_credential = self.community.is_some() || !self.users.is_empty();
+            let why = "needs a community, a user or a receiver";
+            problems.require(has_credential, &["enabled"], why);
+            let why = "must list the addresses that may send requests";
+            problems.require(!self.allowed.is_empty(), &["allowed"], why);
+        }
         for network in &self.allowed {
             let why = format!("has {:?}, which is not an IP address or network", network.as_str());
             problems.require(network.get().is_some(), &["allowed"], &why);
         }
-        problems.require(self.community.iter().all(is_community), &["community"], NOT_A_COMMUNITY);
-        for (key, text) in [("contact", &self.contact), ("location", &self.location)] {
-            problems.require(
-                text.len() <= 255
-                    && !text.contains(char::is_control)
-                    && !text.trim().starts_with('#'),
-                &[key],
-                "must be one line of at most 255 bytes that does not start with '#'",
-            );
+        if let Some(community) = &self.community {
+            problems.require(is_community(community), &["community"], NOT_A_COMMUNITY);
         }
+        for (key, text) in [("contact", &self.contact), ("location", &self.location)] {
+            // The text goes into a line of snmpd.conf, where '#' starts a comment.
+            let is_one_line = text.len() <= 255 && !text.contains(char::is_control);
+            if !is_one_line || text.trim().starts_with('#') {
+                let why = "must be one line of at most 255 bytes that does not start with '#'";
+                problems.reject(&[key], why);
+            }
+        }
+
         problems.names("users", &self.users, 8);
         for name in self.users.keys() {
             let why = format!("is longer than {USERNAME_BYTES_MAX} characters");
             problems.require(name.len() <= USERNAME_BYTES_MAX, &["users", name], &why);
         }
+
         problems.names("receivers", &self.receivers, 8);
         for (name, receiver) in &self.receivers {
             let SnmpReceiverConfig { community, user, .. } = receiver;
             let mut require =
                 |is_valid, key, why| problems.require(is_valid, &["receivers", name, key], why);
             require(receiver.socket().is_some(), "address", "is not a unicast IP address");
-            require(community.iter().all(is_community), "community", NOT_A_COMMUNITY);
+            if let Some(community) = community {
+                require(is_community(community), "community", NOT_A_COMMUNITY);
+            }
             require(
                 community.is_some() != user.is_some(),
                 "user",
                 "or community must be set, not both",
             );
-            let is_known = user.iter().all(|user| self.users.contains_key(user));
-            require(is_known, "user", "is not in snmp.users");
+            if let Some(user) = user {
+                require(self.users.contains_key(user), "user", "is not in snmp.users");
+            }
         }
         problems.into_errors()
     }

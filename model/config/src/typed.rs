@@ -24,13 +24,17 @@ pub(crate) fn resolve(schema: &'static Value) -> &'static Value {
         return check::schema().pointer(&format!("/components/schemas/{name}")).unwrap_or(schema);
     }
     let choices = ["oneOf", "anyOf"].iter().find_map(|key| schema.get(key)?.as_array());
-    let is_null = |choice: &&Value| choice.get("type").and_then(Value::as_str) == Some("null");
-    match choices.and_then(|all| all.iter().find(|choice| !is_null(choice))) {
-        Some(choice) => resolve(choice),
-        None => schema,
+    let Some(choices) = choices else { return schema };
+    for choice in choices {
+        let is_null = choice.get("type").and_then(Value::as_str) == Some("null");
+        if !is_null {
+            return resolve(choice);
+        }
     }
+    schema
 }
 
+/// Returns the schema of a section's key, or of a map's entries.
 pub(crate) fn child(schema: &'static Value, key: &str) -> Option<&'static Value> {
     let schema = resolve(schema);
     let named = schema.get("properties").and_then(|all| all.get(key));
@@ -61,7 +65,7 @@ pub fn typed(keys: &[String], value: Value) -> Value {
 
 fn coerce(schema: &'static Value, value: Value) -> Value {
     let schema = resolve(schema);
-    let items = schema.get("items").filter(|_| has_type(schema, "array"));
+    let items = if has_type(schema, "array") { schema.get("items") } else { None };
     match (value, items) {
         (Value::Array(all), Some(items)) => {
             Value::Array(all.into_iter().map(|item| coerce(items, item)).collect())
@@ -74,11 +78,11 @@ fn coerce(schema: &'static Value, value: Value) -> Value {
             Value::Array(vec![coerce(items, one)])
         }
         (Value::Object(members), None) => {
-            let member = |(key, value): (String, Value)| match child(schema, &key) {
+            let members = members.into_iter().map(|(key, value)| match child(schema, &key) {
                 Some(inner) => (key, coerce(inner, value)),
                 None => (key, value),
-            };
-            Value::Object(members.into_iter().map(member).collect::<Map<_, _>>())
+            });
+            Value::Object(members.collect::<Map<_, _>>())
         }
         (Value::Number(number), None) if has_type(schema, "string") => number_text(&number).into(),
         // Spreadsheets and scripts may write integers with a decimal point.
@@ -93,8 +97,10 @@ fn coerce(schema: &'static Value, value: Value) -> Value {
 
 /// Formats a number without a trailing `.0`.
 fn number_text(number: &Number) -> String {
-    let float = number.as_f64().filter(|_| number.is_f64());
-    float.map_or_else(|| number.to_string(), |float| float.to_string())
+    match number.as_f64() {
+        Some(float) if number.is_f64() => float.to_string(),
+        _ => number.to_string(),
+    }
 }
 
 fn from_text(schema: &Value, text: String) -> Value {
@@ -123,7 +129,7 @@ fn text(schema: &Value, key: &str) -> String {
 
 /// Returns the schema's description, or that of the schema it refers to.
 fn description(schema: &'static Value) -> String {
-    // That of an optional section stands beside its reference.
+    // The description of an optional section is in one of its `oneOf` alternatives, beside the reference.
     let variants = schema.get("oneOf").and_then(Value::as_array).into_iter().flatten();
     let mut texts = [schema].into_iter().chain(variants).map(|one| text(one, "description"));
     let own = texts.find(|text| !text.is_empty()).unwrap_or_default();
@@ -150,39 +156,46 @@ fn kind(schema: &'static Value) -> String {
     known.map_or_else(|| "a value".to_owned(), |(_, words)| (*words).to_owned())
 }
 
+/// Returns a keyword of the schema, or else of the schema that it refers to.
+fn keyword(schema: &'static Value, key: &str) -> Option<&'static Value> {
+    schema.get(key).or_else(|| resolve(schema).get(key))
+}
+
 /// Describes the key at `keys`; `None` if there is no such key.
 #[must_use]
 pub fn explain(keys: &[String]) -> Option<Explanation> {
     let schema = schema_at(keys)?;
     let inner = resolve(schema);
-    let fact = |name: &'static str, key: &str| {
-        let value = schema.get(key).or_else(|| inner.get(key))?;
+
+    let mut facts = Vec::new();
+    for (label, key) in [
+        ("from", "minimum"),
+        ("to", "maximum"),
+        ("longest", "maxLength"),
+        ("most", "maxItems"),
+        ("default", "default"),
+        ("example", "example"),
+    ] {
+        let Some(value) = keyword(schema, key) else { continue };
         let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-        Some((name, text))
-    };
-    let facts = [
-        fact("from", "minimum"),
-        fact("to", "maximum"),
-        fact("longest", "maxLength"),
-        fact("most", "maxItems"),
-        fact("default", "default").filter(|(_, value)| !value.starts_with(['{', '['])),
-        fact("example", "example"),
-    ];
-    let named = inner.get("properties").and_then(Value::as_object);
-    let mut members: Vec<(String, String)> = named
-        .into_iter()
-        .flatten()
-        .map(|(name, schema)| (name.clone(), description(schema)))
-        .collect();
+        // The default of a section or a list is not shown.
+        if key == "default" && text.starts_with(['{', '[']) {
+            continue;
+        }
+        facts.push((label, text));
+    }
+
+    let mut members = Vec::new();
+    if let Some(named) = inner.get("properties").and_then(Value::as_object) {
+        for (name, member) in named {
+            members.push((name.clone(), description(member)));
+        }
+    }
+    // In a map, `additionalProperties` is the schema of the entries. In a section it is `false`.
     if let Some(any) = inner.get("additionalProperties").filter(|any| any.is_object()) {
         members.push(("NAME".to_owned(), description(any)));
     }
-    Some(Explanation {
-        description: description(schema),
-        kind: kind(schema),
-        facts: facts.into_iter().flatten().collect(),
-        members,
-    })
+    Some(Explanation { description: description(schema), kind: kind(schema), facts, members })
 }
 
 /// A configuration key as a form shows it.
@@ -280,18 +293,19 @@ fn setting_kind(outer: &'static Value) -> SettingKind {
 #[must_use]
 pub fn setting(keys: &[String]) -> Option<Setting> {
     let schema = schema_at(keys)?;
-    let is_required = keys.split_last().is_some_and(|(last, parents)| {
-        schema_at(parents)
-            .is_some_and(|parent| words(resolve(parent).get("required")).contains(&&**last))
-    });
-    let fact =
-        |name| schema.get(name).or_else(|| resolve(schema).get(name)).cloned().unwrap_or_default();
+    let is_required = if let Some((last, parents)) = keys.split_last()
+        && let Some(parent) = schema_at(parents)
+    {
+        words(resolve(parent).get("required")).contains(&last.as_str())
+    } else {
+        false
+    };
     Some(Setting {
         description: description(schema),
         kind: setting_kind(schema),
         is_required,
-        default: fact("default"),
-        example: fact("example"),
+        default: keyword(schema, "default").cloned().unwrap_or_default(),
+        example: keyword(schema, "example").cloned().unwrap_or_default(),
     })
 }
 
@@ -309,8 +323,11 @@ pub fn paths() -> &'static [String] {
 }
 
 fn collect_paths(schema: &'static Value, path: &str, depth: usize, all: &mut Vec<String>) {
-    let named = resolve(schema).get("properties").and_then(Value::as_object);
-    for (name, inner) in named.into_iter().flatten().filter(|_| depth > 0) {
+    if depth == 0 {
+        return;
+    }
+    let Some(named) = resolve(schema).get("properties").and_then(Value::as_object) else { return };
+    for (name, inner) in named {
         let path = if path.is_empty() { name.clone() } else { format!("{path}.{name}") };
         collect_paths(inner, &path, depth - 1, all);
         all.push(path);

@@ -50,10 +50,14 @@ impl UpdatesConfig {
     /// Returns the seconds since the window opened at local time `local`, or `None` if it is closed.
     #[must_use]
     pub fn open_for(&self, local: UnixMs) -> Option<u64> {
-        let day = (0..).zip(DAYS).find(|(_, day)| *day == self.day_of_week)?.0;
-        let begin = day * DAY_S + u64::from(self.time.get()?) * 60;
-        let since = local.as_secs().checked_sub(begin)? % (7 * DAY_S);
-        (self.enabled && since < 2 * 3600).then_some(since)
+        if !self.enabled {
+            return None;
+        }
+        let (day, _) = (0..).zip(DAYS).find(|(_, day)| *day == self.day_of_week)?;
+        // The window first opened in the week of the Unix epoch, and repeats every week.
+        let first_opening = day * DAY_S + u64::from(self.time.get()?) * 60;
+        let since = local.as_secs().checked_sub(first_opening)? % (7 * DAY_S);
+        (since < 2 * 3600).then_some(since)
     }
 }
 

@@ -346,8 +346,13 @@ pub struct InstanceConfig {
 
 impl Default for InstanceConfig {
     fn default() -> Self {
-        let (name, description, interfaces) = Default::default();
-        Self { name, description, fib_number: 0, interfaces, enabled: true }
+        Self {
+            name: String::new(),
+            description: String::new(),
+            fib_number: 0,
+            interfaces: BTreeSet::new(),
+            enabled: true,
+        }
     }
 }
 
@@ -389,10 +394,16 @@ pub struct LeakConfig {
 
 impl Default for LeakConfig {
     fn default() -> Self {
-        let (name, src_instance_id, dst_instance_id, prefix, protocol, ports, direction) =
-            Default::default();
-        let enabled = true;
-        Self { name, src_instance_id, dst_instance_id, prefix, protocol, ports, direction, enabled }
+        Self {
+            name: String::new(),
+            src_instance_id: String::new(),
+            dst_instance_id: String::new(),
+            prefix: String::new(),
+            protocol: UplinkProtocol::default(),
+            ports: None,
+            direction: LeakDirection::default(),
+            enabled: true,
+        }
     }
 }
 

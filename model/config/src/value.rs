@@ -134,7 +134,7 @@ impl Address {
 }
 
 impl InterfaceAddress {
-    /// Returns it if it is an IPv4 address.
+    /// Returns the address with its prefix length, if it is an IPv4 address.
     #[must_use]
     pub fn ipv4(&self) -> Option<Ipv4Net> {
         match self.value? {

@@ -1,7 +1,7 @@
 //! VPN configuration: the shared endpoint address and WireGuard tunnels.
 
 use super::{Configuration, IpsecConfig};
-use crate::problems::too_many;
+use crate::problems::{Problems, too_many};
 use crate::{FieldError, InterfaceAddress, Network, Section};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -146,6 +146,12 @@ fn is_key(secret: &Secret) -> bool {
     wireguard_key(secret.expose()).is_some()
 }
 
+/// Whether this is `wg` followed by a number of at most five digits.
+fn is_device_name(name: &str) -> bool {
+    let Some(number) = name.strip_prefix("wg") else { return false };
+    number.len() <= 5 && number.bytes().all(|b| b.is_ascii_digit()) && number.parse::<u16>().is_ok()
+}
+
 fn overlap(a: &IpNet, b: &IpNet) -> bool {
     a.contains(b) || b.contains(a)
 }
@@ -159,9 +165,9 @@ impl PeerConfig {
     fn error(&self) -> Option<(&'static str, &'static str)> {
         if wireguard_key(&self.public_key).is_none() {
             Some(("public_key", INVALID_KEY))
-        } else if !self.private_key.iter().all(is_key) {
+        } else if self.private_key.as_ref().is_some_and(|key| !is_key(key)) {
             Some(("private_key", INVALID_KEY))
-        } else if !self.preshared_key.iter().all(is_key) {
+        } else if self.preshared_key.as_ref().is_some_and(|key| !is_key(key)) {
             Some(("preshared_key", INVALID_KEY))
         } else if self.allowed_ips.is_empty() || self.networks().count() < self.allowed_ips.len() {
             Some(("allowed_ips", "must be a non-empty list of addresses and networks"))
@@ -207,16 +213,15 @@ impl TunnelConfig {
     pub fn free_address(&self) -> Option<IpAddr> {
         let own = self.interface_address()?;
         let used: BTreeSet<_> = self.peers.values().flat_map(PeerConfig::networks).collect();
-        let is_free = |address: &IpAddr| {
-            ![own.addr(), own.network()].contains(address)
-                && !used.iter().any(|net| net.contains(address))
-        };
-        own.hosts().take(4 * PEERS_MAX).find(is_free)
+        // The search is bounded, because an IPv6 network has too many hosts to try.
+        own.hosts().take(4 * PEERS_MAX).find(|address| {
+            let is_reserved = [own.addr(), own.network()].contains(address);
+            !is_reserved && !used.iter().any(|net| net.contains(address))
+        })
     }
 
     fn error(&self, device: &str) -> Option<(&'static str, &'static str)> {
-        let number = device.strip_prefix("wg").filter(|n| n.bytes().all(|b| b.is_ascii_digit()));
-        if number.is_none_or(|number| number.parse::<u16>().is_err()) || device.len() > 7 {
+        if !is_device_name(device) {
             Some(("name", "the device name must be wg0, wg1 and so on"))
         } else if self.interface_address().is_none() {
             Some(("address", "is not an address with a prefix length, such as 10.10.0.1/24"))
@@ -230,6 +235,27 @@ impl TunnelConfig {
             None
         }
     }
+
+    /// Checks the peers. Only the first error of each peer is reported.
+    fn check_peers(&self, device: &str, problems: &mut Problems) {
+        // WireGuard identifies a peer by its public key, and routes each network to only one peer.
+        let mut keys = BTreeSet::new();
+        let mut networks = BTreeSet::new();
+        for (id, peer) in &self.peers {
+            let has_new_key = keys.insert(wireguard_key(&peer.public_key));
+            let has_new_networks = peer.networks().all(|net| networks.insert(net));
+            let (key, why) = if let Some(error) = peer.error() {
+                error
+            } else if !has_new_key {
+                ("public_key", "is already used by another peer")
+            } else if !has_new_networks {
+                ("allowed_ips", "contains a network of another peer")
+            } else {
+                continue;
+            };
+            problems.reject(&["wireguard", device, "peers", id, key], why);
+        }
+    }
 }
 
 impl VpnConfig {
@@ -241,28 +267,34 @@ impl VpnConfig {
     /// Reports tunnels whose networks overlap each other or one of `others`.
     #[must_use]
     pub fn overlap_errors(&self, others: &[UsedNetwork]) -> Vec<FieldError> {
+        // The path, the ID and the networks of each tunnel.
+        let mut tunnels: Vec<(String, &String, Vec<IpNet>)> = Vec::new();
+        for (device, tunnel) in &self.wireguard {
+            let mut own = Vec::new();
+            if let Some(address) = tunnel.interface_address() {
+                own.push(address.trunc());
+            }
+            own.extend(tunnel.routes());
+            tunnels.push((super::path(&["vpn", "wireguard", device]), device, own));
+        }
+        for (id, tunnel) in &self.ipsec.tunnels {
+            // Only the remote networks are routed into the tunnel, so the local address does not matter.
+            let [_, remote] = tunnel.networks(Ipv4Addr::UNSPECIFIED);
+            let own = remote.into_iter().map(IpNet::V4).collect();
+            tunnels.push((super::path(&["vpn", "ipsec", "tunnels", id]), id, own));
+        }
+
         let mut used = others.to_vec();
         let mut errors = Vec::new();
-        let wireguard = self.wireguard.iter().map(|(device, tunnel)| {
-            let own = tunnel
-                .interface_address()
-                .map(|own| own.trunc())
-                .into_iter()
-                .chain(tunnel.routes());
-            (vec!["vpn", "wireguard", device], device, own.collect::<Vec<_>>())
-        });
-        let ipsec = self.ipsec.tunnels.iter().map(|(id, tunnel)| {
-            let [_, remote] = tunnel.networks(Ipv4Addr::UNSPECIFIED);
-            (vec!["vpn", "ipsec", "tunnels", id], id, remote.into_iter().map(IpNet::V4).collect())
-        });
-        for (keys, id, own) in wireguard.chain(ipsec) {
+        for (at, id, own) in tunnels {
             for net in &own {
                 let conflict = used.iter().find(|other| overlap(net, &other.network));
                 if let Some(UsedNetwork { network, used_by }) = conflict {
                     let why = format!("its network {net} overlaps {network} of {used_by}");
-                    errors.push(FieldError::new(super::path(&keys), why));
+                    errors.push(FieldError::new(&at, why));
                 }
             }
+            // The networks of one tunnel may overlap each other, so they are added only now.
             used.extend(
                 own.into_iter()
                     .map(|network| UsedNetwork { network, used_by: format!("tunnel {id}") }),
@@ -287,11 +319,12 @@ impl Configuration {
                 nets.map(|network| UsedNetwork { network, used_by: format!("pool {}", pool.name) }),
             );
         }
-        let core = |(name, group): (&String, &super::GroupConfig)| {
-            let network = group.core_address.get()?.trunc();
-            Some(UsedNetwork { network, used_by: format!("the core of group {name}") })
-        };
-        all.extend(self.groups.iter().filter_map(core));
+        for (name, group) in &self.groups {
+            if let Some(core) = group.core_address.get() {
+                let used_by = format!("the core of group {name}");
+                all.push(UsedNetwork { network: core.trunc(), used_by });
+            }
+        }
         all
     }
 
@@ -301,52 +334,42 @@ impl Configuration {
         if *vpn == VpnConfig::default() {
             return Vec::new();
         }
+        let mut problems = Problems::new("vpn");
+
+        // Tunnels must not overlap the pools, the core networks, or the endpoint addresses of the VPN and of L2TP.
         let mut used = self.used_networks(pools);
-        let mut errors = Vec::new();
-        let mut report = |keys: &[&str], why: &str| {
-            errors.push(FieldError::new(super::path(&[&["vpn"], keys].concat()), why));
-        };
         if let Some(address) = vpn.address.map(IpAddr::from) {
             if let Some(other) = used.iter().find(|other| other.network.contains(&address)) {
-                report(&["address"], &format!("belongs to {}", other.used_by));
+                problems.reject(&["address"], &format!("belongs to {}", other.used_by));
             }
             used.push(UsedNetwork { network: address.into(), used_by: "vpn.address".to_owned() });
         } else if vpn.enabled().next().is_some() || vpn.ipsec.enabled_tunnels().next().is_some() {
-            report(
-                &["address"],
-                "is missing: peers connect to it, and the core routes it to the group's core address",
-            );
+            let why = "is missing: peers connect to it, and the core routes it to the group's core address";
+            problems.reject(&["address"], why);
         }
-        used.extend(self.l2tp.address.map(|address| UsedNetwork {
-            network: IpAddr::from(address).into(),
-            used_by: "l2tp.address".to_owned(),
-        }));
+        if let Some(address) = self.l2tp.address.map(IpAddr::from) {
+            used.push(UsedNetwork { network: address.into(), used_by: "l2tp.address".to_owned() });
+        }
         if vpn.group.as_ref().is_some_and(|name| !self.groups.contains_key(name)) {
-            report(&["group"], "is not a redundancy group");
+            problems.reject(&["group"], "is not a redundancy group");
         }
+
         if vpn.wireguard.len() > TUNNELS_MAX {
-            report(&["wireguard"], &format!("must have at most {TUNNELS_MAX} entries"));
+            problems.reject(&["wireguard"], &format!("must have at most {TUNNELS_MAX} entries"));
         }
         let mut ports = BTreeSet::new();
         for (device, tunnel) in &vpn.wireguard {
-            let duplicate = (!ports.insert(tunnel.listen_port))
-                .then_some(("listen_port", "is already used by another tunnel"));
-            if let Some((key, why)) = tunnel.error(device).or(duplicate) {
-                report(&["wireguard", device, key], why);
+            let is_new_port = ports.insert(tunnel.listen_port);
+            if let Some((key, why)) = tunnel.error(device) {
+                problems.reject(&["wireguard", device, key], why);
+            } else if !is_new_port {
+                let why = "is already used by another tunnel";
+                problems.reject(&["wireguard", device, "listen_port"], why);
             }
-            let (mut keys, mut networks) = (BTreeSet::new(), BTreeSet::new());
-            for (id, peer) in &tunnel.peers {
-                let is_new = keys.insert(wireguard_key(&peer.public_key));
-                let same_key =
-                    (!is_new).then_some(("public_key", "is already used by another peer"));
-                let is_unique = peer.networks().all(|net| networks.insert(net));
-                let same_net =
-                    (!is_unique).then_some(("allowed_ips", "contains a network of another peer"));
-                if let Some((key, why)) = peer.error().or(same_key).or(same_net) {
-                    report(&["wireguard", device, "peers", id, key], why);
-                }
-            }
+            tunnel.check_peers(device, &mut problems);
         }
+
+        let mut errors = problems.into_errors();
         errors.extend(vpn.ipsec.errors());
         errors.extend(vpn.overlap_errors(&used));
         errors

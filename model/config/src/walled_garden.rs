@@ -1,6 +1,7 @@
 //! The walled garden.
 
 use super::is_default;
+use super::problems::Problems;
 use crate::{FieldError, Network, Section};
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
@@ -48,33 +49,29 @@ impl WalledGardenConfig {
     }
 
     pub(super) fn errors(&self) -> Vec<FieldError> {
-        let mut errors = Vec::new();
-        let mut report = |key: String, why: &str| {
-            errors.push(FieldError::new(format!("walled_garden.{key}"), why))
-        };
+        let mut problems = Problems::new("walled_garden");
         for (key, url) in [("url", &self.url), ("api_url", &self.api_url)] {
             let rest = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://"));
             // The URL goes into an HTTP header as it is.
             let is_url = rest
                 .is_some_and(|rest| !rest.is_empty() && rest.bytes().all(|c| c.is_ascii_graphic()));
             if !url.is_empty() && !is_url {
-                report(key.to_owned(), "is not an http:// or https:// URL in ASCII without spaces");
+                let why = "is not an http:// or https:// URL in ASCII without spaces";
+                problems.reject(&[key], why);
             }
         }
         for (key, list) in [("allowed", &self.allowed), ("dns_servers", &self.dns_servers)] {
-            for (i, _) in list.iter().enumerate().filter(|(_, network)| network.exact().is_none()) {
-                report(
-                    format!("{key}[{i}]"),
-                    "is not an address or a network with zero host bits; host names are not resolved",
-                );
+            for (i, network) in list.iter().enumerate() {
+                if network.exact().is_none() {
+                    let why = "is not an address or a network with zero host bits; host names are not resolved";
+                    problems.reject(&[&format!("{key}[{i}]")], why);
+                }
             }
         }
         if !self.url.is_empty() && self.allowed.is_empty() {
-            report(
-                "allowed".to_owned(),
-                "must list the server of walled_garden.url, or the redirect would loop",
-            );
+            let why = "must list the server of walled_garden.url, or the redirect would loop";
+            problems.reject(&["allowed"], why);
         }
-        errors
+        problems.into_errors()
     }
 }

@@ -78,8 +78,9 @@ pub fn parse_time(text: &str) -> Option<UnixMs> {
     }
     let Some(zone) = find(last) else { return parse_timestamp(text) };
     let local_time = TimeZone::UTC.to_datetime(to_timestamp(parse_timestamp(clock)?)?);
-    // The end of daylight saving repeats an hour, of which the earlier is taken. Its start skips one, which is no time.
+    // The end of daylight saving repeats an hour. The earlier of the two times is taken.
     let at = zone.to_ambiguous_timestamp(local_time).earlier().ok()?;
+    // The start of daylight saving skips an hour. A time in that hour does not exist, and does not convert back.
     if zone.to_datetime(at) != local_time {
         return None;
     }
@@ -87,7 +88,7 @@ pub fn parse_time(text: &str) -> Option<UnixMs> {
 }
 
 fn of_mail(text: &str) -> Option<Timestamp> {
-    // The library takes every other name for UTC.
+    // The library reads an unknown zone name as UTC, so only the names in `MAIL_ZONES` and numeric offsets may pass.
     let before_comment = text.split('(').next()?;
     let zone = before_comment.split_whitespace().next_back()?;
     let is_named = MAIL_ZONES.iter().any(|known| zone.eq_ignore_ascii_case(known));

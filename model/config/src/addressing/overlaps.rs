@@ -5,20 +5,34 @@ use model::{Ipv4Range, Ipv6Net, Pool};
 
 /// Returns the key of a pool's `n`-th range.
 pub(super) fn range_key(n: usize) -> String {
-    n.checked_sub(1).map_or_else(|| "range".to_owned(), |k| format!("extra_ranges[{k}]"))
+    if n == 0 { "range".to_owned() } else { format!("extra_ranges[{}]", n - 1) }
+}
+
+/// Returns the words for a pool's ranges in an error message.
+fn range_label(pool: &Pool) -> String {
+    format!("the range of pool {}", pool.name)
+}
+
+fn ipv6_networks(pool: &Pool) -> Vec<Ipv6Net> {
+    pool.ipv6.iter().flat_map(|ipv6| ipv6.networks()).collect()
+}
+
+/// Whether two pools take their CGNAT port blocks from one public range.
+fn shares_public_range(pool: &Pool, other: &Pool) -> bool {
+    let (Some(nat), Some(other_nat)) = (&pool.nat, &other.nat) else { return false };
+    other.group == pool.group && other_nat.has_blocks_of(nat)
 }
 
 impl Validator {
+    /// Reports each pool whose IPv6 networks overlap those of an earlier pool.
     pub(super) fn ipv6_overlaps(&mut self, pools: &[IndexedPool]) {
-        let networks = |pool: &Pool| -> Vec<Ipv6Net> {
-            pool.ipv6.iter().flat_map(|ipv6| ipv6.networks()).collect()
-        };
         for (at, IndexedPool { index: i, pool }) in pools.iter().enumerate() {
-            let own = networks(pool);
-            let hits = |other: &Pool| {
-                networks(other).iter().any(|other| own.iter().any(|net| net.overlaps(*other)))
-            };
-            if let Some(other) = pools[..at].iter().find(|other| hits(&other.pool)) {
+            let own = ipv6_networks(pool);
+            let overlapping = pools[..at].iter().find(|earlier| {
+                let others = ipv6_networks(&earlier.pool);
+                others.iter().any(|other| own.iter().any(|net| net.overlaps(*other)))
+            });
+            if let Some(other) = overlapping {
                 let text = format!("overlaps the IPv6 networks of pool {}", other.pool.name);
                 self.reject(format!("pools[{i}].ipv6"), text);
             }
@@ -27,46 +41,48 @@ impl Validator {
 
     /// Reports overlaps between core addresses, pool ranges, gateways and CGNAT ranges.
     pub(super) fn overlaps(&mut self, groups: &[GroupPlan], pools: &[IndexedPool]) {
+        // The core addresses come first, so a group has the same position here as in `groups`.
         let mut taken: Vec<(String, Ipv4Range)> = groups
             .iter()
             .map(|g| (format!("the core address of group {}", g.name), g.core_address.into()))
             .collect();
-        let range_of = |pool: &Pool| format!("the range of pool {}", pool.name);
+
         for (at, IndexedPool { index: i, pool }) in pools.iter().enumerate() {
-            let shares = |other: &IndexedPool| {
-                other.pool.group == pool.group
-                    && other
-                        .pool
-                        .nat
-                        .as_ref()
-                        .zip(pool.nat.as_ref())
-                        .is_some_and(|(a, b)| a.has_blocks_of(b))
-            };
-            let public = pool.nat.as_ref().filter(|_| !pools[..at].iter().any(shares)).map(|nat| {
-                let what = format!(
-                    "the public range of pool {}, which only pools of its group with the same range, block size and last port can share",
-                    pool.name
-                );
-                ("nat.public".to_owned(), what, nat.public)
-            });
-            let ranges =
-                pool.ranges().enumerate().map(|(n, range)| (range_key(n), range_of(pool), range));
-            for (field, what, range) in ranges.chain(public) {
-                // CGNAT may share its own group's core address.
-                let own = groups.iter().position(|g| g.id == pool.group && field == "nat.public");
-                let others = taken.iter().enumerate().filter(|(at, _)| Some(*at) != own);
-                let hit = others.map(|(_, other)| other).find(|(_, t)| t.overlaps(range));
-                if let Some((other, _)) = hit {
-                    self.reject(format!("pools[{i}].{field}"), format!("overlaps {other}"));
+            for (n, range) in pool.ranges().enumerate() {
+                if let Some((other, _)) = taken.iter().find(|(_, used)| used.overlaps(range)) {
+                    let path = format!("pools[{i}].{}", range_key(n));
+                    self.reject(path, format!("overlaps {other}"));
                 }
-                taken.push((what, range));
+                taken.push((range_label(pool), range));
             }
+
+            let Some(nat) = &pool.nat else { continue };
+            // A shared public range is checked and recorded only for the first pool that has it.
+            if pools[..at].iter().any(|earlier| shares_public_range(pool, &earlier.pool)) {
+                continue;
+            }
+            // CGNAT may share its own group's core address.
+            let own_core_address = groups.iter().position(|g| g.id == pool.group);
+            for (position, (other, used)) in taken.iter().enumerate() {
+                if Some(position) != own_core_address && used.overlaps(nat.public) {
+                    self.reject(format!("pools[{i}].nat.public"), format!("overlaps {other}"));
+                    break;
+                }
+            }
+            let label = format!(
+                "the public range of pool {}, which only pools of its group with the same range, block size and last port can share",
+                pool.name
+            );
+            taken.push((label, nat.public));
         }
+
         for IndexedPool { index: i, pool } in pools {
-            let own = range_of(pool); // reported by `pool_network`
-            let hit = taken.iter().find(|(what, t)| *what != own && t.contains(pool.gateway));
-            if let Some((what, _)) = hit {
-                self.reject(format!("pools[{i}].gateway"), format!("is inside {what}"));
+            // `pool_network` has already reported a gateway inside its own pool's range.
+            let own = range_label(pool);
+            let hit =
+                taken.iter().find(|(label, used)| *label != own && used.contains(pool.gateway));
+            if let Some((label, _)) = hit {
+                self.reject(format!("pools[{i}].gateway"), format!("is inside {label}"));
             }
         }
     }

@@ -81,9 +81,13 @@ struct Planner<'a> {
 impl Planner<'_> {
     /// Records an error under `path`. The path is formatted only on failure, since most values are valid.
     fn record<T>(&mut self, path: impl Display, result: Result<T, ValueError>) -> Option<T> {
-        let error =
-            |why: ValueError| self.errors.push(FieldError::new(path.to_string(), why.to_string()));
-        result.map_err(error).ok()
+        match result {
+            Ok(value) => Some(value),
+            Err(why) => {
+                self.errors.push(FieldError::new(path.to_string(), why.to_string()));
+                None
+            }
+        }
     }
 
     fn firewall(&mut self) -> Firewall {
@@ -92,29 +96,49 @@ impl Planner<'_> {
         self.keys("nat", config.nat.keys(), is_id);
         self.keys("aliases", config.aliases.keys(), is_alias_name);
         self.keys("schedules", config.schedules.keys(), is_id);
+
         let mut sets = BTreeMap::new();
         for (name, alias) in &config.aliases {
-            sets.extend(self.alias(name, alias).map(|set| (name.clone(), set)));
+            if let Some(set) = self.alias(name, alias) {
+                sets.insert(name.clone(), set);
+            }
         }
+
+        // Disabled schedules and rules are parsed too, so that their errors are reported.
         let mut schedules = BTreeMap::new();
         for (id, schedule) in &config.schedules {
-            let parsed = self.schedule(&format!("firewall.schedules.{id}"), schedule);
-            schedules
-                .extend(parsed.filter(|_| schedule.enabled).map(|parsed| (id.as_str(), parsed)));
+            if let Some(parsed) = self.schedule(&format!("firewall.schedules.{id}"), schedule)
+                && schedule.enabled
+            {
+                schedules.insert(id.as_str(), parsed);
+            }
         }
+
         let mut rules = Vec::new();
         let mut last_match = Vec::new();
         for (id, rule) in ordered(&config.rules, |rule| rule.priority) {
-            let schedule = rule.schedule.as_deref().and_then(|id| schedules.get(id)).cloned();
-            let parsed = self.rule(id, rule).filter(|_| rule.enabled);
-            let parsed = parsed.map(|parsed| FilterRule { schedule, ..parsed });
-            if rule.quick { &mut rules } else { &mut last_match }.extend(parsed);
+            let Some(mut parsed) = self.rule(id, rule) else { continue };
+            if !rule.enabled {
+                continue;
+            }
+            // A rule whose schedule is unknown or disabled always applies.
+            parsed.schedule = rule.schedule.as_deref().and_then(|id| schedules.get(id)).cloned();
+            if rule.quick {
+                rules.push(parsed);
+            } else {
+                last_match.push(parsed);
+            }
         }
         // Without `quick` the last match wins, so these rules follow the quick ones in reverse order.
         rules.extend(last_match.into_iter().rev());
+
         let mut nat = Vec::new();
         for (id, rule) in ordered(&config.nat, |rule| rule.priority) {
-            nat.extend(self.nat(id, rule).filter(|_| rule.enabled));
+            if let Some(parsed) = self.nat(id, rule)
+                && rule.enabled
+            {
+                nat.push(parsed);
+            }
         }
         Firewall {
             log_blocked: config.block_logging,
@@ -126,6 +150,7 @@ impl Planner<'_> {
         }
     }
 
+    /// Checks the number of entries in a section, and their keys.
     fn keys<'a>(
         &mut self,
         section: &str,
@@ -148,22 +173,36 @@ impl Planner<'_> {
 
     fn alias(&mut self, name: &str, alias: &AliasConfig) -> Option<NamedSet> {
         let path = format!("firewall.aliases.{name}");
-        let (mut networks, mut ports) = (Vec::new(), Vec::new());
+        let mut networks = Vec::new();
+        let mut ports = Vec::new();
         for (i, entry) in alias.entries.iter().enumerate() {
             let at = format!("{path}.entries[{i}]");
             match alias.alias_type {
                 AliasType::Host => {
                     let host = entry.parse::<IpAddr>().map(IpNet::from);
                     let host = host.map_err(|_| ValueError::Address(entry.to_owned()));
-                    networks.extend(self.record(&at, host));
+                    if let Some(host) = self.record(&at, host) {
+                        networks.push(host);
+                    }
                 }
-                AliasType::Network => networks.extend(self.record(&at, network(entry))),
-                AliasType::Port => ports.extend(self.record(&at, port_range(entry))),
+                AliasType::Network => {
+                    if let Some(net) = self.record(&at, network(entry)) {
+                        networks.push(net);
+                    }
+                }
+                AliasType::Port => {
+                    if let Some(range) = self.record(&at, port_range(entry)) {
+                        ports.push(range);
+                    }
+                }
                 AliasType::UrlTable => {}
             }
         }
+
+        // A disabled alias stays as an empty set, so rules that use it match nothing.
         if !alias.enabled {
-            (networks, ports) = (Vec::new(), Vec::new());
+            networks.clear();
+            ports.clear();
         }
         match alias.alias_type {
             AliasType::Host | AliasType::Network => Some(NamedSet::Networks(networks)),
@@ -221,31 +260,39 @@ impl Planner<'_> {
 
     fn traffic(&mut self, path: &str, criteria: &MatchText<'_>) -> Option<Traffic> {
         let protocol = protocol(criteria.protocol);
-        let mut endpoints = Vec::new();
-        for (end, EndpointText { address, ports }) in
-            [("src", criteria.source), ("dst", criteria.destination)]
-        {
-            let addresses = self.addresses(address, end == "dst");
-            let addresses = self.record(format_args!("{path}.{end}_addr"), addresses);
-            let at = format_args!("{path}.{end}_port");
-            let parsed = ports.map_or(Ok(Ports::Any), |text| self.ports(text));
-            let parsed = self.record(at, parsed);
-            if ports.is_some() && !protocol.has_ports() {
-                let why = "ports need protocol tcp, udp or tcp/udp";
-                self.errors.push(FieldError::new(at.to_string(), why));
-            }
-            endpoints.push(
-                addresses.zip(parsed).map(|(addresses, ports)| Endpoint { addresses, ports }),
-            );
-        }
-        let destination = endpoints.pop().flatten();
-        let (source, destination) = (endpoints.pop().flatten()?, destination?);
+        // Both ends are parsed before giving up, so that the errors of both are reported.
+        let source = self.endpoint(path, "src", criteria.source, criteria.protocol);
+        let destination = self.endpoint(path, "dst", criteria.destination, criteria.protocol);
+        let source = source?;
+        let destination = destination?;
         let traffic = Traffic { family: criteria.family, protocol, source, destination };
         if mixes_ip_versions(&traffic) {
             let why = "nothing can match: the rule requires both IPv4 and IPv6";
             self.errors.push(FieldError::new(path, why));
         }
         Some(traffic)
+    }
+
+    /// Parses the source or the destination of a rule. `end` is the prefix of its keys: `src` or `dst`.
+    fn endpoint(
+        &mut self,
+        path: &str,
+        end: &str,
+        text: EndpointText<'_>,
+        rule_protocol: RuleProtocol,
+    ) -> Option<Endpoint> {
+        let addresses = self.addresses(text.address, end == "dst");
+        let addresses = self.record(format_args!("{path}.{end}_addr"), addresses);
+        let ports = match text.ports {
+            Some(ports) => self.ports(ports),
+            None => Ok(Ports::Any),
+        };
+        let ports = self.record(format_args!("{path}.{end}_port"), ports);
+        if text.ports.is_some() && !protocol(rule_protocol).has_ports() {
+            let why = "ports need protocol tcp, udp or tcp/udp";
+            self.errors.push(FieldError::new(format!("{path}.{end}_port"), why));
+        }
+        Some(Endpoint { addresses: addresses?, ports: ports? })
     }
 
     fn addresses(&self, text: &str, is_destination: bool) -> Result<Addresses, ValueError> {
@@ -285,7 +332,9 @@ impl Planner<'_> {
         let to = self.record(format_args!("{path}.redirect_addr"), to)?;
         let ports = rule.redirect_port.as_deref().map(port_range).transpose();
         let ports = self.record(format_args!("{path}.redirect_port"), ports)?;
+
         let criteria = MatchText {
+            // nftables cannot translate between IP versions, so the rule matches only the new address's version.
             family: to.map(Family::of),
             protocol: rule.protocol,
             source: EndpointText { address: &rule.src_addr, ports: rule.src_port.as_deref() },
@@ -300,12 +349,14 @@ impl Planner<'_> {
             let why = "ports need protocol tcp, udp or tcp/udp";
             self.errors.push(FieldError::new(format!("{path}.redirect_port"), why));
         }
-        let translation = translation(rule.nat_type, to, ports, &traffic);
-        let translation = translation
-            .map_err(|(field, why)| {
+
+        let translation = match translation(rule.nat_type, to, ports, &traffic) {
+            Ok(translation) => translation,
+            Err((field, why)) => {
                 self.errors.push(FieldError::new(format!("{path}.{field}"), why));
-            })
-            .ok()?;
+                return None;
+            }
+        };
         Some(NatRule { id: id.to_owned(), interface: interface?, traffic, translation })
     }
 }
@@ -335,17 +386,18 @@ fn translation(
     ports: Option<PortRange>,
     traffic: &Traffic,
 ) -> Result<Translation, (&'static str, &'static str)> {
+    // Only the types that need the address report that it is missing.
     let address = to.ok_or(("redirect_addr", "is missing"));
-    let port = match ports {
-        Some(range) if range.first != range.last => Err((
-            "redirect_port",
-            "must be a single port for dnat; omit it to leave ports unchanged",
-        )),
-        other => Ok(other.map(|range| range.first)),
-    };
     match kind {
         NatType::Snat => Ok(Translation::Source(address?, ports)),
-        NatType::Dnat => Ok(Translation::Destination(address?, port?)),
+        NatType::Dnat => {
+            let address = address?;
+            if ports.is_some_and(|range| range.first != range.last) {
+                let why = "must be a single port for dnat; omit it to leave ports unchanged";
+                return Err(("redirect_port", why));
+            }
+            Ok(Translation::Destination(address, ports.map(|range| range.first)))
+        }
         NatType::Masquerade if to.is_some() || ports.is_some() => Err((
             "redirect_addr",
             "masquerade uses the interface's address; use snat to choose one",
@@ -358,8 +410,9 @@ fn translation(
                     return Err(("src_addr", "must be a single inside address for binat"));
                 }
             };
-            let has_ports = [&traffic.source, &traffic.destination].map(|p| p.ports != Ports::Any);
-            if ports.is_some() || has_ports.contains(&true) {
+            let matches_ports =
+                traffic.source.ports != Ports::Any || traffic.destination.ports != Ports::Any;
+            if ports.is_some() || matches_ports {
                 return Err(("nat_type", "binat translates addresses only and cannot have ports"));
             }
             Ok(Translation::OneToOne { inside, outside: address? })
@@ -374,10 +427,6 @@ fn translation(
 
 /// Returns whether the criteria require both IPv4 and IPv6, so that nothing can match.
 fn mixes_ip_versions(traffic: &Traffic) -> bool {
-    let of = |place: &Endpoint| match &place.addresses {
-        Addresses::Network(net) => Some(Family::of(net.addr())),
-        Addresses::Any | Addresses::Set(_) | Addresses::Node => None,
-    };
     let by_protocol = match traffic.protocol {
         Protocol::Icmp => Some(Family::V4),
         Protocol::Icmp6 => Some(Family::V6),
@@ -389,8 +438,17 @@ fn mixes_ip_versions(traffic: &Traffic) -> bool {
         | Protocol::Ah
         | Protocol::Gre => None,
     };
-    let all = [traffic.family, by_protocol, of(&traffic.source), of(&traffic.destination)];
+    let all =
+        [traffic.family, by_protocol, family_of(&traffic.source), family_of(&traffic.destination)];
     all.contains(&Some(Family::V4)) && all.contains(&Some(Family::V6))
+}
+
+/// Returns the IP version that a source or destination requires, if any.
+fn family_of(endpoint: &Endpoint) -> Option<Family> {
+    match &endpoint.addresses {
+        Addresses::Network(net) => Some(Family::of(net.addr())),
+        Addresses::Any | Addresses::Set(_) | Addresses::Node => None,
+    }
 }
 
 fn protocol(protocol: RuleProtocol) -> Protocol {
@@ -408,8 +466,8 @@ fn protocol(protocol: RuleProtocol) -> Protocol {
 }
 
 fn is_id(text: &str) -> bool {
-    let plain = |b: u8| b.is_ascii_alphanumeric() || b == b'-' || b == b'_';
-    (1..=NAME_BYTES_MAX).contains(&text.len()) && text.bytes().all(plain)
+    (1..=NAME_BYTES_MAX).contains(&text.len())
+        && text.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-' || b == b'_')
 }
 
 fn is_alias_name(text: &str) -> bool {
@@ -417,18 +475,22 @@ fn is_alias_name(text: &str) -> bool {
 }
 
 fn interface(text: &str) -> Result<Interface, ValueError> {
-    let plain = |b: u8| b.is_ascii_alphanumeric() || b"._-@".contains(&b);
     match text {
-        "access" => Ok(Interface::Access),
-        "core" => Ok(Interface::Core),
-        _ => match text.strip_prefix("port").and_then(|number| number.parse().ok()) {
-            Some(number) => Ok(Interface::Port(PortId(number))),
-            None if (1..=INTERFACE_BYTES_MAX).contains(&text.len()) && text.bytes().all(plain) => {
-                Ok(Interface::Named(text.to_owned()))
-            }
-            None => Err(ValueError::Interface(text.to_owned())),
-        },
+        "access" => return Ok(Interface::Access),
+        "core" => return Ok(Interface::Core),
+        _ => {}
     }
+    if let Some(number) = text.strip_prefix("port")
+        && let Ok(number) = number.parse()
+    {
+        return Ok(Interface::Port(PortId(number)));
+    }
+    let is_linux_name = (1..=INTERFACE_BYTES_MAX).contains(&text.len())
+        && text.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-@".contains(&b));
+    if !is_linux_name {
+        return Err(ValueError::Interface(text.to_owned()));
+    }
+    Ok(Interface::Named(text.to_owned()))
 }
 
 fn network(text: &str) -> Result<IpNet, ValueError> {
@@ -439,9 +501,8 @@ fn network(text: &str) -> Result<IpNet, ValueError> {
 
 pub(crate) fn port_range(text: &str) -> Result<PortRange, ValueError> {
     let (first, last) = text.split_once('-').unwrap_or((text, text));
-    let port = |text: &str| text.trim().parse::<u16>().ok().filter(|port| *port > 0);
-    match (port(first), port(last)) {
-        (Some(first), Some(last)) if first <= last => Ok(PortRange { first, last }),
+    match (first.trim().parse::<u16>(), last.trim().parse::<u16>()) {
+        (Ok(first), Ok(last)) if first > 0 && first <= last => Ok(PortRange { first, last }),
         _ => Err(ValueError::PortRange(text.to_owned())),
     }
 }
@@ -456,11 +517,15 @@ pub(crate) fn parse_schedule(
         .map(time_range)
         .collect::<Result<_, _>>()
         .map_err(|why| ("time_ranges", why))?;
-    let mut days = [days_of_week.is_empty(); 7];
-    for name in days_of_week.split(',').map(str::trim).filter(|_| !days_of_week.is_empty()) {
-        let day = DAYS.iter().position(|day| day.eq_ignore_ascii_case(name));
-        days[day.ok_or_else(|| ("days_of_week", ValueError::Day { name: name.to_owned() }))?] =
-            true;
+    if days_of_week.is_empty() {
+        return Ok(Schedule { days: [true; 7], ranges });
+    }
+    let mut days = [false; 7];
+    for name in days_of_week.split(',').map(str::trim) {
+        let Some(day) = DAYS.iter().position(|day| day.eq_ignore_ascii_case(name)) else {
+            return Err(("days_of_week", ValueError::Day { name: name.to_owned() }));
+        };
+        days[day] = true;
     }
     Ok(Schedule { days, ranges })
 }

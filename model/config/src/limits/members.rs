@@ -11,8 +11,21 @@ use utoipa::ToSchema;
 /// Why an entry is not in the index.
 enum Fault {
     Invalid(String),
-    /// The limit at this position has it already.
+    /// The limit at this position already has the entry.
     Claimed(usize),
+}
+
+impl Fault {
+    /// Returns the error for the entry `text`, which is at `key` in `limit`.
+    fn into_error(self, limit: &LimitNode, key: &str, text: &str, all: &[LimitNode]) -> FieldError {
+        let why = match self {
+            Self::Invalid(why) => why,
+            Self::Claimed(holder) => {
+                format!("{text:?} has members that limit {} has too", all[holder].name)
+            }
+        };
+        FieldError::new(path(&["limits", &limit.name, key]), why)
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -46,10 +59,10 @@ pub fn username_key(name: &str) -> String {
 }
 
 fn port(text: &str) -> Result<PortId, Fault> {
-    let line = text.parse::<Line>().ok();
-    let line = line.filter(|line| line.vlans == Vlans::NONE && line.port != PortId(0));
-    let why = || Fault::Invalid("is not an access port such as port1".to_owned());
-    line.map(|line| line.port).ok_or_else(why)
+    match text.parse::<Line>() {
+        Ok(line) if line.vlans == Vlans::NONE && line.port != PortId(0) => Ok(line.port),
+        _ => Err(Fault::Invalid("is not an access port such as port1".to_owned())),
+    }
 }
 
 impl Members {
@@ -61,10 +74,11 @@ impl Members {
         all: &[LimitNode],
     ) -> Vec<FieldError> {
         type Add = fn(&mut Members, &str, usize) -> Result<(), Fault>;
-        // With VLANs, the ports only narrow those.
-        let add_port: Add = match config.vlans.is_empty() {
-            true => |members, text, position| claim(&mut members.ports, port(text)?, position),
-            false => |_, text, _| port(text).map(drop),
+        let add_port: Add = if config.vlans.is_empty() {
+            |members, text, position| claim(&mut members.ports, port(text)?, position)
+        } else {
+            // With VLANs, the ports only narrow the VLANs. `add_vlans` indexes them, so they are just validated here.
+            |_, text, _| port(text).map(drop)
         };
         let lists: [(&str, &[String], Add); 4] = [
             ("usernames", &config.usernames, Self::add_username),
@@ -72,30 +86,23 @@ impl Members {
             ("circuit_ids", &config.circuit_ids, Self::add_circuit_id),
             ("ports", &config.ports, add_port),
         ];
+
         let mut errors = Vec::new();
-        let mut report = |key: &str, text: &str, fault| {
-            let why = match fault {
-                Fault::Invalid(why) => why,
-                Fault::Claimed(holder) => {
-                    format!("{text:?} has members that limit {} has too", all[holder].name)
-                }
-            };
-            errors.push(FieldError::new(path(&["limits", &limit.name, key]), why));
-        };
         for (key, list, add) in lists {
             for (i, text) in list.iter().enumerate() {
                 if let Err(fault) = add(self, text, limit.position) {
-                    report(&format!("{key}[{i}]"), text, fault);
+                    errors.push(fault.into_error(limit, &format!("{key}[{i}]"), text, all));
                 }
             }
         }
         for (i, network) in config.networks.iter().enumerate() {
             if let Err(fault) = self.add_network(network, limit.position) {
-                report(&format!("networks[{i}]"), network.as_str(), fault);
+                let key = format!("networks[{i}]");
+                errors.push(fault.into_error(limit, &key, network.as_str(), all));
             }
         }
         if let Err(fault) = self.add_vlans(config, limit.position) {
-            report("vlans", &config.vlans, fault);
+            errors.push(fault.into_error(limit, "vlans", &config.vlans, all));
         }
         errors
     }
@@ -130,9 +137,13 @@ impl Members {
         }
         let vlans = config.vlans.parse::<VlanSet>();
         let ranges = vlans.map_err(|error| Fault::Invalid(error.to_string()))?.ranges();
-        let ports = config.ports.iter().filter_map(|text| port(text).ok()).map(Some);
-        let any_port = config.ports.is_empty().then_some(None);
-        for port in BTreeSet::from_iter(ports.chain(any_port)) {
+        let ports: BTreeSet<Option<PortId>> = if config.ports.is_empty() {
+            // Without ports, the VLANs apply on any port.
+            BTreeSet::from([None])
+        } else {
+            config.ports.iter().filter_map(|text| port(text).ok()).map(Some).collect()
+        };
+        for port in ports {
             for &(first, last) in &ranges {
                 if let Some(holder) = self.of_vlans(port, first, last) {
                     return Err(Fault::Claimed(holder));
@@ -145,20 +156,23 @@ impl Members {
 
     /// Returns a limit that has one of these VLANs.
     fn of_vlans(&self, port: Option<PortId>, first: u16, last: u16) -> Option<usize> {
+        // The ranges are disjoint, so it is enough to test the last range that starts at or below `last`.
         let (_, &(end, position)) = self.vlans.range((port, 0)..=(port, last)).next_back()?;
         (end >= first).then_some(position)
     }
 
     fn of_name(&self, name: &str) -> Option<usize> {
-        let key = (!self.usernames.is_empty()).then(|| username_key(name))?;
-        self.usernames.get(&key).copied()
+        if self.usernames.is_empty() {
+            return None;
+        }
+        self.usernames.get(&username_key(name)).copied()
     }
 
-    /// Finds the first network in `own`, such as a host's address, or else the longest one around it. Returns by how many bits
-    /// that is shorter than `own`, and its limit.
+    /// Finds the first listed network inside `own`, such as a host's address, or else the longest listed network around
+    /// `own`. Returns by how many bits the listed prefix is shorter than `own`, and the position of its limit.
     fn of_network(&self, own: IpNet) -> Option<(u8, usize)> {
-        if let Some((_, position)) =
-            self.networks.range(own.trunc()..).next().filter(|(net, _)| own.contains(*net))
+        if let Some((net, position)) = self.networks.range(own.trunc()..).next()
+            && own.contains(net)
         {
             return Some((0, *position));
         }
@@ -168,37 +182,57 @@ impl Members {
         })
     }
 
-    /// Returns the limit whose network fits one of a subscriber's most closely.
+    /// Returns the limit whose network is the closest match for any of a subscriber's networks.
     fn of_networks(&self, all: impl Iterator<Item = IpNet>) -> Option<usize> {
         let closest = all.filter_map(|own| self.of_network(own)).min_by_key(|(bits, _)| *bits);
         closest.map(|(_, position)| position)
     }
 
     fn of_circuit_id(&self, session: &Session) -> Option<usize> {
-        let id = (!self.circuit_ids.is_empty()).then(|| session.agent_ids().circuit_id)?;
+        if self.circuit_ids.is_empty() {
+            return None;
+        }
+        let id = session.agent_ids().circuit_id;
+        // The longest matching prefix counts.
         let mut lens = self.circuit_id_lens.range(..=id.len()).rev();
         lens.find_map(|len| self.circuit_ids.get(id.get(..*len)?).copied())
     }
 
+    /// Returns the position of a session's limit, and what has matched. The first match counts.
     pub(super) fn of_session(&self, session: &Session) -> Option<(usize, LimitMatch)> {
-        // Neither an L2TP call nor a static subscriber that is yet unseen has a port or a MAC address.
-        let at = Some(session.attachment).filter(|at| at.port != PortId(0));
-        let of_vlan = || {
-            let (port, vlan) = at.map(|at| (at.port, at.vlans.outer))?;
-            self.of_vlans(Some(port), vlan, vlan).or_else(|| self.of_vlans(None, vlan, vlan))
-        };
-        let rules: [(LimitMatch, &dyn Fn() -> Option<usize>); 6] = [
-            (LimitMatch::Username, &|| session.names().find_map(|name| self.of_name(name))),
-            (LimitMatch::Mac, &|| self.macs.get(&at?.mac).copied()),
-            (LimitMatch::Network, &|| self.of_networks(session.networks())),
-            (LimitMatch::CircuitId, &|| self.of_circuit_id(session)),
-            (LimitMatch::Vlan, &of_vlan),
-            (LimitMatch::Port, &|| self.ports.get(&at?.port).copied()),
-        ];
-        rules.into_iter().find_map(|(matched_by, rule)| Some((rule()?, matched_by)))
+        let at = session.attachment;
+        // An L2TP session has no port and no MAC address. Neither has a static subscriber that has not been seen yet.
+        let is_attached = at.port != PortId(0);
+
+        if let Some(position) = session.names().find_map(|name| self.of_name(name)) {
+            return Some((position, LimitMatch::Username));
+        }
+        if is_attached && let Some(position) = self.macs.get(&at.mac) {
+            return Some((*position, LimitMatch::Mac));
+        }
+        if let Some(position) = self.of_networks(session.networks()) {
+            return Some((position, LimitMatch::Network));
+        }
+        if let Some(position) = self.of_circuit_id(session) {
+            return Some((position, LimitMatch::CircuitId));
+        }
+        if !is_attached {
+            return None;
+        }
+
+        // A VLAN of the session's own port precedes a VLAN of any port.
+        let vlan = at.vlans.outer;
+        for port in [Some(at.port), None] {
+            if let Some(position) = self.of_vlans(port, vlan, vlan) {
+                return Some((position, LimitMatch::Vlan));
+            }
+        }
+        let position = self.ports.get(&at.port)?;
+        Some((*position, LimitMatch::Port))
     }
 
-    /// An IPoE customer's name is its MAC address, and that of a static subscriber its IP address.
+    /// Returns the position of a customer's limit. An IPoE customer's name is a MAC address, and a static subscriber's
+    /// name is an IP address.
     pub(super) fn of_customer(&self, customer: &Subscriber) -> Option<usize> {
         let name = &customer.username;
         let address = customer.address.or_else(|| name.parse().ok());

@@ -44,27 +44,31 @@ pub struct LimitTree {
 type Configs = BTreeMap<String, LimitConfig>;
 
 impl LimitTree {
-    /// Compiles the section `limits`. The tree lacks whatever the errors name.
+    /// Compiles the section `limits`. Limits with an invalid parent, and invalid members, are left out.
     #[must_use]
     pub fn compile(configs: &Configs) -> (Self, Vec<FieldError>) {
-        let (mut tree, mut problems) = (Self::default(), Problems::new("limits"));
+        let mut tree = Self::default();
+        let mut problems = Problems::new("limits");
         if configs.len() > LIMITS_MAX {
-            problems.require(false, &[], &format!("must have at most {LIMITS_MAX} entries"));
+            problems.reject(&[], &format!("must have at most {LIMITS_MAX} entries"));
             return (tree, problems.into_errors());
         }
+
         let mut children: BTreeMap<Option<&str>, Vec<&str>> = BTreeMap::new();
         for (name, config) in configs {
             problems.require(is_plain_name(name), &[name], NOT_A_NAME);
             if let Some(why) = parent_error(name, configs) {
-                problems.require(false, &[name, "parent"], &why);
+                problems.reject(&[name, "parent"], &why);
             }
             for (key, rate) in [("rate_down", &config.rate_down), ("rate_up", &config.rate_up)] {
                 if let Some(error) = rate.as_ref().and_then(BitRate::error) {
-                    problems.require(false, &[name, key], &error.to_string());
+                    problems.reject(&[name, key], &error.to_string());
                 }
             }
             children.entry(config.parent.as_deref()).or_default().push(name);
         }
+
+        // The tree is built from its roots, so it never reaches a cycle or a limit with an unknown parent.
         tree.add_children(None, configs, &children);
         let mut errors = problems.into_errors();
         for limit in &tree.limits {
@@ -82,12 +86,19 @@ impl LimitTree {
     ) {
         let above = parent.map(|position| &self.limits[position]);
         let depth = above.map_or(0, |limit| limit.depth + 1);
+        // `parent_error` reports the limits that are too deep.
+        if depth >= LIMIT_DEPTH_MAX {
+            return;
+        }
         let names = children.get(&above.map(|limit| &*limit.name)).cloned().unwrap_or_default();
-        for name in names.into_iter().filter(|_| depth < LIMIT_DEPTH_MAX) {
-            let (position, config) = (self.limits.len(), &configs[name]);
-            let [down_bps, up_bps] = [&config.rate_down, &config.rate_up]
-                .map(|rate| rate.as_ref().and_then(BitRate::get).unwrap_or(0));
-            let (name, rate) = (name.to_owned(), Rate { down_bps, up_bps });
+        for name in names {
+            let position = self.limits.len();
+            let config = &configs[name];
+            let rate = Rate {
+                down_bps: config.rate_down.as_ref().and_then(BitRate::get).unwrap_or(0),
+                up_bps: config.rate_up.as_ref().and_then(BitRate::get).unwrap_or(0),
+            };
+            let name = name.to_owned();
             self.by_name.insert(name.clone(), position);
             self.limits.push(LimitNode { name, rate, position, parent, depth, end: position });
             self.add_children(Some(position), configs, children);
@@ -144,26 +155,32 @@ impl LimitTree {
     }
 }
 
-/// Returns what is wrong with a limit's `parent`. A limit below a faulty one has no error of its own.
+fn parent_of<'a>(name: &str, configs: &'a Configs) -> Option<&'a str> {
+    configs.get(name)?.parent.as_deref()
+}
+
+/// Returns what is wrong with a limit's `parent`. A limit below a faulty limit has no error of its own.
 fn parent_error(name: &str, configs: &Configs) -> Option<String> {
-    let parent_of = |name: &str| configs.get(name)?.parent.as_deref();
-    let parent = parent_of(name)?;
+    let parent = parent_of(name, configs)?;
     if !configs.contains_key(parent) {
         return Some(format!(
             "there is no limit {parent:?}: add or keep it, or choose another parent"
         ));
     }
-    let chain = std::iter::successors(Some(parent), |name| parent_of(name));
+
+    let chain = std::iter::successors(Some(parent), |name| parent_of(name, configs));
     let above = Vec::from_iter(chain.take(LIMIT_DEPTH_MAX + 1));
-    match above.iter().position(|other| *other == name) {
-        Some(last) => Some(format!("forms a cycle: {name}, {}", above[..=last].join(", "))),
-        // A longer cycle has no root either.
-        None if above.len() >= LIMIT_DEPTH_MAX => {
-            let repeats = (1..above.len()).any(|at| above[..at].contains(&above[at]));
-            let why =
-                format!("makes the tree deeper than {LIMIT_DEPTH_MAX} levels, or forms a cycle");
-            (!repeats).then_some(why)
-        }
-        None => None,
+    if let Some(last) = above.iter().position(|other| *other == name) {
+        return Some(format!("forms a cycle: {name}, {}", above[..=last].join(", ")));
     }
+    if above.len() < LIMIT_DEPTH_MAX {
+        return None;
+    }
+    // If a name repeats, this limit is below a cycle, and the limits in that cycle report it.
+    let repeats = (1..above.len()).any(|at| above[..at].contains(&above[at]));
+    if repeats {
+        return None;
+    }
+    // The search is bounded, so it cannot distinguish a long cycle from a deep tree.
+    Some(format!("makes the tree deeper than {LIMIT_DEPTH_MAX} levels, or forms a cycle"))
 }

@@ -2,7 +2,7 @@
 
 use super::{
     DEFAULT_INSTANCE, InstanceConfig, LeakConfig, PacketMatch, UplinkGatewayConfig,
-    UplinkPolicyConfig, UplinkProtocol, UplinksConfig,
+    UplinkGroupConfig, UplinkPolicyConfig, UplinkProtocol, UplinksConfig,
 };
 use crate::firewall::{IpVersion, port_range};
 use crate::node::{INVALID_LINK_NAME, is_link_name};
@@ -37,10 +37,13 @@ fn ports(
     let has_ports = matches!(protocol, UplinkProtocol::Tcp | UplinkProtocol::Udp);
     ensure(has_ports, key, "needs the protocol tcp or udp")?;
     ensure(text.split(',').count() <= 8, key, "must have at most 8 ports or ranges")?;
-    let range = |text: &str| {
-        port_range(&text.replace(':', "-")).map(Some).map_err(|why| (key, why.to_string()))
-    };
-    text.split(',').map(range).collect()
+    let mut ranges = Vec::new();
+    for item in text.split(',') {
+        // A range may also be written as `8000:8100`.
+        let range = port_range(&item.replace(':', "-")).map_err(|why| (key, why.to_string()))?;
+        ranges.push(Some(range));
+    }
+    Ok(ranges)
 }
 
 fn ensure(condition: bool, key: &'static str, why: &str) -> Result<(), KeyError> {
@@ -57,7 +60,8 @@ impl PacketMatch {
     /// Returns whether packets of the given IP version can match.
     #[must_use]
     pub fn has_version(&self, is_v6: bool) -> bool {
-        self.version != if is_v6 { IpVersion::Inet } else { IpVersion::Inet6 }
+        let other_version = if is_v6 { IpVersion::Inet } else { IpVersion::Inet6 };
+        self.version != other_version
             && self.networks.iter().flatten().all(|net| net.addr().is_ipv6() == is_v6)
     }
 }
@@ -70,8 +74,10 @@ impl UplinkGatewayConfig {
     #[must_use]
     pub fn address(&self) -> Option<IpAddr> {
         let address = self.next_hop.get()?;
-        (!(address.is_unspecified() || address.is_loopback() || address.is_multicast()))
-            .then_some(address)
+        if address.is_unspecified() || address.is_loopback() || address.is_multicast() {
+            return None;
+        }
+        Some(address)
     }
 
     fn check(&self, all: &UplinksConfig) -> Result<(), KeyError> {
@@ -81,12 +87,19 @@ impl UplinkGatewayConfig {
         ensure(is_link_name(&self.interface), "interface", INVALID_LINK_NAME)?;
         ensure(all.has_instance(&self.instance_id), "instance_id", "is not a routing instance")?;
         ensure(self.loss_pct_up <= self.loss_pct_down, "loss_pct_up", "is above loss_pct_down")?;
-        let latency = self.latency_ms_up.zip(self.latency_ms_down);
-        ensure(
-            latency.is_none_or(|(up, down)| up <= down),
-            "latency_ms_up",
-            "is above latency_ms_down",
-        )
+        if let (Some(up), Some(down)) = (self.latency_ms_up, self.latency_ms_down) {
+            ensure(up <= down, "latency_ms_up", "is above latency_ms_down")?;
+        }
+        Ok(())
+    }
+}
+
+impl UplinkGroupConfig {
+    fn check(&self, all: &UplinksConfig) -> Result<(), KeyError> {
+        match self.members.keys().find(|id| !all.gateways.contains_key(*id)) {
+            Some(id) => Err(("members", format!("contains {id}, which is not a gateway"))),
+            None => Ok(()),
+        }
     }
 }
 
@@ -114,10 +127,13 @@ impl UplinkPolicyConfig {
 
     fn check(&self, all: &UplinksConfig) -> Result<(), KeyError> {
         const UNKNOWN_TARGET: &str = "is not a gateway, group or instance";
-        self.iface_in.iter().try_for_each(|name| check_ingress("iface_in", name))?;
+        if let Some(name) = &self.iface_in {
+            check_ingress("iface_in", name)?;
+        }
         ensure(all.count_targets(&self.target_id) > 0, "target_id", UNKNOWN_TARGET)?;
-        let exists = self.fallback_target_id.iter().all(|id| all.count_targets(id) > 0);
-        ensure(exists, "fallback_target_id", UNKNOWN_TARGET)?;
+        if let Some(id) = &self.fallback_target_id {
+            ensure(all.count_targets(id) > 0, "fallback_target_id", UNKNOWN_TARGET)?;
+        }
         self.packets().map(drop)
     }
 }
@@ -157,14 +173,15 @@ impl InstanceConfig {
         let is_free =
             number > 0 && !RESERVED_TABLES.iter().any(|reserved| reserved.contains(&number));
         ensure(is_free, "fib_number", "may not be 0, 253 to 255, or 18400 to 18999")?;
-        let others = || all.instances.values().filter(|other| !std::ptr::eq(*other, self));
-        ensure(
-            others().all(|other| other.fib_number != number),
-            "fib_number",
-            "is already used by another instance",
-        )?;
-        self.interfaces.iter().try_for_each(|name| check_ingress("interfaces", name))?;
-        let are_exclusive = others().all(|other| other.interfaces.is_disjoint(&self.interfaces));
+        let others: Vec<&Self> =
+            all.instances.values().filter(|other| !std::ptr::eq(*other, self)).collect();
+        let is_unique = others.iter().all(|other| other.fib_number != number);
+        ensure(is_unique, "fib_number", "is already used by another instance")?;
+        for name in &self.interfaces {
+            check_ingress("interfaces", name)?;
+        }
+        let are_exclusive =
+            others.iter().all(|other| other.interfaces.is_disjoint(&self.interfaces));
         ensure(are_exclusive, "interfaces", "contains an interface of another instance")
     }
 }
@@ -192,25 +209,23 @@ impl UplinksConfig {
     /// Returns all validation errors, each with its path.
     #[must_use]
     pub fn errors(&self) -> Vec<FieldError> {
+        let mut results: Vec<(&str, &String, Result<(), KeyError>)> = Vec::new();
+        results.extend(self.gateways.iter().map(|(id, one)| ("gateways", id, one.check(self))));
+        results.extend(self.policies.iter().map(|(id, one)| ("policies", id, one.check(self))));
+        results.extend(self.instances.iter().map(|(id, one)| ("instances", id, one.check(self))));
+        results.extend(self.leaks.iter().map(|(id, one)| ("leaks", id, one.check(self))));
+        results.extend(self.groups.iter().map(|(id, one)| ("groups", id, one.check(self))));
+
         let mut errors = Vec::new();
-        let mut report = |kind: &str, id: &str, checked: Result<(), KeyError>| {
+        for (kind, id, result) in results {
+            // A policy names its target by the ID alone, so gateways, groups and instances share one set of IDs.
             let is_target = matches!(kind, "gateways" | "groups" | "instances");
             if is_target && (self.count_targets(id) > 1 || id == DEFAULT_INSTANCE) {
                 let why = "has the id of another gateway, group or instance";
                 errors.push(FieldError::new(path(&["uplinks", kind, id]), why));
-            } else if let Err((key, why)) = checked {
+            } else if let Err((key, why)) = result {
                 errors.push(FieldError::new(path(&["uplinks", kind, id, key]), why));
             }
-        };
-        self.gateways.iter().for_each(|(id, one)| report("gateways", id, one.check(self)));
-        self.policies.iter().for_each(|(id, one)| report("policies", id, one.check(self)));
-        self.instances.iter().for_each(|(id, one)| report("instances", id, one.check(self)));
-        self.leaks.iter().for_each(|(id, one)| report("leaks", id, one.check(self)));
-        for (id, group) in &self.groups {
-            let unknown = group.members.keys().find(|id| !self.gateways.contains_key(*id));
-            let error =
-                unknown.map(|id| ("members", format!("contains {id}, which is not a gateway")));
-            report("groups", id, error.map_or(Ok(()), Err));
         }
         errors
     }
