@@ -32,9 +32,14 @@ pub fn names_key(id: &str) -> String {
 pub fn names_of(text: &str, format: BlocklistFormat) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     for line in text.lines() {
-        let exception =
-            line.trim().strip_prefix("@@").filter(|_| format == BlocklistFormat::Adblock);
-        let line = exception.unwrap_or(line.trim());
+        let mut line = line.trim();
+        let mut is_exception = false;
+        if format == BlocklistFormat::Adblock
+            && let Some(rule) = line.strip_prefix("@@")
+        {
+            line = rule;
+            is_exception = true;
+        }
         let found: Vec<&str> = match format {
             BlocklistFormat::Hosts => strip_comment(line).split_whitespace().skip(1).collect(),
             BlocklistFormat::Domains => strip_comment(line).split_whitespace().take(1).collect(),
@@ -43,8 +48,10 @@ pub fn names_of(text: &str, format: BlocklistFormat) -> BTreeSet<String> {
         };
         for name in found {
             let name = normalize(name.trim_start_matches("*."));
-            if name.contains('.') && !LOCAL_NAMES.contains(&&*name) && is_domain(&name) {
-                names.insert(if exception.is_some() { format!("{EXCEPTION}{name}") } else { name });
+            let is_blockable =
+                name.contains('.') && !LOCAL_NAMES.contains(&&*name) && is_domain(&name);
+            if is_blockable {
+                names.insert(if is_exception { format!("{EXCEPTION}{name}") } else { name });
             }
         }
     }
@@ -66,9 +73,10 @@ fn rpz(line: &str) -> Option<&str> {
     let mut words = line.split(';').next()?.split_whitespace();
     let name = words.next()?;
     let rest: Vec<&str> = words.collect();
-    let is_block = |word: &&str| matches!(*word, "." | "*." | "rpz-drop.");
     let at = rest.iter().position(|word| word.eq_ignore_ascii_case("CNAME"))?;
-    rest.get(at + 1).filter(|word| is_block(word)).map(|_| name)
+    // These targets stand for NXDOMAIN, NODATA and no response.
+    let is_block = matches!(*rest.get(at + 1)?, "." | "*." | "rpz-drop.");
+    if is_block { Some(name) } else { None }
 }
 
 /// Normalises a name: lower case, without the trailing dot.
@@ -82,6 +90,8 @@ pub(super) fn zones(dns: &DnsConfig, lists: &BTreeMap<String, Arc<[u8]>>) -> Str
     if !dns.blocklists_enabled {
         return String::new();
     }
+
+    // The first entry for a name sets its action: the operator's own blocks, and then the lists in order.
     let custom: Vec<String> = dns.customblocks.keys().map(|name| normalize(name)).collect();
     all.extend(custom.iter().map(|name| (name.as_str(), (BlockAction::Nxdomain, None))));
     let mut allowed: BTreeSet<String> = dns.whitelist.keys().map(|name| normalize(name)).collect();
@@ -91,7 +101,10 @@ pub(super) fn zones(dns: &DnsConfig, lists: &BTreeMap<String, Arc<[u8]>>) -> Str
         for name in names.into_iter().flat_map(str::lines) {
             match name.strip_prefix(EXCEPTION) {
                 Some(name) => {
-                    allowed.extend((!custom.iter().any(|own| own == name)).then(|| name.to_owned()))
+                    // A list's exception does not lift the operator's own block.
+                    if !custom.iter().any(|own| own == name) {
+                        allowed.insert(name.to_owned());
+                    }
                 }
                 None => {
                     all.entry(name).or_insert((list.action, redirect));
@@ -99,16 +112,18 @@ pub(super) fn zones(dns: &DnsConfig, lists: &BTreeMap<String, Arc<[u8]>>) -> Str
             }
         }
     }
+
     // Locally defined names have their own zones.
     let hosts = dns.hosts.values().filter(|host| host.enabled).map(DnsHostConfig::full_name);
     let domains = dns.domains.values().filter(|domain| domain.enabled);
     let domains = domains.map(|domain| domain.domain.clone());
     let defined: BTreeSet<String> = hosts.chain(domains).map(|name| normalize(&name)).collect();
     all.retain(|name, _| !defined.contains(*name));
+
     let mut text = String::new();
     for name in allowed.difference(&defined) {
         all.remove(name.as_str());
-        // It may be a subdomain of a blocked name.
+        // An allowed name needs a zone of its own, because it may be a subdomain of a blocked name.
         let _ = writeln!(text, "local-zone: \"{name}.\" always_transparent");
     }
     for (name, (action, address)) in all {
@@ -119,7 +134,9 @@ pub(super) fn zones(dns: &DnsConfig, lists: &BTreeMap<String, Arc<[u8]>>) -> Str
             BlockAction::Redirect => "redirect",
         };
         let _ = writeln!(text, "local-zone: \"{name}.\" {kind}");
-        if let Some(address) = address.filter(|_| action == BlockAction::Redirect) {
+        if action == BlockAction::Redirect
+            && let Some(address) = address
+        {
             let record = if address.is_ipv6() { "AAAA" } else { "A" };
             let _ = writeln!(text, "local-data: \"{name}. 60 {record} {address}\"");
         }

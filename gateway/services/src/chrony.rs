@@ -40,9 +40,12 @@ pub static TIME: Daemon = Daemon {
 };
 
 fn plan(config: &Configuration, site: &Site, dirs: &Dirs) -> Option<Plan> {
-    let time = Some(&config.time).filter(|time| time.enabled)?;
+    let time = &config.time;
+    if !time.enabled {
+        return None;
+    }
     let text = text(time, site, dirs);
-    // This option has no equivalent in the file.
+    // `-x` keeps chronyd from adjusting the system clock. It has no equivalent in the file.
     let options = if time.clock_discipline { vec![] } else { vec!["-x".to_owned()] };
     Some(Plan {
         files: BTreeMap::from([(MAIN, text.clone())]),
@@ -64,6 +67,7 @@ fn text(time: &TimeConfig, site: &Site, dirs: &Dirs) -> String {
         "bindcmdaddress /".to_owned(),
     ];
     lines.extend(time.enabled_sources().map(server));
+
     if time.clock_discipline {
         lines.push(format!("makestep {} {INITIAL_UPDATES}", seconds(time.clock_step_threshold_ms)));
         let panic = seconds(time.clock_panic_threshold_ms);
@@ -74,8 +78,11 @@ fn text(time: &TimeConfig, site: &Site, dirs: &Dirs) -> String {
     if time.local_stratum > 0 {
         lines.push(format!("local stratum {}", time.local_stratum));
     }
+
     if time.ntp_enabled {
-        lines.extend(rate(time));
+        if let Some(limit) = rate(time) {
+            lines.push(limit);
+        }
         lines.push(format!("clientloglimit {CLIENT_LOG_BYTES}"));
         let others = time.allowed.iter().filter_map(Network::get);
         let members = site.members.iter().map(|address| (*address).into());
@@ -89,6 +96,7 @@ fn text(time: &TimeConfig, site: &Site, dirs: &Dirs) -> String {
             .collect();
         lines.extend(all.into_iter().map(|net| format!("allow {net}")));
     } else {
+        // Port 0 turns off the NTP server.
         lines.push("port 0".to_owned());
     }
     lines.join("\n") + "\n"
@@ -155,10 +163,10 @@ fn parse_tracking(line: &str) -> Option<Tracking> {
     let fields: Vec<&str> = line.trim().split(',').collect();
     let [id, name, stratum, _, slow_s, ..] = fields.as_slice() else { return None };
     let is_synchronised = fields.last().is_some_and(|leap| *leap != "Not synchronised");
-    let name = (is_synchronised && *id != LOCAL_REFERENCE_ID).then(|| (*name).to_owned());
+    let has_source = is_synchronised && *id != LOCAL_REFERENCE_ID;
     Some(Tracking {
-        reference: name,
-        stratum: stratum.parse().ok().filter(|_| is_synchronised),
+        reference: if has_source { Some((*name).to_owned()) } else { None },
+        stratum: if is_synchronised { stratum.parse().ok() } else { None },
         ahead_s: -slow_s.parse::<f64>().ok()?,
     })
 }
@@ -176,7 +184,8 @@ fn parse_source(line: &str) -> Option<NtpSource> {
         "~" => "unstable",
         _ => "silent",
     };
-    let (stratum, ahead_s) = (stratum.parse().ok()?, ahead_s.parse().ok()?);
+    let stratum = stratum.parse().ok()?;
+    let ahead_s = ahead_s.parse().ok()?;
     Some(NtpSource { address: (*address).to_owned(), state, stratum, ahead_s })
 }
 

@@ -26,6 +26,8 @@ pub(super) fn replace(
     if old.is_some() && is_same(&link, files)? {
         return Ok(false);
     }
+
+    // Write into the directory that is not current, so that the daemon never reads a mix of old and new files.
     let [first, second] = SLOTS;
     let new = if old.is_some_and(|old| old == Path::new(first)) { second } else { first };
     let target = dir.join(new);
@@ -72,11 +74,14 @@ pub(super) fn remove(dir: &Path) -> io::Result<()> {
     SLOTS.iter().try_for_each(|slot| remove_dir(&dir.join(slot)))
 }
 
+/// Returns whether `dir` holds exactly `files`.
 fn is_same(dir: &Path, files: &BTreeMap<&str, String>) -> io::Result<bool> {
-    let is_equal = |(name, text): (&&str, &String)| {
+    if fs::read_dir(dir)?.count() != files.len() {
+        return Ok(false);
+    }
+    Ok(files.iter().all(|(name, text)| {
         fs::read(dir.join(name)).is_ok_and(|existing| existing == text.as_bytes())
-    };
-    Ok(fs::read_dir(dir)?.count() == files.len() && files.iter().all(is_equal))
+    }))
 }
 
 /// Creates a directory and its parents with mode 0755.
@@ -84,14 +89,18 @@ pub(super) fn create_dirs(dir: &Path) -> io::Result<()> {
     if dir.is_dir() {
         return Ok(());
     }
-    dir.parent().map_or(Ok(()), create_dirs)?;
+    if let Some(parent) = dir.parent() {
+        create_dirs(parent)?;
+    }
     fs::create_dir(dir)?;
     fs::set_permissions(dir, Permissions::from_mode(0o755))
 }
 
 /// Creates a directory with mode 0700, unless it exists.
 pub(super) fn create_private_dir(dir: &Path) -> io::Result<()> {
-    dir.parent().map_or(Ok(()), create_dirs)?;
+    if let Some(parent) = dir.parent() {
+        create_dirs(parent)?;
+    }
     fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)
 }
 

@@ -25,7 +25,6 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::path::Path;
 use std::time::Duration;
-use vty::Vty;
 
 /// Timeout of a status query, so that it does not delay the other services.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -43,13 +42,19 @@ const BFD_PROFILE: &str = "tandem";
 /// The daemon that installs learned routes in the kernel.
 pub(super) static ZEBRA: Daemon =
     daemon(("zebra", "bgp"), "/usr/lib/frr/zebra", "tandem-zebra.service", |config, site, dirs| {
-        config.has_routing().then(|| plan(&ospf::zebra(config, site), &[], site, dirs))
+        if !config.has_routing() {
+            return None;
+        }
+        Some(plan(&ospf::zebra(config, site), &[], site, dirs))
     });
 
 /// The BGP daemon.
 pub(super) static BGP: Daemon =
     daemon(("bgp", "bgp"), "/usr/lib/frr/bgpd", "tandem-bgp.service", |config, site, dirs| {
-        config.bgp.enabled.then(|| plan(&bgp::lines(config, site), &IpFamily::ALL, site, dirs))
+        if !config.bgp.enabled {
+            return None;
+        }
+        Some(plan(&bgp::lines(config, site), &IpFamily::ALL, site, dirs))
     });
 
 /// The OSPFv2 daemon.
@@ -69,18 +74,21 @@ pub(super) static OSPF6: Daemon = daemon(
 );
 
 /// The BFD daemon.
-pub(super) static BFD: Daemon = daemon(
-    ("bfd", "bfd"),
-    "/usr/lib/frr/bfdd",
-    "tandem-frr@bfd.service",
-    |config, site, dirs| {
-        let (interval, multiplier) = (config.bfd.interval_ms, config.bfd.multiplier);
-        let text = format!(
-            "bfd\n profile {BFD_PROFILE}\n  detect-multiplier {multiplier}\n  transmit-interval {interval}\n  receive-interval {interval}\n exit\nexit"
-        );
-        (config.bfd.enabled && config.has_routing()).then(|| plan(&[text], &[], site, dirs))
-    },
-);
+pub(super) static BFD: Daemon =
+    daemon(("bfd", "bfd"), "/usr/lib/frr/bfdd", "tandem-frr@bfd.service", bfd_plan);
+
+/// Returns the plan of bfdd: one profile, which BGP and OSPF refer to.
+fn bfd_plan(config: &Configuration, site: &Site, dirs: &Dirs) -> Option<Plan> {
+    if !config.bfd.enabled || !config.has_routing() {
+        return None;
+    }
+    let interval = config.bfd.interval_ms;
+    let multiplier = config.bfd.multiplier;
+    let text = format!(
+        "bfd\n profile {BFD_PROFILE}\n  detect-multiplier {multiplier}\n  transmit-interval {interval}\n  receive-interval {interval}\n exit\nexit"
+    );
+    Some(plan(&[text], &[], site, dirs))
+}
 
 const fn daemon(
     (name, section): (&'static str, &'static str),
@@ -122,7 +130,8 @@ fn plan(lines: &[String], families: &[IpFamily], site: &Site, dirs: &Dirs) -> Pl
     let commands = policy::metrics(site, families);
     let text =
         format!("{checked}{}", commands.iter().map(|line| format!("{line}\n")).collect::<String>());
-    let (state, zebra) = (dirs.state.display(), Dirs::of(&ZEBRA, site.name()).state);
+    let state = dirs.state.display();
+    let zebra = Dirs::of(&ZEBRA, site.name()).state;
     let socket = format!("--socket={}/zserv.api", zebra.display());
     Plan {
         files: BTreeMap::from([(MAIN, text), ("vtysh.conf", String::new())]),
@@ -133,15 +142,23 @@ fn plan(lines: &[String], families: &[IpFamily], site: &Site, dirs: &Dirs) -> Pl
     }
 }
 
-/// Waits for the daemons that this one connects to. It would retry only after 10 s, and lose its BFD sessions.
+/// Waits for the daemons that `daemon` connects to. If they were missing, `daemon` would retry only after 10 s, and
+/// lose its BFD sessions.
 pub(super) async fn wait_for_dependencies(daemon: &Daemon, config: &Configuration, node: &str) {
     let deadline = clock::now() + DEPENDENCY_TIMEOUT;
-    let all = [&ZEBRA].into_iter().chain(config.bfd.enabled.then_some(&BFD));
-    for other in all.take_while(|other| other.name != daemon.name) {
+    let mut start_order = vec![&ZEBRA];
+    if config.bfd.enabled {
+        start_order.push(&BFD);
+    }
+    for other in start_order {
+        // zebra and bfdd wait only for the daemons before them.
+        if other.name == daemon.name {
+            break;
+        }
         let dir = Dirs::of(other, node).state;
-        let responds =
-            async || Vty::connect(&dir, other.program()).await?.run("show version").await;
-        while responds().await.is_err() && clock::now() < deadline {
+        while vty::query(&dir, other.program(), "show version").await.is_err()
+            && clock::now() < deadline
+        {
             clock::until(Some(clock::now() + DEPENDENCY_POLL_INTERVAL)).await;
         }
     }
@@ -155,7 +172,8 @@ fn router_id(config: &Configuration, site: &Site) -> Option<Ipv4Addr> {
 /// Returns the routing settings that cannot work on this node. FRR's own check covers only the syntax.
 #[must_use]
 pub fn routing_errors(config: &Configuration, context: &NodeContext) -> Vec<FieldError> {
-    let (mut errors, name) = (Vec::new(), &context.config.name);
+    let mut errors = Vec::new();
+    let name = &context.config.name;
     if config.ospf.enabled && !context.config.core().is_routed() {
         errors.push(FieldError::new(
             "ospf.enabled",
@@ -165,6 +183,7 @@ pub fn routing_errors(config: &Configuration, context: &NodeContext) -> Vec<Fiel
     if !config.bgp.enabled {
         return errors;
     }
+
     let configured = config.links_of(name).into_iter().flat_map(|link| link.addresses);
     let local = host::addresses().into_iter().map(|(_, network)| network);
     let own: Vec<_> = configured.chain(local).map(|network| network.addr()).collect();

@@ -50,6 +50,7 @@ use site::Site;
 use status::ids::IdsEngine;
 use status::routing::Routing;
 use status::service::ServiceInfo;
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -85,22 +86,26 @@ pub struct Change {
 
 /// Returns whether two configurations agree in all sections that managed services depend on.
 fn has_same_settings(a: &Configuration, b: &Configuration) -> bool {
-    let vpn = |of: &Configuration| (of.vpn.address, of.vpn.group.clone(), of.vpn.ipsec.clone());
-    let routing = |of: &Configuration| {
-        let router_ids =
-            of.nodes.iter().filter_map(|(name, node)| Some((name.clone(), node.router_id?)));
-        (
-            Vec::from_iter(router_ids),
-            of.radius.nas_address(),
-            of.l2tp.address,
-            of.l2tp.group.clone(),
-        )
-    };
-    (&a.time, &a.dns, &a.ddns.forward_zone) == (&b.time, &b.dns, &b.ddns.forward_zone)
-        && (&a.bgp, &a.ospf, &a.bfd) == (&b.bgp, &b.ospf, &b.bfd)
-        && routing(a) == routing(b)
-        && (&a.ids, &a.proxy, &a.snmp) == (&b.ids, &b.proxy, &b.snmp)
-        && vpn(a) == vpn(b)
+    let same_servers = a.time == b.time
+        && a.dns == b.dns
+        && a.ddns.forward_zone == b.ddns.forward_zone
+        && a.ids == b.ids
+        && a.proxy == b.proxy
+        && a.snmp == b.snmp;
+    let same_routing =
+        a.bgp == b.bgp && a.ospf == b.ospf && a.bfd == b.bfd && router_ids(a) == router_ids(b);
+    // The routing daemons announce these addresses.
+    let same_addresses = a.radius.nas_address() == b.radius.nas_address()
+        && a.l2tp.address == b.l2tp.address
+        && a.l2tp.group == b.l2tp.group;
+    let same_vpn =
+        a.vpn.address == b.vpn.address && a.vpn.group == b.vpn.group && a.vpn.ipsec == b.vpn.ipsec;
+    same_servers && same_routing && same_addresses && same_vpn
+}
+
+/// Returns the configured router IDs, each with the name of its node.
+fn router_ids(config: &Configuration) -> Vec<(&String, Ipv4Addr)> {
+    config.nodes.iter().filter_map(|(name, node)| Some((name, node.router_id?))).collect()
 }
 
 /// Returns the daemons whose settings differ between `before` and `after`, except those that get disabled.
@@ -115,13 +120,16 @@ pub fn changes(
         return Vec::new();
     }
     let site = Site::of(state, context);
-    let change = |daemon: &'static Daemon| {
+    let mut changed = Vec::new();
+    for daemon in DAEMONS {
         let dirs = Dirs::of(daemon, &context.config.name);
-        let plan = |config| (daemon.plan)(config, &site, &dirs);
-        let new = plan(after)?;
-        (plan(before).as_ref() != Some(&new)).then_some(Change { daemon, checked: new.checked })
-    };
-    DAEMONS.into_iter().filter_map(change).collect()
+        let Some(new) = (daemon.plan)(after, &site, &dirs) else { continue };
+        let old = (daemon.plan)(before, &site, &dirs);
+        if old.as_ref() != Some(&new) {
+            changed.push(Change { daemon, checked: new.checked });
+        }
+    }
+    changed
 }
 
 impl Change {
@@ -191,20 +199,7 @@ impl ManagedServices {
         if !has_managed_services(context) {
             return Self::default();
         }
-        let start = |daemon: &'static Daemon| {
-            let dirs = Dirs::of(daemon, &context.config.name);
-            let (log, restart_requested) = (Log::of(daemon), Arc::new(Notify::new()));
-            let (status_tx, status) = watch::channel(ServiceStatus::default());
-            let manager = ServiceManager::new(
-                daemon,
-                dirs,
-                log.clone(),
-                status_tx,
-                restart_requested.clone(),
-            );
-            context::supervisor::spawn_vital(manager.run(context.clone()));
-            ManagedService { daemon, log, status, restart_requested, version: Mutex::default() }
-        };
+
         let frr_socket =
             context.config.dataplane.as_ref().and_then(|plane| plane.frr_socket.clone());
         let routing = watch::Sender::default();
@@ -214,18 +209,16 @@ impl ManagedServices {
         context.supervise("routing status", move |context| {
             frr::watch(context, status.clone(), poll_now.clone())
         });
+
         let ids = watch::Sender::default();
         let status = ids.clone();
         context.supervise("intrusion alerts", move |context| {
             suricata::follow_events(context, status.clone())
         });
-        Self {
-            all: DAEMONS.into_iter().map(start).collect(),
-            frr_socket,
-            routing,
-            poll_routing,
-            ids,
-        }
+
+        let all =
+            DAEMONS.into_iter().map(|daemon| ManagedService::start(daemon, context)).collect();
+        Self { all, frr_socket, routing, poll_routing, ids }
     }
 
     /// Returns the counters of this node's Suricata.
@@ -266,7 +259,9 @@ impl ManagedServices {
         }
         let ours = join_all(self.all.iter().map(ManagedService::info));
         let (mut all, frr) = join(ours, frr::info(self.frr_socket.as_deref())).await;
-        all.extend(frr);
+        if let Some(frr) = frr {
+            all.push(frr);
+        }
         all
     }
 
@@ -285,7 +280,7 @@ impl ManagedServices {
     pub fn counts(&self) -> impl Iterator<Item = (&'static str, Option<bool>, u64)> {
         self.all.iter().map(|service| {
             let status = service.status.borrow();
-            let running = status.enabled.then_some(status.running);
+            let running = if status.enabled { Some(status.running) } else { None };
             (service.daemon.name, running, status.crashes)
         })
     }
@@ -317,6 +312,18 @@ impl ManagedServices {
 }
 
 impl ManagedService {
+    /// Spawns the manager of `daemon`.
+    fn start(daemon: &'static Daemon, context: &NodeContext) -> Self {
+        let dirs = Dirs::of(daemon, &context.config.name);
+        let log = Log::of(daemon);
+        let restart_requested = Arc::new(Notify::new());
+        let (status_tx, status) = watch::channel(ServiceStatus::default());
+        let manager =
+            ServiceManager::new(daemon, dirs, log.clone(), status_tx, restart_requested.clone());
+        context::supervisor::spawn_vital(manager.run(context.clone()));
+        Self { daemon, log, status, restart_requested, version: Mutex::default() }
+    }
+
     async fn version(&self) -> String {
         let changed = self.daemon.path().metadata().and_then(|file| file.modified()).ok();
         let mut cached = self.version.lock().await;

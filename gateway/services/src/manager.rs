@@ -94,8 +94,10 @@ impl ServiceManager {
 
     /// Runs until the store stops. Daemons under systemd outlive this process and keep serving.
     pub(super) async fn run(mut self, context: NodeContext) {
-        let (store, mut lease) = (&context.store, context.lease.status());
+        let store = &context.store;
+        let mut lease = context.lease.status();
         let core = context.config.core();
+        // On a routed core, the metrics of the announced routes depend on the groups that this node is active for.
         let has_metrics = self.daemon.is_routing() && core.is_routed();
         let mut links = None;
         loop {
@@ -104,14 +106,23 @@ impl ServiceManager {
             let desired_plan = self.desired_plan(&state, &context);
             drop(state);
             let enabled = desired_plan.is_some();
+
+            // ospfd changes its metrics briefly when a core link fails, see `LinkLoss`.
             let follows_links = has_metrics && enabled && self.daemon.name == OSPF.name;
-            // Events would pile up in a socket that nobody reads.
-            links = follows_links.then(|| links.or_else(|| LinkEvents::open().ok())).flatten();
+            if !follows_links {
+                // Events would pile up in a socket that nobody reads.
+                links = None;
+            } else if links.is_none() {
+                links = LinkEvents::open().ok();
+            }
+
             let result = match desired_plan {
                 Some(plan) => self.ensure_running(plan, &context).await,
                 None => self.ensure_stopped().await,
             };
             self.publish(enabled, result.err().map(|error| error.to_string()));
+
+            // Wake up early if a restart backoff ends before the next check.
             let next_check = clock::now() + CHECK_INTERVAL;
             let next = if self.not_before > clock::now() {
                 self.not_before.min(next_check)
@@ -129,7 +140,10 @@ impl ServiceManager {
                 Ok(()) = lease.changed(), if has_metrics && enabled => {}
                 () = self.link_loss.changed(core, &mut links), if follows_links => {}
                 () = self.runner.ended() => {}
-                () = self.restart_requested.notified() => (self.force_restart, self.not_before) = (true, Tick::ZERO),
+                () = self.restart_requested.notified() => {
+                    self.force_restart = true;
+                    self.not_before = Tick::ZERO;
+                }
                 () = clock::until(Some(next)) => {}
             }
         }
@@ -141,11 +155,16 @@ impl ServiceManager {
         let site = if !self.daemon.is_routing() {
             let mut site = Site::with_data(state, context, &config.config);
             let Configuration { dns, time, snmp, .. } = &config.config;
-            let is = |daemon: &Daemon| daemon.name == self.daemon.name;
-            if (is(&DNS) && dns.enabled) || (is(&TIME) && time.enabled && time.ntp_enabled) {
+            let name = self.daemon.name;
+            let serves_dns = name == DNS.name && dns.enabled;
+            let serves_ntp = name == TIME.name && time.enabled && time.ntp_enabled;
+            // These servers must also admit the subscribers whose addresses are outside the pools.
+            if serves_dns || serves_ntp {
                 site.add_outside(state, self.cached.as_ref().map(|cached| &cached.site));
             }
-            site.snmp = (is(&SNMP) && snmp.enabled).then(|| Agent::of(state, context));
+            if name == SNMP.name && snmp.enabled {
+                site.snmp = Some(Agent::of(state, context));
+            }
             site
         } else if config.config.has_routing() {
             let mut site = Site::for_routing(state, context);
@@ -154,10 +173,11 @@ impl ServiceManager {
         } else {
             return None;
         };
-        let is_current = |cached: &CachedPlan| {
-            has_same_settings(&cached.config.config, &config.config) && cached.site == site
-        };
-        if let Some(cached) = self.cached.as_ref().filter(|cached| is_current(cached)) {
+
+        if let Some(cached) = &self.cached
+            && has_same_settings(&cached.config.config, &config.config)
+            && cached.site == site
+        {
             return cached.plan.clone();
         }
         let plan = (self.daemon.plan)(&config.config, &site, &self.dirs).map(Arc::new);
@@ -165,7 +185,7 @@ impl ServiceManager {
         plan
     }
 
-    /// Ensures that the daemon runs with `plan`.
+    /// Ensures that the daemon runs with `plan`, by the least disruptive way: commands, a reload, or a restart.
     async fn ensure_running(
         &mut self,
         plan: Arc<Plan>,
@@ -176,20 +196,24 @@ impl ServiceManager {
             return Err(self.daemon.missing());
         }
         let is_running = self.runner.is_running().await;
+        // A plan is recorded only for a running daemon, so this daemon has exited by itself.
         if self.plan.is_some() && !is_running {
             self.on_exit().await;
         }
-        if is_running && self.plan.as_ref() == Some(&plan) && !self.force_restart {
+        let may_keep_running = is_running && !self.force_restart;
+        if may_keep_running && self.plan.as_ref() == Some(&plan) {
             return Ok(());
         }
+        // The restart backoff has not expired.
         if clock::now() < self.not_before {
             return self.last_failure();
         }
+
         let loads_by_reload = self.daemon.config_source == ConfigSource::Reload;
         let files_changed = self
             .write_files(&plan)
             .map_err(|error| ServiceError::WriteFiles { dir: self.dirs.files.clone(), error })?;
-        if is_running && !self.force_restart && self.run_commands(&plan).await {
+        if may_keep_running && self.run_commands(&plan).await {
             self.plan = Some(plan);
             return Ok(());
         }
@@ -198,28 +222,29 @@ impl ServiceManager {
             super::frr::wait_for_dependencies(self.daemon, &settings.config, &context.config.name)
                 .await;
         }
-        let can_reload =
-            self.plan.as_ref().is_some_and(|old| old.restart_settings == plan.restart_settings);
-        if is_running
-            && files_changed
-            && can_reload
-            && !loads_by_reload
-            && !self.force_restart
-            && (plan.watched.is_some() || self.runner.reload().await.is_ok())
-        {
-            self.plan = Some(plan);
-            return Ok(());
+
+        // A daemon that gets its whole configuration through a reload is reloaded at the end instead.
+        let can_reload = !loads_by_reload
+            && self.plan.as_ref().is_some_and(|old| old.restart_settings == plan.restart_settings);
+        if may_keep_running && files_changed && can_reload {
+            // A daemon that watches its file reloads by itself. If a reload fails, the daemon is restarted.
+            let is_reloaded = plan.watched.is_some() || self.runner.reload().await.is_ok();
+            if is_reloaded {
+                self.plan = Some(plan);
+                return Ok(());
+            }
         }
+
         // A daemon started by an earlier process keeps running if its files are unchanged.
-        if !is_running || (files_changed && !loads_by_reload) || self.force_restart {
+        let has_stale_settings = files_changed && !loads_by_reload;
+        if !may_keep_running || has_stale_settings {
             self.force_restart = false;
             self.status.send_modify(|status| status.running = false);
             wait_for_address(plan.address).await;
-            let started = self.runner.start(&plan.options).await;
-            if started.is_err() {
+            if let Err(error) = self.runner.start(&plan.options).await {
                 self.not_before = clock::now() + self.backoff.record(clock::now());
+                return Err(error);
             }
-            started?;
             tokio::select! {
                 () = self.runner.ended() => {}
                 () = clock::until(Some(clock::now() + STARTUP_GRACE)) => {}
@@ -229,6 +254,7 @@ impl ServiceManager {
                 return self.last_failure();
             }
         }
+
         if loads_by_reload && self.daemon.reload.is_some() {
             // If the reload fails, the next check repeats it.
             self.plan = None;
@@ -238,36 +264,41 @@ impl ServiceManager {
         Ok(())
     }
 
-    /// Returns whether any file has changed.
+    /// Writes the files of `plan`. Returns whether any file has changed.
     fn write_files(&self, plan: &Plan) -> std::io::Result<bool> {
         let dir = &self.dirs.files;
         if plan.is_private {
             files::create_private_dir(dir)?;
         }
         let is_secret = plan.is_secret || self.daemon.config_source == ConfigSource::Reload;
-        let secret = is_secret.then_some(self.daemon.main_file);
+        let secret = if is_secret { Some(self.daemon.main_file) } else { None };
         let is_changed = files::replace(dir, &plan.all_files(), secret)?;
-        plan.watched.map_or(Ok(()), |name| files::relink(dir, name))?;
+        if let Some(name) = plan.watched {
+            files::relink(dir, name)?;
+        }
         Ok(is_changed)
     }
 
     /// Applies a plan that differs from the current one only in its commands. Returns false if it needs a reload.
     async fn run_commands(&self, plan: &Plan) -> bool {
-        let is_enough = self.plan.as_ref().is_some_and(|old| old.checked == plan.checked)
-            && !plan.commands.is_empty();
-        is_enough
-            && super::frr::configure(&self.dirs.state, self.daemon.program(), &plan.commands)
-                .await
-                .is_ok()
+        let is_rest_unchanged = self.plan.as_ref().is_some_and(|old| old.checked == plan.checked);
+        if !is_rest_unchanged || plan.commands.is_empty() {
+            return false;
+        }
+        super::frr::configure(&self.dirs.state, self.daemon.program(), &plan.commands).await.is_ok()
     }
 
     /// Returns the last failure, which stays reported until the daemon runs.
     fn last_failure(&self) -> Result<(), ServiceError> {
-        self.status.borrow().problem.clone().map(ServiceError::AwaitingRestart).map_or(Ok(()), Err)
+        match &self.status.borrow().problem {
+            Some(problem) => Err(ServiceError::AwaitingRestart(problem.clone())),
+            None => Ok(()),
+        }
     }
 
     async fn ensure_stopped(&mut self) -> Result<(), ServiceError> {
-        (self.force_restart, self.not_before) = (false, Tick::ZERO);
+        self.force_restart = false;
+        self.not_before = Tick::ZERO;
         if self.is_stopped {
             return Ok(());
         }
@@ -286,7 +317,7 @@ impl ServiceManager {
         self.plan = None;
         let pause = self.backoff.record(clock::now());
         self.not_before = clock::now() + pause;
-        // systemd's own lines name the unit, and snmpd's last one its exit code, but never the cause.
+        // Skip the lines that never give the cause: systemd's, which name the unit, and snmpd's exit code.
         let last = self
             .log
             .lines(1, |line| !line.contains(self.daemon.unit) && !line.contains("Server Exiting"))
@@ -310,10 +341,13 @@ impl ServiceManager {
 
     /// Publishes the status and logs changes.
     fn publish(&self, enabled: bool, problem: Option<String>) {
-        let (service, program) = (self.daemon.name, self.daemon.program());
+        let service = self.daemon.name;
+        let program = self.daemon.program();
         let before = self.status.borrow().clone();
         let running = enabled && problem.is_none() && self.plan.is_some();
-        if let Some(why) = problem.as_ref().filter(|_| before.problem != problem) {
+        if before.problem != problem
+            && let Some(why) = &problem
+        {
             error!(
                 event = "TANDEM-COMPANION-FAILED",
                 service, program, why, "managed service failed; retrying"
@@ -335,8 +369,11 @@ impl ServiceManager {
 async fn wait_for_address(address: Option<std::net::Ipv4Addr>) {
     let Some(address) = address else { return };
     let deadline = clock::now() + CHECK_INTERVAL;
-    let exists = || dataplane::host::addresses().iter().any(|(_, net)| net.addr() == address);
-    while !exists() && clock::now() < deadline {
+    loop {
+        let exists = dataplane::host::addresses().iter().any(|(_, net)| net.addr() == address);
+        if exists || clock::now() >= deadline {
+            return;
+        }
         clock::until(Some(clock::now() + Duration::from_millis(50))).await;
     }
 }

@@ -44,6 +44,7 @@ impl Runner {
         match &mut self.mode {
             Mode::Unit => systemctl(&["is-active", self.daemon.unit]).await.is_ok(),
             Mode::Child(process) => {
+                // Forget a child process that has exited.
                 process.take_if(|process| !matches!(process.child.try_wait(), Ok(None)));
                 process.is_some()
             }
@@ -70,8 +71,8 @@ impl Runner {
         tool.run(&arguments, "").await.map(drop).map_err(ServiceError::Tool)
     }
 
-    /// Stops the daemon, and starts its own package's unit if that is enabled. Its files must be gone by now, since they
-    /// keep that unit from starting.
+    /// Stops the daemon, and starts the unit of the daemon's own package if that unit is enabled. The generated files
+    /// must be gone by now, since they keep that unit from starting.
     pub(super) async fn stop(&mut self) -> Result<(), ServiceError> {
         match &mut self.mode {
             Mode::Unit => {
@@ -140,7 +141,9 @@ fn spawn(
         .stdout(Stdio::piped())
         .spawn()
         .map_err(ServiceError::Spawn)?;
-    child.stdout.take().into_iter().for_each(|output| log.follow(output));
+    if let Some(output) = child.stdout.take() {
+        log.follow(output);
+    }
     let stdin_pipe = child.stdin.take().ok_or(ServiceError::NoStdin)?;
     Ok(ChildProcess { child: Box::new(child), stdin_pipe })
 }

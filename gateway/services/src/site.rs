@@ -59,18 +59,24 @@ fn management(
     members: &BTreeSet<IpAddr>,
     local: &[(String, IpNet)],
 ) -> BTreeSet<IpNet> {
-    let is_core = |name: &str| name == "lo" || config.core().has(name);
-    if local.iter().any(|(name, network)| network.addr() == config.raft_addr.ip() && is_core(name))
-    {
-        return BTreeSet::new();
+    for (name, network) in local {
+        let is_core = name == "lo" || config.core().has(name);
+        if is_core && network.addr() == config.raft_addr.ip() {
+            return BTreeSet::new();
+        }
     }
-    let network_of = |member: &IpAddr| {
+
+    let mut networks = BTreeSet::new();
+    for member in members {
         let connected =
             local.iter().map(|(_, network)| *network).find(|network| network.contains(member));
+        // The network of a member behind a router is unknown, so its size is assumed.
         let len = if member.is_ipv4() { REMOTE_PREFIX_LENS.0 } else { REMOTE_PREFIX_LENS.1 };
-        connected.or(IpNet::new(*member, len).ok()).map(|network| network.trunc())
-    };
-    members.iter().filter_map(network_of).collect()
+        if let Some(network) = connected.or(IpNet::new(*member, len).ok()) {
+            networks.insert(network.trunc());
+        }
+    }
+    networks
 }
 
 impl Site {
@@ -79,12 +85,15 @@ impl Site {
         let node = state.node(context.me).map(|node| match node.raft_addr.ip() {
             IpAddr::V4(address) if !address.is_loopback() => (node.name.clone(), address),
             IpAddr::V4(_) | IpAddr::V6(_) => {
+                // This address cannot serve as a router ID, so one is derived from the node ID.
                 let [.., a, b, c] = context.me.0.to_be_bytes();
                 (node.name.clone(), Ipv4Addr::new(10, a, b, c))
             }
         });
         let mut announced = Announced::of(state, context);
-        announced.groups.iter_mut().for_each(|group| group.metric = STANDBY_METRIC);
+        for group in &mut announced.groups {
+            group.metric = STANDBY_METRIC;
+        }
         let mut site =
             Self { members: cluster_access(state).addresses, announced, node, ..Self::default() };
         if site.announced.is_routed {
@@ -93,10 +102,16 @@ impl Site {
                 site.own.clone_from(listed);
             }
         }
+
         for pool in state.pools() {
-            site.gateways.extend(pool.own_gateway().map(IpAddr::from));
-            site.gateways
-                .extend(pool.ipv6.as_ref().and_then(|ipv6| ipv6.router()).map(IpAddr::from));
+            if let Some(gateway) = pool.own_gateway() {
+                site.gateways.insert(IpAddr::from(gateway));
+            }
+            if let Some(ipv6) = &pool.ipv6
+                && let Some(router) = ipv6.router()
+            {
+                site.gateways.insert(IpAddr::from(router));
+            }
             site.subscribers.extend(pool.ip_networks());
             site.cgnat_last_port =
                 site.cgnat_last_port.max(pool.nat.as_ref().and_then(|nat| nat.last_port));
@@ -106,28 +121,28 @@ impl Site {
 
     /// Like [`Self::of`], but includes certificates, rule sets and the blocklists, which can be large.
     pub(super) fn with_data(state: &State, context: &NodeContext, config: &Configuration) -> Self {
-        let dns = &config.dns;
-        let certificate = |name: &String| Some((name.clone(), Issued::of(state, name)?));
-        let downloaded = |name: &String| {
-            let file = super::rules_file(&context.config.name, name);
-            Some((name.clone(), file.metadata().and_then(|file| file.modified()).ok()?))
-        };
-        let names = |id: &String| {
-            let document = state.document(Collection::Config, &names_key(id))?;
-            Some((id.clone(), Arc::clone(&document.value)))
-        };
-        let used = dns.blocklists.iter().filter(|(_, list)| is_used(dns, list));
-        Self {
-            blocklists: used.filter_map(|(id, _)| names(id)).collect(),
-            certificates: config
-                .proxy
-                .tls_certs
-                .values()
-                .filter_map(|one| certificate(one.acme.as_ref()?))
-                .collect(),
-            rulesets: config.ids.rulesets.keys().filter_map(downloaded).collect(),
-            ..Self::of(state, context)
+        let mut site = Self::of(state, context);
+        for (id, list) in &config.dns.blocklists {
+            if is_used(&config.dns, list)
+                && let Some(document) = state.document(Collection::Config, &names_key(id))
+            {
+                site.blocklists.insert(id.clone(), Arc::clone(&document.value));
+            }
         }
+        for certificate in config.proxy.tls_certs.values() {
+            if let Some(name) = &certificate.acme
+                && let Some(issued) = Issued::of(state, name)
+            {
+                site.certificates.insert(name.clone(), issued);
+            }
+        }
+        for name in config.ids.rulesets.keys() {
+            let file = super::rules_file(&context.config.name, name);
+            if let Ok(downloaded_at) = file.metadata().and_then(|file| file.modified()) {
+                site.rulesets.insert(name.clone(), downloaded_at);
+            }
+        }
+        site
     }
 
     /// Like [`Self::of`], but includes the current metrics and the management networks.
@@ -137,16 +152,19 @@ impl Site {
         Self { announced: Announced::of(state, context), management, ..site }
     }
 
-    /// Adds the sessions' networks outside the pools to those in `known`, which stay, so that a redial reloads nothing.
+    /// Collects the sessions' networks outside the pools. The networks in `known` stay, so that a subscriber who
+    /// reconnects causes no reload.
     pub(super) fn add_outside(&mut self, state: &State, known: Option<&Self>) {
         let networks = state.sessions().flat_map(|session| session.networks());
         self.outside = networks
             .filter(|net| !self.subscribers.iter().any(|pool| pool.contains(net)))
             .collect();
-        let known = known
-            .map(|site| &site.outside)
-            .filter(|all| all.len() <= 2 * self.outside.len() + FORMER_MAX);
-        self.outside.extend(known.into_iter().flatten());
+        // The networks of former subscribers are dropped all at once when there are too many.
+        if let Some(known) = known
+            && known.outside.len() <= 2 * self.outside.len() + FORMER_MAX
+        {
+            self.outside.extend(&known.outside);
+        }
     }
 
     /// Returns this node's name.

@@ -4,7 +4,7 @@
 use super::daemon::{ConfigSource, Daemon, Dirs, Plan, has_units};
 use super::site::Site;
 use agentx::Oid;
-use config::{Configuration, SnmpConfig, SnmpReceiverConfig, SnmpUserConfig};
+use config::{Configuration, SnmpConfig, SnmpUserConfig};
 use context::NodeContext;
 use dataplane::{PortCounters, Tool};
 use model::{NodeId, Secret};
@@ -165,13 +165,17 @@ impl Agent {
 
     /// Returns a user's keys for SHA-256 and AES-128, in hexadecimal.
     fn keys(&self, user: &SnmpUserConfig) -> [String; 2] {
-        let (auth, privacy) = (self.key(&user.auth_password), self.key(&user.privacy_password));
+        let auth = self.key(&user.auth_password);
+        let privacy = self.key(&user.privacy_password);
         [hex::encode(auth), hex::encode(&privacy[..16])]
     }
 }
 
 fn plan(config: &Configuration, site: &Site, dirs: &Dirs) -> Option<Plan> {
-    let snmp = Some(&config.snmp).filter(|snmp| snmp.enabled)?;
+    let snmp = &config.snmp;
+    if !snmp.enabled {
+        return None;
+    }
     let Some(agent) = &site.snmp else {
         // The caller only compares plans, and deriving the keys takes milliseconds.
         let restart_settings = serde_json::to_string(snmp).unwrap_or_default();
@@ -193,7 +197,8 @@ fn transport(address: SocketAddr) -> String {
 
 /// Generates the lines of snmpd.conf(5) that have no secret.
 fn general(snmp: &SnmpConfig, agent: &Agent, node: &str, dirs: &Dirs) -> Vec<String> {
-    let (state, root) = (dirs.state.display(), mib_root(snmp));
+    let state = dirs.state.display();
+    let root = mib_root(snmp);
     let source = match agent.address {
         IpAddr::V4(address) => address.to_string(),
         IpAddr::V6(address) => format!("[{address}]"),
@@ -217,10 +222,12 @@ fn general(snmp: &SnmpConfig, agent: &Agent, node: &str, dirs: &Dirs) -> Vec<Str
         format!("view readable included {root}"),
         format!("view readable included {}", Oid::new(&CISCO_ACTIVE_SESSIONS)),
     ];
+
     lines.extend(VIEW.map(|subtree| format!("view readable included .{subtree}")));
     let texts = [("sysName", node), ("sysContact", &snmp.contact), ("sysLocation", &snmp.location)];
     let texts = texts.into_iter().filter(|(_, text)| !text.trim().is_empty());
     lines.extend(texts.map(|(key, text)| format!("{key} {text}")));
+    // These empty objects hide the kernel's port counters while the subagent is away.
     let counters = agent.ports.iter().copied().flat_map(PortColumn::instances);
     lines.extend(counters.map(|oid| format!("pass -p {PLACEHOLDER_PRIORITY} {oid} /bin/true")));
     lines
@@ -242,6 +249,7 @@ fn credentials(snmp: &SnmpConfig, agent: &Agent) -> Vec<String> {
             format!("{key} community {network} \"{}\"", community.expose())
         }));
     }
+
     let keys = BTreeMap::from_iter(snmp.users.iter().map(|(name, user)| (name, agent.keys(user))));
     for (name, [auth, privacy]) in &keys {
         // Unlike `createUser`, this takes the storage type 2, volatile, so that the keys never reach the disk.
@@ -250,19 +258,23 @@ fn credentials(snmp: &SnmpConfig, agent: &Agent) -> Vec<String> {
         ));
         lines.push(format!("group users usm {name}"));
     }
-    let trap_session = |receiver: &SnmpReceiverConfig| {
+
+    for receiver in snmp.receivers.values() {
+        // A receiver without a community gets SNMPv3 traps, with the keys of its user.
         let security = match &receiver.community {
             Some(community) => format!("-v 2c -c \"{}\"", community.expose()),
             None => {
-                let (name, [auth, privacy]) = keys.get_key_value(receiver.user.as_ref()?)?;
+                let Some(user) = &receiver.user else { continue };
+                let Some((name, [auth, privacy])) = keys.get_key_value(user) else { continue };
                 format!(
                     "-v 3 -l authPriv -e 0x{engine} -u {name} -a SHA-256 -3k 0x{auth} -x AES -3K 0x{privacy}"
                 )
             }
         };
-        Some(format!("trapsess {security} {}", transport(receiver.socket()?)))
-    };
-    lines.extend(snmp.receivers.values().filter_map(trap_session));
+        if let Some(socket) = receiver.socket() {
+            lines.push(format!("trapsess {security} {}", transport(socket)));
+        }
+    }
     lines
 }
 

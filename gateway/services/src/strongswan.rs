@@ -37,9 +37,10 @@ pub(crate) fn socket(node: &str) -> PathBuf {
 /// Generates strongswan.conf(5). IKE packets carry the tunnel fwmark, which lets them pass the group's fence.
 fn plan(config: &Configuration, _: &Site, dirs: &Dirs) -> Option<Plan> {
     let ipsec = &config.vpn.ipsec;
+    // The daemon runs only while a tunnel is enabled.
     ipsec.enabled_tunnels().next()?;
-    let (socket, esp) =
-        (dirs.state.join(SOCKET), if ipsec.userspace { "kernel-libipsec! " } else { "" });
+    let socket = dirs.state.join(SOCKET);
+    let esp = if ipsec.userspace { "kernel-libipsec! " } else { "" };
     let socket = socket.display();
     let text = format!(
         "# Written by bngd from the section `vpn.ipsec` of the configuration.

@@ -75,7 +75,10 @@ pub fn store_rules(node: &str, name: &str, rules: &str) -> io::Result<()> {
 }
 
 fn plan(config: &Configuration, site: &Site, dirs: &Dirs) -> Option<Plan> {
-    let ids = Some(&config.ids).filter(|ids| ids.enabled)?;
+    let ids = &config.ids;
+    if !ids.enabled {
+        return None;
+    }
     let sets = ids.rulesets.iter().filter(|(_, set)| set.enabled && !set.source_url.is_empty());
     let rule_files = sets.map(|(name, _)| downloaded(dirs, name));
     let mut settings = settings(ids, &dirs.current(), &dirs.state, rule_files.collect());
@@ -108,7 +111,9 @@ fn plan(config: &Configuration, site: &Site, dirs: &Dirs) -> Option<Plan> {
 
 /// Returns the main file. The NFLOG group is written by hand, because Suricata finds it only if `group` is its first key.
 fn as_yaml(settings: &Value) -> String {
-    let (group, size, size_max) = (Services::INSPECTION_GROUP, 8 << 20, 32 << 20);
+    let group = Services::INSPECTION_GROUP;
+    let size = 8 << 20;
+    let size_max = 32 << 20;
     let nflog = format!(
         "nflog: [{{group: {group}, buffer-size: {size}, max-size: {size_max}, qthreshold: 1, qtimeout: 100}}]\n"
     );
@@ -126,11 +131,9 @@ fn settings(ids: &IdsConfig, files: &Path, state: &Path, mut rule_files: Vec<Pat
     for kind in ["HTTP", "SMTP", "SQL", "DNS", "TELNET", "DC"] {
         addresses[format!("{kind}_SERVERS")] = json!("$HOME_NET");
     }
-    for kind in ["DNP3", "MODBUS", "ENIP"]
-        .into_iter()
-        .flat_map(|kind| [format!("{kind}_CLIENT"), format!("{kind}_SERVER")])
-    {
-        addresses[kind] = json!("$HOME_NET");
+    for kind in ["DNP3", "MODBUS", "ENIP"] {
+        addresses[format!("{kind}_CLIENT")] = json!("$HOME_NET");
+        addresses[format!("{kind}_SERVER")] = json!("$HOME_NET");
     }
     let ports = json!({
         "HTTP_PORTS": "80", "SHELLCODE_PORTS": "!80", "ORACLE_PORTS": "1521", "SSH_PORTS": "22", "DNP3_PORTS": "20000",
@@ -171,18 +174,17 @@ fn thresholds(ids: &IdsConfig) -> String {
         .iter()
         .filter(|(_, change)| !change.enabled || change.action == Some(IdsAction::Pass));
     let silent = silent.map(|(sid, _)| format!("suppress gen_id 1, sig_id {sid}\n"));
-    let suppressed = ids.suppressions.values().map(|one| {
-        let end = match one.suppress_type {
+    let suppressed = ids.suppressions.values().map(|suppression| {
+        let end = match suppression.suppress_type {
             IdsSuppressionEnd::Src => "src",
             IdsSuppressionEnd::Dst => "dst",
             IdsSuppressionEnd::Both => "either",
         };
-        let only = one
-            .ip_cidr
-            .as_ref()
-            .and_then(Network::get)
-            .map(|net| format!(", track by_{end}, ip {net}"));
-        format!("suppress gen_id 1, sig_id {}{}\n", one.sid, only.unwrap_or_default())
+        let scope = match suppression.ip_cidr.as_ref().and_then(Network::get) {
+            Some(net) => format!(", track by_{end}, ip {net}"),
+            None => String::new(),
+        };
+        format!("suppress gen_id 1, sig_id {}{scope}\n", suppression.sid)
     });
     silent.chain(suppressed).collect()
 }
@@ -194,6 +196,8 @@ async fn check(program: &Path, text: &str, dir: &Path) -> Result<(), CheckError>
     if rules.is_empty() {
         return Ok(());
     }
+
+    // With `-T`, Suricata only tests the configuration and the rules.
     let run = async {
         for (name, text) in [
             (MAIN, as_yaml(&settings(&ids, dir, dir, Vec::new()))),
@@ -213,6 +217,8 @@ async fn check(program: &Path, text: &str, dir: &Path) -> Result<(), CheckError>
     if output.status.success() {
         return Ok(());
     }
+
+    // Report the first errors, without the paths of the temporary files.
     let log = String::from_utf8_lossy(&[output.stderr, output.stdout].concat()).into_owned();
     let errors = log
         .lines()

@@ -47,7 +47,8 @@ pub async fn check_proxy(proxy: &ProxyConfig) -> Result<(), CheckError> {
 }
 
 fn plan(config: &Configuration, site: &Site, dirs: &Dirs) -> Option<Plan> {
-    let (proxy, address) = (&config.proxy, config.proxy.served_address()?);
+    let proxy = &config.proxy;
+    let address = config.proxy.served_address()?;
     let main = static_settings(proxy, address, &dirs.files.join(DYNAMIC), &dirs.state).to_string();
     Some(Plan {
         files: BTreeMap::from([
@@ -69,7 +70,7 @@ fn without_templates(settings: &Value) -> String {
     settings.to_string().replace("{{", r"\u007b\u007b")
 }
 
-/// Adds `objects` under `key`, unless there are none: Traefik refuses an empty section.
+/// Adds `objects` under the path `keys`, unless there are none: Traefik refuses an empty section.
 fn add(parent: &mut Value, keys: [&str; 2], objects: Map<String, Value>) {
     if !objects.is_empty() {
         parent[keys[0]][keys[1]] = objects.into();
@@ -82,10 +83,11 @@ fn static_settings(proxy: &ProxyConfig, address: Ipv4Addr, dynamic: &Path, state
         "log": { "level": proxy.log_level, "noColor": true },
         "providers": { "providersThrottleDuration": "100ms", "file": { "filename": dynamic } },
     });
-    for (name, one) in proxy.entrypoints.iter().filter(|(_, one)| one.enabled) {
-        all["entryPoints"][name] = one.config.clone().into();
+    for (name, entry_point) in proxy.entrypoints.iter().filter(|(_, entry)| entry.enabled) {
+        let transport = if entry_point.udp { "udp" } else { "tcp" };
+        all["entryPoints"][name] = entry_point.config.clone().into();
         all["entryPoints"][name]["address"] =
-            format!("{address}:{}/{}", one.port, if one.udp { "udp" } else { "tcp" }).into();
+            format!("{address}:{}/{transport}", entry_point.port).into();
     }
     if proxy.access_log_enabled {
         all["accessLog"]["format"] = json!(proxy.access_log_format);
@@ -107,13 +109,18 @@ fn static_settings(proxy: &ProxyConfig, address: Ipv4Addr, dynamic: &Path, state
 
 /// Returns the entry points of a router that names none: those marked as default, or else all of its protocol.
 fn default_entry_points<'a>(proxy: &'a ProxyConfig, protocol: &str) -> Vec<&'a String> {
-    let all = || {
-        proxy.entrypoints.iter().filter(|(_, one)| one.enabled && one.udp == (protocol == "udp"))
-    };
-    let marked: Vec<_> =
-        all().filter(|(_, one)| one.config.get("asDefault") == Some(&Value::Bool(true))).collect();
-    let chosen = if marked.is_empty() { all().collect() } else { marked };
-    chosen.into_iter().map(|(name, _)| name).collect()
+    let is_udp = protocol == "udp";
+    let mut all = Vec::new();
+    let mut marked = Vec::new();
+    for (name, entry_point) in &proxy.entrypoints {
+        if entry_point.enabled && entry_point.udp == is_udp {
+            all.push(name);
+            if entry_point.config.get("asDefault") == Some(&Value::Bool(true)) {
+                marked.push(name);
+            }
+        }
+    }
+    if marked.is_empty() { all } else { marked }
 }
 
 fn router(proxy: &ProxyConfig, protocol: &str, router: &ProxyRouterConfig) -> Value {
@@ -121,8 +128,10 @@ fn router(proxy: &ProxyConfig, protocol: &str, router: &ProxyRouterConfig) -> Va
     if router.entry_points.is_empty() {
         value["entryPoints"] = json!(default_entry_points(proxy, protocol));
     }
+    // Traefik's UDP routers have neither a rule nor a priority.
     if protocol != "udp" {
-        (value["rule"], value["priority"]) = (json!(router.rule), json!(router.priority));
+        value["rule"] = json!(router.rule);
+        value["priority"] = json!(router.priority);
     }
     if !router.middlewares.is_empty() {
         value["middlewares"] = json!(router.middlewares);
@@ -133,6 +142,7 @@ fn router(proxy: &ProxyConfig, protocol: &str, router: &ProxyRouterConfig) -> Va
     value
 }
 
+/// Returns the contents of [`DYNAMIC`].
 fn dynamic_settings(proxy: &ProxyConfig, site: &Site) -> Value {
     let mut all = json!({});
     for (protocol, routers, services) in proxy.protocols() {
@@ -147,19 +157,18 @@ fn dynamic_settings(proxy: &ProxyConfig, site: &Site) -> Value {
             services.map(|(name, one)| (name.clone(), json!({ &one.service_type: one.config })));
         add(&mut all, [protocol, "services"], services.collect());
     }
-    let middlewares =
-        proxy.http_middlewares.iter().filter(|(_, one)| one.enabled).map(|(name, one)| {
-            let mut config = one.config.clone();
-            let users = one
-                .users
-                .iter()
-                .flat_map(|users| users.expose().lines())
-                .map(str::trim)
-                .filter(|line| !line.is_empty());
-            config.extend(one.users.is_some().then(|| ("users".to_owned(), users.collect())));
-            (name.clone(), json!({ &one.middleware_type: config }))
-        });
-    add(&mut all, ["http", "middlewares"], middlewares.collect());
+
+    let mut middlewares = Map::new();
+    for (name, middleware) in proxy.http_middlewares.iter().filter(|(_, entry)| entry.enabled) {
+        let mut config = middleware.config.clone();
+        // The users are stored as one secret with a user on each line, and Traefik takes a list.
+        if let Some(users) = &middleware.users {
+            let users = users.expose().lines().map(str::trim).filter(|line| !line.is_empty());
+            config.insert("users".to_owned(), users.collect());
+        }
+        middlewares.insert(name.clone(), json!({ &middleware.middleware_type: config }));
+    }
+    add(&mut all, ["http", "middlewares"], middlewares);
     add(
         &mut all,
         ["tls", "options"],

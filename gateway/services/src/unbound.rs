@@ -59,12 +59,17 @@ pub static DNS: Daemon = Daemon {
 };
 
 fn plan(config: &Configuration, site: &Site, dirs: &Dirs) -> Option<Plan> {
-    let dns = Some(&config.dns).filter(|dns| dns.enabled)?;
-    let (listen, rest) = (listen(dns, site), text(dns, &config.ddns.forward_zone, site, dirs));
+    let dns = &config.dns;
+    if !dns.enabled {
+        return None;
+    }
+    let listen = listen(dns, site);
+    let rest = text(dns, &config.ddns.forward_zone, site, dirs);
     // Names from the lists were validated when they were downloaded.
     let checked = format!("{listen}{rest}server:\n{}", blocklist::zones(dns, &BTreeMap::new()));
     // The state directory is created at the first start, so the checker must not see these paths.
-    let (state, now) = (dirs.state.display(), dirs.current());
+    let state = dirs.state.display();
+    let now = dirs.current();
     let paths = format!(
         "server:\n  directory: \"{state}\"\n  pidfile: \"{state}/pid\"\n  include: \"{}/{BLOCKED}\"\n",
         now.display()
@@ -87,16 +92,13 @@ fn listen(dns: &DnsConfig, site: &Site) -> String {
     lines.extend(site.gateways.iter().map(|address| format!("  interface: {address}")));
     // The kernel may get a gateway address after Unbound has started.
     lines.push("  ip-freebind: yes".to_owned());
-    // Unbound chooses its ports itself.
+    // Unbound chooses its source ports itself, so it must be kept away from those that CGNAT uses.
     if let Some(last) = site.cgnat_last_port.filter(|last| *last <= AVOIDED_PORT_MAX) {
         lines.push(format!("  outgoing-port-avoid: {}-{last}", model::NatPool::FIRST_PORT));
     }
-    if dns
-        .forwarding_servers
-        .iter()
-        .filter_map(|text| text.parse().ok())
-        .any(|server: Upstream| server.tls_name.is_some())
-    {
+    let mut forwarders =
+        dns.forwarding_servers.iter().filter_map(|text| text.parse::<Upstream>().ok());
+    if forwarders.any(|server| server.tls_name.is_some()) {
         lines.push(format!("  tls-cert-bundle: \"{CA_BUNDLE}\""));
     }
     lines.join("\n") + "\n"
@@ -127,6 +129,7 @@ fn text(dns: &DnsConfig, dynamic_zone: &str, site: &Site, dirs: &Dirs) -> String
         format!("  log-local-actions: {}", yes_no(dns.log_blocked)),
         format!("  ip-ratelimit: {}", dns.client_rate_limit),
     ];
+
     if dns.dnssec {
         lines.push("  module-config: \"validator iterator\"".to_owned());
         lines.push(format!("  trust-anchor-file: \"{ROOT_KEYS}\""));
@@ -135,6 +138,7 @@ fn text(dns: &DnsConfig, dynamic_zone: &str, site: &Site, dirs: &Dirs) -> String
     }
     if dns.rebind_protection {
         lines.extend(PRIVATE.iter().map(|net| format!("  private-address: {net}")));
+        // These domains may resolve to private addresses all the same.
         let exempt = dns
             .rebind_exceptions
             .iter()
@@ -145,11 +149,13 @@ fn text(dns: &DnsConfig, dynamic_zone: &str, site: &Site, dirs: &Dirs) -> String
         lines.extend(exempt.map(|name| format!("  private-domain: \"{name}.\"")));
     }
     lines.extend(allowed(dns, site));
+
     // Exempt local names from blocked parent domains.
     let ours: BTreeSet<String> = hosts(dns).map(DnsHostConfig::full_name).collect();
     lines.extend(ours.iter().map(|name| format!("  local-zone: \"{name}.\" transparent")));
     lines
         .extend(dns.hosts.values().filter(|host| host.enabled).flat_map(|host| records(dns, host)));
+
     lines.extend([
         "remote-control:".to_owned(),
         "  control-enable: yes".to_owned(),
@@ -176,16 +182,17 @@ fn allowed(dns: &DnsConfig, site: &Site) -> Vec<String> {
         all.map(|net| (net, DnsAclAction::Allow)).collect();
     let acls = dns.acls.values();
     actions.extend(acls.filter_map(|acl| Some((acl.network.get()?, acl.action))));
-    let line = |(net, action): (IpNet, DnsAclAction)| {
-        format!("  access-control: {net} {}", action.as_str())
-    };
-    actions.into_iter().map(line).collect()
+    actions
+        .into_iter()
+        .map(|(net, action)| format!("  access-control: {net} {}", action.as_str()))
+        .collect()
 }
 
 /// Generates the records of a local name. Stub resolvers do not follow CNAMEs, so an alias of a local host gets that
 /// host's addresses.
 fn records(dns: &DnsConfig, host: &DnsHostConfig) -> Vec<String> {
-    let (name, value) = (host.full_name(), host.value.trim_end_matches('.'));
+    let name = host.full_name();
+    let value = host.value.trim_end_matches('.');
     let data = |record: &str| format!("  local-data: \"{name}. {TTL_S} {record}\"");
     match host.record_type {
         DnsRecordType::A => vec![data(&format!("A {value}")), pointer(value, &name)],
@@ -194,22 +201,20 @@ fn records(dns: &DnsConfig, host: &DnsHostConfig) -> Vec<String> {
             vec![data(&format!("MX {} {value}.", host.mx_priority.unwrap_or(10)))]
         }
         DnsRecordType::Cname => {
-            let is_target = |other: &&DnsHostConfig| {
-                let has_address =
-                    matches!(other.record_type, DnsRecordType::A | DnsRecordType::Aaaa);
-                other.enabled && has_address && other.full_name().eq_ignore_ascii_case(value)
-            };
-            let ours: Vec<String> = dns
-                .hosts
-                .values()
-                .filter(is_target)
-                .map(|other| {
-                    let kind = if other.record_type == DnsRecordType::A { "A" } else { "AAAA" };
-                    data(&format!("{kind} {}", other.value))
-                })
-                .collect();
-            if !ours.is_empty() {
-                return [vec![format!("  local-zone: \"{name}.\" transparent")], ours].concat();
+            let mut addresses = Vec::new();
+            for other in dns.hosts.values() {
+                let kind = match other.record_type {
+                    DnsRecordType::A => "A",
+                    DnsRecordType::Aaaa => "AAAA",
+                    DnsRecordType::Mx | DnsRecordType::Cname => continue,
+                };
+                if other.enabled && other.full_name().eq_ignore_ascii_case(value) {
+                    addresses.push(data(&format!("{kind} {}", other.value)));
+                }
+            }
+            if !addresses.is_empty() {
+                return [vec![format!("  local-zone: \"{name}.\" transparent")], addresses]
+                    .concat();
             }
             // Unbound resolves a local CNAME's target only in a redirect zone.
             vec![format!("  local-zone: \"{name}.\" redirect"), data(&format!("CNAME {value}."))]
@@ -219,8 +224,7 @@ fn records(dns: &DnsConfig, host: &DnsHostConfig) -> Vec<String> {
 
 /// Returns the enabled local hosts, except aliases.
 fn hosts(dns: &DnsConfig) -> impl Iterator<Item = &DnsHostConfig> {
-    let is_alias = |host: &&DnsHostConfig| host.record_type == DnsRecordType::Cname;
-    dns.hosts.values().filter(move |host| host.enabled && !is_alias(host))
+    dns.hosts.values().filter(|host| host.enabled && host.record_type != DnsRecordType::Cname)
 }
 
 /// Generates a PTR record.
@@ -231,7 +235,8 @@ fn pointer(address: &str, name: &str) -> String {
 /// Generates domain overrides and default forwarders. Returns the lines for the `server` clause and the `forward-zone`
 /// clauses.
 fn domains(dns: &DnsConfig) -> (Vec<String>, Vec<String>) {
-    let (mut server_lines, mut zones) = (Vec::new(), Vec::new());
+    let mut server_lines = Vec::new();
+    let mut zones = Vec::new();
     for domain in dns.domains.values().filter(|domain| domain.enabled) {
         let name = domain.domain.trim_end_matches('.');
         // Internal domains are unsigned and may resolve to private addresses.

@@ -18,41 +18,51 @@ fn map(direction: &str, family: IpFamily, neighbor: &BgpNeighborConfig) -> Strin
 
 /// Returns a neighbour's route maps. Only tagged routes are sent, so a node is never a transit.
 fn route_maps(neighbor: &BgpNeighborConfig, site: &Site, family: IpFamily) -> Vec<String> {
-    let preference = Vec::from_iter(
-        neighbor.local_preference.map(|value| format!("set local-preference {value}")),
-    );
+    let mut preference = Vec::new();
+    if let Some(value) = neighbor.local_preference {
+        preference.push(format!("set local-preference {value}"));
+    }
     let mut lines =
         policy::acceptance(&map("FROM", family, neighbor), family, &preference).to_vec();
+
+    // A large community has three numbers (RFC 8092), and a standard community has two.
     let (large, standard): (Vec<&str>, Vec<&str>) = neighbor
         .communities
         .iter()
         .map(String::as_str)
         .partition(|text| text.matches(':').count() == 2);
-    let communities = [("community", standard), ("large-community", large)]
-        .into_iter()
-        .filter(|(_, all)| !all.is_empty());
-    let communities: Vec<String> =
-        communities.map(|(kind, all)| format!("set {kind} {}", all.join(" "))).collect();
-    let groups = site.announced.groups.iter().map(|group| {
-        let next_hop = match family {
-            IpFamily::Ipv4 => format!("set ip next-hop {}", group.core_address),
-            IpFamily::Ipv6 => format!("set ipv6 next-hop local {}", group.link_local),
-        };
-        (u16::from(group.vrid), Some(next_hop).filter(|_| !site.announced.is_routed))
-    });
-    for (tag, next_hop) in groups.chain([(OWN_TAG, None)]) {
-        let clauses = [format!("match tag {tag}")]
-            .into_iter()
-            .chain(next_hop)
-            .chain(communities.iter().cloned());
-        lines.push(entry(&map("TO", family, neighbor), "permit", tag, &Vec::from_iter(clauses)));
+    let mut communities = Vec::new();
+    if !standard.is_empty() {
+        communities.push(format!("set community {}", standard.join(" ")));
     }
+    if !large.is_empty() {
+        communities.push(format!("set large-community {}", large.join(" ")));
+    }
+
+    let outbound = map("TO", family, neighbor);
+    for group in &site.announced.groups {
+        let tag = u16::from(group.vrid);
+        let mut clauses = vec![format!("match tag {tag}")];
+        // On a shared segment the next hop is the group's virtual address, so that a failover needs no update.
+        if !site.announced.is_routed {
+            clauses.push(match family {
+                IpFamily::Ipv4 => format!("set ip next-hop {}", group.core_address),
+                IpFamily::Ipv6 => format!("set ipv6 next-hop local {}", group.link_local),
+            });
+        }
+        clauses.extend_from_slice(&communities);
+        lines.push(entry(&outbound, "permit", tag, &clauses));
+    }
+    let mut clauses = vec![format!("match tag {OWN_TAG}")];
+    clauses.extend(communities);
+    lines.push(entry(&outbound, "permit", OWN_TAG, &clauses));
     lines
 }
 
 /// Returns a neighbour's settings that apply to all families.
 fn session(neighbor: &BgpNeighborConfig, config: &Configuration) -> Vec<String> {
-    let (asn, hold_s) = (neighbor.asn, neighbor.hold_s.unwrap_or(HOLD_S));
+    let asn = neighbor.asn;
+    let hold_s = neighbor.hold_s.unwrap_or(HOLD_S);
     let mut settings = match (neighbor.address, &neighbor.interface) {
         // Without `v6only`, FRR would peer with the other address of a /30 or /31.
         (None, _) => vec![format!("interface v6only remote-as {asn}")],
@@ -62,11 +72,18 @@ fn session(neighbor: &BgpNeighborConfig, config: &Configuration) -> Vec<String> 
         (Some(_), None) => vec![format!("remote-as {asn}")],
     };
     settings.extend([format!("timers {} {hold_s}", hold_s / 3), "timers connect 5".to_owned()]);
-    settings.extend(neighbor.password.as_ref().map(|key| format!("password {}", key.expose())));
-    settings.extend(neighbor.source.map(|source| format!("update-source {source}")));
-    settings.extend(neighbor.multihop.map(|hops| format!("ebgp-multihop {hops}")));
-    if neighbor.address.is_some_and(|address| address.is_ipv6()) && neighbor.carries(IpFamily::Ipv4)
-    {
+    if let Some(key) = &neighbor.password {
+        settings.push(format!("password {}", key.expose()));
+    }
+    if let Some(source) = neighbor.source {
+        settings.push(format!("update-source {source}"));
+    }
+    if let Some(hops) = neighbor.multihop {
+        settings.push(format!("ebgp-multihop {hops}"));
+    }
+    // IPv4 routes over an IPv6 session have IPv6 next hops (RFC 8950).
+    let is_ipv6_session = neighbor.address.is_some_and(|address| address.is_ipv6());
+    if is_ipv6_session && neighbor.carries(IpFamily::Ipv4) {
         settings.push("capability extended-nexthop".to_owned());
     }
     if config.bfd.enabled && neighbor.bfd != Some(false) {
@@ -75,19 +92,22 @@ fn session(neighbor: &BgpNeighborConfig, config: &Configuration) -> Vec<String> 
     settings.iter().map(|setting| format!(" neighbor {} {setting}", neighbor.peer())).collect()
 }
 
+/// Returns the `address-family` block: the networks to announce, and each neighbour's limits and route maps.
 fn address_family(
     config: &Configuration,
     site: &Site,
     neighbors: &[&BgpNeighborConfig],
     family: IpFamily,
 ) -> Vec<String> {
-    let (selection, is_routed) = (announce(family), site.announced.is_routed);
+    let selection = announce(family);
+    let is_routed = site.announced.is_routed;
     let mut lines = vec![format!(" address-family ipv{} unicast", words(family).1)];
     let networks =
         site.announced.networks(config).into_keys().chain(site.own.iter().copied().map(Into::into));
     let networks = networks.filter(|network| IpFamily::of(network.addr()) == family);
     lines.extend(networks.map(|network| format!("  network {network} route-map {selection}")));
     lines.push(format!("  redistribute kernel route-map {selection}"));
+
     for neighbor in neighbors {
         let peer = neighbor.peer();
         // IPv4 is active by default.
@@ -97,7 +117,7 @@ fn address_family(
             (true, IpFamily::Ipv4) | (false, IpFamily::Ipv6) => {}
         }
         if neighbor.carries(family) {
-            let settings = [
+            let mut settings = vec![
                 format!(
                     "maximum-prefix {} restart 1",
                     neighbor.max_prefixes.unwrap_or(MAX_PREFIXES)
@@ -105,9 +125,11 @@ fn address_family(
                 format!("route-map {} in", map("FROM", family, neighbor)),
                 format!("route-map {} out", map("TO", family, neighbor)),
             ];
-            let settings =
-                settings.into_iter().chain(is_routed.then(|| "next-hop-self".to_owned()));
-            lines.extend(settings.map(|setting| format!("  neighbor {peer} {setting}")));
+            // On a routed core each node announces its own address as next hop.
+            if is_routed {
+                settings.push("next-hop-self".to_owned());
+            }
+            lines.extend(settings.iter().map(|setting| format!("  neighbor {peer} {setting}")));
         }
     }
     lines.push(" exit-address-family".to_owned());
@@ -116,27 +138,35 @@ fn address_family(
 
 /// Returns the configuration without the metrics.
 pub(super) fn lines(config: &Configuration, site: &Site) -> Vec<String> {
-    let (bgp, is_routed) = (&config.bgp, site.announced.is_routed);
+    let bgp = &config.bgp;
+    let is_routed = site.announced.is_routed;
     let neighbors: Vec<_> =
         bgp.neighbors.values().filter(|neighbor| neighbor.is_for(site.name())).collect();
-    // By default a new metric is announced after 5 s.
-    let mut lines = Vec::from_iter(is_routed.then(|| "bgp route-map delay-timer 1".to_owned()));
+    let mut lines = Vec::new();
+    if is_routed {
+        // A failover changes the metrics, and by default a new metric is announced only after 5 s.
+        lines.push("bgp route-map delay-timer 1".to_owned());
+    }
     for family in IpFamily::ALL {
         lines.extend(policy::announcement(config, site, family, Ipv6Match::NextHop));
         lines.extend(policy::protected(config, site, family));
         let carrying = neighbors.iter().filter(|neighbor| neighbor.carries(family));
         lines.extend(carrying.flat_map(|neighbor| route_maps(neighbor, site, family)));
     }
+
     lines.push(format!("router bgp {}", bgp.asn));
-    lines.extend(router_id(config, site).map(|id| format!(" bgp router-id {id}")));
+    if let Some(id) = router_id(config, site) {
+        lines.push(format!(" bgp router-id {id}"));
+    }
     lines.push(" no bgp network import-check".to_owned());
-    lines.extend(is_routed.then(|| " bgp bestpath as-path multipath-relax".to_owned()));
+    if is_routed {
+        // Spread traffic over routers whose AS paths have the same length but differ.
+        lines.push(" bgp bestpath as-path multipath-relax".to_owned());
+    }
     lines.extend(neighbors.iter().flat_map(|neighbor| session(neighbor, config)));
-    lines.extend(
-        IpFamily::ALL
-            .into_iter()
-            .flat_map(|family| address_family(config, site, &neighbors, family)),
-    );
+    for family in IpFamily::ALL {
+        lines.extend(address_family(config, site, &neighbors, family));
+    }
     lines.push("exit".to_owned());
     lines.extend(bgp.custom.iter().cloned());
     lines

@@ -28,17 +28,21 @@ impl LinkLoss {
     pub(super) fn update(&mut self, up: BTreeSet<String>, now: Tick) {
         self.until = self.until.filter(|until| now < *until);
         // A flapping link must not extend the period: only a change of the metric has an effect.
-        if self.until.is_none() && !self.up.is_subset(&up) {
+        let has_lost_link = !self.up.is_subset(&up);
+        if has_lost_link && self.until.is_none() {
             self.until = Some(now + DURATION);
         }
         self.up = up;
     }
 
-    /// Lowers the metric of the active groups by one during that period. A higher one could tie with a former active
-    /// node or a standby, and this one at worst with the next active node.
+    /// Lowers the metric of the active groups by one for [`DURATION`] after a loss. A higher metric could tie with a
+    /// former active node or a standby. The lower metric ties at worst with the next active node.
     pub(crate) fn adjust(&self, announced: &mut Announced) {
+        if self.until.is_none() {
+            return;
+        }
         let active = announced.groups.iter_mut().filter(|group| group.metric != STANDBY_METRIC);
-        for group in active.filter(|_| self.until.is_some()) {
+        for group in active {
             group.metric -= 1;
         }
     }

@@ -1,7 +1,7 @@
 //! Polls FRR for its neighbours. Logs their changes, and makes the node ineligible while it has none.
 
 use super::policy::PROTECTED;
-use super::vty::Vty;
+use super::vty;
 use super::{BGP, OSPF, OSPF6, ZEBRA};
 use crate::daemon::{Daemon, Dirs};
 use config::{Configuration, IpFamily};
@@ -32,16 +32,15 @@ fn neighbor(
 ) -> RoutingNeighbor {
     // Two routers on a broadcast network that are not its designated routers stay in 2-Way.
     let is_up = ["Established", "Full", "2-Way", "Twoway"].contains(&state);
-    let (remote_as, prefixes_received, prefixes_sent) = (None, None, None);
     RoutingNeighbor {
         protocol,
         name,
         state: state.to_owned(),
         is_up,
         uptime_s,
-        remote_as,
-        prefixes_received,
-        prefixes_sent,
+        remote_as: None,
+        prefixes_received: None,
+        prefixes_sent: None,
     }
 }
 
@@ -62,11 +61,12 @@ pub(super) fn bgp(summary: &Value) -> Vec<RoutingNeighbor> {
     let mut all = BTreeMap::new();
     for (name, peer) in members(summary).flat_map(|(_, family)| members(&family["peers"])) {
         let uptime_s = peer["peerUptimeMsec"].as_u64().unwrap_or(0) / 1000;
-        let new = || neighbor(RoutingProtocol::Bgp, name.clone(), text(&peer["state"]), uptime_s);
-        let one = all.entry(name).or_insert_with(new);
-        one.remote_as = peer["remoteAs"].as_u64();
-        *one.prefixes_received.get_or_insert(0) += peer["pfxRcd"].as_u64().unwrap_or(0);
-        *one.prefixes_sent.get_or_insert(0) += peer["pfxSnt"].as_u64().unwrap_or(0);
+        let total = all.entry(name).or_insert_with(|| {
+            neighbor(RoutingProtocol::Bgp, name.clone(), text(&peer["state"]), uptime_s)
+        });
+        total.remote_as = peer["remoteAs"].as_u64();
+        *total.prefixes_received.get_or_insert(0) += peer["pfxRcd"].as_u64().unwrap_or(0);
+        *total.prefixes_sent.get_or_insert(0) += peer["pfxSnt"].as_u64().unwrap_or(0);
     }
     all.into_values().collect()
 }
@@ -90,14 +90,15 @@ pub(super) fn ospf(shown: &Value) -> Vec<RoutingNeighbor> {
 
 /// Parses `show ipv6 ospf6 neighbor json`, whose durations are such as `01:02:03` or `4d01:02:03`.
 pub(super) fn ospf6(shown: &Value) -> Vec<RoutingNeighbor> {
-    let one = |link: &Value| {
+    let mut all = Vec::new();
+    for link in items(&shown["neighbors"]) {
         let parts =
             text(&link["duration"]).rsplit(['d', ':']).map(|part| part.parse().unwrap_or(0_u64));
         let uptime_s = parts.zip([1, 60, 3600, 86_400]).map(|(count, unit)| count * unit).sum();
         let name = format!("{} on {}", text(&link["neighborId"]), text(&link["interfaceName"]));
-        neighbor(RoutingProtocol::Ospf6, name, text(&link["state"]), uptime_s)
-    };
-    items(&shown["neighbors"]).map(one).collect()
+        all.push(neighbor(RoutingProtocol::Ospf6, name, text(&link["state"]), uptime_s));
+    }
+    all
 }
 
 /// Sums the hit counts of `show ip prefix-list detail`.
@@ -111,9 +112,16 @@ pub(super) fn hits(shown: &str) -> u64 {
 
 /// Whether `show ip route PREFIX json` has a learned route, but a static one is selected.
 pub(super) fn is_hidden(shown: &Value) -> bool {
-    let routes = || members(shown).flat_map(|(_, routes)| items(routes));
-    let is_static = |route: &Value| route["protocol"] == "kernel";
-    routes().any(|route| is_static(route) && route["selected"] == true) && !routes().all(is_static)
+    let mut is_static_selected = false;
+    let mut has_learned = false;
+    for route in members(shown).flat_map(|(_, routes)| items(routes)) {
+        if route["protocol"] == "kernel" {
+            is_static_selected |= route["selected"] == true;
+        } else {
+            has_learned = true;
+        }
+    }
+    is_static_selected && has_learned
 }
 
 /// The FRR of this node.
@@ -123,28 +131,27 @@ struct Frr<'a> {
 }
 
 impl Frr<'_> {
-    /// Returns a command's output; nothing if the daemon is not running, and `None` if it is too busy to respond.
+    /// Returns a command's output. It is empty if the daemon is not running, and `None` if the daemon is too busy.
     async fn show(&self, daemon: &Daemon, command: &str) -> Option<String> {
         let node = &self.context.config;
         let dir = if self.config.has_routing() {
             Dirs::of(daemon, &node.name).state
         } else {
+            // The host may run an FRR of its own, which is only reported.
             node.dataplane
                 .as_ref()
                 .and_then(|plane| plane.frr_socket.clone())
                 .unwrap_or_else(|| PathBuf::from(DEBIAN_DIR))
         };
-        match async { Vty::connect(&dir, daemon.program()).await?.run(command).await }.await {
+        match vty::query(&dir, daemon.program(), command).await {
             Err(error) if error.kind() == std::io::ErrorKind::TimedOut => None,
             shown => Some(shown.unwrap_or_default()),
         }
     }
 
     async fn json(&self, daemon: &Daemon, command: &str) -> Option<Value> {
-        Some(
-            serde_json::from_str(&self.show(daemon, &format!("{command} json")).await?)
-                .unwrap_or_default(),
-        )
+        let output = self.show(daemon, &format!("{command} json")).await?;
+        Some(serde_json::from_str(&output).unwrap_or_default())
     }
 
     /// Returns the neighbours, including the configured ones that FRR does not list.
@@ -152,21 +159,25 @@ impl Frr<'_> {
         let mut all = bgp(&self.json(&BGP, "show bgp summary").await?);
         all.extend(ospf(&self.json(&OSPF, "show ip ospf neighbor").await?));
         all.extend(ospf6(&self.json(&OSPF6, "show ipv6 ospf6 neighbor").await?));
-        let (config, node) = (self.config, &self.context.config);
-        let peers = config
-            .bgp
-            .neighbors
-            .values()
-            .filter(|one| config.bgp.enabled && one.is_for(&node.name));
-        let mut expected: Vec<_> = peers.map(|one| (RoutingProtocol::Bgp, one.peer())).collect();
+
+        let config = self.config;
+        let node = &self.context.config;
+        let mut expected = Vec::new();
+        if config.bgp.enabled {
+            let peers = config.bgp.neighbors.values().filter(|peer| peer.is_for(&node.name));
+            expected.extend(peers.map(|peer| (RoutingProtocol::Bgp, peer.peer())));
+        }
+        // OSPF has no configured neighbours, so one is expected on each core interface.
         for (family, protocol) in
             IpFamily::ALL.into_iter().zip([RoutingProtocol::Ospf, RoutingProtocol::Ospf6])
         {
-            let interfaces = node.core().interfaces().filter(|_| config.ospf.runs(family));
-            expected.extend(interfaces.map(|name| (protocol, name.to_owned())));
+            if config.ospf.runs(family) {
+                expected.extend(node.core().interfaces().map(|name| (protocol, name.to_owned())));
+            }
         }
+
         for (protocol, name) in expected {
-            if !all.iter().any(|one| key(one) == (protocol, &*name)) {
+            if !all.iter().any(|listed| key(listed) == (protocol, &*name)) {
                 all.push(neighbor(protocol, name, "Down", 0));
             }
         }
@@ -181,7 +192,7 @@ impl Frr<'_> {
         }
         let announced = Announced::of(&self.context.store.state(), self.context);
         for (network, group) in announced.networks(self.config) {
-            let metric = announced.is_routed.then_some(group.metric);
+            let metric = if announced.is_routed { Some(group.metric) } else { None };
             routing.announced.push(Announcement {
                 prefix: network.to_string(),
                 group: group.name.clone(),
@@ -202,10 +213,8 @@ impl Frr<'_> {
 
     /// Whether this node depends on neighbours and has none. On a shared segment a default route is enough.
     async fn is_cut_off(&self, routing: &Routing) -> bool {
-        if !self.config.has_routing()
-            || routing.neighbors.is_empty()
-            || routing.neighbors.iter().any(RoutingNeighbor::is_settled)
-        {
+        let needs_neighbors = self.config.has_routing() && !routing.neighbors.is_empty();
+        if !needs_neighbors || routing.neighbors.iter().any(RoutingNeighbor::is_settled) {
             return false;
         }
         // An address of the documentation range, which only a default route reaches.
@@ -215,7 +224,7 @@ impl Frr<'_> {
     }
 }
 
-/// Identifies a neighbour across outages: one of OSPF by its interface.
+/// Identifies a neighbour across outages. An OSPF neighbour is identified by its interface, the last word of its name.
 fn key(neighbor: &RoutingNeighbor) -> (RoutingProtocol, &str) {
     (neighbor.protocol, neighbor.name.rsplit(' ').next().unwrap_or_default())
 }
@@ -246,9 +255,11 @@ pub(crate) async fn watch(
         let settings = running(&context.store.state());
         let frr = Frr { context: &context, config: &settings.config };
         if let Some(routing) = frr.status().await {
+            let is_cut_off = frr.is_cut_off(&routing).await;
             let why =
-                frr.is_cut_off(&routing).await.then(|| "no BGP or OSPF neighbour is up".to_owned());
-            if context.eligibility.set(Fault::Routing, why.clone()) && why.is_some() {
+                if is_cut_off { Some("no BGP or OSPF neighbour is up".to_owned()) } else { None };
+            let has_changed = context.eligibility.set(Fault::Routing, why);
+            if has_changed && is_cut_off {
                 warn!(
                     event = "TANDEM-NEIGHBORS-LOST",
                     "no routing neighbour is up; this node hands its groups over"
@@ -259,6 +270,7 @@ pub(crate) async fn watch(
                     routing.neighbors.iter().filter_map(|one| one.prefixes_received).sum(),
                 );
             }
+
             let old = status.send_replace(routing.clone());
             log_changes(&old, &routing);
             if routing.rejected_routes > old.rejected_routes && clock::now() >= quiet_until {

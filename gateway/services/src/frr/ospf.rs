@@ -30,38 +30,51 @@ fn interface(config: &Configuration, family: IpFamily) -> Vec<String> {
         format!("dead-interval {}", ospf.dead_s),
         if ospf.point_to_point { "network point-to-point" } else { "priority 0" }.to_owned(),
     ];
-    settings
-        .extend((family == IpFamily::Ipv4).then(|| format!("retransmit-interval {RETRANSMIT_S}")));
+    if family == IpFamily::Ipv4 {
+        settings.push(format!("retransmit-interval {RETRANSMIT_S}"));
+    }
     if config.bfd.enabled {
         settings.extend(["bfd".to_owned(), format!("bfd profile {BFD_PROFILE}")]);
     }
-    if let Some(key) = ospf.password.as_ref().filter(|_| family == IpFamily::Ipv4) {
+    // MD5 authentication exists only in OSPFv2.
+    if family == IpFamily::Ipv4
+        && let Some(key) = &ospf.password
+    {
         settings.push("authentication message-digest".to_owned());
         settings.push(format!("message-digest-key 1 md5 {}", key.expose()));
     }
     settings
 }
 
+/// Returns the plan of ospfd for IPv4 or ospf6d for IPv6, or `None` if OSPF does not run for `family`.
 pub(super) fn plan(
     config: &Configuration,
     site: &Site,
     dirs: &Dirs,
     family: IpFamily,
 ) -> Option<Plan> {
-    let ospf = Some(&config.ospf).filter(|ospf| ospf.runs(family))?;
-    let (ip, protocol) = (words(family).0, protocol(family));
+    let ospf = &config.ospf;
+    if !ospf.runs(family) {
+        return None;
+    }
+    let ip = words(family).0;
+    let protocol = protocol(family);
     let mut lines = policy::announcement(config, site, family, Ipv6Match::Interface);
     lines.push(format!("router {protocol}"));
-    lines.extend(router_id(config, site).map(|id| format!(" {protocol} router-id {id}")));
+    if let Some(id) = router_id(config, site) {
+        lines.push(format!(" {protocol} router-id {id}"));
+    }
     // A loopback address, such as the VPN endpoint's, is connected.
     lines.extend(
         ["kernel", "connected"]
             .map(|kind| format!(" redistribute {kind} route-map {}", announce(family))),
     );
     // ospf6d has no such setting, and takes 5 s.
-    let delay = format!(" timers throttle lsa all {METRIC_DELAY_MS}");
-    lines.extend((family == IpFamily::Ipv4).then_some(delay));
+    if family == IpFamily::Ipv4 {
+        lines.push(format!(" timers throttle lsa all {METRIC_DELAY_MS}"));
+    }
     lines.push("exit".to_owned());
+
     for name in &site.routed_core {
         lines.push(format!("interface {name}"));
         lines.extend(
@@ -69,9 +82,9 @@ pub(super) fn plan(
         );
         lines.push("exit".to_owned());
     }
-    lines.extend(
-        if family == IpFamily::Ipv4 { &ospf.custom } else { &ospf.custom6 }.iter().cloned(),
-    );
+
+    let custom = if family == IpFamily::Ipv4 { &ospf.custom } else { &ospf.custom6 };
+    lines.extend(custom.iter().cloned());
     Some(super::plan(&lines, &[family], site, dirs))
 }
 

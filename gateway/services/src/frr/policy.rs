@@ -14,7 +14,7 @@ pub(super) const OWN_TAG: u16 = 1000;
 /// plus its VRID.
 const SUBSCRIBER_ROUTES: u16 = 2000;
 
-/// How a daemon tells the group of a subscriber's IPv6 route.
+/// How a daemon identifies the group of a subscriber's IPv6 route.
 #[derive(Clone, Copy)]
 pub(super) enum Ipv6Match {
     NextHop,
@@ -50,16 +50,17 @@ fn list(
 ) -> Vec<String> {
     let networks: BTreeSet<IpNet> =
         networks.filter(|net| IpFamily::of(net.addr()) == family).collect();
-    let line = |net: IpNet| {
+    let mut lines = Vec::new();
+    for net in networks {
         let max = net.max_prefix_len();
         let subnets = if with_subnets && net.prefix_len() < max {
             format!(" le {max}")
         } else {
             String::new()
         };
-        format!("{} prefix-list {name} permit {net}{subnets}", words(family).0)
-    };
-    networks.into_iter().map(line).collect()
+        lines.push(format!("{} prefix-list {name} permit {net}{subnets}", words(family).0));
+    }
+    lines
 }
 
 fn matches(family: IpFamily, list: &str) -> String {
@@ -73,7 +74,8 @@ pub(super) fn announcement(
     family: IpFamily,
     ipv6: Ipv6Match,
 ) -> Vec<String> {
-    let (map, networks) = (announce(family), site.announced.networks(config));
+    let map = announce(family);
+    let networks = site.announced.networks(config);
     let mut lines = list("OWN", family, site.own.iter().copied().map(IpNet::from), false);
     lines.push(entry(
         &map,
@@ -84,11 +86,14 @@ pub(super) fn announcement(
     // Routes inside the pools have the same next hops as those of single subscribers.
     lines.extend(list("POOLS", family, site.subscribers.iter().copied(), true));
     lines.push(entry(&map, "deny", OWN_TAG + 1, &[matches(family, "POOLS")]));
+
     for group @ AnnouncedGroup { vrid, core_address, link_local, .. } in &site.announced.groups {
-        let (name, tag) = (format!("GROUP-{vrid}"), format!("set tag {vrid}"));
+        let name = format!("GROUP-{vrid}");
+        let tag = format!("set tag {vrid}");
         let own = networks.iter().filter(|(_, of)| of.id == group.id).map(|(network, _)| *network);
         lines.extend(list(&name, family, own, false));
         lines.push(entry(&map, "permit", (*vrid).into(), &[matches(family, &name), tag.clone()]));
+        // The routes of single subscribers belong to the group that their next hop or interface belongs to.
         let of_group = match (family, ipv6, group.access.first()) {
             (IpFamily::Ipv4, ..) => {
                 lines.push(format!("ip prefix-list HOP-{vrid} permit {core_address}/32"));
@@ -105,7 +110,10 @@ pub(super) fn announcement(
 /// Returns the commands that give each group's routes their metric on a routed core. Only they change at a failover.
 pub(super) fn metrics(site: &Site, families: &[IpFamily]) -> Vec<String> {
     let mut lines = Vec::new();
-    for group in site.announced.groups.iter().filter(|_| site.announced.is_routed) {
+    if !site.announced.is_routed {
+        return lines;
+    }
+    for group in &site.announced.groups {
         let metric = [format!("set metric {}", group.metric)];
         for map in families.iter().copied().map(announce) {
             lines.extend(

@@ -11,20 +11,21 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const OUTPUT_BYTES_MAX: usize = 4 << 20;
 
 /// A connection to one daemon.
-pub(super) struct Vty(UnixStream);
+struct Vty(UnixStream);
 
 impl Vty {
     /// Connects to `program`, whose socket is in `dir`.
-    pub(super) async fn connect(dir: &Path, program: &str) -> io::Result<Self> {
+    async fn connect(dir: &Path, program: &str) -> io::Result<Self> {
         UnixStream::connect(dir.join(format!("{program}.vty"))).await.map(Self)
     }
 
     /// Runs a command and returns its output.
-    pub(super) async fn run(&mut self, command: &str) -> io::Result<String> {
+    async fn run(&mut self, command: &str) -> io::Result<String> {
         tokio::time::timeout(TIMEOUT, self.exchange(command)).await?
     }
 
-    /// A command ends with a zero byte, and its output with three and a status byte.
+    /// Sends a command and reads its output. A command ends with a zero byte. The output ends with three zero bytes and
+    /// a status byte.
     async fn exchange(&mut self, command: &str) -> io::Result<String> {
         self.0.write_all(format!("{command}\0").as_bytes()).await?;
         let mut output = Vec::new();
@@ -42,13 +43,19 @@ impl Vty {
     }
 }
 
+/// Runs one command in the daemon `program`, whose socket is in `dir`, and returns its output.
+pub(super) async fn query(dir: &Path, program: &str, command: &str) -> io::Result<String> {
+    let mut vty = Vty::connect(dir, program).await?;
+    vty.run(command).await
+}
+
 /// Runs configuration commands in a daemon.
 pub(crate) async fn configure(dir: &Path, program: &str, commands: &[String]) -> io::Result<()> {
     let mut vty = Vty::connect(dir, program).await?;
-    let lines = commands.iter().flat_map(|command| command.lines());
-    for line in
-        ["enable", "configure terminal"].into_iter().chain(lines).chain(["end"]).collect::<Vec<_>>()
-    {
+    let mut lines = vec!["enable", "configure terminal"];
+    lines.extend(commands.iter().flat_map(|command| command.lines()));
+    lines.push("end");
+    for line in lines {
         vty.run(line).await?;
     }
     Ok(())

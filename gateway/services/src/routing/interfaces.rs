@@ -45,6 +45,7 @@ pub async fn run(store: Store, node_config: Arc<Config>) {
         if let Err(error) = reconciler.set_routes(&config, &state).await {
             error!(event = "TANDEM-ROUTES-FAILED", %error, "cannot reconcile static routes");
         }
+
         let kernel_event = async {
             tokio::select! {
                 () = next_deletion(&mut monitor) => {}
@@ -123,6 +124,8 @@ impl Reconciler {
         protected.extend(guard::guard(&mut desired, &links, &self.node_config));
         let result = self.interfaces.set(&desired).await?;
         log_drift(result.drift, "interfaces");
+
+        // Log each refusal only when it is new.
         let mut refused = result.refused;
         refused.extend(protected.into_iter().map(|refusal| (refusal.interface, refusal.why)));
         for (interface, why) in refused.difference(&self.refused_settings) {
@@ -144,14 +147,15 @@ impl Reconciler {
         if self.node_config.role == NodeRole::Data {
             desired.extend(config.static_routes());
         }
+
+        // A route that diverts traffic to another member could break the quorum that is needed to remove it again.
         let links = self.interfaces.list().await?;
         let members = other_members::others(state, &self.node_config.name, &links);
         let mut refused = BTreeMap::new();
         desired.retain(|route| {
-            let why = diverts(route, &members);
-            let is_fine = why.is_none();
-            refused.extend(why.map(|why| (route.clone(), why)));
-            is_fine
+            let Some(why) = diverts(route, &members) else { return true };
+            refused.insert(route.clone(), why);
+            false
         });
         if let Some(route) = config.default_route_of(&self.node_config.name) {
             if let Some(why) = self.default_route_conflict(&route).await? {
@@ -160,10 +164,12 @@ impl Reconciler {
                 desired.insert(route);
             }
         }
+
         let result = self.routes.set(&desired).await?;
         log_drift(result.drift, "static routes");
         refused.extend(result.refused);
         for (route, why) in &refused {
+            // Log each refusal only when it is new.
             if self.refused_routes.get(route) != Some(why) {
                 warn!(
                     event = "TANDEM-ROUTE-REFUSED",
@@ -181,15 +187,18 @@ impl Reconciler {
         Ok(())
     }
 
-    /// Returns why this node's default route cannot be installed. An installed one is kept even if the host adds its
-    /// own later.
+    /// Returns why this node's default route cannot be installed. An installed default route is kept even if the host
+    /// adds its own later.
     async fn default_route_conflict(
         &self,
         route: &StaticRoute,
     ) -> Result<Option<String>, DataplaneError> {
-        let key = |route: &StaticRoute| (route.destination, route.metric, route.table);
         let installed = self.routes.installed().await?;
-        let is_installed = installed.iter().any(|other| key(other) == key(route));
+        let is_installed = installed.iter().any(|other| {
+            other.destination == route.destination
+                && other.metric == route.metric
+                && other.table == route.table
+        });
         Ok(if is_installed { None } else { other_default_route().await })
     }
 }

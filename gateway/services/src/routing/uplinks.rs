@@ -47,6 +47,13 @@ struct MonitoredGateway {
     unreachable: Option<String>,
 }
 
+impl MonitoredGateway {
+    /// Returns whether the gateway may carry traffic.
+    fn is_usable(&self) -> bool {
+        self.health.state != GatewayState::Down && self.unreachable.is_none()
+    }
+}
+
 /// Gateway health and selection on one node.
 #[derive(Debug, Default)]
 struct UplinkState {
@@ -76,28 +83,29 @@ fn access(context: &NodeContext) -> Vec<String> {
 fn exempt_networks(config: &Configuration, state: &State) -> BTreeSet<IpNet> {
     let mut exempt: BTreeSet<_> =
         config.used_networks(state.pools()).into_iter().map(|used| used.network).collect();
-    let core =
-        |group: &model::Group| IpNet::new(group.core_address.into(), group.core_prefix_len).ok();
-    exempt.extend(state.groups().filter_map(core).map(|net| net.trunc()));
-    exempt.extend(cluster_access(state).addresses.into_iter().map(IpNet::from));
-    for (_, tunnel) in config.vpn.enabled() {
-        exempt.extend(
-            tunnel.interface_address().map(|net| net.trunc()).into_iter().chain(tunnel.routes()),
-        );
+    for group in state.groups() {
+        if let Ok(core) = IpNet::new(group.core_address.into(), group.core_prefix_len) {
+            exempt.insert(core.trunc());
+        }
     }
-    let endpoint = crate::vpn::wireguard::endpoint(&config.vpn, state);
-    exempt.extend(endpoint.into_iter().flat_map(|endpoint| endpoint.protected).map(IpNet::V4));
-    exempt.extend(
-        config
-            .proxy
-            .served_address()
-            .into_iter()
-            .chain(config.l2tp.address)
-            .map(|address| IpNet::V4(address.into())),
-    );
+    exempt.extend(cluster_access(state).addresses.into_iter().map(IpNet::from));
+
+    for (_, tunnel) in config.vpn.enabled() {
+        if let Some(net) = tunnel.interface_address() {
+            exempt.insert(net.trunc());
+        }
+        exempt.extend(tunnel.routes());
+    }
+    if let Some(endpoint) = crate::vpn::wireguard::endpoint(&config.vpn, state) {
+        exempt.extend(endpoint.protected.into_iter().map(IpNet::V4));
+    }
+    for address in [config.proxy.served_address(), config.l2tp.address].into_iter().flatten() {
+        exempt.insert(IpNet::V4(address.into()));
+    }
     let routes =
         config.static_routes().into_iter().filter(|route| route.table == StaticRoute::MAIN);
     exempt.extend(routes.map(|route| route.destination));
+    // A default route would exempt all traffic.
     exempt.retain(|net| net.prefix_len() > 0);
     exempt
 }
@@ -111,7 +119,8 @@ pub fn interface_of(
     context: &NodeContext,
     state: &State,
 ) -> Result<String, String> {
-    let (core, name) = (context.config.core(), &gateway.interface);
+    let core = context.config.core();
+    let name = &gateway.interface;
     let names = Vec::from_iter(core.interfaces());
     let needs_nat = gateway.address().is_some_and(|a| a.is_ipv4())
         && state.pools().any(|pool| pool.nat.is_some());
@@ -126,6 +135,12 @@ pub fn interface_of(
     }
 }
 
+/// Adds the gateway of `probe` to the default route of `table`.
+fn add_hop(defaults: &mut Defaults, table: u32, probe: &Probe, weight: u32) {
+    let hop = Hop { address: probe.next_hop, interface: probe.interface.clone(), weight };
+    defaults.entry((table, hop.address.is_ipv6())).or_default().push(hop);
+}
+
 impl UplinkState {
     /// Applies the configuration. A gateway keeps its table, and keeps its health while its address is unchanged.
     fn configure(&mut self, config: &UplinksConfig, context: &NodeContext, state: &State) {
@@ -137,14 +152,15 @@ impl UplinkState {
         for id in ids {
             self.tables.entry(id.clone()).or_insert_with(|| free.next().unwrap_or_default());
         }
+
         let mut before = std::mem::take(&mut self.gateways);
         for (id, gateway) in config.gateways.iter().filter(|(_, gateway)| gateway.enabled) {
             let Some(next_hop) = gateway.address() else { continue };
-            let old = before.remove(id).filter(|old| old.probe.next_hop == next_hop);
-            let (health, unreachable) = old.map_or_else(
-                || (Health::new(clock::now()), None),
-                |old| (old.health, old.unreachable),
-            );
+            let (health, unreachable) = match before.remove(id) {
+                Some(old) if old.probe.next_hop == next_hop => (old.health, old.unreachable),
+                Some(_) | None => (Health::new(clock::now()), None),
+            };
+            // A gateway without a permitted interface gets an empty interface name, and so no route.
             let (interface, unreachable) = match interface_of(gateway, context, state) {
                 Ok(interface) => (interface, unreachable),
                 Err(why) => (String::new(), Some(why)),
@@ -157,22 +173,23 @@ impl UplinkState {
 
     /// Selects gateways by their health. Returns whether the selection changed.
     fn select(&mut self, config: &UplinksConfig, now: Tick) -> bool {
-        let is_usable = |(_, entry): &(&String, &MonitoredGateway)| {
-            entry.health.state != GatewayState::Down && entry.unreachable.is_none()
-        };
-        let usable: BTreeMap<_, _> = self.gateways.iter().filter(is_usable).collect();
+        let usable: BTreeMap<_, _> =
+            self.gateways.iter().filter(|(_, entry)| entry.is_usable()).collect();
+
+        // A usable gateway serves itself and its routing instance. The default instance keeps the host's own routes.
         let mut active = BTreeMap::<String, Vec<_>>::new();
         for (id, MonitoredGateway { probe, .. }) in &usable {
-            for target in [*id, &probe.config.instance_id]
-                .into_iter()
-                .filter(|target| *target != DEFAULT_INSTANCE)
-            {
-                active
-                    .entry(target.clone())
-                    .or_default()
-                    .push(((*id).clone(), probe.config.weight));
+            for target in [*id, &probe.config.instance_id] {
+                if target != DEFAULT_INSTANCE {
+                    active
+                        .entry(target.clone())
+                        .or_default()
+                        .push(((*id).clone(), probe.config.weight));
+                }
             }
         }
+
+        // A group selects its IPv4 and its IPv6 gateways independently.
         for ((name, group), is_v6) in
             config.groups.iter().flat_map(|group| [(group, false), (group, true)])
         {
@@ -194,33 +211,41 @@ impl UplinkState {
                 .map(|(id, share)| (id.to_owned(), share));
             active.entry(name.clone()).or_default().extend(selected);
         }
-        std::mem::replace(&mut self.active, active) != self.active
+
+        let has_changed = active != self.active;
+        self.active = active;
+        has_changed
     }
 
+    /// Returns the routing table of an instance, gateway or group.
     fn table(&self, config: &UplinksConfig, target: &str) -> u32 {
         let instance = config.instances.get(target).map(|instance| instance.fib_number);
         instance.or_else(|| self.tables.get(target).copied()).unwrap_or(StaticRoute::MAIN)
     }
 
+    /// Returns the default routes: one for the probes of each gateway, and those of the selected gateways.
     fn defaults(&self, config: &UplinksConfig) -> Defaults {
         let mut defaults = Defaults::new();
-        let mut add = |table: u32, probe: &Probe, weight: u32| {
-            let hop = Hop { address: probe.next_hop, interface: probe.interface.clone(), weight };
-            defaults.entry((table, hop.address.is_ipv6())).or_default().push(hop);
-        };
+
         for MonitoredGateway { probe, .. } in
             self.gateways.values().filter(|entry| !entry.probe.interface.is_empty())
         {
-            add(probe.mark, probe, 1);
+            add_hop(&mut defaults, probe.mark, probe, 1);
         }
         for (target, gateways) in &self.active {
-            gateways.iter().for_each(|(id, share)| {
-                add(self.table(config, target), &self.gateways[id].probe, *share)
-            });
+            for (id, share) in gateways {
+                add_hop(
+                    &mut defaults,
+                    self.table(config, target),
+                    &self.gateways[id].probe,
+                    *share,
+                );
+            }
         }
         defaults
     }
 
+    /// Returns the kernel's rules: one for the probes of each gateway, and then `policy_rules` with their tables.
     fn rules(&self, config: &UplinksConfig, policy_rules: Vec<rules::PolicyRule>) -> Vec<Rule> {
         let probes = self.gateways.values().map(|MonitoredGateway { probe, .. }| Rule {
             is_v6: probe.next_hop.is_ipv6(),
@@ -229,25 +254,30 @@ impl UplinkState {
             table: Some(probe.mark),
             ..Rule::default()
         });
-        let resolve = |policy_rule: rules::PolicyRule| Rule {
+        let resolved = policy_rules.into_iter().map(|policy_rule| Rule {
             table: policy_rule.to.map(|to| self.table(config, &to.target)),
             ..policy_rule.rule
-        };
-        probes.chain(policy_rules.into_iter().map(resolve)).collect()
+        });
+        probes.chain(resolved).collect()
     }
 
+    /// Returns the selected IPv4 gateways of each target that has any.
     fn ipv4_gateways(&self) -> BTreeMap<String, Vec<String>> {
-        let is_v4 = |id: &&String| {
-            self.gateways.get(*id).is_some_and(|entry| entry.probe.next_hop.is_ipv4())
-        };
-        let of = |all: &Vec<(String, u32)>| {
-            Vec::from_iter(all.iter().map(|(id, _)| id).filter(is_v4).cloned())
-        };
-        self.active
-            .iter()
-            .map(|(target, all)| (target.clone(), of(all)))
-            .filter(|(_, all)| !all.is_empty())
-            .collect()
+        let mut by_target = BTreeMap::<String, Vec<String>>::new();
+        for (target, selected) in &self.active {
+            for (id, _) in selected {
+                if self.gateways.get(id).is_some_and(|entry| entry.probe.next_hop.is_ipv4()) {
+                    by_target.entry(target.clone()).or_default().push(id.clone());
+                }
+            }
+        }
+        by_target
+    }
+
+    /// Returns the IDs of the gateways that are selected for a group.
+    fn selected(&self, group: &str) -> Vec<String> {
+        let Some(selected) = self.active.get(group) else { return Vec::new() };
+        selected.iter().map(|(id, _)| id.clone()).collect()
     }
 }
 
@@ -259,10 +289,9 @@ impl Uplinks {
     /// Returns the uplink status of this node.
     #[must_use]
     pub fn status(&self, context: &NodeContext) -> NodeUplinks {
-        let (running, inner) = (running(&context.store.state()), self.lock());
-        let active = |id: &String| {
-            inner.active.get(id).into_iter().flatten().map(|(id, _)| id.clone()).collect()
-        };
+        let running = running(&context.store.state());
+        let inner = self.lock();
+
         NodeUplinks {
             node: context.config.name.clone(),
             gateways: inner
@@ -275,7 +304,7 @@ impl Uplinks {
                 .uplinks
                 .groups
                 .keys()
-                .map(|id| (id.clone(), active(id)))
+                .map(|id| (id.clone(), inner.selected(id)))
                 .collect(),
             problem: inner.problem.clone(),
         }
@@ -284,10 +313,12 @@ impl Uplinks {
     /// Returns this node's probe history of a gateway.
     #[must_use]
     pub fn history(&self, context: &NodeContext, id: &str, window: SlaWindow) -> GatewayHistory {
-        let of = |MonitoredGateway { health, .. }: &MonitoredGateway| {
-            (health.events.clone().into(), health.samples(window, clock::wall()))
+        let (events, samples) = match self.lock().gateways.get(id) {
+            Some(MonitoredGateway { health, .. }) => {
+                (health.events.clone().into(), health.samples(window, clock::wall()))
+            }
+            None => (Vec::new(), Vec::new()),
         };
-        let (events, samples) = self.lock().gateways.get(id).map(of).unwrap_or_default();
         GatewayHistory { node: context.config.name.clone(), events, samples }
     }
 
@@ -337,7 +368,8 @@ impl Uplinks {
 
     /// Probes a gateway at its interval, without waiting for earlier probes to complete.
     async fn watch(self, context: NodeContext, id: String, interval: Duration) {
-        let (mut in_flight, mut due) = (FuturesOrdered::new(), clock::now());
+        let mut in_flight = FuturesOrdered::new();
+        let mut due = clock::now();
         loop {
             tokio::select! {
                 () = clock::until(Some(due)) => {
@@ -363,6 +395,7 @@ impl Uplinks {
         if let Some(endpoint) = running.config.l2tp.address {
             rules::apply_to_tunnels(&mut policy_rules, endpoint);
         }
+        // The public CGNAT ranges, as networks.
         let ranges = state.pools().filter_map(|pool| Some(pool.nat.as_ref()?.public));
         let public = ranges
             .flat_map(|range| ipnet::Ipv4Subnets::new(range.first, range.last, 0))
@@ -375,43 +408,42 @@ impl Uplinks {
             inner.select(config, clock::now());
             (inner.defaults(config), [first, inner.rules(config, policy_rules)].concat())
         };
+
+        // A gateway whose probe route the kernel refuses is unreachable, which may change the selection.
         let refused = kernel.set_defaults(&defaults).await.map_err(|error| error.to_string())?;
         {
             let mut inner = self.lock();
             for entry in
                 inner.gateways.values_mut().filter(|entry| !entry.probe.interface.is_empty())
             {
-                let why = |why| {
+                let probe = &entry.probe;
+                entry.unreachable = refused.get(&probe.mark).map(|why| {
                     format!(
                         "{} is not reachable through {}: {why}",
-                        entry.probe.next_hop, entry.probe.interface
+                        probe.next_hop, probe.interface
                     )
-                };
-                entry.unreachable = refused.get(&entry.probe.mark).map(why);
+                });
             }
             if inner.select(config, clock::now()) {
                 self.changed.notify_one();
             }
         }
-        if kernel.set_rules(&rules).await.map_err(|error| error.to_string())?
-            && let Some(plane) = &context.dataplane
-        {
+
+        let rules_changed = kernel.set_rules(&rules).await.map_err(|error| error.to_string())?;
+        if rules_changed && let Some(plane) = &context.dataplane {
             plane.follow_routing_rules().await.map_err(|error| error.to_string())?;
         }
-        let mut sticky = config
-            .groups
-            .values()
-            .map(|entry| entry.sticky)
-            .chain(config.policies.values().map(|entry| entry.sticky));
         if !defaults.is_empty() {
-            share_by_source(sticky.any(|sticky| sticky == Sticky::Src))
-                .map_err(|error| error.to_string())?;
+            // The kernel has one multipath hash policy for all routes, so one sticky group or policy decides for all.
+            let is_sticky = config.groups.values().any(|group| group.sticky == Sticky::Src)
+                || config.policies.values().any(|policy| policy.sticky == Sticky::Src);
+            share_by_source(is_sticky).map_err(|error| error.to_string())?;
         }
-        self.lock()
-            .gateways
-            .values()
-            .find_map(|entry| entry.unreachable.clone())
-            .map_or(Ok(()), Err)
+
+        match self.lock().gateways.values().find_map(|entry| entry.unreachable.clone()) {
+            Some(why) => Err(why),
+            None => Ok(()),
+        }
     }
 
     /// Follows the configuration and probe results until the store stops.
@@ -422,20 +454,26 @@ impl Uplinks {
         let mut kernel = match UplinkRoutes::open() {
             Ok(kernel) => kernel,
             Err(error) => {
-                return error!(event = "TANDEM-ROUTES-FAILED", %error, "cannot manage uplinks on this node");
+                error!(event = "TANDEM-ROUTES-FAILED", %error, "cannot manage uplinks on this node");
+                return;
             }
         };
-        let (mut probers, mut intervals, mut monitor) =
-            (JoinSet::new(), Vec::new(), Monitor::open().ok());
+        let mut probers = JoinSet::new();
+        let mut intervals = Vec::new();
+        let mut monitor = Monitor::open().ok();
         let mut is_clean = false;
         loop {
             let state = context.store.state();
-            let (running, seen) = (running(&state), version(&state));
+            let running = running(&state);
+            let seen = version(&state);
             let is_unused = running.config.uplinks == UplinksConfig::default();
+            // Without uplinks, the kernel is programmed only until all earlier routes and rules are gone.
             if !(is_unused && is_clean) {
                 let problem = self.program(&mut kernel, &context, &state).await.err();
                 let before = std::mem::replace(&mut self.lock().problem, problem.clone());
-                if let Some(why) = problem.as_ref().filter(|_| problem != before) {
+                if problem != before
+                    && let Some(why) = &problem
+                {
                     warn!(
                         event = "TANDEM-ROUTE-REFUSED",
                         why, "cannot install an uplink route; retrying"
@@ -444,10 +482,16 @@ impl Uplinks {
                 is_clean = is_unused && problem.is_none();
             }
             drop(state);
-            let interval_of = |(id, entry): (&String, &MonitoredGateway)| {
-                (id.clone(), Duration::from_millis(entry.probe.config.interval_ms.into()))
-            };
-            let current: Vec<_> = self.lock().gateways.iter().map(interval_of).collect();
+
+            // Restart the probe tasks if a gateway was added or removed, or its interval has changed.
+            let current: Vec<_> = self
+                .lock()
+                .gateways
+                .iter()
+                .map(|(id, entry)| {
+                    (id.clone(), Duration::from_millis(entry.probe.config.interval_ms.into()))
+                })
+                .collect();
             if current != intervals {
                 probers.shutdown().await;
                 intervals = current;

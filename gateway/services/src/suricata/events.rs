@@ -57,6 +57,11 @@ struct Flow {
     pkts_toclient: u64,
 }
 
+/// Truncates a text to [`TEXT_CHARS_MAX`] characters.
+fn short(text: &str) -> String {
+    text.chars().take(TEXT_CHARS_MAX).collect()
+}
+
 impl AlertEvent {
     fn into_alert(self, state: &State, node: &str, at: u64) -> IdsAlert {
         let [sender, receiver] = [self.src_ip, self.dest_ip].map(|address| match address {
@@ -65,9 +70,10 @@ impl AlertEvent {
         });
         let Signature { signature_id, signature, severity, rule } = self.alert;
         let own_action = RuleHeader::parse(&rule).map(|header| header.action).unwrap_or_default();
+        // A source outside may be spoofed, unless it has completed a TCP handshake.
         let is_established =
             self.proto == "TCP" && self.flow.pkts_toserver > 2 && self.flow.pkts_toclient > 0;
-        let short = |text: &str| text.chars().take(TEXT_CHARS_MAX).collect();
+
         IdsAlert {
             id: String::new(),
             at,
@@ -138,7 +144,8 @@ fn engine(stats: &Value, alerts_skipped: u64) -> IdsEngine {
 
 /// Receives events until the intrusion detection is disabled.
 async fn receive(context: &NodeContext, status: &watch::Sender<IdsEngine>) -> io::Result<()> {
-    let (store, node) = (&context.store, &context.config.name);
+    let store = &context.store;
+    let node = &context.config.name;
     let dir = Dirs::of(&IDS, node).files;
     files::create_private_dir(&dir)?;
     let path = dir.join(EVENT_SOCKET);
@@ -147,7 +154,9 @@ async fn receive(context: &NodeContext, status: &watch::Sender<IdsEngine>) -> io
     let socket = UnixDatagram::bind(&path)?;
     // The directory admits only Suricata's group.
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o666))?;
-    let (mut batch, mut buffer) = (Batch::default(), vec![0; EVENT_BYTES_MAX]);
+
+    let mut batch = Batch::default();
+    let mut buffer = vec![0; EVENT_BYTES_MAX];
     while store.status().has_changed().is_ok() && running(&store.state()).config.ids.enabled {
         let due = clock::now() + BATCH_INTERVAL;
         while clock::now() < due {
@@ -167,10 +176,14 @@ async fn receive(context: &NodeContext, status: &watch::Sender<IdsEngine>) -> io
                 status.send_replace(engine(stats, batch.skipped));
             }
         }
-        let put = |alert: &IdsAlert| {
-            document::put_at(Collection::IdsAlert, DocKey::FromRevision, alert, Expect::Any)
-        };
-        let ops: Vec<_> = batch.take(clock::now()).iter().map(put).collect();
+
+        let ops: Vec<_> = batch
+            .take(clock::now())
+            .iter()
+            .map(|alert| {
+                document::put_at(Collection::IdsAlert, DocKey::FromRevision, alert, Expect::Any)
+            })
+            .collect();
         let count = ops.len() as u64;
         if count > 0 && store.propose(Command::Documents(ops.into())).await.is_err() {
             batch.skipped += count;
@@ -183,7 +196,8 @@ async fn receive(context: &NodeContext, status: &watch::Sender<IdsEngine>) -> io
 pub(crate) async fn follow(context: NodeContext, status: watch::Sender<IdsEngine>) {
     while context.store.status().has_changed().is_ok() {
         let state = context.store.state();
-        let (seen, is_enabled) = (version(&state), running(&state).config.ids.enabled);
+        let seen = version(&state);
+        let is_enabled = running(&state).config.ids.enabled;
         drop(state);
         if !is_enabled {
             status.send_replace(IdsEngine::default());

@@ -28,28 +28,34 @@ fn isolate(value: &mut Value) {
     }
 }
 
+/// Writes a variant of the settings that binds no configured port, contacts no other host, and responds at `probe`.
 fn write_files(mut proxy: ProxyConfig, dir: &Path, probe: SocketAddr) -> io::Result<()> {
-    proxy.entrypoints.values_mut().for_each(|one| one.port = 0);
+    for entry_point in proxy.entrypoints.values_mut() {
+        entry_point.port = 0;
+    }
     proxy.metrics_address = format!("{}:0", Ipv4Addr::LOCALHOST);
     proxy.access_log_enabled = false;
     let original = dynamic_settings(&proxy, &Site::default());
-    // Their health checks are required, and removed below.
-    let checked = proxy.http_services.values_mut().filter(|one| one.service_type == "failover");
-    for one in checked {
-        let services =
-            ["service", "fallback"].map(|key| json!({ "name": one.config.get(key), "weight": 1 }));
-        (one.service_type, one.config) = (
-            "weighted".to_owned(),
-            [("services".to_owned(), json!(services))].into_iter().collect(),
-        );
+
+    // A failover service requires health checks, which `isolate` removes. A weighted service stands in for it.
+    for service in proxy.http_services.values_mut() {
+        if service.service_type == "failover" {
+            let members = ["service", "fallback"]
+                .map(|key| json!({ "name": service.config.get(key), "weight": 1 }));
+            service.service_type = "weighted".to_owned();
+            service.config = [("services".to_owned(), json!(members))].into_iter().collect();
+        }
     }
+
     let mut main = static_settings(&proxy, Ipv4Addr::LOCALHOST, &dir.join(DYNAMIC), dir);
     let mut dynamic = dynamic_settings(&proxy, &Site::default());
     main["log"] = json!({ "level": "ERROR", "format": "json" });
     main["entryPoints"][PROBE]["address"] = json!(probe);
     dynamic["http"]["routers"][PROBE] =
         json!({ "entryPoints": [PROBE], "rule": "Path(`/`)", "service": "noop@internal" });
-    [&mut main, &mut dynamic].into_iter().for_each(isolate);
+    isolate(&mut main);
+    isolate(&mut dynamic);
+
     // Traefik parses an unused service, and so notices an unknown key in its health check, but does not start it.
     for protocol in ["http", "tcp"] {
         for (name, service) in original[protocol]["services"].as_object().into_iter().flatten() {
@@ -60,6 +66,7 @@ fn write_files(mut proxy: ProxyConfig, dir: &Path, probe: SocketAddr) -> io::Res
     std::fs::write(dir.join(DYNAMIC), without_templates(&dynamic))
 }
 
+/// Returns whether the probe's router is up. Its service, `noop@internal`, responds with the status 418.
 async fn responds(probe: SocketAddr) -> io::Result<bool> {
     let mut stream = TcpStream::connect(probe).await?;
     stream.write_all(b"GET / HTTP/1.0\r\n\r\n").await?;
@@ -75,11 +82,12 @@ fn first_error(log: &str) -> Option<String> {
     let parts =
         ["routerName", "message", "error"].map(|key| line[key].as_str().unwrap_or_default());
     let text = parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(": ");
-    // It quotes an invalid user with the password's hash.
+    // Cut off the rest, because Traefik quotes an invalid user with the password's hash.
     let text = text.split_inclusive("error parsing ").next().unwrap_or_default();
     Some(text.replace("@file", "").chars().take(ERROR_CHARS_MAX).collect())
 }
 
+/// Runs Traefik until it is ready, logs an error or exits. Returns the error, if any.
 async fn try_out(program: &Path, proxy: ProxyConfig, dir: &Path) -> io::Result<Option<String>> {
     let probe = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
     write_files(proxy, dir, probe)?;
@@ -94,7 +102,8 @@ async fn try_out(program: &Path, proxy: ProxyConfig, dir: &Path) -> io::Result<O
         .stderr(log);
     let mut child = command.kill_on_drop(true).spawn()?;
     loop {
-        let (is_ready, status) = (responds(probe).await.unwrap_or(false), child.try_wait()?);
+        let is_ready = responds(probe).await.unwrap_or(false);
+        let status = child.try_wait()?;
         let error = first_error(&std::fs::read_to_string(&path)?);
         if is_ready || error.is_some() || status.is_some() {
             return Ok(error.or_else(|| status.map(|status| format!("it ended with {status}"))));

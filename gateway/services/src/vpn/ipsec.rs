@@ -114,7 +114,7 @@ fn tunnel_state(sessions: &[&IkeSa]) -> IpsecState {
     let Some(busiest) = installed.clone().max_by_key(|child| child.bytes_in) else {
         let is_childless = sessions.iter().any(|ike| ike.is_childless());
         return IpsecState {
-            problem: is_childless.then(|| NO_CHILD_SA.to_owned()),
+            problem: if is_childless { Some(NO_CHILD_SA.to_owned()) } else { None },
             ..IpsecState::default()
         };
     };
@@ -172,6 +172,7 @@ impl Charon {
     async fn set(&mut self, desired: &TunnelMap, loaded: &mut TunnelMap) -> Result<(), IpsecError> {
         let ConnectionNames { conns } = self.request("get-conns", json!({})).await?;
         loaded.retain(|id, tunnel| conns.contains(id) && desired.get(id) == Some(tunnel));
+        // Unload the tunnels that were removed or changed, and those of an earlier process.
         for id in conns.iter().filter(|id| !loaded.contains_key(*id)) {
             self.command("unload-conn", json!({ "name": id })).await?;
             // The SA or the key may not exist.
@@ -180,6 +181,7 @@ impl Charon {
                 .await;
             let _ = self.command("unload-shared", json!({ "id": id })).await;
         }
+
         for (id, (own, tunnel)) in desired {
             if loaded.contains_key(id) {
                 continue;
@@ -203,11 +205,13 @@ impl Charon {
     /// Initiates the tunnels that have no child SA. strongSwan retries after timeouts, but not after a rejection.
     async fn initiate_missing(&mut self, desired: &TunnelMap) -> Result<(), IpsecError> {
         let sessions = self.sessions().await?;
-        for id in desired
-            .keys()
-            .filter(|id| sessions.iter().filter_map(|one| one.get(*id)).all(IkeSa::is_childless))
-        {
-            self.command("initiate", json!({ "ike": id, "child": id, "timeout": "-1" })).await?;
+        for id in desired.keys() {
+            let lacks_child =
+                sessions.iter().filter_map(|by_id| by_id.get(id)).all(IkeSa::is_childless);
+            if lacks_child {
+                self.command("initiate", json!({ "ike": id, "child": id, "timeout": "-1" }))
+                    .await?;
+            }
         }
         Ok(())
     }
@@ -226,6 +230,7 @@ impl Ipsec {
         if desired.is_empty() && loaded.is_empty {
             return;
         }
+
         let own = desired.values().next().map(|(own, _)| *own);
         let result = with_timeout(async {
             dataplane::wireguard::set_endpoint_address(own).await?;
@@ -236,9 +241,12 @@ impl Ipsec {
                 charon => charon?,
             };
             charon.set(desired, &mut loaded.tunnels).await?;
+            // A tunnel that was just loaded starts by itself.
             if is_unchanged { charon.initiate_missing(desired).await } else { Ok(()) }
         });
         let problem = result.await.err().map(|error| error.to_string());
+
+        // Log a problem only when it differs from the previous result of a tunnel.
         if let Some(why) = &problem
             && loaded.desired.values().any(|before| *before != problem)
         {
@@ -260,7 +268,8 @@ impl Ipsec {
             return BTreeMap::new();
         }
         let sessions = with_timeout(async { Charon::connect(node).await?.sessions().await }).await;
-        let state = |(id, problem): (String, Option<String>)| {
+        let mut states = BTreeMap::new();
+        for (id, problem) in desired {
             let problem = problem.or_else(|| sessions.as_ref().err().map(ToString::to_string));
             let own: Vec<_> = sessions.iter().flatten().filter_map(|one| one.get(&id)).collect();
             let state = tunnel_state(&own);
@@ -269,9 +278,9 @@ impl Ipsec {
                 problem: problem.or(state.problem),
                 ..state
             };
-            (id, state)
-        };
-        desired.into_iter().map(state).collect()
+            states.insert(id, state);
+        }
+        states
     }
 }
 

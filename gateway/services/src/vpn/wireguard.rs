@@ -4,8 +4,9 @@
 //! Session keys are not replicated. After a failover, a WireGuard peer starts a new handshake after 15 s without a
 //! response.
 
-use crate::vpn::ipsec::Ipsec;
+use crate::vpn::ipsec::{Ipsec, TunnelMap};
 use config::{TunnelConfig, VpnConfig};
+use context::lease::LeaseStatus;
 use context::settings::{replaced, running, version};
 use context::{NodeContext, clock};
 use dataplane::VpnEndpoint;
@@ -38,19 +39,24 @@ pub fn endpoint(vpn: &VpnConfig, state: &State) -> Option<VpnEndpoint> {
         protected.extend(theirs);
         ports.extend(IKE_PORTS);
     }
-    let address = vpn.address.filter(|_| !ports.is_empty())?;
+    if ports.is_empty() {
+        return None;
+    }
+    let address = vpn.address?;
     let open_ports = vpn.open_ports.iter().copied().collect();
     Some(VpnEndpoint { group: group_of(vpn, state)?, address, ports, protected, open_ports })
 }
 
 /// Builds the device of a validated tunnel.
 fn device(name: &str, tunnel: &TunnelConfig, endpoint_address: Ipv4Addr) -> Option<Device> {
-    let (key, port) = (tunnel.private_key.as_ref()?.expose().trim(), tunnel.listen_port);
+    let key = tunnel.private_key.as_ref()?.expose().trim();
+    let port = tunnel.listen_port;
     let mut text =
         format!("[Interface]\nPrivateKey = {key}\nListenPort = {port}\nFwMark = {MARK}\n");
     for peer in tunnel.peers.values() {
         let networks: Vec<_> = peer.networks().map(|net| net.to_string()).collect();
-        let (key, networks) = (peer.public_key.trim(), networks.join(", "));
+        let key = peer.public_key.trim();
+        let networks = networks.join(", ");
         let _ = writeln!(text, "[Peer]\nPublicKey = {key}\nAllowedIPs = {networks}");
         let _ = writeln!(text, "PersistentKeepalive = {}", peer.keepalive.unwrap_or(0));
         let key = peer.preshared_key.as_ref().map_or(NO_PRESHARED_KEY, |key| key.expose().trim());
@@ -68,11 +74,17 @@ fn device(name: &str, tunnel: &TunnelConfig, endpoint_address: Ipv4Addr) -> Opti
     })
 }
 
+/// Returns the group that the tunnels belong to: the configured group, or else the first.
 fn group_of(vpn: &VpnConfig, state: &State) -> Option<GroupId> {
     let mut groups = state.groups();
     groups
         .find(|group| vpn.group.as_ref().is_none_or(|name| group.name == *name))
         .map(|group| group.id)
+}
+
+/// Returns whether the fence of `group` is open on this node.
+fn is_fence_open(lease: &LeaseStatus, group: Option<GroupId>) -> bool {
+    group.is_some_and(|group| lease.open.contains_key(&group))
 }
 
 /// Parses a peer line of `wg show dump`: key, preshared key, endpoint, allowed IPs, handshake, bytes in, bytes out,
@@ -116,7 +128,8 @@ impl Tunnels {
             Ok(()) => wireguard::dump(name).await.map_err(|error| error.to_string()),
             Err(why) => Err(why),
         };
-        let (node, now_s) = (&context.config.name, clock::wall().as_secs());
+        let node = &context.config.name;
+        let now_s = clock::wall().as_secs();
         Some(match dump {
             Ok(dump) => {
                 let peers =
@@ -138,14 +151,18 @@ impl Tunnels {
     async fn set(&self, desired: Vec<Device>, is_first: bool) {
         let mut before = self.lock().clone();
         let names: Vec<_> = desired.iter().map(|device| device.name.as_str()).collect();
-        if (is_first || before.keys().any(|name| !names.contains(&name.as_str())))
+        let has_stale = before.keys().any(|name| !names.contains(&name.as_str()));
+        if (is_first || has_stale)
             && let Err(error) = wireguard::keep_only(&names).await
         {
             debug!(%error, "cannot remove stale tunnels");
         }
+
         let mut now = Devices::new();
         for device in desired {
-            let (name, before) = (device.name.clone(), before.remove(&device.name));
+            let name = device.name.clone();
+            let before = before.remove(&device.name);
+            // Another program may have deleted the device since its settings were applied.
             let is_current =
                 before.as_ref().is_some_and(|was| was.as_ref() == Ok(&device)) && device.exists();
             let applied = if is_current {
@@ -155,6 +172,7 @@ impl Tunnels {
             };
             match &applied {
                 Ok(()) if !is_current => info!(device = name, "tunnel configured"),
+                // Log an error only when it is new.
                 Err(why) if before != Some(Err(why.clone())) => {
                     warn!(
                         event = "TANDEM-TUNNEL-FAILED",
@@ -172,32 +190,49 @@ impl Tunnels {
 
     /// Follows configuration and ownership until the store stops.
     pub async fn run(self, context: NodeContext) {
-        let (mut lease, mut open_at, mut is_first) = (context.lease.status(), None, true);
-        while context.has_kernel() {
+        if !context.has_kernel() {
+            return;
+        }
+        let mut lease = context.lease.status();
+        let mut open_at = None;
+        let mut is_first = true;
+        loop {
             let state = context.store.state();
-            let (running, seen) = (running(&state), version(&state));
+            let running = running(&state);
+            let seen = version(&state);
             let vpn = &running.config.vpn;
             let group = group_of(vpn, &state);
-            let is_open =
-                |open: &BTreeMap<_, _>| group.is_some_and(|group| open.contains_key(&group));
-            let was_open = is_open(&lease.borrow_and_update().open);
+            let was_open = is_fence_open(&lease.borrow_and_update(), group);
             let owner = group.and_then(|group| state.group(group)?.owner);
             drop(state);
             if was_open {
                 open_at = Some(clock::now());
             }
-            let is_mine = owner == Some(context.me)
+            // The owner keeps its tunnels while its fence is closed only briefly.
+            let is_in_grace = owner == Some(context.me)
                 && open_at.is_some_and(|at| clock::now() < at + RECONCILE_INTERVAL * 2);
-            let sites = vpn.ipsec.enabled_tunnels().filter(|_| was_open || is_mine);
-            let sites =
-                sites.filter_map(|(id, tunnel)| Some((id.clone(), (vpn.address?, tunnel.clone()))));
-            self.ipsec.set(&context.config.name, &sites.collect()).await;
-            let desired = vpn.enabled().filter(|_| was_open || is_mine);
-            let desired = desired.filter_map(|(name, tunnel)| device(name, tunnel, vpn.address?));
-            self.set(desired.collect(), std::mem::take(&mut is_first)).await;
+            let endpoint_address = if was_open || is_in_grace { vpn.address } else { None };
+
+            let mut sites = TunnelMap::new();
+            if let Some(address) = endpoint_address {
+                for (id, tunnel) in vpn.ipsec.enabled_tunnels() {
+                    sites.insert(id.clone(), (address, tunnel.clone()));
+                }
+            }
+            self.ipsec.set(&context.config.name, &sites).await;
+
+            let mut devices = Vec::new();
+            if let Some(address) = endpoint_address {
+                devices.extend(
+                    vpn.enabled().filter_map(|(name, tunnel)| device(name, tunnel, address)),
+                );
+            }
+            self.set(devices, is_first).await;
+            is_first = false;
+
             tokio::select! {
                 committed = replaced(&context.store, seen) => if committed.is_err() { return },
-                is_alive = async { lease.wait_for(|now| is_open(&now.open) != was_open).await.is_ok() } => {
+                is_alive = async { lease.wait_for(|now| is_fence_open(now, group) != was_open).await.is_ok() } => {
                     if !is_alive {
                         return;
                     }

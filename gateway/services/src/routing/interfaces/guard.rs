@@ -49,7 +49,10 @@ fn in_use<'a>(links: &'a [Link], node_config: &Config) -> Vec<(&'a Link, &'stati
 
 /// Returns the VLAN settings of a link that this daemon created.
 fn vlan_of(link: &Link, links: &[Link]) -> Option<VlanLink> {
-    let (parent, id) = link.vlan.filter(|_| link.ours)?;
+    if !link.ours {
+        return None;
+    }
+    let (parent, id) = link.vlan?;
     let parent = links.iter().find(|link| link.index == parent)?.name.clone();
     Some(VlanLink { parent, id })
 }
@@ -70,14 +73,20 @@ pub(crate) fn guard(
         refused.insert(Refusal { interface: name.clone(), setting: "vlan.parent", why });
         false
     });
+
     for (link, key) in in_use(links, node_config) {
         let mut refuse = |setting, why: String| {
             let why = format!("{why}: `{key}` of this node's bngd.toml relies on it");
             refused.insert(Refusal { interface: link.name.clone(), setting, why });
         };
         let untouched = LinkSettings { name: link.name.clone(), ..LinkSettings::default() };
-        let at = desired.iter().position(|settings| settings.name == link.name);
-        let mut settings = at.map_or_else(|| untouched.clone(), |at| desired.swap_remove(at));
+        // Take the link's settings out of `desired`, correct them, and put them back at the end.
+        let mut settings = match desired.iter().position(|settings| settings.name == link.name) {
+            Some(at) => desired.swap_remove(at),
+            None => untouched.clone(),
+        };
+
+        // A VLAN device that this daemon created would be deleted or recreated if its settings were missing or changed.
         let vlan = vlan_of(link, links);
         if vlan.is_some() && settings.vlan != vlan {
             refuse("vlan", "the device must stay as it is".to_owned());
@@ -87,6 +96,7 @@ pub(crate) fn guard(
             refuse("enabled", "it must stay enabled".to_owned());
             settings.up = None;
         }
+        // The node needs its cluster address. The host's own addresses are never removed, so they need no check.
         for (address, ours) in &link.addresses {
             let is_cluster = address.addr() == node_config.raft_addr.ip();
             if *ours && is_cluster && !settings.addresses.contains(address) {
@@ -103,6 +113,7 @@ pub(crate) fn guard(
                 refuse("mtu", format!("{mtu} is less than {ACCESS_MTU_MIN}, which PPPoE needs"));
             }
         }
+
         if settings != untouched {
             desired.push(settings);
         }

@@ -4,7 +4,7 @@
 use super::Refusal;
 use dataplane::{Link, host};
 use ipnet::IpNet;
-use model::{LinkSettings, Node, StaticRoute};
+use model::{LinkSettings, StaticRoute};
 use raft_store::State;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -26,19 +26,26 @@ pub struct OtherMember {
 /// Returns the other members, considering only connected networks. A route does not count, since this daemon may have
 /// installed it.
 pub(super) fn others(state: &State, node_name: &str, links: &[Link]) -> Vec<OtherMember> {
-    let member = |node: &Node| {
+    let mut members = Vec::new();
+    for node in state.nodes().filter(|node| node.name != node_name) {
         let address = node.raft_addr.ip();
-        let connected_len = |by_us: bool| {
-            let nets = links.iter().flat_map(|link| &link.addresses);
-            let nets = nets.filter(|(net, ours)| **ours == by_us && net.contains(&address));
-            nets.map(|(net, _)| net.prefix_len()).max()
-        };
-        let host_len = connected_len(false);
-        let (route_len, is_host_network) =
-            (host_len.or_else(|| connected_len(true)), host_len.is_some());
-        OtherMember { name: node.name.clone(), address, route_len, is_host_network }
-    };
-    state.nodes().filter(|node| node.name != node_name).map(member).collect()
+        let host_len = connected_len(links, address, false);
+        members.push(OtherMember {
+            name: node.name.clone(),
+            address,
+            route_len: host_len.or_else(|| connected_len(links, address, true)),
+            is_host_network: host_len.is_some(),
+        });
+    }
+    members
+}
+
+/// Returns the longest prefix of a connected network that contains `address`. It considers the networks that this
+/// daemon added if `is_managed`, and otherwise the host's own.
+fn connected_len(links: &[Link], address: IpAddr, is_managed: bool) -> Option<u8> {
+    let nets = links.iter().flat_map(|link| &link.addresses);
+    let nets = nets.filter(|(net, ours)| **ours == is_managed && net.contains(&address));
+    nets.map(|(net, _)| net.prefix_len()).max()
 }
 
 /// Like `others`, but also considers the current routes through gateways.
@@ -64,15 +71,16 @@ pub fn diverts(route: &StaticRoute, members: &[OtherMember]) -> Option<String> {
     }
     let len = route.destination.prefix_len();
     let connected_metric = if route.destination.addr().is_ipv4() { 0 } else { CONNECTED_METRIC6 };
-    // The older of two equal routes wins, and the kernel recreates a connected route when its interface comes up.
-    let takes_precedence = |route_len: u8| {
-        len > route_len || (len == route_len && len > 0 && route.metric <= connected_metric)
-    };
-    let is_diverted = |member: &&OtherMember| {
-        route.destination.contains(&member.address)
-            && member.route_len.is_some_and(takes_precedence)
-    };
-    members.iter().find(is_diverted).map(OtherMember::diversion_message)
+    for member in members {
+        let Some(route_len) = member.route_len else { continue };
+        // The older of two equal routes wins, and the kernel recreates a connected route when its interface comes up.
+        let wins_tie = len == route_len && len > 0 && route.metric <= connected_metric;
+        let takes_precedence = len > route_len || wins_tie;
+        if takes_precedence && route.destination.contains(&member.address) {
+            return Some(member.diversion_message());
+        }
+    }
+    None
 }
 
 /// Removes addresses that would divert traffic to other members from `desired`, and returns them.
@@ -87,11 +95,10 @@ pub fn remove_diverting_addresses(
         let link = links.iter().find(|link| link.name == *interface);
         settings.addresses.retain(|net| {
             let why = members.iter().find_map(|member| member.diverted_by(*net, link));
-            if let Some(why) = &why {
-                let why = format!("{net} {why}");
-                refused.insert(Refusal { interface: interface.clone(), setting: "addresses", why });
-            }
-            why.is_none()
+            let Some(why) = why else { return true };
+            let why = format!("{net} {why}");
+            refused.insert(Refusal { interface: interface.clone(), setting: "addresses", why });
+            false
         });
     }
     refused
@@ -103,19 +110,24 @@ impl OtherMember {
         if net.addr() == self.address {
             return Some(format!("is the address of member {:?}", self.name));
         }
+        if !net.contains(&self.address) {
+            return None;
+        }
         let len = net.prefix_len();
-        let is_same_route = |net: &IpNet| net.prefix_len() == len && net.contains(&self.address);
-        // A managed address that was added while the host's own interface was down does not count once that interface
-        // is back.
-        let counts =
-            |(net, ours): (&IpNet, &bool)| is_same_route(net) && !(*ours && self.is_host_network);
-        let is_current_link = link.is_some_and(|link| link.addresses.iter().any(counts));
-        // A second interface in the same subnet takes precedence after the first one flaps.
-        let takes_precedence =
-            |route_len: u8| len > route_len || (len == route_len && !is_current_link);
-        let is_diverted =
-            net.contains(&self.address) && self.route_len.is_some_and(takes_precedence);
-        is_diverted.then(|| self.diversion_message())
+        let route_len = self.route_len?;
+        // A second interface in the same subnet takes precedence after the first interface flaps.
+        let wins_tie = len == route_len && !link.is_some_and(|link| self.is_reached_by(link, len));
+        if len > route_len || wins_tie { Some(self.diversion_message()) } else { None }
+    }
+
+    /// Returns whether this member is already reached through a network of `link` with the prefix length `len`.
+    fn is_reached_by(&self, link: &Link, len: u8) -> bool {
+        link.addresses.iter().any(|(net, ours)| {
+            // A managed address that was added while the host's own interface was down does not count once that
+            // interface is back.
+            let is_superseded = *ours && self.is_host_network;
+            net.prefix_len() == len && net.contains(&self.address) && !is_superseded
+        })
     }
 
     fn diversion_message(&self) -> String {

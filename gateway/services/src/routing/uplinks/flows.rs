@@ -32,25 +32,25 @@ struct Tables {
 
 impl Tables {
     /// Resolves a flow as the kernel does: by the first matching rule whose table has a route.
-    fn resolve<'a>(
-        &self,
-        mut matching: impl Iterator<Item = &'a PolicyRule>,
-        to: Ipv4Addr,
-    ) -> FlowWay {
-        let path = matching.find_map(|rule| {
-            let Some(RuleTarget { origin: by, target }) = &rule.to else {
-                return Some(FlowWay::default());
-            };
+    fn resolve<'a>(&self, matching: impl Iterator<Item = &'a PolicyRule>, to: Ipv4Addr) -> FlowWay {
+        for rule in matching {
+            // A rule without a target leaves the flow to the host's own routing.
+            let Some(RuleTarget { origin, target }) = &rule.to else { return FlowWay::default() };
             let fib_number = self.instances.get(target).copied();
-            let covers = |route: &StaticRoute| {
-                Some(route.table) == fib_number
-                    && route.destination.contains(&std::net::IpAddr::V4(to))
+            let has_static_route = self.routes.iter().any(|route| {
+                Some(route.table) == fib_number && route.destination.contains(&IpAddr::V4(to))
+            });
+            let gateways = if target == DEFAULT_INSTANCE || has_static_route {
+                Vec::new()
+            } else if let Some(gateways) = self.gateways.get(target) {
+                gateways.clone()
+            } else {
+                // The table has no route, so the lookup falls through to the next rule.
+                continue;
             };
-            let is_routed = target == DEFAULT_INSTANCE || self.routes.iter().any(covers);
-            let gateways = if is_routed { Vec::new() } else { self.gateways.get(target)?.clone() };
-            Some(FlowWay { by: Some(by.clone()), gateways, fib_number })
-        });
-        path.unwrap_or_default()
+            return FlowWay { by: Some(origin.clone()), gateways, fib_number };
+        }
+        FlowWay::default()
     }
 }
 
@@ -84,19 +84,21 @@ impl Uplinks {
     ) -> Result<UplinkFlowList, FlowError> {
         let Some(plane) = &context.dataplane else { return Ok(UplinkFlowList::default()) };
         let flows = plane.flows(0, EXAMINED_MAX).await?;
-        let (gateways, context) = (self.lock().ipv4_gateways(), context.clone());
-        let work = move || {
-            let (state, examined) = (context.store.state(), flows.len());
+        let gateways = self.lock().ipv4_gateways();
+        let context = context.clone();
+        let list = platform::spawn_blocking(move || {
+            let state = context.store.state();
+            let examined = flows.len();
             let describe = describer(&context, &state, gateways, preview);
             let flows: Vec<_> = flows.iter().filter_map(describe).take(LISTED_MAX).collect();
             let is_partial = examined == EXAMINED_MAX || flows.len() == LISTED_MAX;
             UplinkFlowList { count: flows.len(), flows, is_partial }
-        };
-        platform::spawn_blocking(work).await.map_err(FlowError::Task)
+        });
+        list.await.map_err(FlowError::Task)
     }
 
-    /// Forgets the flows of each subscriber that has one which `policy` routes, so that source NAT chooses the address
-    /// of the current uplink. Returns the number of the policy's flows.
+    /// Forgets all flows of each subscriber with a flow that `policy` routes, so that source NAT chooses the address of
+    /// the current uplink. Returns the number of the policy's flows.
     ///
     /// # Errors
     /// The conntrack table cannot be read, or the node has too many flows.
@@ -106,9 +108,10 @@ impl Uplinks {
         if flows.len() > MIGRATION_FLOWS_MAX {
             return Err(FlowError::TooManyFlows);
         }
-        let (gateways, context) = (self.lock().ipv4_gateways(), context.clone());
+        let gateways = self.lock().ipv4_gateways();
+        let context = context.clone();
         let origin = Some(format!("policies.{policy}"));
-        let work = move || {
+        let sessions = platform::spawn_blocking(move || {
             let state = context.store.state();
             let describe = describer(&context, &state, gateways, None);
             let routed = flows
@@ -116,8 +119,8 @@ impl Uplinks {
                 .filter(|flow| describe(flow).is_some_and(|flow| flow.way.by == origin));
             let sessions = routed.filter_map(|flow| state.session_by_address(flow.source.0?));
             sessions.map(|session| session.id).collect::<Vec<_>>()
-        };
-        let sessions = platform::spawn_blocking(work).await?;
+        });
+        let sessions = sessions.await?;
         let count = sessions.len();
         if count > 0 {
             let sessions = BTreeSet::from_iter(sessions);
@@ -137,7 +140,8 @@ fn describer<'a>(
 ) -> impl Fn(&Flow) -> Option<UplinkFlow> + 'a {
     let running = running(state);
     let config = &running.config;
-    let (access, exempt) = (access(context), exempt_networks(config, state));
+    let access = access(context);
+    let exempt = exempt_networks(config, state);
     let current_rules = compile(&config.uplinks, &access, &exempt);
     let preview_rules = preview.map(|PreviewRequest { policies }| {
         compile(&config::UplinksConfig { policies, ..config.uplinks.clone() }, &access, &exempt)
@@ -147,17 +151,24 @@ fn describer<'a>(
     let tables = Tables { instances, routes: config.static_routes(), gateways };
     let ports = context.config.dataplane.iter().flat_map(|plane| &plane.access);
     let ports: BTreeMap<_, _> = ports.map(|port| (port.port, &port.interface)).collect();
+
     move |flow| {
         let (from, to) = flow.source.0.zip(flow.destination.0)?;
         let session = state.session_by_address(from)?;
-        state.group(session.group).filter(|group| group.owner == Some(context.me))?;
-        // The IP stack sees L2TP subscribers on an access port too.
-        let for_tunnels =
-            ports.values().next().filter(|_| session.attachment.l2tp_call().is_some());
-        let interface = ports.get(&session.attachment.port.0).or(for_tunnels)?;
+        if state.group(session.group)?.owner != Some(context.me) {
+            return None;
+        }
+        let interface = match ports.get(&session.attachment.port.0) {
+            Some(interface) => interface,
+            // The IP stack sees L2TP subscribers on an access port too.
+            None if session.attachment.l2tp_call().is_some() => ports.values().next()?,
+            None => return None,
+        };
         let ends = [(from, flow.source.1), (to, flow.destination.1)];
         let ends @ [src, dst] =
             ends.map(|(address, port)| SocketAddr::new(IpAddr::V4(address), port));
+
+        // Traffic between subscribers matches no policy.
         let is_local = state.session_by_address(to).is_some();
         let resolve = |rules: &Vec<PolicyRule>| {
             tables.resolve(
@@ -167,13 +178,16 @@ fn describer<'a>(
                 to,
             )
         };
-        let (way, future_way) = (resolve(&current_rules), preview_rules.as_ref().map(resolve));
-        let is_unchanged = |future: &FlowWay| {
-            (&future.gateways, future.fib_number) == (&way.gateways, way.fib_number)
-        };
-        if future_way.as_ref().is_some_and(is_unchanged) {
+        let way = resolve(&current_rules);
+        let future_way = preview_rules.as_ref().map(resolve);
+        // A preview lists only the flows that would move.
+        if let Some(future) = &future_way
+            && future.gateways == way.gateways
+            && future.fib_number == way.fib_number
+        {
             return None;
         }
+
         let bytes = flow.sent.zip(flow.received).map(|((_, up), (_, down))| up + down);
         Some(UplinkFlow {
             protocol: protocol_name(flow.protocol),

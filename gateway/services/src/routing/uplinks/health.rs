@@ -21,7 +21,13 @@ struct RttSamples(VecDeque<Option<f64>>);
 
 fn mean(values: impl Iterator<Item = f64>) -> Option<f64> {
     let (sum, count) = values.fold((0.0, 0_u32), |(sum, count), value| (sum + value, count + 1));
-    (count > 0).then(|| sum / f64::from(count))
+    if count == 0 { None } else { Some(sum / f64::from(count)) }
+}
+
+/// Returns the nearest-rank percentile of sorted values.
+fn percentile(sorted: &[f64], percent: usize) -> Option<f64> {
+    let rank = (sorted.len() * percent).div_ceil(100);
+    sorted.get(rank.checked_sub(1)?).copied()
 }
 
 impl RttSamples {
@@ -39,11 +45,18 @@ impl RttSamples {
 
     /// Returns a description if loss or latency exceeds these limits.
     fn exceeds(&self, loss_pct: u32, latency_ms: Option<u32>) -> Option<String> {
-        let loss = self.loss_pct().filter(|loss| *loss > f64::from(loss_pct));
-        let slow = mean(self.answered())
-            .filter(|ms| latency_ms.is_some_and(|limit| *ms > f64::from(limit)));
-        let loss = loss.map(|loss| format!("{loss:.0} % of the probes are lost"));
-        loss.or_else(|| slow.map(|ms| format!("probes take {ms:.0} ms")))
+        if let Some(loss) = self.loss_pct()
+            && loss > f64::from(loss_pct)
+        {
+            return Some(format!("{loss:.0} % of the probes are lost"));
+        }
+        if let Some(limit) = latency_ms
+            && let Some(ms) = mean(self.answered())
+            && ms > f64::from(limit)
+        {
+            return Some(format!("probes take {ms:.0} ms"));
+        }
+        None
     }
 }
 
@@ -53,28 +66,34 @@ struct Buckets {
     length_s: u64,
     capacity: usize,
     past: VecDeque<GatewaySample>,
-    /// The current bucket: start time, round-trip times, and milliseconds of uptime.
-    current: (u64, RttSamples, u64),
+    current: Bucket,
+}
+
+/// The probes of the bucket that is being filled.
+#[derive(Debug, Default)]
+struct Bucket {
+    /// Its start, in Unix seconds.
+    at: u64,
+    times: RttSamples,
+    up_ms: u64,
 }
 
 impl Buckets {
     fn new(length_s: u64, capacity: usize) -> Self {
-        Self { length_s, capacity, past: VecDeque::new(), current: Default::default() }
+        Self { length_s, capacity, past: VecDeque::new(), current: Bucket::default() }
     }
 
     fn current_sample(&self) -> Option<GatewaySample> {
-        let (at, times, up_ms) = &self.current;
+        let Bucket { at, times, up_ms } = &self.current;
         let mut sorted: Vec<_> = times.answered().collect();
         sorted.sort_by(f64::total_cmp);
-        let percentile = |percent: usize| {
-            sorted.get((sorted.len() * percent).div_ceil(100).checked_sub(1)?).copied()
-        };
+
         Some(GatewaySample {
             at: *at,
             samples: u32::try_from(times.0.len()).unwrap_or(u32::MAX),
             rtt_avg: mean(times.answered()),
-            rtt_p95: percentile(95),
-            rtt_p99: percentile(99),
+            rtt_p95: percentile(&sorted, 95),
+            rtt_p99: percentile(&sorted, 99),
             jitter_avg: times.jitter(),
             loss_pct: times.loss_pct()?,
             up_seconds: (up_ms / 1000).min(self.length_s),
@@ -83,13 +102,15 @@ impl Buckets {
 
     fn record(&mut self, now_s: u64, time: Option<f64>, up_ms: u32) {
         let at = now_s - now_s % self.length_s;
-        if at != self.current.0 {
-            self.past.extend(self.current_sample());
+        if at != self.current.at {
+            if let Some(sample) = self.current_sample() {
+                self.past.push_back(sample);
+            }
             self.past.drain(..self.past.len().saturating_sub(self.capacity));
-            self.current = (at, RttSamples::default(), 0);
+            self.current = Bucket { at, ..Bucket::default() };
         }
-        self.current.1.0.push_back(time);
-        self.current.2 += u64::from(up_ms);
+        self.current.times.0.push_back(time);
+        self.current.up_ms += u64::from(up_ms);
     }
 }
 
@@ -102,6 +123,7 @@ pub(super) struct Health {
     recent: RttSamples,
     /// Number of consecutive probes with the same result as the last one.
     consecutive: u32,
+    /// The time of the last probe in Unix seconds, and why it failed.
     last: Option<(u64, Option<String>)>,
     pub(super) events: VecDeque<GatewayEvent>,
     minutes: Buckets,
@@ -141,11 +163,14 @@ impl Health {
         self.recent.0.push_back(time);
         self.recent.0.drain(..self.recent.0.len().saturating_sub(RECENT));
         self.last = Some((wall.as_secs(), outcome.err()));
-        let (from, (to, reason)) = (self.state, self.evaluate(config, now));
+
+        let from = self.state;
+        let (to, reason) = self.evaluate(config, now);
         self.state = to;
         let up_ms = if to == GatewayState::Down { 0 } else { config.interval_ms };
         self.minutes.record(wall.as_secs(), time, up_ms);
         self.hours.record(wall.as_secs(), time, up_ms);
+
         if to == from {
             return None;
         }
@@ -163,12 +188,14 @@ impl Health {
         failed >= usize::try_from(config.consec_fail_down).unwrap_or(RECENT).min(RECENT)
     }
 
+    /// Returns the state that the recent probes call for, and the reason.
     fn evaluate(&self, config: &UplinkGatewayConfig, now: Tick) -> (GatewayState, String) {
         let problem = self.last.as_ref().and_then(|(_, problem)| problem.as_ref());
         let degraded = self
             .recent
             .exceeds(config.loss_pct_up, config.latency_ms_up.or(config.latency_ms_down));
         if self.state == GatewayState::Down {
+            // A failed gateway stays down for a minimum time, and returns only after a series of good probes.
             let dampening_over =
                 now.since(self.since).as_secs() >= u64::from(config.dampening_secs);
             let is_good =
@@ -177,15 +204,22 @@ impl Health {
                 if dampening_over && is_good { GatewayState::Up } else { GatewayState::Down };
             return (state, format!("{} answers in a row", self.consecutive));
         }
-        let bad = self.recent.exceeds(config.loss_pct_down, config.latency_ms_down);
-        match (problem, bad.filter(|_| self.recent.0.len() == RECENT), degraded) {
-            (Some(why), _, _) if self.consecutive >= config.consec_fail_down => (
-                GatewayState::Down,
-                format!("{} probes in a row have failed: {why}", self.consecutive),
-            ),
-            (_, Some(why), _) => (GatewayState::Down, why),
-            (_, None, Some(why)) => (GatewayState::Warning, why),
-            (_, None, None) => (GatewayState::Up, "probes are answered".to_owned()),
+
+        if let Some(why) = problem
+            && self.consecutive >= config.consec_fail_down
+        {
+            let reason = format!("{} probes in a row have failed: {why}", self.consecutive);
+            return (GatewayState::Down, reason);
+        }
+        // Loss and latency take a gateway down only when they are measured over a full window of probes.
+        if self.recent.0.len() == RECENT
+            && let Some(why) = self.recent.exceeds(config.loss_pct_down, config.latency_ms_down)
+        {
+            return (GatewayState::Down, why);
+        }
+        match degraded {
+            Some(why) => (GatewayState::Warning, why),
+            None => (GatewayState::Up, "probes are answered".to_owned()),
         }
     }
 

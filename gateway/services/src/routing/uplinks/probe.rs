@@ -27,7 +27,8 @@ pub(super) struct Probe {
 /// Builds an echo request with `number` as identifier and sequence number. The kernel computes the ICMPv6 checksum. RFC
 /// 792, RFC 4443 §4.1.
 fn echo(is_v6: bool, number: [u8; 4]) -> [u8; 8] {
-    let ([a, b, c, d], kind) = (number, if is_v6 { 128 } else { 8 });
+    let [a, b, c, d] = number;
+    let kind = if is_v6 { 128 } else { 8 };
     let sum: u32 =
         [[kind, 0], [a, b], [c, d]].map(|word| u32::from(u16::from_be_bytes(word))).iter().sum();
     let sum = (sum & 0xffff) + (sum >> 16);
@@ -40,7 +41,8 @@ fn is_echo_reply(is_v6: bool, number: [u8; 4], packet: &[u8]) -> bool {
     let header =
         if is_v6 { 0 } else { packet.first().map_or(0, |first| usize::from(first & 15) * 4) };
     let icmp = packet.get(header..).unwrap_or_default();
-    icmp.first() == Some(if is_v6 { &129 } else { &0 }) && icmp.get(4..8) == Some(&number)
+    let echo_reply: u8 = if is_v6 { 129 } else { 0 };
+    icmp.first() == Some(&echo_reply) && icmp.get(4..8) == Some(&number)
 }
 
 /// Returns whether the start of an HTTP response passes the check.
@@ -48,16 +50,18 @@ fn is_expected_response(response: &str, expected: Option<&str>) -> bool {
     let status = response
         .strip_prefix("HTTP/")
         .and_then(|rest| rest.split(' ').nth(1)?.get(..3)?.parse::<u16>().ok());
-    match expected.map(|text| (text, text.parse::<u16>())) {
-        None => status.is_some_and(|status| status < 400),
-        Some((_, Ok(wanted))) => status == Some(wanted),
-        Some((text, Err(_))) => response.contains(text),
+    let Some(expected) = expected else { return status.is_some_and(|status| status < 400) };
+    // A number is the expected status code, and anything else is text that the response must contain.
+    match expected.parse::<u16>() {
+        Ok(wanted) => status == Some(wanted),
+        Err(_) => response.contains(expected),
     }
 }
 
 impl Probe {
     pub(super) async fn send(&self) -> Outcome {
-        let (begin, timeout) = (clock::now(), Duration::from_millis(self.config.timeout_ms.into()));
+        let begin = clock::now();
+        let timeout = Duration::from_millis(self.config.timeout_ms.into());
         match tokio::time::timeout(timeout, self.perform()).await {
             Ok(Ok(())) => Ok(clock::now().since(begin)),
             Ok(Err(error)) => Err(error.to_string()),
@@ -77,10 +81,10 @@ impl Probe {
         socket.bind_device(Some(self.interface.as_bytes()))?;
         let class = u32::from(self.config.dscp_tag.unwrap_or(0)) << 2;
         if self.next_hop.is_ipv6() {
-            socket.set_tclass_v6(class)
+            socket.set_tclass_v6(class)?;
         } else {
-            socket.set_tos_v4(class)
-        }?;
+            socket.set_tos_v4(class)?;
+        }
         Ok(socket)
     }
 
@@ -91,14 +95,13 @@ impl Probe {
     }
 
     async fn perform(&self) -> io::Result<()> {
-        let (number, is_v6) = (rand::random::<[u8; 4]>(), self.next_hop.is_ipv6());
+        let number = rand::random::<[u8; 4]>();
+        let is_v6 = self.next_hop.is_ipv6();
         match self.config.monitor_kind {
             ProbeKind::Icmp => {
                 let protocol = if is_v6 { Protocol::ICMPV6 } else { Protocol::ICMPV4 };
-                let (socket, to) = (
-                    self.socket(Type::RAW, Some(protocol))?,
-                    SocketAddr::new(self.target(0).ip(), 0),
-                );
+                let socket = self.socket(Type::RAW, Some(protocol))?;
+                let to = SocketAddr::new(self.target(0).ip(), 0);
                 exchange(socket, to, &echo(is_v6, number), |packet| {
                     is_echo_reply(is_v6, number, packet)
                 })
@@ -107,8 +110,8 @@ impl Probe {
             ProbeKind::Dns => {
                 // Query the root NS records; any response proves reachability. RFC 1035 §4.1.
                 let query = [number[0], number[1], 1, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 2, 0, 1];
-                let is_response = |packet: &[u8]| packet.starts_with(&number[..2]);
-                exchange(self.socket(Type::DGRAM, None)?, self.target(53), &query, is_response)
+                let socket = self.socket(Type::DGRAM, None)?;
+                exchange(socket, self.target(53), &query, |packet| packet.starts_with(&number[..2]))
                     .await
             }
             ProbeKind::Tcp => self.connect(443).await.map(drop),
@@ -121,7 +124,8 @@ impl Probe {
         let request =
             format!("GET / HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n\r\n", self.target(80));
         stream.write_all(request.as_bytes()).await?;
-        let (mut response, mut stream) = (Vec::new(), stream.take(RESPONSE_BYTES_MAX as u64));
+        let mut response = Vec::new();
+        let mut stream = stream.take(RESPONSE_BYTES_MAX as u64);
         while stream.read_buf(&mut response).await? > 0 {
             if is_expected_response(
                 &String::from_utf8_lossy(&response),
@@ -134,6 +138,7 @@ impl Probe {
     }
 }
 
+/// Sends `query`, and waits for a packet that `is_response` accepts.
 async fn exchange(
     socket: Socket,
     to: SocketAddr,

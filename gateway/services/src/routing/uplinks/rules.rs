@@ -37,27 +37,52 @@ fn intersect<T: Copy>(
     b: Option<T>,
     common: impl Fn(T, T) -> Option<T>,
 ) -> Option<Option<T>> {
-    a.zip(b).map_or(Some(a.or(b)), |(a, b)| common(a, b).map(Some))
+    match (a, b) {
+        (Some(a), Some(b)) => common(a, b).map(Some),
+        // An absent condition matches everything.
+        (only, None) | (None, only) => Some(only),
+    }
 }
 
+/// Returns the network that lies inside the other, or `None` if they are disjoint.
+fn narrower(a: IpNet, b: IpNet) -> Option<IpNet> {
+    if b.contains(&a) {
+        Some(a)
+    } else if a.contains(&b) {
+        Some(b)
+    } else {
+        None
+    }
+}
+
+/// Returns the ports that are in both ranges.
+fn overlap(a: PortRange, b: PortRange) -> Option<PortRange> {
+    let first = a.first.max(b.first);
+    let last = a.last.min(b.last);
+    (first <= last).then_some(PortRange { first, last })
+}
+
+/// Returns the match for the packets that both `a` and `b` match, or `None` if there are none.
 fn common(a: &PacketMatch, b: &PacketMatch) -> Option<PacketMatch> {
-    let narrower = |a: IpNet, b: IpNet| {
-        [(a, b), (b, a)].into_iter().find(|(x, y)| y.contains(x)).map(|(x, _)| x)
+    let protocol = if a.protocol == UplinkProtocol::Any {
+        b.protocol
+    } else if b.protocol == UplinkProtocol::Any || b.protocol == a.protocol {
+        a.protocol
+    } else {
+        return None;
     };
-    let overlap = |a: PortRange, b: PortRange| {
-        Some(PortRange { first: a.first.max(b.first), last: a.last.min(b.last) })
-            .filter(|r| r.first <= r.last)
-    };
-    let named =
-        |of: &PacketMatch| Some(of.protocol).filter(|protocol| *protocol != UplinkProtocol::Any);
-    let network = |at: usize| intersect(a.networks[at], b.networks[at], narrower);
-    let ports = |at: usize| intersect(a.ports[at], b.ports[at], overlap);
     Some(PacketMatch {
         // Leaks have no IP version.
         version: a.version,
-        protocol: intersect(named(a), named(b), |a, b| (a == b).then_some(a))?.unwrap_or_default(),
-        networks: [network(0)?, network(1)?],
-        ports: [ports(0)?, ports(1)?],
+        protocol,
+        networks: [
+            intersect(a.networks[0], b.networks[0], narrower)?,
+            intersect(a.networks[1], b.networks[1], narrower)?,
+        ],
+        ports: [
+            intersect(a.ports[0], b.ports[0], overlap)?,
+            intersect(a.ports[1], b.ports[1], overlap)?,
+        ],
     })
 }
 
@@ -76,6 +101,7 @@ struct Compiler<'a> {
 }
 
 impl Compiler<'_> {
+    /// Adds the rules that send `packets` from the interfaces `from` to `target`, except to a disabled instance.
     fn add(
         &mut self,
         rank: u32,
@@ -105,7 +131,9 @@ impl Compiler<'_> {
             leak.packets().into_iter().flatten().map(move |forward| (id, leak, forward))
         });
         for (id, leak, forward) in each {
-            let ([_, network], [_, ports]) = (forward.networks, forward.ports);
+            // The reverse direction has the leak's destination as its source.
+            let [_, network] = forward.networks;
+            let [_, ports] = forward.ports;
             let reverse =
                 PacketMatch { networks: [network, None], ports: [ports, None], ..forward };
             let (leaked, target) = if leak.src_instance_id == instance {
@@ -131,12 +159,14 @@ pub(super) fn compile(
     access: &[String],
     exempt: &BTreeSet<IpNet>,
 ) -> Vec<PolicyRule> {
-    let (mut compiler, mut rank) = (Compiler { config, rules: Vec::new() }, FIRST_RANK);
+    let mut compiler = Compiler { config, rules: Vec::new() };
+    let mut rank = FIRST_RANK;
     for (id, policy) in config.ordered_policies().into_iter().filter(|(_, policy)| policy.enabled) {
         let from = policy.iface_in.as_ref().map_or(access, std::slice::from_ref);
         let origin = format!("policies.{id}");
         for packets in policy.packets().unwrap_or_default() {
             compiler.leaks(rank, from, &packets, &policy.target_id);
+            // The fallback has the next rank, so the kernel uses it while the target's table is empty.
             let targets = [&policy.target_id].into_iter().chain(&policy.fallback_target_id);
             for (rank, target) in (rank + 1..).zip(targets) {
                 compiler.add(rank, from, &packets, &origin, target);
@@ -144,6 +174,8 @@ pub(super) fn compile(
         }
         rank += RANKS;
     }
+
+    // Packets that no policy has routed follow the instance of their interface.
     let all = PacketMatch { version: IpVersion::Both, ..PacketMatch::default() };
     for (id, instance) in config.instances.iter().filter(|(_, instance)| instance.enabled) {
         let from = Vec::from_iter(instance.interfaces.iter().cloned());
@@ -151,18 +183,19 @@ pub(super) fn compile(
         compiler.add(rank + 1, &from, &all, &format!("instances.{id}"), id);
     }
     compiler.leaks(rank + 2, access, &all, DEFAULT_INSTANCE);
-    let bypass = |net: &IpNet| {
-        let rule = Rule {
-            rank: 1,
-            is_v6: net.addr().is_ipv6(),
-            networks: [None, Some(*net)],
-            ..Rule::default()
-        };
-        PolicyRule { rule, to: None }
-    };
+
     let mut rules = compiler.rules;
+    // The exempt networks need rules only if there is something to bypass.
     if !rules.is_empty() {
-        rules.extend(exempt.iter().map(bypass));
+        for net in exempt {
+            let rule = Rule {
+                rank: 1,
+                is_v6: net.addr().is_ipv6(),
+                networks: [None, Some(*net)],
+                ..Rule::default()
+            };
+            rules.push(PolicyRule { rule, to: None });
+        }
     }
     rules.sort_by_key(|entry| entry.rule.rank);
     rules
@@ -191,42 +224,44 @@ pub(super) fn for_subscribers(
             .iter()
             .filter_map(|PolicyRule { rule, .. }| Some((rule.interface.as_deref()?, rule.is_v6))),
     );
-    let from = |name: &str, table| Rule {
-        interface: Some(name.to_owned()),
-        table: Some(table),
-        ..Rule::default()
-    };
-    let mut all = Vec::from_iter(ingress.iter().map(|&(name, is_v6)| Rule {
-        rank: 2,
-        is_v6,
-        ..from(name, SUBSCRIBER_TABLE)
-    }));
-    if let Some(core) = core.filter(|_| !rules.is_empty()) {
+    let mut all = Vec::new();
+    for &(name, is_v6) in &ingress {
+        all.push(Rule { rank: 2, is_v6, ..lookup(name, SUBSCRIBER_TABLE) });
+    }
+    if !rules.is_empty()
+        && let Some(core) = core
+    {
         for name in BTreeSet::from_iter(ingress.iter().map(|(name, _)| *name).chain([core])) {
-            all.extend(
-                public
-                    .iter()
-                    .map(|net| Rule { networks: [None, Some(*net)], ..from(name, HAIRPIN_TABLE) }),
-            );
+            for net in public {
+                all.push(Rule { networks: [None, Some(*net)], ..lookup(name, HAIRPIN_TABLE) });
+            }
         }
     }
     all
+}
+
+/// Returns a rule that looks up the packets from `interface` in `table`.
+fn lookup(interface: &str, table: u32) -> Rule {
+    Rule { interface: Some(interface.to_owned()), table: Some(table), ..Rule::default() }
 }
 
 impl PolicyRule {
     /// Returns whether the rule matches a packet that arrives on `interface`.
     pub(super) fn matches(&self, interface: &str, protocol: u8, ends: [SocketAddr; 2]) -> bool {
         let rule = &self.rule;
-        let end_matches = |at: usize| {
-            rule.networks[at].is_none_or(|net| net.contains(&ends[at].ip()))
-                && rule.ports[at]
-                    .is_none_or(|ports| (ports.first..=ports.last).contains(&ends[at].port()))
-        };
         rule.is_v6 == ends[0].is_ipv6()
             && rule.interface.as_ref().is_none_or(|name| name == interface)
             && rule.protocol.is_none_or(|number| number == protocol)
-            && end_matches(0)
-            && end_matches(1)
+            && self.matches_end(0, ends[0])
+            && self.matches_end(1, ends[1])
+    }
+
+    /// Returns whether `end` matches the rule's source (`at` is 0) or destination (`at` is 1).
+    fn matches_end(&self, at: usize, end: SocketAddr) -> bool {
+        let has_address = self.rule.networks[at].is_none_or(|net| net.contains(&end.ip()));
+        let has_port = self.rule.ports[at]
+            .is_none_or(|ports| (ports.first..=ports.last).contains(&end.port()));
+        has_address && has_port
     }
 }
 

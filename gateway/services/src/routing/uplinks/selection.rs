@@ -17,48 +17,53 @@ pub(super) struct Candidate<'a> {
     pub(super) is_active: bool,
 }
 
+/// Keeps only the preferred candidates, unless there are none.
+fn prefer(candidates: &mut Vec<Candidate<'_>>, is_preferred: impl Fn(&Candidate<'_>) -> bool) {
+    if candidates.iter().any(&is_preferred) {
+        candidates.retain(is_preferred);
+    }
+}
+
 /// Selects among members of one IP version. Returns each selected member with its weight.
 pub(super) fn select<'a>(
     group: &UplinkGroupConfig,
     mut candidates: Vec<Candidate<'a>>,
 ) -> Vec<(&'a str, u32)> {
-    // A preference is skipped if no candidate satisfies it.
-    let mut prefer = |is_preferred: &dyn Fn(&Candidate<'_>, &[Candidate<'_>]) -> bool| {
-        let preferred: Vec<_> = candidates
-            .iter()
-            .copied()
-            .filter(|candidate| is_preferred(candidate, &candidates))
-            .collect();
-        if !preferred.is_empty() {
-            candidates = preferred;
-        }
-    };
-    prefer(&|candidate, _| {
-        candidate.is_active
-            || candidate.good_for >= Duration::from_millis(group.hysteresis_ms.into())
-    });
+    // A recovered gateway must stay up for a while before traffic returns to it.
+    let hysteresis = Duration::from_millis(group.hysteresis_ms.into());
+    prefer(&mut candidates, |candidate| candidate.is_active || candidate.good_for >= hysteresis);
+
+    // Without preemption, traffic stays in its tier even if a lower tier has recovered.
     if !group.preempt {
-        prefer(&|candidate, candidates| {
-            candidates.iter().any(|other| other.is_active && other.tier == candidate.tier)
-        });
+        let active = candidates.iter().filter(|candidate| candidate.is_active);
+        let active_tiers: Vec<u32> = active.map(|candidate| candidate.tier).collect();
+        prefer(&mut candidates, |candidate| active_tiers.contains(&candidate.tier));
     }
-    prefer(&|candidate, candidates| candidates.iter().all(|other| candidate.tier <= other.tier));
+    let lowest_tier = candidates.iter().map(|candidate| candidate.tier).min();
+    prefer(&mut candidates, |candidate| Some(candidate.tier) == lowest_tier);
+
     match group.policy {
         Sharing::Failover => {
-            prefer(&|candidate, _| candidate.is_active && !group.preempt);
-            prefer(&|candidate, candidates| {
-                candidates.iter().all(|other| candidate.weight >= other.weight)
-            });
-            prefer(&|candidate, _| candidate.is_active);
+            if !group.preempt {
+                prefer(&mut candidates, |candidate| candidate.is_active);
+            }
+            let highest_weight = candidates.iter().map(|candidate| candidate.weight).max();
+            prefer(&mut candidates, |candidate| Some(candidate.weight) == highest_weight);
+            // Among equals, the traffic stays where it is.
+            prefer(&mut candidates, |candidate| candidate.is_active);
             candidates.truncate(1);
         }
-        Sharing::Adaptive => prefer(&|candidate, _| candidate.state != GatewayState::Warning),
+        Sharing::Adaptive => {
+            prefer(&mut candidates, |candidate| candidate.state != GatewayState::Warning);
+        }
         Sharing::WeightedLb | Sharing::LoadBalance => {}
     }
-    let share = |candidate: &Candidate<'_>| {
-        if group.policy == Sharing::LoadBalance { 1 } else { candidate.weight }
-    };
-    candidates.iter().map(|candidate| (candidate.id, share(candidate))).collect()
+
+    let shares_equally = group.policy == Sharing::LoadBalance;
+    candidates
+        .iter()
+        .map(|candidate| (candidate.id, if shares_equally { 1 } else { candidate.weight }))
+        .collect()
 }
 
 #[cfg(test)]
