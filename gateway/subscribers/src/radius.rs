@@ -81,20 +81,16 @@ impl Radius {
         last: LastCounts,
         counters: Arc<EventCounters>,
     ) -> Arc<Self> {
-        let (setup, logged_attributes) = (watch::Sender::default(), Mutex::default());
-        let client = LogClient::new();
-        let (last_replies, relayed) =
-            (Mutex::default(), tokio::sync::Semaphore::new(nas::RELAYED_MAX));
         let this = Arc::new(Self {
             context,
             traffic,
             last,
             counters,
-            setup,
-            logged_attributes,
-            client,
-            last_replies,
-            relayed,
+            setup: watch::Sender::default(),
+            logged_attributes: Mutex::default(),
+            client: LogClient::new(),
+            last_replies: Mutex::default(),
+            relayed: tokio::sync::Semaphore::new(nas::RELAYED_MAX),
         });
         supervisor::spawn_vital(this.clone().follow_settings());
         if this.context.dataplane.is_some() {
@@ -132,46 +128,60 @@ impl Radius {
         if old.config == config {
             return;
         }
-        let source = nas_source(&config).filter(|_| self.context.has_kernel());
-        let route = source.map(|address| nas::NasRoute { context: self.context.clone(), address });
-        let start =
-            |purpose, config| Client::start(purpose, config, route.clone(), self.counters.clone());
-        let has_source = nas_source(&old.config) == nas_source(&config);
-        let has_table = old.config.attributes == config.attributes;
-        let authentication =
-            if has_source && has_table && old.config.authentication == config.authentication {
-                old.authentication.clone()
-            } else {
-                authentication(&config).map(|config| start(Purpose::Authentication, config))
-            };
-        let accounting = if has_source && old.config.accounting == config.accounting {
+        let route = self.nas_route(&config);
+        let same_source = nas_source(&old.config) == nas_source(&config);
+        let same_table = old.config.attributes == config.attributes;
+
+        let keeps_authentication =
+            same_source && same_table && old.config.authentication == config.authentication;
+        let authentication = if keeps_authentication {
+            old.authentication.clone()
+        } else {
+            authentication(&config).map(|config| {
+                Client::start(Purpose::Authentication, config, route.clone(), self.counters.clone())
+            })
+        };
+        // The accounting client does not use the attribute table.
+        let accounting = if same_source && old.config.accounting == config.accounting {
             old.accounting.clone()
         } else {
-            accounting(&config).map(|config| start(Purpose::Accounting, config))
+            accounting(&config).map(|config| {
+                Client::start(Purpose::Accounting, config, route, self.counters.clone())
+            })
         };
         self.setup.send_replace(Arc::new(Setup { config, authentication, accounting }));
+    }
+
+    /// Returns the route for requests from the NAS address, or `None` if they come from this node's own address.
+    fn nas_route(&self, config: &RadiusConfig) -> Option<nas::NasRoute> {
+        let address = nas_source(config)?;
+        if !self.context.has_kernel() {
+            return None;
+        }
+        Some(nas::NasRoute { context: self.context.clone(), address })
     }
 }
 
 fn servers(all: &BTreeMap<String, RadiusServerConfig>, port: u16) -> Option<Vec<Server>> {
-    let server = |server: &RadiusServerConfig| {
-        Some(Server { address: server.socket(port)?, secret: server.secret.clone() })
-    };
-    let servers: Vec<Server> = all.values().filter_map(server).collect();
-    (!servers.is_empty()).then_some(servers)
+    let servers: Vec<Server> = all
+        .values()
+        .filter_map(|server| {
+            Some(Server { address: server.socket(port)?, secret: server.secret.clone() })
+        })
+        .collect();
+    if servers.is_empty() { None } else { Some(servers) }
 }
 
 fn authentication(config: &RadiusConfig) -> Option<Config> {
-    let (table, config) = (table::mappings(config), &config.authentication);
+    let table = table::mappings(config);
+    let config = &config.authentication;
     let timeout = Duration::from_secs(config.timeout_s.into());
     let servers = servers(&config.servers, AUTHENTICATION_PORT)?;
-    let (attempts, status_server, unsigned) =
-        (config.tries, config.status_server, config.unsigned_answers);
     Some(Config {
         timeout,
-        attempts,
-        status_server,
-        unsigned,
+        attempts: config.tries,
+        status_server: config.status_server,
+        unsigned: config.unsigned_answers,
         table,
         ..Config::authentication(servers)
     })
@@ -181,8 +191,12 @@ fn accounting(config: &RadiusConfig) -> Option<Config> {
     let config = &config.accounting;
     let timeout = Duration::from_secs(config.timeout_s.into());
     let servers = servers(&config.servers, ACCOUNTING_PORT)?;
-    let (attempts, status_server) = (config.tries, config.status_server);
-    Some(Config { timeout, attempts, status_server, ..Config::accounting(servers) })
+    Some(Config {
+        timeout,
+        attempts: config.tries,
+        status_server: config.status_server,
+        ..Config::accounting(servers)
+    })
 }
 
 #[cfg(test)]

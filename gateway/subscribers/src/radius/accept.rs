@@ -9,8 +9,8 @@ use ::radius::{
 use config::{OnUnusable, PlanConfig, ServiceParameter};
 use context::settings::running;
 use model::{
-    Authorisation, DhcpSettings, GroupService, Ipv4Net, Ipv6Net, Ipv6Request, LoginResult, Pool,
-    Rechallenge, Service, Terms,
+    Authorisation, DhcpSettings, GroupService, Ipv4Net, Ipv6Request, LoginResult, Rechallenge,
+    Service, Terms,
 };
 use platform::Bug;
 use ppp::Credentials;
@@ -25,13 +25,18 @@ const ETHERNET_MTU: u32 = 1500;
 pub fn request(login: &LoginRequest, state: &State) -> Request {
     let LoginRequest { credentials, attachment, service, agent, names, .. } = login.clone();
     let formats = &running(state).config.radius.formats;
-    let of_session = || {
-        let mut here = state.sessions_by_attachment(login.group, &attachment);
-        let session = here
-            .find(|s| s.authorisation.as_ref().is_some_and(|own| own.nas_port == names.nas_port));
-        session.filter(|_| formats.session_id_in_request).map(|session| session.accounting_id())
+    let id = match names.early_id {
+        Some(id) => id.to_string(),
+        // A session that is authorised again already has an Acct-Session-Id.
+        None if formats.session_id_in_request => {
+            let mut here = state.sessions_by_attachment(login.group, &attachment);
+            let session = here.find(|s| {
+                s.authorisation.as_ref().is_some_and(|own| own.nas_port == names.nas_port)
+            });
+            session.map(|session| session.accounting_id()).unwrap_or_default()
+        }
+        None => String::new(),
     };
-    let id = names.early_id.map(|id| id.to_string()).or_else(of_session).unwrap_or_default();
     // Use the credentials' username, because a server may have replaced the accounting name.
     let names = Authorisation { username: credentials.username().to_owned(), ..names };
     let mut identity = attributes::identity(&names, attachment, service, &agent, id);
@@ -48,48 +53,65 @@ pub fn outcome(
     state: &State,
 ) -> (LoginOutcome, Vec<Problem>) {
     let mut problems = std::mem::take(&mut accept.problems);
-    let rechallenge = rechallenge(accept.next_state.take(), login)
-        .map_err(|problem| problems.push(problem))
-        .unwrap_or_default();
+    let rechallenge = match rechallenge(accept.next_state.take(), login) {
+        Ok(rechallenge) => rechallenge,
+        Err(problem) => {
+            problems.push(problem);
+            None
+        }
+    };
+    // Only a CoA can deactivate a service.
     accept.limits.deactivated.clear();
+    // The Filter-Id values that are no longer filters after resolving have named a plan or a rate.
     let mut rate_filters = accept.limits.filters.clone();
     problems.extend(resolve_names(&mut accept.limits, state));
     rate_filters.retain(|name| !accept.limits.filters.contains(name));
-    problems.extend(unfit(&accept, login, state));
+    problems.extend(inapplicable(&accept, login, state));
     problems.extend(remove_unroutable(&mut accept, login, state));
-    let has_rates = accept.limits.rate.down_bps.and(accept.limits.rate.up_bps).is_some();
+
+    let has_rates = accept.limits.rate.down_bps.is_some() && accept.limits.rate.up_bps.is_some();
     let unusable =
         problems.iter().filter(|problem| is_unusable(problem, has_rates)).take(UNUSABLE_MAX);
     let unusable: Vec<String> = unusable
         .map(|Problem { attribute, value, why }| format!("{attribute} {value}: {why}"))
         .collect();
+
     let mut grant = grant(accept, login.names.clone());
     grant.authorisation.rechallenge = rechallenge;
-    grant.authorisation.dhcp.take_if(|_| login.service != GroupService::Dhcp);
-    if login.service == GroupService::Dhcp && grant.authorisation.username != login.names.username {
+    if login.service != GroupService::Dhcp {
+        grant.authorisation.dhcp = None;
+    } else if grant.authorisation.username != login.names.username {
+        // The server has replaced the User-Name of an IPoE host, so the session also keeps the original name.
         grant.authorisation.login.clone_from(&login.names.username);
     }
-    let (config, terms) = (&running(state).config.radius, &mut grant.authorisation.terms);
+    let terms = &mut grant.authorisation.terms;
     if !Bug::OneWayRate.is_planted() {
-        (terms.down_bps, terms.up_bps) = (grant.down_bps.take(), grant.up_bps.take());
+        terms.down_bps = grant.down_bps.take();
+        terms.up_bps = grant.up_bps.take();
     }
-    (terms.pool, terms.rate_filters) = (grant.pool.clone(), rate_filters);
-    match config.on_unusable.zip(unusable.first()) {
-        None => {}
-        Some((OnUnusable::Reject, problem)) => {
-            return (LoginOutcome::Rejected { message: problem.clone() }, problems);
+    terms.pool.clone_from(&grant.pool);
+    terms.rate_filters = rate_filters;
+
+    // `on_unusable` decides about a rate, plan or pool that cannot be honoured.
+    let config = &running(state).config.radius;
+    if let Some(treatment) = config.on_unusable
+        && let Some(first) = unusable.first()
+    {
+        if treatment == OnUnusable::Reject {
+            return (LoginOutcome::Rejected { message: first.clone() }, problems);
         }
-        Some((treatment, _)) => {
-            grant.pool.take_if(|_| {
-                problems
-                    .iter()
-                    .any(|one| one.attribute == attr::FRAMED_POOL && one.why == BadValue::NoPool)
-            });
-            if treatment == OnUnusable::Restrict {
-                terms.result = LoginResult::Unusable;
-                terms.session_timeout_s =
-                    terms.session_timeout_s.into_iter().chain([config.retry_s()]).min();
-            }
+        // A PPPoE subscriber would be refused for a pool that it cannot have, so the pool is left out.
+        let has_unusable_pool = problems.iter().any(|problem| {
+            problem.attribute == attr::FRAMED_POOL && problem.why == BadValue::NoPool
+        });
+        if has_unusable_pool {
+            grant.pool = None;
+        }
+        if treatment == OnUnusable::Restrict {
+            terms.result = LoginResult::Unusable;
+            // The server is asked again after `retry_s` at the latest.
+            let timeout_s = terms.session_timeout_s.unwrap_or(u32::MAX);
+            terms.session_timeout_s = Some(timeout_s.min(config.retry_s()));
         }
     }
     terms.unusable = unusable;
@@ -102,7 +124,8 @@ pub(crate) fn timeout_grant(login: &LoginRequest, state: &State) -> Option<Grant
     let customer = state.subscriber_by_login(&login.attachment.mac.to_string());
     let customer = customer.or_else(|| state.customer(&login.names.username));
     let is_restricted = state.named_plan(None, customer).is_some_and(|plan| plan.is_restricted);
-    let terms = Terms { plan: (!is_restricted).then_some(plan), ..Terms::default() };
+    let plan = if is_restricted { None } else { Some(plan) };
+    let terms = Terms { plan, ..Terms::default() };
     Some(Grant {
         authorisation: Authorisation { terms, ..login.names.clone() },
         ..Grant::default()
@@ -114,9 +137,10 @@ fn rechallenge(
     next_state: Option<Vec<u8>>,
     login: &LoginRequest,
 ) -> Result<Option<Box<Rechallenge>>, Problem> {
-    let Some(next_state) = next_state.filter(|_| login.service == GroupService::Pppoe) else {
+    if login.service != GroupService::Pppoe {
         return Ok(None);
-    };
+    }
+    let Some(next_state) = next_state else { return Ok(None) };
     if matches!(login.credentials, Credentials::Pap { .. }) {
         let value = "RADIUS-Request".to_owned();
         return Err(Problem {
@@ -130,125 +154,169 @@ fn rechallenge(
 }
 
 /// Returns the attributes that do not fit the login's group or service.
-fn unfit(accept: &Accept, login: &LoginRequest, state: &State) -> Vec<Problem> {
+fn inapplicable(accept: &Accept, login: &LoginRequest, state: &State) -> Vec<Problem> {
     let is_dhcp = login.service == GroupService::Dhcp;
-    let fits = |name: &&String| {
-        let own = login.address.and_then(|address| state.ipoe_pool_of(address));
-        // A DHCP client is served by the pool that has its address.
-        let is_elsewhere = |pool: &Pool| {
-            matches!(accept.address, FramedIp::Fixed(address)
-                if is_dhcp && state.ipoe_pool_of(address).is_some() && !pool.leads_to(address.into()))
-        };
-        state
-            .pool(name)
-            .is_some_and(|pool| pool.serves((login.group, login.service)) && !is_elsewhere(pool))
-            && own.is_none_or(|own| own.name == **name)
-    };
-    let pool = accept.pool.as_ref().filter(|name| !fits(name)).map(|name| format!("{name:?}"));
-    let mask = accept.limits.dhcp.prefix_len.filter(|_| !is_dhcp).map(|len| format!("/{len}"));
-    let mtu = accept.mtu.filter(|mtu| is_dhcp && *mtu < ETHERNET_MTU).map(|mtu| mtu.to_string());
-    let all = [
-        (attr::FRAMED_POOL, pool, BadValue::NoPool),
-        (attr::FRAMED_IP_NETMASK, mask, BadValue::NoEffect),
-        (attr::FRAMED_MTU, mtu, BadValue::NoEffect),
-    ];
-    let has_ipv6 = |pool: &Pool| pool.group == login.group && pool.ipv6.is_some();
-    let ipv6_pool = ipv6_pool(accept).filter(|(_, name)| !state.pool(name).is_some_and(has_ipv6));
-    all.into_iter()
-        .chain(
-            ipv6_pool
-                .map(|(attribute, name)| (attribute, Some(format!("{name:?}")), BadValue::NoPool)),
-        )
-        .filter_map(|(attribute, value, why)| Some(Problem { attribute, value: value?, why }))
-        .collect()
+    let mut problems = Vec::new();
+    if let Some(name) = &accept.pool
+        && !can_use_pool(name, accept, login, state)
+    {
+        let value = format!("{name:?}");
+        problems.push(Problem { attribute: attr::FRAMED_POOL, value, why: BadValue::NoPool });
+    }
+    // Only DHCP can give the subscriber a netmask.
+    if !is_dhcp && let Some(len) = accept.limits.dhcp.prefix_len {
+        let value = format!("/{len}");
+        problems.push(Problem {
+            attribute: attr::FRAMED_IP_NETMASK,
+            value,
+            why: BadValue::NoEffect,
+        });
+    }
+    // Framed-MTU does not lower the MTU of an IPoE host.
+    if is_dhcp
+        && let Some(mtu) = accept.mtu
+        && mtu < ETHERNET_MTU
+    {
+        let value = mtu.to_string();
+        problems.push(Problem { attribute: attr::FRAMED_MTU, value, why: BadValue::NoEffect });
+    }
+    if let Some((attribute, name)) = ipv6_pool(accept) {
+        let has_ipv6 =
+            state.pool(name).is_some_and(|pool| pool.group == login.group && pool.ipv6.is_some());
+        if !has_ipv6 {
+            problems.push(Problem { attribute, value: format!("{name:?}"), why: BadValue::NoPool });
+        }
+    }
+    problems
 }
 
-/// Removes and returns the IPv6 routes that the session cannot have. Servers also send one for the delegated prefix itself.
+/// Returns whether the pool that Framed-Pool names can serve the login.
+fn can_use_pool(name: &str, accept: &Accept, login: &LoginRequest, state: &State) -> bool {
+    let Some(pool) = state.pool(name) else { return false };
+    if !pool.serves((login.group, login.service)) {
+        return false;
+    }
+    // A DHCP client with a Framed-IP-Address is served by the pool that has that address.
+    if login.service == GroupService::Dhcp
+        && let FramedIp::Fixed(address) = accept.address
+        && state.ipoe_pool_of(address).is_some()
+        && !pool.leads_to(address.into())
+    {
+        return false;
+    }
+    // A host that logs in with an address of its own is served by the pool of that address.
+    let own = login.address.and_then(|address| state.ipoe_pool_of(address));
+    own.is_none_or(|own| own.name == name)
+}
+
+/// Removes and returns the IPv6 routes that the session cannot have.
 fn remove_unroutable(accept: &mut Accept, login: &LoginRequest, state: &State) -> Vec<Problem> {
+    // Servers also send a route for the session's own prefix, which is not reported as a problem.
     let own = [accept.delegated_prefixes.first(), accept.link_prefixes.first()];
     accept.routes_v6.retain(|net| !own.iter().flatten().any(|own| own.covers(*net)));
     let account = accept.username.as_ref().unwrap_or(&login.names.username);
-    let problem = |net: Ipv6Net| Problem {
-        attribute: attr::FRAMED_IPV6_ROUTE,
-        value: net.to_string(),
-        why: BadValue::Unroutable,
-    };
-    let is_refused = |net: &mut Ipv6Net| !state.can_route_ipv6(*net, account);
-    accept.routes_v6.extract_if(.., is_refused).map(problem).collect()
+    let refused = accept.routes_v6.extract_if(.., |net| !state.can_route_ipv6(*net, account));
+    refused
+        .map(|net| Problem {
+            attribute: attr::FRAMED_IPV6_ROUTE,
+            value: net.to_string(),
+            why: BadValue::Unroutable,
+        })
+        .collect()
 }
 
 /// Returns whether a problem leaves the session without a rate, plan or pool that the server has meant it to have.
 fn is_unusable(problem: &Problem, has_rates: bool) -> bool {
-    let is_rate = matches!(problem.why, BadValue::Rate(_) | BadValue::Slow(_))
-        || (matches!(problem.why, BadValue::Syntax(_))
-            && (::radius::is_rate(problem.attribute) || problem.attribute == attr::FILTER_ID));
-    matches!(
+    let may_hold_rate =
+        ::radius::is_rate(problem.attribute) || problem.attribute == attr::FILTER_ID;
+    let is_bad_rate = matches!(problem.why, BadValue::Rate(_) | BadValue::Slow(_))
+        || (may_hold_rate && matches!(problem.why, BadValue::Syntax(_)));
+    let lacks_plan_or_pool = matches!(
         problem.why,
         BadValue::NoPlan
             | BadValue::NoPool
             | BadValue::Inactive
             | BadValue::Parameter(_)
             | BadValue::MissingParameter(_)
-    ) || (is_rate && !has_rates)
+    );
+    // A bad rate does no harm if other attributes give the rates of both directions.
+    lacks_plan_or_pool || (is_bad_rate && !has_rates)
 }
 
-/// Interprets the names of filters, plans and shared limits and a service's parameters by the configuration. Returns those that mean nothing.
+/// Returns what a plan's parameter means in a service activation.
+fn meaning(parameter: &ServiceParameter) -> Meaning {
+    match parameter {
+        ServiceParameter::Rate => Meaning::RateDownUp,
+        ServiceParameter::RateDown => Meaning::RateDown,
+        ServiceParameter::RateUp => Meaning::RateUp,
+        ServiceParameter::Ignore => Meaning::Ignore,
+    }
+}
+
+/// Looks up the names of filters, plans and shared limits, and the parameters of services, in the configuration.
+/// Returns a problem for each name or parameter that means nothing.
 pub(super) fn resolve_names(limits: &mut Limits, state: &State) -> Vec<Problem> {
     let config = &running(state).config;
     let is_plan = |name: &str| state.plans().get(name).is_some();
     limits.mark_additive(|name| config.plans.get(name).is_some_and(|plan| plan.additive));
     let mut problems =
         limits.resolve(Names { is_filter: &|name| config.is_filter(name), is_plan: &is_plan });
-    let meaning = |parameter: &ServiceParameter| match parameter {
-        ServiceParameter::Rate => Meaning::RateDownUp,
-        ServiceParameter::RateDown => Meaning::RateDown,
-        ServiceParameter::RateUp => Meaning::RateUp,
-        ServiceParameter::Ignore => Meaning::Ignore,
-    };
-    let plan = |name: &str| config.plans.get(name).into_iter();
-    problems.extend(
-        limits.read_services(|name| {
-            plan(name).flat_map(|plan| &plan.parameters).map(meaning).collect()
-        }),
-    );
+    problems.extend(limits.read_services(|name| match config.plans.get(name) {
+        Some(plan) => plan.parameters.iter().map(meaning).collect(),
+        None => Vec::new(),
+    }));
     // A service without a plan does nothing, and must not be billed.
     limits.services.retain(|(_, service)| is_plan(service.name()));
-    // A plan that another attribute names has no parameters at all.
-    let is_service = |name: &str| limits.services.iter().any(|(_, service)| service.name() == name);
-    let bare = limits.plans.first().filter(|(_, name)| !is_service(name));
-    let bare = bare.map(|(attribute, name)| {
-        (*attribute, Service { text: name.clone(), ..Service::default() })
-    });
-    problems.extend(limits.services.iter().chain(&bare).filter_map(|(attribute, service)| {
-        let at = missing_parameter(service, config.plans.get(service.name())?, limits.rate)?;
-        let (value, why) = (format!("{:?}", service.text), BadValue::MissingParameter(at + 1));
-        Some(Problem { attribute: *attribute, value, why })
-    }));
+
+    // A plan that an attribute other than a service names is checked like a service without parameters.
+    let mut bare_plan = None;
+    if let Some((attribute, name)) = limits.plans.first()
+        && !limits.services.iter().any(|(_, service)| service.name() == name)
+    {
+        bare_plan = Some((*attribute, Service { text: name.clone(), ..Service::default() }));
+    }
+    for (attribute, service) in limits.services.iter().chain(&bare_plan) {
+        if let Some(plan) = config.plans.get(service.name())
+            && let Some(at) = missing_parameter(service, plan, limits.rate)
+        {
+            problems.push(Problem {
+                attribute: *attribute,
+                value: format!("{:?}", service.text),
+                why: BadValue::MissingParameter(at + 1),
+            });
+        }
+    }
+
     if let Some((attribute, name)) = &limits.shared_limit
         && name != Terms::NO_LIMIT
         && !config.limits.contains_key(name)
     {
-        let (attribute, value) = (*attribute, format!("{name:?}"));
-        problems.push(Problem { attribute, value, why: BadValue::NoLimit });
+        let value = format!("{name:?}");
+        problems.push(Problem { attribute: *attribute, value, why: BadValue::NoLimit });
     }
     problems
 }
 
 /// Returns the position of a rate that a service leaves out, and that neither its plan nor another attribute has.
 fn missing_parameter(service: &Service, plan: &PlanConfig, given: RateLimit) -> Option<usize> {
+    // Such a plan needs no rates: it follows the line's rate, or it is for the walled garden.
+    if plan.line_rate.is_some() || plan.restricted {
+        return None;
+    }
     let has_down = plan.rate_down.is_some() || given.down_bps.is_some();
     let has_up = plan.rate_up.is_some() || given.up_bps.is_some();
-    let lacks_rate = |(_, parameter): &(usize, &ServiceParameter)| match parameter {
-        ServiceParameter::Rate => !(has_down && has_up),
-        ServiceParameter::RateDown => !has_down,
-        ServiceParameter::RateUp => !has_up,
-        ServiceParameter::Ignore => false,
-    };
-    let mut left_out = plan.parameters.iter().enumerate().skip(service.parameters().count());
-    left_out
-        .find(lacks_rate)
-        .map(|(at, _)| at)
-        .filter(|_| plan.line_rate.is_none() && !plan.restricted)
+    for (at, parameter) in plan.parameters.iter().enumerate().skip(service.parameters().count()) {
+        let lacks_rate = match parameter {
+            ServiceParameter::Rate => !(has_down && has_up),
+            ServiceParameter::RateDown => !has_down,
+            ServiceParameter::RateUp => !has_up,
+            ServiceParameter::Ignore => false,
+        };
+        if lacks_rate {
+            return Some(at);
+        }
+    }
+    None
 }
 
 /// Converts PPP credentials to RADIUS credentials.
@@ -290,27 +358,26 @@ fn ipv6(accept: &Accept) -> Ipv6Request {
 /// Converts an Access-Accept to the grant for a session with the identifiers `names`.
 fn grant(accept: Accept, names: Authorisation) -> Grant {
     let ipv6 = ipv6(&accept);
-    let (rate, dhcp) = (
-        accept.limits.rate,
-        Some(accept.limits.dhcp).filter(|dhcp| *dhcp != DhcpSettings::default()),
-    );
+    let rate = accept.limits.rate;
+    let dhcp = Some(accept.limits.dhcp).filter(|dhcp| *dhcp != DhcpSettings::default());
     let mut terms = attributes::terms(accept.limits);
+    // A timeout of 0 means that there is none.
     for timeout_s in [&mut terms.session_timeout_s, &mut terms.idle_timeout_s] {
         timeout_s.take_if(|seconds| *seconds == 0);
     }
     let routes: Vec<Ipv4Net> = accept.routes.iter().map(|route| route.network).collect();
     let is_named = accept.username.is_some();
     let username = accept.username.unwrap_or_else(|| names.username.clone());
-    let (dns, dns_v6, routes_v6) = (accept.dns, accept.dns_v6, accept.routes_v6);
+
     Grant {
         message: accept.ms_chap2_success.unwrap_or(accept.message),
         authorisation: Authorisation {
             username,
             terms,
-            dns,
+            dns: accept.dns,
             routes,
-            routes_v6,
-            dns_v6,
+            routes_v6: accept.routes_v6,
+            dns_v6: accept.dns_v6,
             dhcp,
             ..names
         },

@@ -5,7 +5,8 @@
 //! with the same Acct-Session-Id, Acct-Status-Type and Event-Timestamp.
 //!
 //! A Stop waits for its final counters. They come from the node that last forwarded the session or, if it does not
-//! respond, from the other nodes. A session that ends right after a planned failover may have more on the former node.
+//! respond, from the other nodes. A session that ends right after a planned failover may have higher counters
+//! on the former node.
 
 use super::client::Outcome;
 use super::daily_usage::of_one_day;
@@ -120,7 +121,8 @@ impl Driver {
     fn log_dropped(&mut self, state: &State) {
         let dropped = state.accounting_dropped();
         if dropped > self.dropped {
-            let (lost, kept) = (dropped - self.dropped, AccountingRecord::KEPT);
+            let lost = dropped - self.dropped;
+            let kept = AccountingRecord::KEPT;
             error!(
                 event = "TANDEM-ACCOUNTING-LOST",
                 lost, kept, "accounting queue overflow; the oldest records were dropped"
@@ -135,10 +137,13 @@ impl Driver {
         let open: BTreeSet<SessionId> = state.uncounted().map(|r| r.session.id).collect();
         // The state may lag behind the recorded counters, so keep live sessions too.
         last.retain(|id| open.contains(&id) || state.session(id).is_some());
-        let is_read =
-            |r: &&Arc<AccountingRecord>| last.get(r.session.id).is_some_and(|c| c.is_read);
+
+        // Only counters that were read from the kernel when the session was removed are final.
         let own = own_uncounted(state, self.radius.context.me);
-        let own: Vec<_> = own.filter(is_read).take(RECORDS_MAX).collect();
+        let own: Vec<_> = own
+            .filter(|record| last.get(record.session.id).is_some_and(|count| count.is_read))
+            .take(RECORDS_MAX)
+            .collect();
         let open = self.radius.context.lease.status().borrow().open.clone();
         // A node that has restarted forwards nothing, and may have lost the counters that its peers still have.
         let moved = own.iter().filter(|record| {
@@ -151,9 +156,12 @@ impl Driver {
                 last.record(id, total, false);
             }
         }
-        let count =
-            |r: &&Arc<AccountingRecord>| Some(final_count(state, r, last.get(r.session.id)?.total));
-        own.iter().filter_map(count).collect()
+
+        own.iter()
+            .filter_map(|record| {
+                Some(final_count(state, record, last.get(record.session.id)?.total))
+            })
+            .collect()
     }
 
     fn send_records(&mut self, state: &State) {
@@ -197,8 +205,13 @@ impl Radius {
             sessions = overdue.len(),
             "sessions ended on a failed node; accounting uses the counters replicated to other nodes"
         );
-        let total = |id| known.get(&id).copied().unwrap_or_default();
-        overdue.iter().map(|r| final_count(state, r, total(r.session.id))).collect()
+        overdue
+            .iter()
+            .map(|record| {
+                let total = known.get(&record.session.id).copied().unwrap_or_default();
+                final_count(state, record, total)
+            })
+            .collect()
     }
 
     /// Commits an accounting update. Returns whether it is applied on this node.
@@ -222,11 +235,16 @@ impl Radius {
     /// Returns this node's final counters of ended sessions, or the current ones if it has not applied the end yet.
     pub fn last_counts(&self, sessions: &[SessionId]) -> Vec<Record> {
         let state = self.context.store.state();
-        let known = |&id: &SessionId| {
-            let live = state.session(id).map(|_| self.traffic.known(id));
-            Some(Record::new(id, self.last.get(id).map(|last| last.total).or(live)?))
-        };
-        sessions.iter().filter_map(known).collect()
+        let mut records = Vec::new();
+        for &id in sessions {
+            let live =
+                if state.session(id).is_some() { Some(self.traffic.known(id)) } else { None };
+            let last = self.last.get(id).map(|last| last.total);
+            if let Some(total) = last.or(live) {
+                records.push(Record::new(id, total));
+            }
+        }
+        records
     }
 
     /// Collects the final counters of ended sessions from all nodes that respond.

@@ -42,6 +42,8 @@ pub(super) fn identity(
         GroupService::Pppoe => octets_of(&authorisation.username),
         GroupService::Dhcp => authorisation.username.clone().into_bytes(),
     };
+
+    // The identifiers that the authorisation stores take precedence over those derived from the attachment.
     let model::StationIds { port_id, calling, called } =
         authorisation.station_ids.as_deref().cloned().unwrap_or_default();
     let (own_calling, own_called) = match &agent.tunnel {
@@ -112,19 +114,27 @@ pub(super) fn record(
     end: Option<(Usage, Option<DownReason>)>,
 ) -> Option<Record> {
     let (mut identity, addresses) = of_session(session)?;
-    let usage = |total| to_radius_usage(account.map_or(total, |account| account.usage(total)));
     let status = match end {
         None => Status::Start,
-        Some((total, None)) => Status::Interim(usage(total)),
-        Some((total, Some(reason))) => Status::Stop(usage(total), TerminateCause::from(reason)),
+        Some((total, reason)) => {
+            // A service has only its own part of the session's traffic.
+            let usage = to_radius_usage(account.map_or(total, |account| account.usage(total)));
+            match reason {
+                None => Status::Interim(usage),
+                Some(reason) => Status::Stop(usage, TerminateCause::from(reason)),
+            }
+        }
     };
-    let service = account.map(|account| {
+    // A service has an Acct-Session-Id of its own, and names the session's ID as its parent.
+    let mut service = None;
+    if let Some(account) = account {
         let own_id = format!("{}:{}", identity.session_id, account.number);
-        (account.service.clone(), std::mem::replace(&mut identity.session_id, own_id))
-    });
+        let parent_id = std::mem::replace(&mut identity.session_id, own_id);
+        service = Some((account.service.clone(), parent_id));
+    }
     let started_at = account.map_or(session.started_at, |account| account.started_at);
     let class = session
-        .term(|terms| (!terms.class.is_empty()).then(|| terms.class.clone()))
+        .term(|terms| if terms.class.is_empty() { None } else { Some(terms.class.clone()) })
         .unwrap_or_default();
     Some(Record { identity, class, addresses, started_at, at, status, service })
 }

@@ -24,10 +24,11 @@ pub(super) fn due(
     window: Window,
     interims: &BTreeSet<SessionId>,
 ) -> Vec<SessionId> {
-    let needs_checkpoint = |s: &&Arc<Session>| {
-        is_due(s.id, s.started_at, INTERVAL_S, window) || interims.contains(&s.id)
-    };
-    state.sessions_of(group).filter(needs_checkpoint).map(|session| session.id).collect()
+    state
+        .sessions_of(group)
+        .filter(|s| is_due(s.id, s.started_at, INTERVAL_S, window) || interims.contains(&s.id))
+        .map(|session| session.id)
+        .collect()
 }
 
 impl Radius {
@@ -43,12 +44,14 @@ impl Radius {
         checkpointed: &mut Checkpointed,
     ) -> bool {
         checkpointed.retain(|(group, epoch), _| owned.get(group) == Some(epoch));
+        // Nothing can be committed without a leader.
         if !self.context.store.has_leader() {
             return false;
         }
         for (&group, &epoch) in owned {
             let after = checkpointed.get(&(group, epoch)).copied().unwrap_or_default();
-            let (state, traffic) = (self.context.store.state(), self.traffic.clone());
+            let state = self.context.store.state();
+            let traffic = self.traffic.clone();
             let interims = interims.iter().map(|session| session.id).collect();
             let totals = platform::spawn_blocking(move || {
                 let sessions = due(&state, group, Window { after, until }, &interims);

@@ -204,19 +204,24 @@ impl Driver {
                     None => return,
                 },
                 Some((socket, from, bytes)) = datagrams.recv() => {
-                    self.counters.tracer.on_radius(Direction::In, from, socket, &bytes);
-                    let event = Event::Datagram { socket, from, octets: &bytes };
-                    for action in self.engine.step(event, clock::now()) {
-                        if let Action::Drop(reason) = &action {
-                            self.log_untrusted(from, reason);
-                        } else if matches!(action, Action::Answered { .. } | Action::ServerUp(_)) {
-                            self.health.answered().insert(from);
-                        }
-                        self.execute(action);
-                    }
+                    self.on_datagram(socket, from, &bytes);
                 }
                 () = clock::until(self.engine.deadline()) => self.step(Event::Deadline),
             }
+        }
+    }
+
+    /// Passes a received datagram to the engine, and records whether its sender has responded validly.
+    fn on_datagram(&mut self, socket: u8, from: SocketAddr, bytes: &[u8]) {
+        self.counters.tracer.on_radius(Direction::In, from, socket, bytes);
+        let event = Event::Datagram { socket, from, octets: bytes };
+        for action in self.engine.step(event, clock::now()) {
+            if let Action::Drop(reason) = &action {
+                self.log_untrusted(from, reason);
+            } else if matches!(action, Action::Answered { .. } | Action::ServerUp(_)) {
+                self.health.answered().insert(from);
+            }
+            self.execute(action);
         }
     }
 
@@ -261,11 +266,12 @@ impl Driver {
                     );
                     return;
                 }
-                let pair = self.sockets.get(usize::from(socket));
-                let socket =
-                    pair.and_then(|p| if to.is_ipv4() { p.v4.as_ref() } else { p.v6.as_ref() });
+                let Some(pair) = self.sockets.get(usize::from(socket)) else { return };
+                let socket = if to.is_ipv4() { &pair.v4 } else { &pair.v6 };
                 // A failed send is retransmitted like a lost packet.
-                if let Some(Err(error)) = socket.map(|socket| socket.try_send_to(&payload, to)) {
+                if let Some(socket) = socket
+                    && let Err(error) = socket.try_send_to(&payload, to)
+                {
                     debug!(%error, %to, purpose, "cannot send a RADIUS request");
                 }
             }
@@ -297,8 +303,14 @@ impl Driver {
         if let Some(host) = platform::simulated() {
             return Some(host.send_radius(payload.to_vec()));
         }
-        let nas = self.nas.as_ref().filter(|_| to.is_ipv4())?;
-        let (node, nas, payload) = (nas.relay_node()?, nas.clone(), payload.to_vec());
+        // The NAS address is an IPv4 address, so it cannot be the source towards an IPv6 server.
+        if !to.is_ipv4() {
+            return None;
+        }
+        let nas = self.nas.as_ref()?;
+        let node = nas.relay_node()?;
+        let nas = nas.clone();
+        let payload = payload.to_vec();
         Some(Box::pin(async move { nas.relay(node, to, payload).await }))
     }
 

@@ -49,13 +49,15 @@ pub(super) async fn run(radius: Arc<Radius>) {
 /// Returns the IPv4 addresses of all nodes, and the one that a request was sent to.
 fn node_addresses(state: &State, local_ip: Option<IpAddr>) -> Vec<Ipv4Addr> {
     let all = state.nodes().map(|node| node.raft_addr.ip()).chain(local_ip);
-    all.filter_map(
-        |address| if let IpAddr::V4(v4) = address.to_canonical() { Some(v4) } else { None },
-    )
+    all.filter_map(|address| match address.to_canonical() {
+        IpAddr::V4(v4) => Some(v4),
+        IpAddr::V6(_) => None,
+    })
     .collect()
 }
 
 impl Radius {
+    /// Receives requests and sends the responses, until the future is dropped.
     async fn serve(self: &Arc<Self>, socket: &Socket, config: &RadiusConfig) {
         let store = &self.context.store;
         let mut cfg = dynamic::server_config(config, &store.state());
@@ -68,12 +70,14 @@ impl Radius {
                 meta = socket.recv(&mut buffer) => match meta {
                     Ok(meta) => {
                         cfg.other_addresses = node_addresses(&store.state(), meta.dst_ip);
-                        let datagrams = buffer[..meta.len].chunks(meta.stride.max(1));
-                        let mut take = |datagram| {
+                        // One read may return several datagrams of the same sender, each `stride` bytes long.
+                        let mut actions = Vec::new();
+                        for datagram in buffer[..meta.len].chunks(meta.stride.max(1)) {
                             self.counters.tracer.on_radius(Direction::In, meta.addr, 0, datagram);
-                            server.on_datagram(meta.addr, datagram, clock::now(), store.now(), &cfg)
-                        };
-                        (meta.dst_ip, datagrams.map(&mut take).collect())
+                            let action = server.on_datagram(meta.addr, datagram, clock::now(), store.now(), &cfg);
+                            actions.push(action);
+                        }
+                        (meta.dst_ip, actions)
                     }
                     Err(error) => {
                         debug!(%error, "cannot read a CoA request");
@@ -100,7 +104,8 @@ impl Radius {
     ) {
         match action {
             Action::Perform { token, command } => {
-                let (this, done) = (self.clone(), done.clone());
+                let this = self.clone();
+                let done = done.clone();
                 tokio::spawn(async move {
                     let outcome = this.perform(command).await;
                     let _ = done.send((local_ip, token, outcome)).await;
@@ -134,7 +139,9 @@ impl Radius {
                 let usage = super::usage(self.traffic.known(session.id));
                 let (change, unknown) =
                     dynamic::command(&session, *limits, (usage, store.now()), &state);
-                unknown.iter().for_each(|problem| self.log_unusable(problem, &session.username));
+                for problem in &unknown {
+                    self.log_unusable(problem, &session.username);
+                }
                 ("change", change?)
             }
         };

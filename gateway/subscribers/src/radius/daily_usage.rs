@@ -3,7 +3,7 @@
 use super::{Radius, attributes};
 use config::zone::local_day;
 use context::settings::settings;
-use model::{Epoch, GroupId, Session, SessionId, Usage};
+use model::{Epoch, GroupId, SessionId, Usage};
 use raft_store::{AccountingUpdate, Command, DayNote, State};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,11 +27,19 @@ impl Radius {
             if counted.get(&(group, epoch)) == Some(&today) {
                 continue;
             }
-            let (this, state, zone) = (self.clone(), state.clone(), zone.clone());
+            let this = self.clone();
+            let state = state.clone();
+            let zone = zone.clone();
             let totals = platform::spawn_blocking(move || {
-                let is_due = |s: &&Arc<Session>| local_day(&zone, state.usage_mark(s).at) < today;
-                let total = |s: &Arc<Session>| (s.id, attributes::usage(this.traffic.known(s.id)));
-                state.sessions_of(group).filter(is_due).map(total).collect::<Vec<_>>()
+                let mut totals = Vec::new();
+                for session in state.sessions_of(group) {
+                    // A session is due if its usage was last booked before today.
+                    if local_day(&zone, state.usage_mark(session).at) < today {
+                        totals
+                            .push((session.id, attributes::usage(this.traffic.known(session.id))));
+                    }
+                }
+                totals
             });
             let Ok(totals) = totals.await else { return };
             if self.commit_day(today.saturating_sub(1), &totals).await {

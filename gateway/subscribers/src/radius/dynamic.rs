@@ -3,7 +3,7 @@
 use super::{accept, attributes};
 use ::radius::coa::{Config, ErrorCause, Selector, Sender};
 use ::radius::{BadValue, Limits, Nas, Problem, RateLimit, attr};
-use config::{CoaSenderConfig, RadiusConfig};
+use config::RadiusConfig;
 use model::{Authorisation, DhcpSettings, DownReason, Session, SessionKind, Terms, UnixMs, Usage};
 use platform::Bug;
 use raft_store::{ChangeTerms, Command as Change, DocumentBatch, State};
@@ -12,15 +12,19 @@ use std::sync::Arc;
 /// Returns the settings of the CoA server.
 #[must_use]
 pub fn server_config(config: &RadiusConfig, state: &State) -> Config {
-    let sender = |sender: &CoaSenderConfig| {
-        Some(Sender { address: sender.host()?, secret: sender.secret.clone() })
-    };
     let nas = Nas {
         address: config.nas_address(),
         address_v6: None,
         identifier: config.nas_identifier(state.cluster_id()),
     };
-    let senders = config.coa.senders.values().filter_map(sender).collect();
+    let senders = config
+        .coa
+        .senders
+        .values()
+        .filter_map(|sender| {
+            Some(Sender { address: sender.host()?, secret: sender.secret.clone() })
+        })
+        .collect();
     Config {
         needs_timestamp: config.coa.require_timestamp,
         table: super::table::mappings(config),
@@ -35,6 +39,7 @@ pub fn command(
     (usage, now): (Usage, UnixMs),
     state: &State,
 ) -> (Result<Change, ErrorCause>, Vec<Problem>) {
+    // These are noted first, because resolving the names changes the filters, plans and services.
     let has_filter_id = !limits.filters.is_empty() && !Bug::FilterIdKeepsBlock.is_planted();
     let only_policy = matches!(&limits.plans[..], [only] if limits.is_policy(only));
     let has_unknown_service =
@@ -43,7 +48,8 @@ pub fn command(
     if has_unknown_service {
         return (Err(ErrorCause::InvalidAttributeValue), unknown);
     }
-    // A policy for one direction leaves that of the other alone.
+
+    // A policy for one direction leaves the policy of the other direction alone.
     if only_policy && limits.upload_plan.is_some() {
         limits.plans.clear();
     } else if only_policy && limits.plan().is_some() {
@@ -53,17 +59,21 @@ pub fn command(
     if let Err(cause) = check(session, &limits, usage, &unknown) {
         return (Err(cause), unknown);
     }
+
     let rate = limits.rate;
     let mut terms = attributes::terms(limits);
-    // A Filter-Id replaces the filters, whatever it means.
+    // A Filter-Id replaces the session's filters, even if it names a plan or a rate.
     terms.clears_filters =
         has_filter_id && terms.filters.is_empty() && session.authorisation.is_some();
-    let usage =
-        session.authorisation.as_ref().filter(|given| given.accounts_services).map(|_| usage);
+    // The accounting records of services that start or stop now need the session's counters.
+    let accounts_services =
+        session.authorisation.as_ref().is_some_and(|given| given.accounts_services);
+    let usage = if accounts_services { Some(usage) } else { None };
     convert_timeouts(&mut terms, session, now, state);
     (change(session, rate, terms, usage), unknown)
 }
 
+/// Returns the Error-Cause if the session cannot take `limits`. `unknown` holds the problems with their names.
 fn check(
     session: &Session,
     limits: &Limits,
@@ -76,30 +86,29 @@ fn check(
     {
         return Err(ErrorCause::UnsupportedAttribute);
     }
-    // A volume counts from the session's start, and one that is used up already was meant to count from now.
+
+    // A volume counts from the session's start. If it is used up already, the server meant it to count from now.
     let is_used_up =
         limits.quota.is_some_and(|quota| quota.is_used_up(usage.octets_down, usage.octets_up));
-    let is_unusable = |problem: &Problem| {
+    let has_unusable = unknown.iter().any(|problem| {
         !matches!(
             problem.why,
             BadValue::NoAlias | BadValue::OtherPlan | BadValue::MissingParameter(_)
         )
-    };
-    if is_used_up || unknown.iter().any(is_unusable) {
+    });
+    if is_used_up || has_unusable {
         return Err(ErrorCause::InvalidAttributeValue);
     }
-    let is_filter_id = |problem: &&Problem| {
-        problem.attribute == attr::FILTER_ID && problem.why == BadValue::NoAlias
-    };
-    let unknown = unknown.iter().filter(is_filter_id).count();
-    let filters = session.radius_filters();
-    // Any name replaces the session's filters, which is how billing systems lift a block.
+
+    // Even an unknown Filter-Id replaces the session's filters, which is how billing systems lift a block. So unknown
+    // filters are refused only if the request has nothing else, and the session has no filters to lift.
+    let unknown_filters = unknown
+        .iter()
+        .filter(|problem| problem.attribute == attr::FILTER_ID && problem.why == BadValue::NoAlias)
+        .count();
+    let are_all_unknown = unknown_filters > 0 && unknown_filters == limits.filters.len();
     let only_filters = Limits { filters: limits.filters.clone(), ..Limits::default() };
-    if filters.is_empty()
-        && unknown > 0
-        && unknown == limits.filters.len()
-        && *limits == only_filters
-    {
+    if session.radius_filters().is_empty() && are_all_unknown && *limits == only_filters {
         return Err(ErrorCause::InvalidAttributeValue);
     }
     Ok(())
@@ -108,18 +117,20 @@ fn check(
 /// Converts a CoA's timeouts, which count from `now` and may be 0, to the stored form.
 fn convert_timeouts(terms: &mut Terms, session: &Session, now: UnixMs, state: &State) {
     let is_lease = matches!(session.kind, SessionKind::Dhcp(_));
-    let lease_s = state.pool(&session.pool).filter(|_| is_lease).map(|pool| pool.lease_s);
+    let lease_s = if is_lease { state.pool(&session.pool).map(|pool| pool.lease_s) } else { None };
     let online_s = now.0.saturating_sub(session.started_at.0).div_ceil(1000);
     terms.session_timeout_s = match terms.session_timeout_s {
         // A timeout cannot be removed, so 0 replaces it by the longest one, or by the pool's lease time.
         Some(0) => {
             session.term(|terms| terms.session_timeout_s).map(|_| lease_s.unwrap_or(u32::MAX))
         }
+        // The stored timeout counts from the session's start, except for a DHCP session.
         Some(left_s) if !is_lease && !Bug::TimeoutFromStart.is_planted() => {
             Some(u32::try_from(online_s + u64::from(left_s)).unwrap_or(u32::MAX))
         }
         other => other,
     };
+    // An idle timeout cannot be removed either.
     if terms.idle_timeout_s == Some(0) {
         terms.idle_timeout_s = session.term(|terms| terms.idle_timeout_s).map(|_| u32::MAX);
     }
@@ -155,16 +166,18 @@ pub fn find(state: &State, selector: &Selector) -> Result<Arc<Session>, ErrorCau
     }
 }
 
+/// Returns the command that ends one session.
+fn end(session: &Session) -> Change {
+    Change::Disconnect { session: session.id, reason: DownReason::AdminReset }
+}
+
 /// Returns the command that ends the matching session, or all matching sessions of the named user.
 ///
 /// # Errors
 /// No session matches, or those of several users do.
 pub fn disconnect(state: &State, selector: &Selector) -> Result<Change, ErrorCause> {
     let found = matching(state, selector);
-    let end = |session: &Arc<Session>| Change::Disconnect {
-        session: session.id,
-        reason: DownReason::AdminReset,
-    };
+
     let is_one_user =
         selector.username.is_some() && found.iter().all(|one| one.account() == found[0].account());
     match &found[..] {
@@ -173,7 +186,7 @@ pub fn disconnect(state: &State, selector: &Selector) -> Result<Change, ErrorCau
         all if is_one_user && all.len() <= DocumentBatch::ALSO_MAX => {
             Ok(Change::Documents(DocumentBatch {
                 ops: Vec::new(),
-                also: all.iter().map(end).collect(),
+                also: all.iter().map(|session| end(session)).collect(),
             }))
         }
         _ => Err(ErrorCause::MultipleSessionSelectionUnsupported),
@@ -185,26 +198,45 @@ pub(super) fn is_indexed(selector: &Selector) -> bool {
     selector.session_id.is_some() || selector.ipv4.is_some()
 }
 
-/// Returns the sessions that match best: by the name that the servers know, else by the name of the login, else those without
-/// an authorisation.
-fn matching(state: &State, selector: &Selector) -> Vec<Arc<Session>> {
-    let rank = |session: &Arc<Session>| {
-        let given = session.authorisation.as_deref();
-        let matches = |authorisation: &Authorisation| {
-            let (identity, addresses) = attributes::known_as(session, authorisation);
-            selector.matches(&identity, &addresses)
-        };
-        if given.is_some_and(matches) {
-            return Some(0);
-        }
-        let login = given.map(|given| &given.login).filter(|login| !login.is_empty());
-        let login = login.unwrap_or(&session.username);
-        let renamed =
-            || Authorisation { username: login.clone(), ..given.cloned().unwrap_or_default() };
-        (given.is_none_or(|given| given.username != *login) && matches(&renamed()))
-            .then_some(if given.is_some() { 1 } else { 2 })
+/// How a session matches a request, best first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Rank {
+    /// By the name that the servers know.
+    AccountingName,
+    /// By the name of the login, which a server has replaced.
+    LoginName,
+    /// The session has no authorisation.
+    Unauthorised,
+}
+
+/// Returns how `session` matches `selector`, or `None` if it does not.
+fn rank(session: &Session, selector: &Selector) -> Option<Rank> {
+    let Some(given) = session.authorisation.as_deref() else {
+        let names =
+            Authorisation { username: session.username.clone(), ..Authorisation::default() };
+        return matches_as(session, &names, selector).then_some(Rank::Unauthorised);
     };
-    let ranked = |session: &Arc<Session>| Some((rank(session)?, Arc::clone(session)));
+    if matches_as(session, given, selector) {
+        return Some(Rank::AccountingName);
+    }
+    let login = if given.login.is_empty() { &session.username } else { &given.login };
+    // The server has kept the name of the login, so there is no other name to try.
+    if *login == given.username {
+        return None;
+    }
+    let renamed = Authorisation { username: login.clone(), ..given.clone() };
+    matches_as(session, &renamed, selector).then_some(Rank::LoginName)
+}
+
+/// Returns whether `session` would match `selector` if it had this authorisation.
+fn matches_as(session: &Session, authorisation: &Authorisation, selector: &Selector) -> bool {
+    let (identity, addresses) = attributes::known_as(session, authorisation);
+    selector.matches(&identity, &addresses)
+}
+
+/// Returns the matching sessions of the best [`Rank`].
+fn matching(state: &State, selector: &Selector) -> Vec<Arc<Session>> {
+    let ranked = |session: &Arc<Session>| Some((rank(session, selector)?, Arc::clone(session)));
     let found: Vec<_> = if let Some(id) = &selector.session_id {
         state.sessions_by_accounting_id(id).filter_map(ranked).collect()
     } else if let Some(address) = selector.ipv4 {

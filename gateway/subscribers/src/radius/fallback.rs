@@ -3,13 +3,13 @@
 //! A server's last reply for a client lives on in the session that it authorised. Every data node remembers ended
 //! sessions from the change feed, so the replies survive a failover, but not a restart of all data nodes.
 
-use super::Radius;
+use super::{Radius, Setup};
 use crate::access::{Grant, LoginRequest};
 use config::OnTimeout;
 use context::peer::request::ForgetReply;
 use futures::future::join_all;
 use model::{
-    Attachment, Authorisation, DownReason, GroupService, Ipv6Request, LoginResult, Node, NodeRole,
+    Attachment, Authorisation, DownReason, GroupService, Ipv6Request, LoginResult, NodeRole,
     Session, SessionId, SessionKind,
 };
 use raft_store::Change;
@@ -35,33 +35,44 @@ pub(super) struct LastReplies {
 
 impl LastReplies {
     fn remove(&mut self, host: &Host) {
-        self.by_host.remove(host).map(|old| self.by_age.remove(&old.id));
+        if let Some(old) = self.by_host.remove(host) {
+            self.by_age.remove(&old.id);
+        }
     }
 
     fn insert(&mut self, session: &Arc<Session>, reason: DownReason) {
-        let host = (session.attachment, session.is_first_packet_login().then_some(session.address));
+        let address = if session.is_first_packet_login() { Some(session.address) } else { None };
+        let host = (session.attachment, address);
         self.remove(&host);
         if !session.is_authorised_after(reason) {
             return;
         }
         self.by_age.insert(session.id, host);
         self.by_host.insert(host, session.clone());
-        if let Some(oldest) =
-            self.by_age.values().next().copied().filter(|_| self.by_age.len() > SESSIONS_MAX)
+        if self.by_age.len() > SESSIONS_MAX
+            && let Some(&oldest) = self.by_age.values().next()
         {
             self.remove(&oldest);
         }
     }
 }
 
+/// Returns whether the configuration admits clients with their last reply.
+fn uses_last_reply(setup: &Setup) -> bool {
+    setup.config.on_timeout == OnTimeout::LastReply
+}
+
 /// Remembers ended IPoE sessions for the life of the daemon.
 pub(super) async fn remember(radius: Arc<Radius>) {
-    let (store, mut setup) = (&radius.context.store, radius.setup.subscribe());
-    let is_wanted = |setup: &Arc<super::Setup>| setup.config.on_timeout == OnTimeout::LastReply;
-    while setup.wait_for(is_wanted).await.is_ok() && store.status().has_changed().is_ok() {
+    let store = &radius.context.store;
+    let mut setup = radius.setup.subscribe();
+
+    while setup.wait_for(|setup| uses_last_reply(setup)).await.is_ok()
+        && store.status().has_changed().is_ok()
+    {
         let Ok(mut feed) = store.changes(store.state().applied()) else { continue };
         while let Ok(batch) = feed.next().await {
-            if !is_wanted(&setup.borrow()) {
+            if !uses_last_reply(&setup.borrow()) {
                 *radius.last_replies() = LastReplies::default();
                 break;
             }
@@ -91,13 +102,19 @@ impl Radius {
     pub(super) async fn on_reject(&self, login: &LoginRequest) {
         let host = ForgetReply { attachment: login.attachment, address: login.address };
         self.forget_reply(&host);
-        let is_remembered = self.setup.borrow().config.on_timeout == OnTimeout::LastReply;
+        let is_remembered = uses_last_reply(&self.setup.borrow());
         if !is_remembered || login.service != GroupService::Dhcp {
             return;
         }
-        let is_peer = |node: &&Node| node.role == NodeRole::Data && node.id != self.context.me;
-        let peers: Vec<_> =
-            self.context.store.state().nodes().filter(is_peer).map(|node| node.id).collect();
+
+        let peers: Vec<_> = self
+            .context
+            .store
+            .state()
+            .nodes()
+            .filter(|node| node.role == NodeRole::Data && node.id != self.context.me)
+            .map(|node| node.id)
+            .collect();
         let requests =
             peers.into_iter().map(|peer| self.context.request(peer, &host, PEER_TIMEOUT));
         for _ in join_all(requests).await.iter().filter(|result| result.is_err()) {
@@ -105,35 +122,46 @@ impl Radius {
         }
     }
 
-    /// Returns the provisional grant for a login that no server has answered. A client that has a session keeps that.
+    /// Returns the provisional grant for a login that no server has answered. Returns `None` to refuse it.
     pub(super) fn fallback(&self, request: &LoginRequest) -> Option<Grant> {
-        let (setup, state) = (self.setup.borrow().clone(), self.context.store.state());
-        let has_session = state.groups().any(|group| {
-            state.sessions_by_attachment(group.id, &request.attachment).next().is_some()
-        });
-        if request.service != GroupService::Dhcp
-            || setup.config.on_timeout == OnTimeout::Refuse
-            || (has_session && request.address.is_none())
-        {
+        let setup = self.setup.borrow().clone();
+        let state = self.context.store.state();
+        if request.service != GroupService::Dhcp || setup.config.on_timeout == OnTimeout::Refuse {
             return None;
         }
-        let kept = state
-            .kept_lease_of(request.group, request.attachment)
-            .filter(|_| request.address.is_none());
-        if kept.is_some_and(|kept| !kept.is_authorised()) {
-            return None;
+
+        // A login with an address is that of a first packet. Such hosts may share an attachment, and have no lease.
+        let mut last = None;
+        if request.address.is_none() {
+            // A client that has a session keeps that session.
+            let has_session = state.groups().any(|group| {
+                state.sessions_by_attachment(group.id, &request.attachment).next().is_some()
+            });
+            if has_session {
+                return None;
+            }
+            if let Some(kept) = state.kept_lease_of(request.group, request.attachment) {
+                // The client is refused if the Access-Accept of its kept lease no longer holds.
+                if !kept.is_authorised() {
+                    return None;
+                }
+                last = Some(kept.session.clone());
+            }
         }
-        let remembered =
-            || self.last_replies().by_host.get(&(request.attachment, request.address)).cloned();
-        let last = kept.map(|kept| kept.session.clone()).or_else(remembered);
-        let mut grant = match last.filter(|last| !last.agent_ids().is_other_line(&request.agent)) {
-            Some(last) => Grant {
-                address: Some(last.address)
-                    .filter(|address| state.session_by_address(*address).is_none()),
-                ..last_grant(&last, &request.names)
-            },
-            None => super::accept::timeout_grant(request, &state)?,
+        if last.is_none() {
+            last = self.last_replies().by_host.get(&(request.attachment, request.address)).cloned();
+        }
+
+        let mut grant = match last {
+            // The last reply does not apply on another access line.
+            Some(last) if !last.agent_ids().is_other_line(&request.agent) => {
+                let is_free = state.session_by_address(last.address).is_none();
+                let address = if is_free { Some(last.address) } else { None };
+                Grant { address, ..last_grant(&last, &request.names) }
+            }
+            Some(_) | None => super::accept::timeout_grant(request, &state)?,
         };
+        // The grant is provisional, so the client is authenticated again after `retry_s`.
         let terms = &mut grant.authorisation.terms;
         terms.session_timeout_s = Some(setup.config.retry_s());
         if terms.result == LoginResult::Accepted {
@@ -143,7 +171,7 @@ impl Radius {
     }
 }
 
-/// Returns what a session was granted, apart from its IPv4 address, for a new one with the identifiers `names`.
+/// Returns what a session was granted, apart from its IPv4 address, for a new session with the identifiers `names`.
 fn last_grant(last: &Session, names: &Authorisation) -> Grant {
     let given = last.current_authorisation().unwrap_or_default();
     Grant {

@@ -16,8 +16,8 @@ const SETUP_TIMEOUT: Duration = Duration::from_secs(1);
 const STOP_WAIT_MS: u64 = 2_000;
 
 impl Radius {
-    /// Waits until the server has the Stop of the host's or the user's last session. It would otherwise grant a used volume again, or count
-    /// that session as running.
+    /// Waits until the server has the Stop of the host's or the user's last session. The server would otherwise grant a
+    /// used volume again, or count that session as running.
     async fn wait_for_stop(&self, login: &LoginRequest) {
         let store = &self.context.store;
         let Some(stop) = store.state().undelivered_stop(login.attachment, &login.names.username)
@@ -44,11 +44,13 @@ impl Radius {
             Ok(Err(_)) | Err(_) => None,
         };
         let Some(client) = client else { return LoginOutcome::Timeout };
+
         self.wait_for_stop(&request).await;
         let LoginRequest { credentials, names, .. } = &request;
         let is_ms_chap = matches!(credentials, Credentials::MsChapV2 { .. });
         let access_request = accept::request(&request, &self.context.store.state());
         match client.send(access_request).await {
+            // MS-CHAPv2 is mutual: the client needs the authenticator response in MS-CHAP2-Success (RFC 2759 §5).
             Ok(Answer::Accept(accept)) if is_ms_chap && accept.ms_chap2_success.is_none() => {
                 self.counters.add("auth", "radius_without_proof");
                 LoginOutcome::Rejected { message: "the server has not proven itself".to_owned() }
@@ -74,10 +76,9 @@ impl Radius {
             }
             Err(why) => {
                 self.counters.add("radius_authentication", why.label());
-                let grant = self
-                    .fallback(&request)
-                    .inspect(|_| self.counters.add("auth", "radius_fallback"));
-                grant.map_or(LoginOutcome::Timeout, |grant| LoginOutcome::Accepted(Box::new(grant)))
+                let Some(grant) = self.fallback(&request) else { return LoginOutcome::Timeout };
+                self.counters.add("auth", "radius_fallback");
+                LoginOutcome::Accepted(Box::new(grant))
             }
         }
     }

@@ -20,20 +20,22 @@ const RELAY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum relayed requests that wait, each with a socket.
 pub(super) const RELAYED_MAX: usize = 512;
 
-/// Returns the group that holds the NAS address: the one whose core address it is, else the first whose core network
-/// contains it, else the first.
+/// Returns the group that holds the NAS address: the group with that core address, else the first group whose core
+/// network contains the address, else the first group.
 pub(crate) fn nas_group(address: Ipv4Addr, state: &State) -> Option<&Group> {
-    let is_on_link = |group: &&Group| {
+    if let Some(group) = state.groups().find(|group| group.core_address == address) {
+        return Some(group);
+    }
+    let on_link = state.groups().find(|group| {
         Ipv4Net::around(group.core_address, group.core_prefix_len)
             .is_some_and(|net| net.contains(address))
-    };
-    let own = state.groups().find(|group| group.core_address == address);
-    own.or_else(|| state.groups().find(is_on_link)).or_else(|| state.groups().next())
+    });
+    on_link.or_else(|| state.groups().next())
 }
 
 /// Returns the NAS address if it is the source of requests.
 pub(crate) fn nas_source(config: &RadiusConfig) -> Option<Ipv4Addr> {
-    config.nas_address().filter(|_| config.source == RadiusSource::NasAddress)
+    if config.source == RadiusSource::NasAddress { config.nas_address() } else { None }
 }
 
 /// Sends a client's datagrams from the NAS address.
@@ -54,7 +56,7 @@ impl NasRoute {
         UdpSocket::from_std(socket.into())
     }
 
-    /// Returns the node that receives the responses, unless that is this one.
+    /// Returns the node that receives the responses, or `None` if this node receives them itself.
     pub(super) fn relay_node(&self) -> Option<NodeId> {
         nas_group(self.address, &self.context.store.state())?
             .owner
@@ -79,7 +81,10 @@ impl Radius {
     /// Sends another node's datagram to a configured server. Returns `None` without a response.
     pub async fn relay(&self, request: &request::RadiusRelay) -> Option<Vec<u8>> {
         let is_server = self.setup.borrow().config.hosts().any(|host| host == request.server.ip());
-        let _slot = self.relayed.try_acquire().ok().filter(|_| is_server)?;
+        if !is_server {
+            return None;
+        }
+        let _slot = self.relayed.try_acquire().ok()?;
         let socket = NasRoute::bind().ok()?;
         socket.connect(request.server).await.ok()?;
         socket.send(&request.payload).await.ok()?;

@@ -6,14 +6,16 @@
 use super::Radius;
 use config::{Configuration, OnQuota};
 use model::{DownReason, GroupId, Quota, Session, SessionId, UnixMs, Usage};
-use raft_store::{Change, SessionBatch, SessionOp, State};
+use raft_store::{Change, DayUsage, SessionBatch, SessionOp, State};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Returns the name under which a session's traffic counts towards a plan's quota.
 fn name<'a>(state: &State, session: &'a Session) -> Cow<'a, str> {
-    let (account, folded) = (session.account(), model::fold_name(session.account()));
+    let account = session.account();
+    let folded = model::fold_name(session.account());
+    // Spellings of a name share a quota, unless they belong to different customers.
     if folded != account && state.is_ambiguous(account) { account.into() } else { folded }
 }
 
@@ -29,6 +31,30 @@ pub fn check(
     check_sessions(state, || state.sessions_of(group), config, now, usage)
 }
 
+/// Adds a day's traffic to a download and an upload.
+fn add([down, up]: [u64; 2], day: &DayUsage) -> [u64; 2] {
+    [down.saturating_add(day.octets_down), up.saturating_add(day.octets_up)]
+}
+
+/// Returns the download and upload that are booked for a customer from `first_day` on.
+fn booked(state: &State, name: &str, first_day: u32) -> [u64; 2] {
+    if state.is_ambiguous(name) {
+        state.usage_of(name).iter().filter(|day| day.day >= first_day).fold([0; 2], add)
+    } else {
+        state.usage_in_any_spelling(name).filter(|day| day.day >= first_day).fold([0; 2], add)
+    }
+}
+
+/// Returns whether a session has used up the quota that RADIUS gave it.
+fn is_own_quota_used_up(session: &Session, usage: impl Fn(SessionId) -> Usage) -> bool {
+    let Some(quota) = session.term(|terms| terms.quota) else { return false };
+    let Usage { octets_down, octets_up, .. } = usage(session.id);
+    // Traffic from before the authentication that set the quota does not count.
+    let down = octets_down.saturating_sub(session.policy.before_quota_down_bytes);
+    let up = octets_up.saturating_sub(session.policy.before_quota_up_bytes);
+    quota.is_used_up(down, up)
+}
+
 /// Like [`check`], with only the running traffic of these sessions.
 pub(super) fn check_sessions<'a, I: Iterator<Item = &'a Arc<Session>>>(
     state: &State,
@@ -37,65 +63,73 @@ pub(super) fn check_sessions<'a, I: Iterator<Item = &'a Arc<Session>>>(
     now: UnixMs,
     usage: impl Fn(SessionId) -> Usage,
 ) -> Vec<SessionOp> {
+    // The quota of each plan that has one, and the first day of its current period.
     let quotas = config.plans.iter().filter_map(|(name, plan)| {
         Some((name, plan.quota.as_ref()?.at(&config.system.timezone, now)))
     });
     let quotas: BTreeMap<&String, (Quota, u32)> = quotas.collect();
     let of_plan = |session: &Session| quotas.get(session.policy.plan.as_ref()?).copied();
-    // Download and upload of each customer.
+
+    // The download and upload of each customer: the booked usage, plus what its sessions have used since.
     let mut used: BTreeMap<Cow<'_, str>, [u64; 2]> = BTreeMap::new();
     for session in sessions() {
         let Some((_, first_day)) = of_plan(session) else { continue };
-        let add = |[down, up]: [u64; 2], day: &raft_store::DayUsage| {
-            [down.saturating_add(day.octets_down), up.saturating_add(day.octets_up)]
-        };
-        let sum = used.entry(name(state, session)).or_insert_with_key(|name| {
-            let is_counted = |day: &&raft_store::DayUsage| day.day >= first_day;
-            match state.is_ambiguous(name) {
-                true => state.usage_of(name).iter().filter(is_counted).fold([0; 2], add),
-                false => state.usage_in_any_spelling(name).filter(is_counted).fold([0; 2], add),
-            }
-        });
+        let sum = used
+            .entry(name(state, session))
+            .or_insert_with_key(|name| booked(state, name, first_day));
         *sum = add(*sum, &state.usage_mark(session).since(usage(session.id), now, 0));
     }
-    let op = |session: &Session| {
-        let is_own_used_up = session.term(|terms| terms.quota).is_some_and(|quota| {
-            let Usage { octets_down, octets_up, .. } = usage(session.id);
-            let down = octets_down.saturating_sub(session.policy.before_quota_down_bytes);
-            quota.is_used_up(down, octets_up.saturating_sub(session.policy.before_quota_up_bytes))
-        });
-        if is_own_used_up && config.radius.on_quota == OnQuota::Disconnect {
-            return Some(SessionOp::Down { session: session.id, reason: DownReason::QuotaUsedUp });
+
+    let mut ops = Vec::new();
+    for session in sessions() {
+        let mut is_used_up = is_own_quota_used_up(session, &usage);
+        // `on_quota` applies only to a quota from RADIUS.
+        if is_used_up && config.radius.on_quota == OnQuota::Disconnect {
+            ops.push(SessionOp::Down { session: session.id, reason: DownReason::QuotaUsedUp });
+            continue;
         }
-        let customer =
-            of_plan(session).and_then(|(quota, _)| Some((quota, used.get(&name(state, session))?)));
-        let is_used_up = is_own_used_up
-            || customer.is_some_and(|(quota, [down, up])| quota.is_used_up(*down, *up));
-        (is_used_up != session.policy.is_over_quota)
-            .then_some(SessionOp::MarkQuota { session: session.id, is_used_up })
-    };
-    sessions().filter_map(|session| op(session)).collect()
+        if let Some((quota, _)) = of_plan(session)
+            && let Some(&[down, up]) = used.get(&name(state, session))
+        {
+            is_used_up |= quota.is_used_up(down, up);
+        }
+        if is_used_up != session.policy.is_over_quota {
+            ops.push(SessionOp::MarkQuota { session: session.id, is_used_up });
+        }
+    }
+    ops
+}
+
+/// Returns the sessions that start in `changes` and have a plan.
+fn started_with_plan(changes: &[Change]) -> impl Iterator<Item = &Arc<Session>> {
+    let started = changes.iter().filter_map(|change| {
+        if let Change::SessionUp(session) = change { Some(session) } else { None }
+    });
+    started.filter(|session| session.policy.plan.is_some())
 }
 
 /// Marks each new session of a customer whose quota is used up, for the life of the daemon. Until the next periodic check,
 /// every login would otherwise be free.
 pub(super) async fn check_logins(radius: Arc<Radius>) {
-    let (store, node) = (&radius.context.store, radius.context.me);
+    let store = &radius.context.store;
+    let node = radius.context.me;
     while store.status().has_changed().is_ok() {
         let Ok(mut feed) = store.changes(store.state().applied()) else { continue };
         while let Ok(batch) = feed.next().await {
-            let new = || {
-                let all = batch.changes.iter().filter_map(|change| {
-                    if let Change::SessionUp(session) = change { Some(session) } else { None }
-                });
-                all.filter(|session| session.policy.plan.is_some())
-            };
-            let Some(group) = new().next().map(|session| session.group) else { continue };
+            let Some(first) = started_with_plan(&batch.changes).next() else { continue };
+            let group = first.group;
+            // Only the group's active node proposes the change.
             let epoch = radius.context.lease.status().borrow().open.get(&group).copied();
             let Some(epoch) = epoch else { continue };
             let state = store.state();
             let config = &context::settings::running(&state).config;
-            let ops = check_sessions(&state, new, config, store.now(), |_| Usage::default());
+            let ops = check_sessions(
+                &state,
+                || started_with_plan(&batch.changes),
+                config,
+                store.now(),
+                |_| Usage::default(),
+            );
             if !ops.is_empty() {
                 radius.propose_batch(SessionBatch { group, node, epoch, ops }).await;
             }

@@ -50,17 +50,25 @@ impl AccountingSender {
     /// poll.
     pub(super) fn wake(&self, state: &State) -> Option<Tick> {
         let now = self.polled_at;
+        let mut retry = None;
+        let mut more_to_scan = None;
         // At the in-flight limit, only a response can make progress.
-        let has_room = self.in_flight.len() < IN_FLIGHT_MAX;
-        let retry = self.retry_at.values().min().copied().filter(|_| has_room);
-        let more_to_scan = self.cursor.filter(|_| has_room).map(|_| now);
+        if self.in_flight.len() < IN_FLIGHT_MAX {
+            retry = self.retry_at.values().min().copied();
+            if self.cursor.is_some() {
+                more_to_scan = Some(now);
+            }
+        }
         let handover =
             self.active_since.map(|active_since| active_since + HANDOVER).filter(|at| *at > now);
-        let uncounted = state.uncounted().next().map(|_| now + RETRY_DELAY);
-        let abandon_at = self
-            .inactive_since
-            .filter(|_| !self.in_flight.is_empty())
-            .map(|inactive_since| inactive_since + HANDOVER);
+        // A Stop that waits for its counters becomes overdue without any event.
+        let uncounted =
+            if state.uncounted().next().is_some() { Some(now + RETRY_DELAY) } else { None };
+        // A node that is no longer responsible abandons its requests in flight after the handover.
+        let abandon_at = match self.inactive_since {
+            Some(inactive_since) if !self.in_flight.is_empty() => Some(inactive_since + HANDOVER),
+            Some(_) | None => None,
+        };
         [retry, handover, uncounted, more_to_scan, abandon_at].into_iter().flatten().min()
     }
 
@@ -116,18 +124,21 @@ impl AccountingSender {
             if is_delayed || self.in_flight.contains(&key) || self.done.contains(&key) {
                 continue;
             }
+            // A Stop waits for its counters and for its Start.
             if !state.is_ready_to_send(record) {
                 continue;
             }
             self.retry_at.remove(&key);
             let Some(request) = attributes::from_log(record).map(|record| record.request(wall))
             else {
+                // A session without an authorisation has nothing to report.
                 self.done.insert(key);
                 continue;
             };
             self.in_flight.insert(key);
             out.push((key, request));
         }
+        // At the end of the queue, the next poll starts from the beginning.
         if all.next().is_none() {
             self.cursor = None;
         }
@@ -137,7 +148,8 @@ impl AccountingSender {
     /// Returns whether a Start must wait for the Stop of the address's previous session. A server with its own pools would
     /// otherwise free the address while it is in use. A Stop that has failed holds up nothing.
     fn follows_stop(&mut self, record: &AccountingRecord) -> bool {
-        let (address, key) = (record.session.address, record.key());
+        let address = record.session.address;
+        let key = record.key();
         if key.is_stop {
             if self.retry_at.contains_key(&key) || self.done.contains(&key) {
                 self.stops.remove(&(address, key));
@@ -148,6 +160,7 @@ impl AccountingSender {
         }
         let mut earlier =
             self.stops.range(..(address, key)).rev().take_while(|(other, _)| *other == address);
+        // Only the Start of the session itself waits, not that of a service.
         key.service == 0 && earlier.next().is_some()
     }
 
@@ -210,9 +223,9 @@ pub(super) fn overdue(
     state: &State,
     wall: UnixMs,
 ) -> impl Iterator<Item = &Arc<AccountingRecord>> + '_ {
-    let is_late =
-        move |r: &&Arc<AccountingRecord>| wall.0.saturating_sub(r.at.0) > COUNTERS_TIMEOUT_MS;
-    state.uncounted().take_while(is_late)
+    state
+        .uncounted()
+        .take_while(move |record| wall.0.saturating_sub(record.at.0) > COUNTERS_TIMEOUT_MS)
 }
 
 #[cfg(test)]

@@ -33,17 +33,25 @@ pub(super) const INTERIM_TIMEOUT: Duration = Duration::from_secs(10);
 /// For how long after its start a session's delegated prefix is assumed not to have been reported.
 const NEW_SESSION_S: u64 = 30;
 
-/// The assignments that a session can get after its Start record: an IPv6 address, a delegated prefix, a number of further port blocks, and the time of a new first one.
-type LateAssignments = (Option<Ipv6Addr>, Option<Ipv6Net>, usize, Option<UnixMs>);
+/// The assignments that a session can get after its Start record.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+struct LateAssignments {
+    address: Option<Ipv6Addr>,
+    delegated: Option<Ipv6Net>,
+    /// The number of port blocks besides the first.
+    extra_blocks: usize,
+    /// When it got a new first port block.
+    nat_since: Option<UnixMs>,
+}
 
 fn late_assignments(session: &Session) -> LateAssignments {
     let ipv6 = session.ipv6.as_deref();
-    (
-        ipv6.and_then(|ipv6| ipv6.address),
-        ipv6.and_then(|ipv6| ipv6.delegated),
-        session.extra_blocks.len(),
-        session.nat_since,
-    )
+    LateAssignments {
+        address: ipv6.and_then(|ipv6| ipv6.address),
+        delegated: ipv6.and_then(|ipv6| ipv6.delegated),
+        extra_blocks: session.extra_blocks.len(),
+        nat_since: session.nat_since,
+    }
 }
 
 /// A subscriber's upstream packet count and when it last changed.
@@ -64,29 +72,41 @@ pub(super) struct Window {
 /// Checks the sessions of this node's groups for the life of the daemon.
 pub(super) async fn run(radius: Arc<Radius>) {
     let slots = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
-    let (mut activity, mut assigned) = (BTreeMap::new(), BTreeMap::new());
+    let mut activity = BTreeMap::new();
+    let mut assigned = BTreeMap::new();
     let mut before = radius.context.store.now();
-    let (mut days, mut checkpointed) = (Counted::new(), Checkpointed::new());
+    let mut days = Counted::new();
+    let mut checkpointed = Checkpointed::new();
     while radius.context.store.status().has_changed().is_ok() {
         clock::until(Some(clock::now() + CHECK_INTERVAL)).await;
         let now = radius.context.store.now();
-        let window = Window { after: std::mem::replace(&mut before, now), until: now };
+        let window = Window { after: before, until: now };
+        before = now;
         let owned = radius.context.lease.status().borrow().open.clone();
         radius.close_day(&owned, &mut days).await;
-        let (this, store) = (radius.clone(), radius.context.store.clone());
-        // This takes tens of milliseconds for 100,000 sessions.
+
+        let this = radius.clone();
+        let store = radius.context.store.clone();
+        // This takes tens of milliseconds for 100,000 sessions. The maps move to the blocking thread and back.
         let checked = platform::spawn_blocking(move || {
             let state = store.state();
             let mut batches = this.idle(&state, &owned, &mut activity);
             batches.extend(this.quotas(&state, &owned, now));
             let (due, reported) = this.due(&state, &owned, window, &assigned);
-            (due, batches, (activity, assigned), reported, owned)
+            (due, batches, activity, assigned, reported, owned)
         });
-        let Ok((due, batches, kept, reported, owned)) = checked.await else { return };
-        (activity, assigned) = kept;
-        // Without a quorum the entry could commit much later, when the subscriber is no longer idle.
-        for batch in batches.into_iter().filter(|_| radius.context.store.has_leader()) {
-            radius.propose_batch(batch).await;
+        let Ok((due, batches, kept_activity, kept_assigned, reported, owned)) = checked.await
+        else {
+            return;
+        };
+        activity = kept_activity;
+        assigned = kept_assigned;
+
+        for batch in batches {
+            // Without a quorum the entry could commit much later, when the subscriber is no longer idle.
+            if radius.context.store.has_leader() {
+                radius.propose_batch(batch).await;
+            }
         }
         if !radius.checkpoint(&owned, &due, now, &mut checkpointed).await {
             // The interim updates stay due until their counters are committed.
@@ -145,10 +165,10 @@ pub(super) fn interim(
     Some(attributes::record(session, service, now, Some((usage, None)))?.request(now))
 }
 
+/// Returns whether the session, and `service` if given, is still running.
 fn is_open(state: &State, id: SessionId, service: Option<&ServiceAccount>) -> bool {
-    state
-        .session(id)
-        .is_some_and(|s| service.is_none_or(|one| s.policy.service_accounts.contains(one)))
+    let Some(session) = state.session(id) else { return false };
+    service.is_none_or(|service| session.policy.service_accounts.contains(service))
 }
 
 impl Radius {
@@ -156,11 +176,8 @@ impl Radius {
     pub(crate) fn add_usage(&self, op: &mut SessionOp) {
         let SessionOp::Reauthorise { session, usage, .. } = op else { return };
         let state = self.context.store.state();
-        if state
-            .session(*session)
-            .and_then(|s| s.authorisation.as_ref())
-            .is_some_and(|given| given.accounts_services)
-        {
+        let authorisation = state.session(*session).and_then(|s| s.authorisation.as_ref());
+        if authorisation.is_some_and(|given| given.accounts_services) {
             *usage = Some(attributes::usage(self.traffic.known(*session)));
         }
     }
@@ -182,6 +199,7 @@ impl Radius {
         let periodic = owned.keys().flat_map(|group| due(state, *group, default_s, window));
         let mut all: BTreeMap<SessionId, &Arc<Session>> =
             periodic.map(|session| (session.id, session)).collect();
+
         let mut next = BTreeMap::new();
         for session in
             owned.keys().flat_map(|group| state.sessions_of(*group)).filter(|s| s.is_accounted())
@@ -190,11 +208,12 @@ impl Radius {
             let now = late_assignments(session);
             // After a failover, the former node is assumed to have reported all but the newest sessions.
             let is_new = window.after < session.started_at.plus_secs(NEW_SESSION_S);
-            let before = reported.get(&session.id).copied().unwrap_or(if is_new {
-                LateAssignments::default()
-            } else {
-                now
-            });
+            let before = match reported.get(&session.id) {
+                Some(before) => *before,
+                None if is_new => LateAssignments::default(),
+                None => now,
+            };
+            // An update must not overtake the Start. Until that is delivered, the change stays unreported.
             let can_send = !state.has_accounting(&start);
             if before != now && can_send {
                 all.insert(session.id, session);
@@ -214,29 +233,32 @@ impl Radius {
         let running = context::settings::running(state);
         let mut batches = Vec::new();
         for (&group, &epoch) in owned {
-            let usage = |id| attributes::usage(self.traffic.known(id));
-            let ops = super::quota::check(state, group, &running.config, now, usage);
-            let batch = |ops: &[SessionOp]| SessionBatch {
-                group,
-                node: self.context.me,
-                epoch,
-                ops: ops.to_vec(),
-            };
-            batches.extend(ops.chunks(SessionBatch::OPS_MAX).map(batch));
+            let ops = super::quota::check(state, group, &running.config, now, |id| {
+                attributes::usage(self.traffic.known(id))
+            });
+            for part in ops.chunks(SessionBatch::OPS_MAX) {
+                batches.push(SessionBatch {
+                    group,
+                    node: self.context.me,
+                    epoch,
+                    ops: part.to_vec(),
+                });
+            }
         }
         batches
     }
 
-    /// Returns the batches that end idle sessions, and DHCP sessions at a CoA's Session-Timeout. They carry the epoch, so a previous owner, which sees no traffic,
-    /// cannot end sessions.
+    /// Returns the batches that end idle sessions, and DHCP sessions at a CoA's Session-Timeout. They carry the
+    /// epoch, so a previous owner, which sees no traffic, cannot end sessions.
     fn idle(
         &self,
         state: &State,
         owned: &BTreeMap<GroupId, Epoch>,
         activity: &mut BTreeMap<SessionId, LastActivity>,
     ) -> Vec<SessionBatch> {
-        let (now, wall) = (clock::now(), self.context.store.now());
-        let limit = |session: &Session| session.term(|terms| terms.idle_timeout_s);
+        let now = clock::now();
+        let wall = self.context.store.now();
+
         activity.retain(|id, _| state.session(*id).is_some_and(|s| owned.contains_key(&s.group)));
         let mut idle = Vec::new();
         for (&group, &epoch) in owned {
@@ -249,16 +271,20 @@ impl Radius {
                     });
                     continue;
                 }
-                let Some(limit_s) = limit(session) else { continue };
+                let Some(limit_s) = session.term(|terms| terms.idle_timeout_s) else { continue };
+                // Only packets from the subscriber count as activity.
                 let packets = self.traffic.known(session.id).packets_up;
                 let last = activity.entry(session.id).or_insert(LastActivity { packets, at: now });
                 if last.packets != packets {
                     *last = LastActivity { packets, at: now };
                 } else if now.since(last.at) >= Duration::from_secs(limit_s.into()) {
-                    let (session, reason) = (session.id, DownReason::IdleTimeout);
-                    ops.push(SessionOp::Down { session, reason });
+                    ops.push(SessionOp::Down {
+                        session: session.id,
+                        reason: DownReason::IdleTimeout,
+                    });
                 }
             }
+            // The rest is handled at the next check.
             ops.truncate(SessionBatch::OPS_MAX);
             if !ops.is_empty() {
                 idle.push(SessionBatch { group, node: self.context.me, epoch, ops });
@@ -292,6 +318,7 @@ impl Radius {
         }
     }
 
+    /// Sends one update for the session and one for each of its services. `slot` is released when all have finished.
     fn send_interim(
         self: &Arc<Self>,
         session: &Session,
@@ -299,12 +326,16 @@ impl Radius {
         slot: OwnedSemaphorePermit,
     ) {
         let Some(client) = self.setup.borrow().accounting.clone() else { return };
-        let (state, now, slot) =
-            (self.context.store.state(), self.context.store.now(), Arc::new(slot));
+        let state = self.context.store.state();
+        let now = self.context.store.now();
+        let slot = Arc::new(slot);
         for service in [None].into_iter().chain(session.policy.service_accounts.iter().map(Some)) {
             let Some(request) = interim(&state, (session, service), usage, now) else { continue };
-            let (this, id, service, client, slot) =
-                (self.clone(), session.id, service.cloned(), client.clone(), slot.clone());
+            let this = self.clone();
+            let id = session.id;
+            let service = service.cloned();
+            let client = client.clone();
+            let slot = slot.clone();
             tokio::spawn(async move {
                 // A retransmission after the Stop would overwrite it.
                 let ended = async {

@@ -1,7 +1,7 @@
 //! RADIUS server status as seen from this node.
 
 use super::Radius;
-use super::client::{Client, Purpose};
+use super::client::Purpose;
 use status::radius::RadiusServerStatus;
 
 impl Radius {
@@ -9,22 +9,23 @@ impl Radius {
     #[must_use]
     pub fn status(&self) -> Vec<RadiusServerStatus> {
         let setup = self.setup.borrow().clone();
-        let servers = |purpose: Purpose, client: &Option<Client>| -> Vec<RadiusServerStatus> {
-            let all = client.iter().flat_map(|client| client.health().servers());
-            let purpose = purpose.label();
-            let status = |(address, up): (std::net::SocketAddr, bool)| RadiusServerStatus {
-                purpose: purpose.to_owned(),
-                address: address.to_string(),
-                up,
-                untested: up
-                    && client
-                        .as_ref()
-                        .is_some_and(|client| !client.health().answered().contains(&address)),
-            };
-            all.map(status).collect()
-        };
-        let authentication = servers(Purpose::Authentication, &setup.authentication);
-        let accounting = servers(Purpose::Accounting, &setup.accounting);
-        [authentication, accounting].concat()
+        let mut all = Vec::new();
+        for (purpose, client) in [
+            (Purpose::Authentication, &setup.authentication),
+            (Purpose::Accounting, &setup.accounting),
+        ] {
+            let Some(client) = client else { continue };
+            for (address, up) in client.health().servers() {
+                // A server counts as up until it fails, even if it has never responded.
+                let untested = up && !client.health().answered().contains(&address);
+                all.push(RadiusServerStatus {
+                    purpose: purpose.label().to_owned(),
+                    address: address.to_string(),
+                    up,
+                    untested,
+                });
+            }
+        }
+        all
     }
 }

@@ -1,7 +1,6 @@
 //! Tests of one RADIUS server, through a client of their own, so that they do not affect subscribers' requests.
 
 use super::client::{Client, Purpose};
-use super::nas::{NasRoute, nas_source};
 use super::{Radius, accept, accounting, attributes, authentication};
 use crate::access::EventCounters;
 use ::radius::{Answer, Credentials, Request};
@@ -43,8 +42,7 @@ impl Radius {
             status_server: false,
             ..client
         };
-        let source = nas_source(config).filter(|_| self.context.has_kernel());
-        let route = source.map(|address| NasRoute { context: self.context.clone(), address });
+        let route = self.nas_route(config);
         let counters = Arc::new(EventCounters::default());
         (Client::start(purpose, client, route, counters.clone()), counters)
     }
@@ -91,6 +89,7 @@ impl Radius {
         let client = authentication(&config).ok_or("there is no such server")?;
         let (client, counters) =
             self.test_client(Purpose::Authentication, client, &config, timeout);
+
         let names = Authorisation {
             username: test.username.clone(),
             nas_address: config.nas_address(),
@@ -105,6 +104,7 @@ impl Radius {
             String::new(),
         );
         let password = test.password.clone().into();
+        // The test client has its own tracer. The first poll starts the trace, and the second returns the exchange.
         let trace = request::Trace { id: 0, name: test.username.clone(), is_last: false };
         counters.tracer.poll(&trace, &state)?;
         let (outcome, mut remarks) =
@@ -125,6 +125,7 @@ impl Radius {
                     (RadiusTestOutcome::NoResponse, vec![no_response(&counters)])
                 }
             };
+
         if config.login == LoginOrder::Local {
             remarks.push(
                 "PPPoE logins do not use RADIUS until radius.login is changed from local."
