@@ -41,8 +41,8 @@ impl TaggedVlans {
         let lines = state.lines_of(group.id).map(|line| (line.port, line.vlans));
         let lines = lines.filter(|(_, vlans)| *vlans != Vlans::NONE);
         let mut outer = BTreeSet::new();
-        let is_first = |(port, vlans): &(PortId, Vlans)| outer.insert((*port, vlans.outer));
-        let (mut vlans, others): (Vec<_>, Vec<_>) = lines.partition(is_first);
+        let (mut vlans, others): (Vec<_>, Vec<_>) =
+            lines.partition(|(port, vlans)| outer.insert((*port, vlans.outer)));
         vlans.extend(others);
         let address = arp_addresses(group, state).first().copied();
         Self { vmac: group.virtual_mac(), address, vlans }
@@ -58,7 +58,7 @@ impl TaggedVlans {
 }
 
 impl Announcer {
-    /// Builds the frames of `group`. On the core, it has those of `addresses` that are in its core network.
+    /// Builds the frames of `group`. On the core port, they announce those of `addresses` that are in the core network.
     #[must_use]
     pub fn new(group: &Group, state: &State, addresses: &[Ipv4Addr]) -> Self {
         let gateways: BTreeSet<Ipv4Addr> =
@@ -67,19 +67,24 @@ impl Announcer {
             let all = gateways.iter().copied().collect();
             let mut cfg = AnnouncerConfig::new(group.vrid, *first, all);
             let addresses = arp_addresses(group, state);
-            let announce = |ip: &Ipv4Addr| gratuitous(group.virtual_mac(), *ip, Vlans::NONE);
-            cfg.announcements = addresses.iter().map(announce).collect();
+            cfg.announcements = addresses
+                .iter()
+                .map(|ip| gratuitous(group.virtual_mac(), *ip, Vlans::NONE))
+                .collect();
             vrrp::Announcer::new(cfg)
         });
-        let core = group.core_address;
-        let mut core = AnnouncerConfig::new(group.vrid, core, vec![core]);
-        // Without any, advertisements still reveal a VRID conflict.
+
+        // VRRP advertisements are sent even if there is no address to announce, because they reveal a VRID conflict.
+        let mut core =
+            AnnouncerConfig::new(group.vrid, group.core_address, vec![group.core_address]);
         let network = Ipv4Net::around(group.core_address, group.core_prefix_len);
         let on_link =
             addresses.iter().filter(|ip| network.is_none_or(|network| network.contains(**ip)));
         core.announcements =
             on_link.map(|ip| gratuitous(group.virtual_mac(), *ip, Vlans::NONE)).collect();
-        core.announcements.extend(serves_ipv6(group, state).then(|| ipv6_announcement(group)));
+        if serves_ipv6(group, state) {
+            core.announcements.push(ipv6_announcement(group));
+        }
         Self { access, core: vrrp::Announcer::new(core) }
     }
 

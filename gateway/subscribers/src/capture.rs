@@ -13,6 +13,7 @@ use model::{Attachment, Tick, Vlans};
 use ppp::wire::protocol;
 use raft_store::State;
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -36,31 +37,39 @@ struct Filter {
 }
 
 impl Filter {
+    /// Returns the filters for the subscriber `name`: one for each session, or one for the host if it is offline.
     fn of(state: &State, name: &str) -> Vec<Self> {
-        let at = |Attachment { mac, vlans, .. }, address| Self {
-            host: CaptureHost { mac, address },
-            vlans: Some(vlans),
-        };
-        let sessions = target::sessions(state, name);
-        let online = sessions.iter().map(|session| {
+        let mut filters = Vec::new();
+        for session in target::sessions(state, name) {
+            // Subscribers behind a router share its MAC address, so the IP address must match too.
             let is_routed = session.station() != session.attachment;
-            at(session.station(), is_routed.then_some(session.address))
-        });
-        let by_mac = target::mac(name)
-            .map(|mac| Self { host: CaptureHost { mac, address: None }, vlans: None });
-        let offline = by_mac.or_else(|| Some(at(target::last_attachment(state, name)?, None)));
-        online.chain(offline.filter(|_| sessions.is_empty())).collect()
+            let address = if is_routed { Some(session.address) } else { None };
+            filters.push(Self::at(session.station(), address));
+        }
+        if filters.is_empty() {
+            if let Some(mac) = target::mac(name) {
+                filters.push(Self { host: CaptureHost { mac, address: None }, vlans: None });
+            } else if let Some(attachment) = target::last_attachment(state, name) {
+                filters.push(Self::at(attachment, None));
+            }
+        }
+        filters
+    }
+
+    /// Returns the filter for the host at an attachment.
+    fn at(Attachment { mac, vlans, .. }: Attachment, address: Option<Ipv4Addr>) -> Self {
+        Self { host: CaptureHost { mac, address }, vlans: Some(vlans) }
     }
 
     fn matches(&self, frame: &Frame<'_>, is_sent: bool) -> bool {
         let (mac, at) = if is_sent { (frame.dst, DESTINATION_AT) } else { (frame.src, SOURCE_AT) };
-        let has_address = |address: std::net::Ipv4Addr| {
-            frame.ethertype == ethertype::IPV4
-                && frame.payload.get(at..at + 4) == Some(&address.octets())
-        };
-        mac == self.host.mac
-            && self.vlans.is_none_or(|vlans| vlans == frame.vlans)
-            && self.host.address.is_none_or(has_address)
+        let is_other_vlan = self.vlans.is_some_and(|vlans| vlans != frame.vlans);
+        if mac != self.host.mac || is_other_vlan {
+            return false;
+        }
+        let Some(address) = self.host.address else { return true };
+        frame.ethertype == ethertype::IPV4
+            && frame.payload.get(at..at + 4) == Some(&address.octets())
     }
 }
 
@@ -74,9 +83,12 @@ fn ppp_of(bytes: &[u8]) -> Option<&[u8]> {
     // The kernel captures no tunnel packet with IP options.
     let (ip, rest) = frame.payload.split_first_chunk::<20>()?;
     let ([_, _, high, low, ..], datagram) = rest.split_first_chunk::<8>()?;
-    let is_l2tp = (frame.ethertype, ip[9], u16::from_be_bytes([*high, *low]))
-        == (ethertype::IPV4, UDP, model::l2tp::PORT);
-    match l2tp::wire::Packet::parse_captured(datagram).filter(|_| is_l2tp)? {
+    let is_udp = frame.ethertype == ethertype::IPV4 && ip[9] == UDP;
+    let destination_port = u16::from_be_bytes([*high, *low]);
+    if !is_udp || destination_port != model::l2tp::PORT {
+        return None;
+    }
+    match l2tp::wire::Packet::parse_captured(datagram)? {
         l2tp::wire::Packet::Data { ppp, .. } => Some(ppp),
         l2tp::wire::Packet::Control(_) => None,
     }
@@ -88,7 +100,9 @@ fn mask_password(bytes: &mut [u8]) {
     if u16::from_be_bytes([*high, *low]) == protocol::PAP {
         // The protocol, the header, the name with its length, and the password's length.
         let start = bytes.len() - ppp.len() + 2 + 4 + 1 + usize::from(*name_length) + 1;
-        bytes.iter_mut().skip(start).for_each(|byte| *byte = b'*');
+        for byte in bytes.iter_mut().skip(start) {
+            *byte = b'*';
+        }
     }
 }
 
@@ -113,18 +127,22 @@ impl Running {
     /// Moves the kernel's frames to the captures that they belong to.
     fn collect(&mut self, dataplane: &Dataplane) {
         let (frames, missed) = dataplane.take_captured();
-        let newly_missed = missed.saturating_sub(std::mem::replace(&mut self.missed, missed));
-        self.captures.values_mut().for_each(|capture| capture.collected.missed += newly_missed);
+        // The kernel does not know whose frames it has missed, so they count for every capture.
+        let newly_missed = missed.saturating_sub(self.missed);
+        self.missed = missed;
+        for capture in self.captures.values_mut() {
+            capture.collected.missed += newly_missed;
+        }
         let (origin, origin_us) =
             *self.origin.get_or_insert_with(|| (clock::now(), clock::wall().0 * 1000));
         for CapturedFrame { at, is_sent, length, mut bytes } in frames {
             mask_password(&mut bytes);
             let Ok(frame) = Frame::parse(&bytes) else { continue };
             let at_us = (origin_us + at.as_ns() / 1000).saturating_sub(origin.as_ns() / 1000);
-            let is_wanted = |capture: &&mut Capture| {
-                capture.filters.iter().any(|filter| filter.matches(&frame, is_sent))
-            };
-            for capture in self.captures.values_mut().filter(is_wanted) {
+            for capture in self.captures.values_mut() {
+                if !capture.filters.iter().any(|filter| filter.matches(&frame, is_sent)) {
+                    continue;
+                }
                 let kept = &bytes[..bytes.len().min(capture.snap_bytes as usize)];
                 capture.collected_bytes += kept.len() + FRAME_OVERHEAD_BYTES;
                 if capture.collected_bytes > POLL_BYTES_MAX {
@@ -145,7 +163,9 @@ impl Running {
     fn program(&mut self, dataplane: &Dataplane) -> Result<(), String> {
         let now = clock::now();
         self.captures.retain(|_, capture| capture.expires > now);
-        self.origin.take_if(|_| self.captures.is_empty());
+        if self.captures.is_empty() {
+            self.origin = None;
+        }
         let filters = self.captures.values().flat_map(|capture| &capture.filters);
         let hosts: Vec<_> = filters.map(|filter| filter.host).collect();
         let snap_bytes = self.captures.values().map(|capture| capture.snap_bytes).max();
@@ -171,10 +191,12 @@ impl Captures {
         let dataplane = context.dataplane.clone().ok_or("it has no data plane")?;
         let filters = Filter::of(&context.store.state(), &request.name);
         let request::Capture { id, snap_bytes, is_last, .. } = *request;
-        let (this, plane) = (self.clone(), dataplane.clone());
-        let poll = move || {
+        let this = self.clone();
+        let plane = dataplane.clone();
+        let polled = platform::spawn_blocking(move || {
             let mut running = this.0.lock().unwrap_or_else(PoisonError::into_inner);
             running.collect(&plane);
+            // The capture is taken out with its frames, and replaced by an empty one unless this is the last poll.
             let previous = running.captures.remove(&id);
             let is_new = previous.is_none();
             if running.captures.len() >= CAPTURES_MAX {
@@ -188,12 +210,13 @@ impl Captures {
                 collected: Packets::default(),
                 collected_bytes: 0,
             };
-            running.captures.extend((!is_last).then_some((id, next)));
+            if !is_last {
+                running.captures.insert(id, next);
+            }
             running.program(&plane)?;
             Ok((previous.map(|capture| capture.collected).unwrap_or_default(), is_new))
-        };
-        let (packets, is_new) =
-            platform::spawn_blocking(poll).await.map_err(|e| e.to_string())??;
+        });
+        let (packets, is_new) = polled.await.map_err(|e| e.to_string())??;
         if is_new {
             tokio::spawn(self.clone().expire(id, dataplane));
         }

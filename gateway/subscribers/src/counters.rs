@@ -125,6 +125,7 @@ impl Traffic {
                 ledger.start(group.id, Ownership { owner, epoch: group.epoch });
             }
         }
+        // An earlier process may have applied every entry in the local log, not only those that are applied by now.
         let restart_revision =
             state.applied().max(Revision(context.store.status().borrow().last_log));
         let this = Arc::new(Self {
@@ -197,7 +198,8 @@ impl Traffic {
                 Change::OwnerChanged { group, owner, epoch, .. } => {
                     let next = Ownership { owner: *owner, epoch: *epoch };
                     let fresh = batch.revision > self.restart_revision;
-                    let (this, group) = (self.clone(), *group);
+                    let this = self.clone();
+                    let group = *group;
                     let state = self.context.store.state();
                     run_blocking(move || this.on_owner(group, next, fresh, &state)).await;
                 }
@@ -216,6 +218,8 @@ impl Traffic {
         }
     }
 
+    /// Passes a change of owner to the ledger, and starts sending the final report if this node has lost the group.
+    /// `fresh` means that no earlier process of this node can have seen the change.
     fn on_owner(
         self: &Arc<Self>,
         group: GroupId,
@@ -226,11 +230,17 @@ impl Traffic {
         let mut ledger = self.ledger();
         let begins = fresh && next.owner == self.context.me && !ledger.is_counting(group);
         let is_current = state.group(group).is_some_and(|group| group.epoch == next.epoch);
-        self.inherited.replace(group, (begins && is_current).then(|| state.clone()));
+        // A new owner inherits the checkpoints in `state`, unless the group has moved on: later checkpoints may include
+        // this node's own traffic.
+        let inherited = if begins && is_current { Some(state.clone()) } else { None };
+        self.inherited.replace(group, inherited);
         ledger.on_owner_change(group, next, fresh, state.as_ref(), &self.plane);
+
+        // One task per group sends all its final reports.
         if ledger.has_final_report(group) && self.finishing().insert(group) {
-            let finish = move |this: Arc<Self>| this.finish_group(group);
-            self.context.tasks.spawn("final counters", self.clone(), finish);
+            self.context.tasks.spawn("final counters", self.clone(), move |this: Arc<Self>| {
+                this.finish_group(group)
+            });
         }
     }
 
@@ -255,6 +265,8 @@ impl Traffic {
             {
                 self.send_final_report(group, final_report).await;
             }
+
+            // This node may have gained and lost the group again meanwhile, which leaves another report to send.
             let ledger = self.ledger();
             if !ledger.has_final_report(group) {
                 self.finishing().remove(&group);
@@ -299,6 +311,7 @@ impl Traffic {
         (*self.followed.borrow()).max(newest.unwrap_or_default())
     }
 
+    /// Sends the frames of a final report to one node, with retries. Returns the node and whether it has kept them all.
     async fn send_final_frames(&self, to: NodeId, frames: &[Frame]) -> (NodeId, bool) {
         let mut rest = frames;
         for _ in 0..FINAL_REPORT_ATTEMPTS {
@@ -341,7 +354,7 @@ impl Traffic {
         let mut lease = self.context.lease.status();
         let mut outbox = Outbox::default();
         let mut passes: JoinSet<(NodeId, u64, Outcome)> = JoinSet::new();
-        let mut open = BTreeMap::new();
+        let mut open: BTreeMap<GroupId, Epoch> = BTreeMap::new();
         let mut due = clock::now() + INTERVAL;
         loop {
             tokio::select! {
@@ -350,11 +363,15 @@ impl Traffic {
                         return;
                     }
                     let now = lease.borrow_and_update().open.clone();
-                    if std::mem::replace(&mut open, now.clone()) == now || now.is_empty() {
+                    let is_unchanged = now == open;
+                    open = now;
+                    if is_unchanged || open.is_empty() {
                         continue;
                     }
-                    let (this, counted) = (self.clone(), open.clone());
-                    run_blocking(move || counted.iter().all(|(group, epoch)| this.start_counting(*group, *epoch))).await;
+                    // A fence has opened or closed. Start counting, and send the next report early.
+                    let this = self.clone();
+                    let counted = open.clone();
+                    run_blocking(move || this.start_counting_all(&counted)).await;
                     due = clock::now() + AFTER_MOVE;
                     continue;
                 }
@@ -367,7 +384,9 @@ impl Traffic {
                 }
                 () = clock::until(Some(due)) => {}
             }
+
             let Some(revision) = self.begin_round(&mut outbox, &open).await else {
+                // The ledger does not know the lease's epoch yet.
                 due = clock::now() + READ_RETRY_DELAY;
                 continue;
             };
@@ -386,10 +405,13 @@ impl Traffic {
         open: &BTreeMap<GroupId, Epoch>,
     ) -> Option<Revision> {
         // Later increments go into the next round.
-        let (this, open) = (self.clone(), open.clone());
+        let this = self.clone();
+        let open = open.clone();
         let read = run_blocking(move || {
-            let is_counting = open.iter().all(|(group, epoch)| this.start_counting(*group, *epoch));
-            is_counting.then(|| this.read_all(&open))
+            if !this.start_counting_all(&open) {
+                return None;
+            }
+            Some(this.read_all(&open))
         });
         let (values, revision) = read.await.flatten()?;
         outbox.round(values);
@@ -398,27 +420,36 @@ impl Traffic {
 
     /// Reads the counters of these groups' sessions, and the revision that receivers need.
     fn read_all(&self, open: &BTreeMap<GroupId, Epoch>) -> (Owned, Revision) {
-        open.keys().for_each(|group| self.inherit(*group));
+        for group in open.keys() {
+            self.inherit(*group);
+        }
         let kernel = self.plane.totals();
         let state = self.context.store.state();
         self.ledger().flush_pending(&self.plane);
-        let values = |group: GroupId, epoch: Epoch| {
+
+        let mut all = Owned::new();
+        for (&group, &epoch) in open {
             let sessions: Vec<SessionId> = state.sessions_of(group).map(|s| s.id).collect();
             let behind = sessions.iter().filter(|id| is_behind(&state, **id, kernel.get(id)));
             self.resume(&state, group, epoch, &behind.copied().collect::<Vec<_>>());
-            // Lock the ledger per chunk, so that other tasks are not blocked.
-            let parts =
-                sessions.chunks(LEDGER_CHUNK).map(|part| self.ledger().totals_of(part, &kernel));
+            // Even a group without traffic is reported, so that the history sees no gap.
             self.line_history.report(group, []);
-            parts
-                .inspect(|part| self.line_history.report(group, part.iter().copied()))
-                .flatten()
-                .collect()
-        };
-        let all =
-            open.iter().map(|(group, epoch)| (*group, (*epoch, values(*group, *epoch)))).collect();
+            let mut values = Vec::new();
+            // Lock the ledger per chunk, so that other tasks are not blocked.
+            for part in sessions.chunks(LEDGER_CHUNK) {
+                let totals = self.ledger().totals_of(part, &kernel);
+                self.line_history.report(group, totals.iter().copied());
+                values.extend(totals);
+            }
+            all.insert(group, (epoch, values.into_iter().collect()));
+        }
         let revision = open.keys().map(|group| self.required_revision(&state, *group)).max();
         (all, revision.unwrap_or_default())
+    }
+
+    /// Starts counting for these groups. Returns false at the first epoch that the ledger does not know yet.
+    fn start_counting_all(&self, open: &BTreeMap<GroupId, Epoch>) -> bool {
+        open.iter().all(|(group, epoch)| self.start_counting(*group, *epoch))
     }
 
     fn start_counting(&self, group: GroupId, epoch: Epoch) -> bool {
@@ -538,6 +569,8 @@ impl Traffic {
                 return Err(CounterError::OwnerNotApplied);
             }
             self.resume(&state, session.group, epoch, &[id]);
+
+            // A value that a quorum has confirmed before needs no new round trip.
             let total = {
                 let ledger = self.ledger();
                 let total = ledger.local_total(id, &self.plane);
@@ -553,6 +586,7 @@ impl Traffic {
                 last: false,
                 records: vec![Record::new(id, total)],
             };
+            // If a peer had higher counters, they are merged by now, and the next attempt confirms the new total.
             if self.replicate_to_quorum(&frame).await? {
                 self.ledger().set_confirmed(id, epoch, total, state.as_ref());
                 return Ok(total);

@@ -39,12 +39,13 @@ pub async fn of(
     level: ReadLevel,
 ) -> Option<ForwardingStatus> {
     let owner = context.store.state().group(session.group)?.owner;
-    match owner.filter(|owner| *owner != context.me && level != ReadLevel::Local) {
-        None => local(context, session.id),
-        Some(owner) => {
-            let request = request::Forwarding { session: session.id };
-            // A node of another version may not support the request.
-            context.request(owner, &request, REQUEST_TIMEOUT).await.ok().flatten()
-        }
+    if let Some(owner) = owner
+        && owner != context.me
+        && level != ReadLevel::Local
+    {
+        let request = request::Forwarding { session: session.id };
+        // A node of another version may not support the request.
+        return context.request(owner, &request, REQUEST_TIMEOUT).await.ok().flatten();
     }
+    local(context, session.id)
 }

@@ -40,22 +40,21 @@ impl LimitLoads {
     pub fn record(&self, counters: BTreeMap<String, [LimitLoad; 2]>, now: Tick) -> Congestion {
         let mut last = self.reading();
         let elapsed_ms = last.at.map_or(0, |at| now.since(at).as_millis());
-        let (mut loads, mut congestion) = (Loads::new(), Congestion::new());
+        let mut loads = Loads::new();
+        let mut congestion = Congestion::new();
         for (name, new) in &counters {
-            let grown = |direction: usize, counter: fn(&LimitLoad) -> u64| {
-                let before = last.counters.get(name).map_or(0, |old| counter(&old[direction]));
-                growth(before, counter(&new[direction]))
-            };
+            let old = last.counters.get(name).copied().unwrap_or_default();
             let load = [0, 1].map(|direction| {
                 let LimitLoad { bytes, dropped, share_permille, .. } = new[direction];
-                let millibits = u128::from(grown(direction, |load| load.bytes)) * 8000;
+                let millibits = u128::from(growth(old[direction].bytes, bytes)) * 8000;
                 let bps = millibits.checked_div(elapsed_ms).unwrap_or(0);
                 Load { bytes, dropped, bps: bps.try_into().unwrap_or(u64::MAX), share_permille }
             });
             if load != [Load::default(); 2] {
                 loads.insert(name.clone(), load);
             }
-            let congested_ms = [0, 1].map(|direction| grown(direction, |load| load.congested_ms));
+            let congested_ms = [0, 1]
+                .map(|direction| growth(old[direction].congested_ms, new[direction].congested_ms));
             if congested_ms != [0; 2] {
                 congestion.insert(name.clone(), congested_ms);
             }

@@ -64,7 +64,8 @@ impl LineHistory {
         // Read the state under the lock, so that a session that ends concurrently is removed afterwards.
         let state = self.context.store.state();
         let totals = totals.into_iter().filter_map(|(id, total)| {
-            let (session, bytes) = (state.session(id)?, [total.bytes_down, total.bytes_up]);
+            let session = state.session(id)?;
+            let bytes = [total.bytes_down, total.bytes_up];
             Some(Total { id, account: session.account(), started_at: session.started_at, bytes })
         });
         history.report(group, totals, self.context.store.now());
@@ -96,14 +97,16 @@ impl LineHistory {
         for chunk in echoes.chunks(ECHOES_PER_MESSAGE) {
             let request = request::Echoes { echoes: chunk.to_vec() };
             if let Err(error) = self.context.request(to, &request, REQUEST_TIMEOUT).await {
-                return debug!(%to, %error, "cannot send echoes");
+                debug!(%to, %error, "cannot send echoes");
+                return;
             }
         }
     }
 
     /// Records echo results.
     pub fn on_echoes(&self, echoes: &[Echo]) {
-        let (state, now) = (self.context.store.state(), self.context.store.now());
+        let state = self.context.store.state();
+        let now = self.context.store.now();
         let mut history = self.history();
         for Echo(id, answered_ms) in echoes.iter().take(ECHOES_PER_MESSAGE) {
             if let Some(session) = state.session(*id) {
@@ -117,9 +120,10 @@ impl LineHistory {
         clock::until(Some(clock::now() + COPY_DELAY)).await;
         for from in self.others() {
             let mut after = String::new();
-            // Skip a peer that is down or runs an older build.
+            // Skip a peer that is down or runs an older build. Stop at a page that is empty or makes no progress.
             while let Ok(days) = self.fetch_page(from, &after).await
-                && let Some((last, _)) = days.last().filter(|(last, _)| *last > after)
+                && let Some((last, _)) = days.last()
+                && *last > after
             {
                 after.clone_from(last);
                 let now = self.context.store.now();
@@ -158,10 +162,12 @@ impl LineHistory {
     /// Returns the merged history of a customer, by accounting name. With `local_only`, queries no peers.
     pub async fn steps(&self, name: &str, local_only: bool) -> Vec<Step> {
         let request = request::Line { name: name.to_owned() };
-        let others = self.others().into_iter().filter(|_| !local_only);
-        let responses = others.map(|node| self.context.request(node, &request, READ_TIMEOUT));
+        let others = if local_only { Vec::new() } else { self.others() };
+        let responses =
+            others.into_iter().map(|node| self.context.request(node, &request, READ_TIMEOUT));
         let responses = join_all(responses).await;
-        let (mut day, now) = (self.local_day(name).unwrap_or_default(), self.context.store.now());
+        let mut day = self.local_day(name).unwrap_or_default();
+        let now = self.context.store.now();
         for other in responses.into_iter().flatten().flatten() {
             day.merge(other, now);
         }

@@ -113,7 +113,8 @@ impl PendingHosts {
 impl Sources {
     /// Adds a host that is not in the list.
     fn add(&mut self, source: PendingHost, at: Tick) {
-        let (address, line) = (source.address, source.attachment.line());
+        let address = source.address;
+        let line = source.attachment.line();
         if self.by_line.get(&line).is_some_and(|line| line.len() >= PER_LINE_MAX) {
             self.drop_oldest_of(line);
         } else if self.by_address.len() >= PER_GROUP_MAX {

@@ -99,9 +99,11 @@ impl Proposer {
     }
 }
 
+/// Collects queued changes into batches, and proposes each batch in a task of its own.
 async fn batch(store: Store, me: NodeId, group: GroupId, mut inbox: mpsc::Receiver<Item>) {
     let client = LogClient::new();
     let in_flight = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
+    // A batch carries one epoch, so a change of another epoch is held back to start the next batch.
     let mut held: Option<Item> = None;
     loop {
         let first = match held.take() {
@@ -129,6 +131,7 @@ async fn batch(store: Store, me: NodeId, group: GroupId, mut inbox: mpsc::Receiv
                 None => break,
             }
         }
+
         let Ok(permit) = in_flight.clone().acquire_owned().await else { return };
         let store = store.clone();
         let name = client.next_request();

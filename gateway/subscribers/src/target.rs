@@ -25,5 +25,5 @@ pub(super) fn last_attachment(state: &State, name: &str) -> Option<Attachment> {
 
 /// Returns the MAC address that a name stands for. Twelve digits alone may be a customer number.
 pub(super) fn mac(name: &str) -> Option<MacAddr> {
-    name.parse().ok().filter(|_| name.contains(':'))
+    if name.contains(':') { name.parse().ok() } else { None }
 }

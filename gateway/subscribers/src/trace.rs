@@ -75,7 +75,8 @@ impl Trace {
             EVENTS_MAX => ("trace", "too many events; some are left out".to_owned()),
             _ => return,
         };
-        let (node, protocol) = (String::new(), protocol.to_owned());
+        let node = String::new();
+        let protocol = protocol.to_owned();
         self.events.push(TraceEvent { at_ms: at.0, node, direction, protocol, peer, message });
     }
 
@@ -92,10 +93,9 @@ impl Trace {
     fn follow(&mut self, mac: MacAddr, backlog: &VecDeque<Seen>) {
         if !self.macs.contains(&mac) {
             push_bounded(&mut self.macs, mac, target::HOSTS_MAX);
-            backlog
-                .iter()
-                .filter(|seen| seen.host.mac == mac)
-                .for_each(|seen| self.add_frame(seen));
+            for seen in backlog.iter().filter(|seen| seen.host.mac == mac) {
+                self.add_frame(seen);
+            }
         }
     }
 }
@@ -122,8 +122,8 @@ impl std::fmt::Debug for Tracer {
 impl Tracer {
     /// Locks the traces, and removes the expired ones.
     fn lock(&self) -> MutexGuard<'_, Running> {
-        let (mut running, now) =
-            (self.running.lock().unwrap_or_else(PoisonError::into_inner), clock::now());
+        let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
+        let now = clock::now();
         running.traces.retain(|_, trace| trace.expires > now);
         if running.traces.is_empty() {
             running.backlog = VecDeque::new();
@@ -133,7 +133,7 @@ impl Tracer {
     }
 
     fn active(&self) -> Option<MutexGuard<'_, Running>> {
-        self.is_active.load(Ordering::Relaxed).then(|| self.lock())
+        if self.is_active.load(Ordering::Relaxed) { Some(self.lock()) } else { None }
     }
 
     /// Starts or continues a trace, and returns its new events.
@@ -141,7 +141,8 @@ impl Tracer {
     /// # Errors
     /// The node has too many traces.
     pub fn poll(&self, request: &request::Trace, state: &State) -> Result<Vec<TraceEvent>, String> {
-        let (mut running, name) = (self.lock(), &request.name);
+        let mut running = self.lock();
+        let name = &request.name;
         let traces = &mut running.traces;
         if traces.len() >= TRACES_MAX && !traces.contains_key(&request.id) {
             return Err(format!("{TRACES_MAX} traces are running already"));
@@ -151,8 +152,13 @@ impl Tracer {
                 target::sessions(state, name).into_iter().map(|session| session.attachment);
             let known = target::last_attachment(state, name).into_iter().chain(online);
             let macs = known.map(|host| host.mac).chain(target::mac(name)).collect();
-            let (requests, events) = Default::default();
-            Trace { name: name.clone(), macs, requests, events, expires: Tick::ZERO }
+            Trace {
+                name: name.clone(),
+                macs,
+                requests: VecDeque::new(),
+                events: Vec::new(),
+                expires: Tick::ZERO,
+            }
         });
         trace.expires = if request.is_last { Tick::ZERO } else { clock::now() + POLL_TIMEOUT };
         self.is_active.store(true, Ordering::Relaxed);
@@ -187,8 +193,8 @@ impl Tracer {
     ) {
         if self.is_active.load(Ordering::Relaxed) {
             let Attachment { port, vlans, mac } = call.attachment();
-            let (ethertype, payload) =
-                (ether::ethertype::PPPOE_SESSION, &pppoe::emit_session(1, ppp));
+            let ethertype = ether::ethertype::PPPOE_SESSION;
+            let payload = &pppoe::emit_session(1, ppp);
             let frame =
                 ether::Frame { dst: mac, src: mac, vlans, s_tag: false, ethertype, payload };
             self.on_frame(direction, port, &frame.emit());
@@ -225,24 +231,24 @@ impl Tracer {
 
     /// Records the sessions of `group` that have started or ended.
     pub(crate) fn on_changes(&self, changes: &[Change], group: model::GroupId) {
-        let record = |session: &Session, message: &dyn Fn() -> String| {
-            if session.group == group {
-                self.on_decision(
-                    &[&session.username, session.account()],
-                    &session.attachment,
-                    message,
-                );
-            }
-        };
         for change in changes {
-            if let Change::SessionUp(session) = change {
-                record(session, &|| describe_start(session));
-            } else if let Change::SessionDown { session, reason } = change {
-                record(session, &|| {
+            if let Change::SessionUp(session) = change
+                && session.group == group
+            {
+                self.on_session(session, || describe_start(session));
+            } else if let Change::SessionDown { session, reason } = change
+                && session.group == group
+            {
+                self.on_session(session, || {
                     format!("session {} ended: {}", session.id, reason.label().replace('_', " "))
                 });
             }
         }
+    }
+
+    /// Records an event of a session.
+    fn on_session(&self, session: &Session, message: impl Fn() -> String) {
+        self.on_decision(&[&session.username, session.account()], &session.attachment, message);
     }
 
     /// Records a RADIUS packet that is exchanged with `peer` through the local socket number `socket`.
@@ -255,12 +261,17 @@ impl Tracer {
     ) {
         let Some(mut running) = self.active() else { return };
         let Ok(packet) = ::radius::Packet::decode(bytes) else { return };
-        let (key, subscriber) = ((peer, socket, packet.id), radius::subscriber(&packet));
+        let key = (peer, socket, packet.id);
+        let subscriber = radius::subscriber(&packet);
         let Running { traces, backlog } = &mut *running;
         for trace in traces.values_mut() {
+            // A request names its subscriber. A response is recognised by the key of its request.
             if let Some((name, mac)) = &subscriber {
+                // The identifier may have been reused for another subscriber.
                 trace.requests.retain(|earlier| *earlier != key);
-                if let Some(mac) = mac.filter(|_| trace.is_named(name)) {
+                if trace.is_named(name)
+                    && let Some(mac) = *mac
+                {
                     trace.follow(mac, backlog);
                 }
                 if trace.is_named(name) || mac.is_some_and(|mac| trace.macs.contains(&mac)) {
@@ -283,7 +294,8 @@ impl Tracer {
 fn describe_start(session: &Session) -> String {
     let Session { id, username, address, pool, rate, .. } = session;
     let limit = |bps| if bps == 0 { "unlimited".to_owned() } else { config::rate_text(bps) };
-    let (down, up) = (limit(rate.down_bps), limit(rate.up_bps));
+    let down = limit(rate.down_bps);
+    let up = limit(rate.up_bps);
     format!(
         "session {id} of {username:?} started: address {address}, pool {pool}, {down} down, {up} up"
     )

@@ -42,7 +42,7 @@ pub(super) fn is_behind(state: &State, id: SessionId, total: Option<&Counters>) 
 }
 
 impl Traffic {
-    /// Merges the checkpoints of earlier owners, also those that this node's own traffic has overtaken.
+    /// Merges the checkpoints of earlier owners, even checkpoints that this node's own traffic has overtaken.
     pub(super) fn inherit(&self, group: GroupId) {
         let Some(state) = self.inherited.replace(group, None) else { return };
         if platform::Bug::CountersFromZero.is_planted() {
@@ -90,10 +90,16 @@ impl Traffic {
         }
         let state = self.context.store.state();
         self.resume(&state, group, epoch, ids);
-        let has_advanced = |(id, total): &(SessionId, Counters)| {
-            let more = total.above(checkpoint_of(&state, *id));
-            Counters { dropped_up: 0, dropped_down: 0, ..more } != Counters::default()
-        };
-        Some(ids.iter().map(|id| (*id, self.known(*id))).filter(has_advanced).collect())
+        let mut advanced = Vec::new();
+        for &id in ids {
+            let total = self.known(id);
+            let growth = total.above(checkpoint_of(&state, id));
+            // A checkpoint has no drop counters, so drops alone do not count as an advance.
+            let growth = Counters { dropped_up: 0, dropped_down: 0, ..growth };
+            if growth != Counters::default() {
+                advanced.push((id, total));
+            }
+        }
+        Some(advanced)
     }
 }

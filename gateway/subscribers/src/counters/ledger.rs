@@ -98,6 +98,14 @@ impl Total {
         let lost = self.base.above(in_kernel.plus(self.pending));
         self.pending = self.pending.plus(lost);
     }
+
+    /// Returns the session's total, given the kernel's if the session is programmed. It is never below the base.
+    fn with_kernel(&self, in_kernel: Option<Counters>) -> Counters {
+        match in_kernel {
+            Some(in_kernel) => in_kernel.plus(self.pending).max(self.base),
+            None => self.base,
+        }
+    }
 }
 
 /// The ledger of one node. Holds at most the live sessions plus those in the kernel at startup.
@@ -107,9 +115,10 @@ pub struct Ledger {
     incarnation: u64,
     groups: BTreeMap<GroupId, GroupState>,
     totals: BTreeMap<SessionId, Total>,
-    /// [`Plane::resets`] at startup and at each group's last kernel scan. While it is unchanged, the ledger matches the
-    /// kernel.
-    resets: (Option<u64>, BTreeMap<GroupId, u64>),
+    /// [`Plane::resets`] at startup; `None` if every group needs a kernel scan.
+    resets_at_start: Option<u64>,
+    /// [`Plane::resets`] at each group's last kernel scan. While it is unchanged, the ledger matches the kernel.
+    resets_at_scan: BTreeMap<GroupId, u64>,
 }
 
 impl Ledger {
@@ -117,10 +126,17 @@ impl Ledger {
     /// process.
     #[must_use]
     pub fn new(me: NodeId, incarnation: u64, plane: &impl Plane) -> Self {
-        let resets = (Some(plane.resets()), BTreeMap::new());
+        let resets_at_start = Some(plane.resets());
         let counted = plane.totals().into_iter().filter(|(_, base)| *base != Counters::default());
         let totals = counted.map(|(id, base)| (id, Total { base, ..Total::default() })).collect();
-        Self { me, incarnation, groups: BTreeMap::new(), totals, resets }
+        Self {
+            me,
+            incarnation,
+            groups: BTreeMap::new(),
+            totals,
+            resets_at_start,
+            resets_at_scan: BTreeMap::new(),
+        }
     }
 
     /// Records a group's ownership at startup. This node does not resume it.
@@ -138,7 +154,9 @@ impl Ledger {
     /// Records that an operator lets this node forward. If it is not counting, its traffic joins the base at the next
     /// change of owner. Otherwise a report or checkpoint that includes this traffic would add it again.
     pub fn on_forced(&mut self, group: GroupId) {
-        self.groups.entry(group).and_modify(|g| g.is_forced = g.counting.is_none());
+        if let Some(entry) = self.groups.get_mut(&group) {
+            entry.is_forced = entry.counting.is_none();
+        }
     }
 
     /// Records a group's next ownership. Call in log order. `fresh` means that no earlier process of this node can have
@@ -156,28 +174,37 @@ impl Ledger {
             // The group returns before its final report was sent, which must not mix with the new epoch.
             self.settle(group, index, plane);
         }
+        // Traffic that this node forwarded without owning the group joins the base, see `on_forced`.
         if self.groups.get(&group).is_some_and(|g| g.is_forced) {
             self.rebase(group, index, plane);
         }
+
         let old = self.groups.get(&group);
+        // The ledger may know this epoch already, from its start or from catching up after a gap in the feed.
         if old.is_some_and(|g| next.epoch <= g.current.epoch) {
             return;
         }
-        let ended = old.into_iter().flat_map(|g| std::iter::once(&g.current).chain(&g.ended));
-        let entry = GroupState {
+        let mut entry = GroupState {
             current: next,
-            ended: ended.copied().take(ENDED_MAX).collect(),
-            run: match old {
-                Some(old) if old.current.owner == next.owner => old.run,
-                Some(_) | None => fresh.then_some(next.epoch),
-            },
-            // No other node counted between two consecutive epochs of this node.
-            counting: old
-                .and_then(|g| g.counting)
-                .map(|epoch| if is_own { next.epoch } else { epoch }),
-            final_report: old.and_then(|g| g.final_report.clone()),
+            ended: Vec::new(),
+            run: if fresh { Some(next.epoch) } else { None },
+            counting: None,
+            final_report: None,
             is_forced: false,
         };
+        if let Some(old) = old {
+            entry.ended =
+                std::iter::once(&old.current).chain(&old.ended).copied().take(ENDED_MAX).collect();
+            // Consecutive epochs of the same owner form one run.
+            if old.current.owner == next.owner {
+                entry.run = old.run;
+            }
+            // No other node counted between two consecutive epochs of this node, so counting goes on in the new epoch.
+            entry.counting =
+                if is_own && old.counting.is_some() { Some(next.epoch) } else { old.counting };
+            entry.final_report.clone_from(&old.final_report);
+        }
+
         let begins = is_own && entry.counting.is_none();
         self.groups.insert(group, entry);
         if begins {
@@ -205,14 +232,17 @@ impl Ledger {
         self.totals.retain(|id, _| index.group_of(*id).is_some());
         if self.totals.len() < before {
             // On a node that lost its store, the kernel may be ahead of the Raft log.
-            self.resets = (None, BTreeMap::new());
+            self.resets_at_start = None;
+            self.resets_at_scan.clear();
         }
         let counting: Vec<(GroupId, Epoch)> =
             self.groups.iter().filter_map(|(id, g)| Some((*id, g.counting?))).collect();
         for (group, epoch) in counting {
             self.settle_at(group, epoch, index, plane);
-            let me = self.me;
-            if let Some(entry) = self.groups.get_mut(&group).filter(|g| g.current.owner == me) {
+            // A group that this node still owns goes on counting, and needs no final report.
+            if let Some(entry) = self.groups.get_mut(&group)
+                && entry.current.owner == self.me
+            {
                 entry.counting = Some(epoch);
                 entry.final_report = None;
             }
@@ -223,7 +253,8 @@ impl Ledger {
     /// during a takeover.
     fn scan_kernel(&mut self, group: GroupId, index: &impl SessionIndex, plane: &impl Plane) {
         let resets = plane.resets();
-        if self.resets.1.insert(group, resets).or(self.resets.0) == Some(resets) {
+        let previous = self.resets_at_scan.insert(group, resets).or(self.resets_at_start);
+        if previous == Some(resets) {
             return;
         }
         let kernel = plane.totals();
@@ -239,7 +270,7 @@ impl Ledger {
     #[must_use]
     pub fn unsettled_epoch(&self, group: GroupId) -> Option<Epoch> {
         let entry = self.groups.get(&group)?;
-        entry.counting.filter(|_| entry.current.owner != self.me)
+        if entry.current.owner == self.me { None } else { entry.counting }
     }
 
     /// Stops counting for an ended epoch and makes the kernel's totals the base. The fence must be closed.
@@ -325,17 +356,23 @@ impl Ledger {
             return Err(CounterError::FrameWithoutOwner(frame.group));
         };
         let sent = Ownership { owner: from, epoch: frame.epoch };
-        if sent != current && !(frame.last && ended.contains(&sent)) {
+        // Only the current owner may report, except for a final report, which may arrive after the group has moved on.
+        let is_late_final_report = frame.last && ended.contains(&sent);
+        if sent != current && !is_late_final_report {
             return Ok(Ack::Stale { epoch: current.epoch });
         }
-        // A later owner has counted, so this node's fence is closed. An earlier one's traffic joins this node's own report.
+        // A later owner has counted, so this node's fence is closed and its own epoch can be settled. The traffic of an
+        // earlier owner just joins this node's own report.
         if counting.is_some_and(|own| own < frame.epoch) {
             self.settle(frame.group, index, plane);
         }
+
         let has_own_traffic = current.owner == self.me || self.is_counting(frame.group);
-        let (mut at_run_start, mut above) = (Vec::new(), Vec::new());
+        let mut at_run_start = Vec::new();
+        let mut above = Vec::new();
         for record in &frame.records {
             let (id, reported) = record.read();
+            // Skip a session that has ended or is not in this group.
             if index.group_of(id) != Some(frame.group) {
                 continue;
             }
@@ -343,37 +380,40 @@ impl Ledger {
                 // The kernel's total now includes this node's own traffic, so it must not seed the base.
                 self.totals.entry(id).or_default();
             }
+            let Some(run) = run else {
+                // The start of the run is unknown here, so the owner gets only a base that exceeds its report.
+                self.add(id, reported, plane);
+                let base = self.entry(id, plane).base;
+                if base.above(reported) != Counters::default() {
+                    above.push(Record::new(id, base));
+                }
+                continue;
+            };
+
+            // The base at a run's first report has none of the owner's own traffic, so it is remembered for the run.
             let total = self.entry(id, plane);
-            let first = run.is_some() && total.before_run.map(|(r, _)| r) != run;
-            if first {
-                total.before_run = run.map(|r| (r, total.base));
+            let (is_first, mut before) = match total.before_run {
+                Some((of_run, before)) if of_run == run => (false, before),
+                Some(_) | None => (true, total.base),
+            };
+            // A final report is from an epoch that has ended, so its traffic counts as before the run.
+            if frame.last {
+                before = before.max(reported);
             }
-            if let Some((_, before)) = &mut total.before_run
-                && frame.last
-            {
-                *before = before.max(reported);
-            }
-            let before = total.before_run.filter(|_| run.is_some()).map(|(_, before)| before);
+            total.before_run = Some((run, before));
             self.add(id, reported, plane);
-            let is_nonzero = |c: Counters| c != Counters::default();
-            match before {
-                Some(before)
-                    if (first && is_nonzero(before)) || is_nonzero(before.above(reported)) =>
-                {
-                    at_run_start.push(Record::new(id, before));
-                }
-                Some(_) => {}
-                None => {
-                    let base = self.entry(id, plane).base;
-                    if is_nonzero(base.above(reported)) {
-                        above.push(Record::new(id, base));
-                    }
-                }
+
+            // The owner gets that value once, and again whenever its report is below the value.
+            let is_new = is_first && before != Counters::default();
+            let is_sender_behind = before.above(reported) != Counters::default();
+            if is_new || is_sender_behind {
+                at_run_start.push(Record::new(id, before));
             }
         }
         Ok(Ack::Kept { incarnation: self.incarnation, before: at_run_start, above })
     }
 
+    /// Returns a session's entry. A new entry starts with the kernel's total as its base.
     fn entry(&mut self, id: SessionId, plane: &impl Plane) -> &mut Total {
         self.totals.entry(id).or_insert_with(|| {
             // While this node counts, `scan_kernel` has already created the entries of sessions with earlier traffic.
@@ -421,8 +461,8 @@ impl Ledger {
 
     /// Merges a session's checkpoint on the owner. The checkpoint must not come from a later owner.
     ///
-    /// A checkpoint above the total predates this node's own traffic, which is therefore kept on top of it. Any other may
-    /// be this node's own, and is ignored.
+    /// A checkpoint above the total predates this node's own traffic, which is therefore kept on top of it. Any other
+    /// checkpoint may be this node's own, and is ignored.
     pub fn resume(
         &mut self,
         id: SessionId,
@@ -433,7 +473,10 @@ impl Ledger {
         if checkpoint.above(self.local_total(id, plane)) == Counters::default() {
             return;
         }
-        if let Some((total, in_kernel)) = self.totals.get_mut(&id).zip(plane.total(id)) {
+        let in_kernel = plane.total(id);
+        if let Some(in_kernel) = in_kernel
+            && let Some(total) = self.totals.get_mut(&id)
+        {
             total.repair(in_kernel);
         }
         self.on_above(Record::new(id, checkpoint), index, plane);
@@ -453,7 +496,7 @@ impl Ledger {
     #[must_use]
     pub fn local_total(&self, id: SessionId, plane: &impl Plane) -> Counters {
         let total = self.totals.get(&id).copied().unwrap_or_default();
-        plane.total(id).map_or(total.base, |t| t.plus(total.pending)).max(total.base)
+        total.with_kernel(plane.total(id))
     }
 
     /// Returns the non-zero totals of `sessions`, given a snapshot of the kernel's counters.
@@ -463,11 +506,10 @@ impl Ledger {
         sessions: &[SessionId],
         kernel: &BTreeMap<SessionId, Counters>,
     ) -> Vec<(SessionId, Counters)> {
-        let of = |id: SessionId| {
-            let total = self.totals.get(&id).copied().unwrap_or_default();
-            kernel.get(&id).map_or(total.base, |t| t.plus(total.pending)).max(total.base)
-        };
-        let all = sessions.iter().map(|id| (*id, of(*id)));
+        let all = sessions.iter().map(|id| {
+            let total = self.totals.get(id).copied().unwrap_or_default();
+            (*id, total.with_kernel(kernel.get(id).copied()))
+        });
         all.filter(|(_, total)| *total != Counters::default()).collect()
     }
 

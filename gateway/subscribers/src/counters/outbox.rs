@@ -63,12 +63,16 @@ impl Outbox {
                 *rows = Rows { epoch, values: BTreeMap::new() };
             }
             let old = std::mem::take(&mut rows.values);
-            let changed = |id: &SessionId, value: Counters| match old.get(id) {
-                Some((was, round)) if *was == value => *round,
-                Some(_) | None => self.round,
-            };
-            rows.values =
-                values.into_iter().map(|(id, value)| (id, (value, changed(&id, value)))).collect();
+            rows.values = values
+                .into_iter()
+                .map(|(id, value)| {
+                    let changed_in = match old.get(&id) {
+                        Some((was, round)) if *was == value => *round,
+                        Some(_) | None => self.round,
+                    };
+                    (id, (value, changed_in))
+                })
+                .collect();
         }
     }
 
@@ -81,9 +85,10 @@ impl Outbox {
         }
         for &to in nodes {
             let peer = self.peers.entry(to).or_default();
-            if std::mem::replace(&mut peer.busy, true) {
+            if peer.busy {
                 continue;
             }
+            peer.busy = true;
             let mut frames = Vec::new();
             for (&group, rows) in &self.groups {
                 let updated = rows.values.iter().filter(|(_, (_, round))| *round > peer.confirmed);
@@ -101,10 +106,12 @@ impl Outbox {
         let Some(peer) = self.peers.get_mut(&to) else { return };
         peer.busy = false;
         let Outcome::Confirmed(incarnations) = outcome else { return };
-        let same = incarnations.iter().all(|i| peer.incarnation.is_none_or(|was| was == *i));
-        // A restarted peer has lost what it acknowledged earlier.
-        peer.confirmed = if same && incarnations.len() <= 1 { round } else { 0 };
-        peer.incarnation = incarnations.last().copied().filter(|_| incarnations.len() == 1);
+        // A peer that restarted before or during the pass has lost what it acknowledged, and gets everything again.
+        let restarted_before =
+            peer.incarnation.is_some_and(|was| incarnations.iter().any(|now| *now != was));
+        let restarted_during = incarnations.len() > 1;
+        peer.confirmed = if restarted_before || restarted_during { 0 } else { round };
+        peer.incarnation = if restarted_during { None } else { incarnations.last().copied() };
     }
 }
 

@@ -5,7 +5,7 @@ use model::{GroupId, SessionId, UnixMs};
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-/// Maximum number of histories, 1.3 kB each. New lines get one only when others expire.
+/// Maximum number of histories, 1.3 kB each. At the limit, a new line gets a history only when another expires.
 const LINES_MAX: usize = 200_000;
 /// After a reporting gap this long, the next increment cannot be attributed to a time.
 const GAP_MS: u64 = 30_000;
@@ -67,6 +67,7 @@ impl History {
         for Total { id, account, started_at, bytes } in totals {
             let first = Count { group, bytes: [0; 2], at: started_at, bps: [0; 2] };
             let count = self.counts.entry(id).or_insert(first);
+            // After a reporting gap, or if the clock went back, the increment cannot be attributed to a time.
             if count.at < since || count.at > now {
                 *count = Count { group, bytes, at: now, bps: [0; 2] };
                 continue;
@@ -79,13 +80,16 @@ impl History {
                 [0, 1].map(|direction| bytes[direction].saturating_sub(count.bytes[direction]));
             // A new owner may start below the previous owner's last report.
             count.bytes = [0, 1].map(|direction| count.bytes[direction] + delta[direction]);
-            (count.at, count.bps) = (now, delta.map(|n| n.saturating_mul(8000) / ms.min(IDLE_MS)));
+            count.at = now;
+            // Only changes are reported, so after an idle period the increment is recent.
+            count.bps = delta.map(|bytes| bytes.saturating_mul(8000) / ms.min(IDLE_MS));
             if delta != [0; 2] {
                 self.change(account, |day| day.add_traffic(delta, now));
             }
         }
     }
 
+    /// Changes a customer's history. A missing history is created, unless there are [`LINES_MAX`] already.
     fn change(&mut self, name: &str, change: impl FnOnce(&mut Day)) {
         if let Some(day) = self.days.get_mut(name) {
             change(day);

@@ -44,6 +44,7 @@ pub fn allow(
     }
     let pending = pending.filter(|source| source.address == address);
     if state.is_leased(address) {
+        // A pending host at a leased address is not the lease's client, so allowing the lease would not admit it.
         return if allowed && pending.is_some() {
             Err(AllowError::LeasedToOther(address))
         } else {

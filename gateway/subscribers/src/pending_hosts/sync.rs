@@ -27,18 +27,22 @@ pub async fn run(context: NodeContext, pending_hosts: Arc<PendingHosts>) {
             changed = lease.changed() => if changed.is_err() { return },
             () = clock::until(Some(due)) => {}
         }
-        let now = lease.borrow_and_update().open.clone();
-        // Send a final report for groups that were just released.
-        open.retain(|group, _| !now.contains_key(group));
+        let now_open = lease.borrow_and_update().open.clone();
+
+        // Groups that were just released get a final report at once. The others are reported when that is due.
+        let mut to_report = open;
+        to_report.retain(|group, _| !now_open.contains_key(group));
         if clock::now() >= due {
             due = clock::now() + INTERVAL;
-            open.extend(now.clone());
+            to_report.extend(now_open.clone());
         }
         join_all(
-            open.iter().map(|(group, epoch)| send_list(&context, &pending_hosts, *group, *epoch)),
+            to_report
+                .iter()
+                .map(|(group, epoch)| send_list(&context, &pending_hosts, *group, *epoch)),
         )
         .await;
-        open = now;
+        open = now_open;
     }
 }
 
@@ -66,6 +70,7 @@ pub async fn send_list(
 pub fn on_report(context: &NodeContext, pending_hosts: &PendingHosts, report: &PendingHostsReport) {
     let state = context.store.state();
     let Some(group) = state.group(report.group) else { return };
+    // A standby replaces its list with the report. The owner only adds to its own list.
     if group.owner != Some(context.me) {
         if report.epoch < group.epoch {
             return; // The report is from a previous owner.

@@ -48,8 +48,10 @@ fn counted(data: &[u8]) -> Option<(&[u8], &[u8])> {
 }
 
 fn ppp<'a>(frame: &Frame<'a>) -> Option<(u16, &'a [u8])> {
-    let payload = (frame.ethertype == ethertype::PPPOE_SESSION).then_some(frame.payload)?;
-    ppp::wire::split(pppoe::parse_session(payload).ok()?.1).ok()
+    if frame.ethertype != ethertype::PPPOE_SESSION {
+        return None;
+    }
+    ppp::wire::split(pppoe::parse_session(frame.payload).ok()?.1).ok()
 }
 
 /// Returns the username in a PAP Authenticate-Request or a CHAP Response.
@@ -62,14 +64,17 @@ fn username<'a>(protocol: u16, packet: &Packet<'a>) -> Option<&'a [u8]> {
 }
 
 fn dhcp(frame: &Frame<'_>) -> Option<Message> {
-    let payload = (frame.ethertype == ethertype::IPV4).then_some(frame.payload)?;
-    Message::decode(Udp4::parse(payload).ok()??.payload).ok()
+    if frame.ethertype != ethertype::IPV4 {
+        return None;
+    }
+    Message::decode(Udp4::parse(frame.payload).ok()??.payload).ok()
 }
 
 fn agent_id(message: &Message, wanted: u8) -> Option<&[u8]> {
     let mut rest = message.options.get(option::RELAY_INFO)?;
     loop {
-        let (kind, (value, after)) = (*rest.first()?, counted(&rest[1..])?);
+        let kind = *rest.first()?;
+        let (value, after) = counted(&rest[1..])?;
         if kind == wanted {
             return Some(value);
         }
@@ -85,10 +90,12 @@ pub(super) fn identify(
 ) -> Option<(Attachment, Option<String>)> {
     let frame = Frame::parse(bytes).ok()?;
     let dhcp = dhcp(&frame);
-    // DHCP messages may be broadcast or relayed.
-    let mac = dhcp
-        .as_ref()
-        .map_or(if direction == Direction::In { frame.src } else { frame.dst }, |m| m.chaddr);
+    let mac = match &dhcp {
+        // DHCP messages may be broadcast or relayed, so the frame's addresses need not be the subscriber's.
+        Some(message) => message.chaddr,
+        None if direction == Direction::In => frame.src,
+        None => frame.dst,
+    };
     let login =
         ppp(&frame).and_then(|(protocol, data)| username(protocol, &Packet::parse(data).ok()?));
     let name = login.or_else(|| agent_id(dhcp.as_ref()?, CIRCUIT_ID));
@@ -96,9 +103,14 @@ pub(super) fn identify(
     Some((Attachment { port, vlans: frame.vlans, mac }, name))
 }
 
+fn malformed(protocol: &'static str) -> Description {
+    (protocol, "malformed packet".to_owned())
+}
+
+/// Describes a control frame, or returns `None` if traces do not show its kind.
 pub(super) fn describe(bytes: &[u8]) -> Option<Description> {
     let frame = Frame::parse(bytes).ok()?;
-    let malformed = |protocol| (protocol, "malformed packet".to_owned());
+
     Some(match frame.ethertype {
         ethertype::PPPOE_DISCOVERY => {
             discovery(frame.payload).unwrap_or_else(|| malformed("PPPoE"))
@@ -110,15 +122,12 @@ pub(super) fn describe(bytes: &[u8]) -> Option<Description> {
         ethertype::IPV6 => ipv6(frame.payload).unwrap_or_else(|| malformed("IPv6")),
         ethertype::ARP => {
             let Arp { operation, sender_ip, target_ip, .. } = Arp::parse(frame.payload).ok()?;
-            let is_request = operation == ArpOperation::Request;
-            (
-                "ARP",
-                if is_request {
-                    format!("request for {target_ip} from {sender_ip}")
-                } else {
-                    format!("reply for {sender_ip}")
-                },
-            )
+            let message = if operation == ArpOperation::Request {
+                format!("request for {target_ip} from {sender_ip}")
+            } else {
+                format!("reply for {sender_ip}")
+            };
+            ("ARP", message)
         }
         _ => return None,
     })
@@ -128,7 +137,11 @@ fn discovery(payload: &[u8]) -> Option<Description> {
     let packet = pppoe::Packet::parse(payload).ok()?;
     let line = packet.line_info();
     let details = [
-        (packet.session_id != 0).then(|| format!("session ID {}", packet.session_id)),
+        if packet.session_id == 0 {
+            None
+        } else {
+            Some(format!("session ID {}", packet.session_id))
+        },
         packet.tag(tag::SERVICE_NAME).map(|name| format!("service {}", quoted(name))),
         packet.tag(tag::AC_NAME).map(|name| format!("AC-Name {}", quoted(name))),
         line.circuit_id.map(|id| format!("circuit ID {}", quoted(&id))),
@@ -183,16 +196,20 @@ fn control((protocol, data): (u16, &[u8])) -> Option<Description> {
     Some((name, with_details(format!("{code} id {}", packet.id), details.into_iter())))
 }
 
+/// Returns the message of a PAP Authenticate-Ack or Authenticate-Nak.
+fn pap_message(packet: &Packet<'_>) -> Option<String> {
+    counted(packet.data).map(|(message, _)| quoted(message))
+}
+
 fn authentication(protocol: u16, packet: &Packet<'_>) -> Option<Description> {
-    let user = || username(protocol, packet).map(|name| format!("user {}", quoted(name)));
-    let pap_message = || counted(packet.data).map(|(message, _)| quoted(message));
+    let user = username(protocol, packet).map(|name| format!("user {}", quoted(name)));
     let (name, code, detail) = match (protocol, packet.code) {
-        (protocol::PAP, 1) => ("PAP", "Authenticate-Request", user()),
-        (protocol::PAP, 2) => ("PAP", "Authenticate-Ack", pap_message()),
-        (protocol::PAP, 3) => ("PAP", "Authenticate-Nak", pap_message()),
+        (protocol::PAP, 1) => ("PAP", "Authenticate-Request", user),
+        (protocol::PAP, 2) => ("PAP", "Authenticate-Ack", pap_message(packet)),
+        (protocol::PAP, 3) => ("PAP", "Authenticate-Nak", pap_message(packet)),
         (protocol::CHAP, 1) => ("CHAP", "Challenge", None),
-        (protocol::CHAP, 2) => ("CHAP", "Response", user()),
-        // The message of MS-CHAPv2 derives from the password.
+        (protocol::CHAP, 2) => ("CHAP", "Response", user),
+        // The Success message is not shown, because in MS-CHAPv2 it derives from the password.
         (protocol::CHAP, 3) => ("CHAP", "Success", None),
         (protocol::CHAP, 4) => ("CHAP", "Failure", Some(quoted(packet.data))),
         _ => return None,
@@ -200,17 +217,29 @@ fn authentication(protocol: u16, packet: &Packet<'_>) -> Option<Description> {
     Some((name, with_details(format!("{code} id {}", packet.id), detail.into_iter())))
 }
 
+/// Formats an address with its name, unless the address is 0.0.0.0.
+fn address(name: &str, address: Ipv4Addr) -> Option<String> {
+    if address.is_unspecified() { None } else { Some(format!("{name} {address}")) }
+}
+
+/// Formats the address in a DHCP option, if the message has that option.
+fn address_option(name: &str, message: &Message, code: u8) -> Option<String> {
+    address(name, message.options.ipv4(code).ok()??)
+}
+
+/// Formats a text with its name, if there is a text.
+fn text(name: &str, value: Option<&[u8]>) -> Option<String> {
+    value.map(|value| format!("{name} {}", quoted(value)))
+}
+
+/// Describes a DHCP message.
 fn lease(message: &Message) -> String {
-    let address =
-        |name, address: Ipv4Addr| (!address.is_unspecified()).then(|| format!("{name} {address}"));
-    let optional = |name, code| address(name, message.options.ipv4(code).ok()??);
-    let text = |name, value: Option<&[u8]>| value.map(|value| format!("{name} {}", quoted(value)));
     let lease_s = message.options.array(option::LEASE_TIME).ok().flatten().map(u32::from_be_bytes);
     let details = [
         address("address", message.yiaddr),
         address("client address", message.ciaddr),
-        optional("requested", option::REQUESTED_ADDRESS),
-        optional("server", option::SERVER_ID),
+        address_option("requested", message, option::REQUESTED_ADDRESS),
+        address_option("server", message, option::SERVER_ID),
         address("relay", message.giaddr),
         lease_s.map(|seconds| format!("lease {seconds} s")),
         text("host name", message.options.get(option::HOST_NAME)),

@@ -12,10 +12,13 @@ pub(super) fn subscriber(packet: &Packet) -> Option<(String, Option<MacAddr>)> {
         Code::DisconnectRequest,
         Code::StatusServer,
     ];
-    let text = |id| String::from_utf8_lossy(packet.attributes.get(id).unwrap_or_default());
-    requests
-        .contains(&packet.code)
-        .then(|| (text(attr::USER_NAME).into_owned(), text(attr::CALLING_STATION_ID).parse().ok()))
+    if !requests.contains(&packet.code) {
+        return None;
+    }
+    let username = packet.attributes.get(attr::USER_NAME).unwrap_or_default();
+    let station = packet.attributes.get(attr::CALLING_STATION_ID).unwrap_or_default();
+    let mac = String::from_utf8_lossy(station).parse().ok();
+    Some((String::from_utf8_lossy(username).into_owned(), mac))
 }
 
 /// Formats a value. Opaque ones are masked, because they may be encrypted passwords or derive from the shared secret.
@@ -24,7 +27,8 @@ fn value(id: AttributeId, octets: &[u8]) -> String {
     let lower = format!("{id} {text}").to_lowercase();
     let is_secret = ["password", "secret", "chap2-success"].iter().any(|word| lower.contains(word));
     let is_message = [attr::USER_NAME, attr::REPLY_MESSAGE].contains(&id);
-    if text.starts_with("0x") || is_secret && !is_message { "***".to_owned() } else { text }
+    let is_opaque = text.starts_with("0x");
+    if is_opaque || (is_secret && !is_message) { "***".to_owned() } else { text }
 }
 
 pub(super) fn describe(packet: &Packet) -> String {
