@@ -134,6 +134,8 @@ static __always_inline int drop_unknown(struct up_key *key, __u32 slot, __u16 ty
 	bool is_assigned = bpf_map_lookup_elem(&sessions_down, &source);
 
 	count_drop(is_assigned ? DROP_SPOOFED_SOURCE : DROP_NO_SESSION);
+
+	/* Only the active node reports unknown senders, and only those on an access port: L2TP has port 0. */
 	if (!key->port || !fence_open(slot))
 		return XDP_DROP;
 	if (key->sid)
@@ -150,7 +152,7 @@ static __always_inline struct up_value *set_verdict(struct packet *packet, int v
 }
 
 /* Marks a control frame for policing. It goes to the daemon's packet socket only while the group's fence is open. */
-static __always_inline int control(struct packet *packet, const struct port *port)
+static __always_inline int pass_control(struct packet *packet, const struct port *port)
 {
 	packet->control_port = port->port;
 	return fence_open(port->slot) ? XDP_PASS : drop_xdp(DROP_FENCE_SHUT);
@@ -172,6 +174,8 @@ static __always_inline int resolve_up(struct xdp_md *ctx, struct packet *packet)
 		route_up(ctx, cached, is_ipv6);
 		cache_update(&packet->cached, true);
 	}
+
+	/* A larger packet needs fragmentation or an ICMP error. The MTU is 0 if the route needs the stack. */
 	return packet->bytes <= cached->hop.mtu ? XDP_REDIRECT : XDP_PASS;
 }
 
@@ -195,13 +199,19 @@ static __always_inline int send_up(struct xdp_md *ctx, struct packet *packet, st
 	if (verdict == XDP_DROP)
 		return verdict;
 	mark = mark_of(&cached->session);
+
+	/* The stack will forward the packet. Its route is still looked up, because that decides where it is billed. */
 	if (verdict == XDP_PASS) {
 		cached->rewrite.destination = 0;
 		cached->hop.port = CORE_PORTS_MAX;
 		if (is_route_predictable())
 			route_up(ctx, cached, is_ipv6);
 	}
-	/* Only packets that are known to go to the core can be left to the queue and core_egress. */
+
+	/*
+	 * Only a packet that is known to go to the core passes the session's queue and core_egress, and can be billed
+	 * there. Any other packet is billed now, and policed in place of the queue.
+	 */
 	if (cached->hop.port >= CORE_PORTS_MAX) {
 		if ((cached->session.flags & F_CLASS) && police_unqueued(packet, counters) == METER_DROP)
 			return XDP_DROP;
@@ -210,6 +220,7 @@ static __always_inline int send_up(struct xdp_md *ctx, struct packet *packet, st
 	}
 	if (!(mark & MARK_UNBILLED))
 		count_packet(&counters->up, packet->bytes);
+
 	if (verdict == XDP_REDIRECT) {
 		if (is_sample_due())
 			sample_xdp(ctx, cached->session.index, packet->bytes, cached->session.port, cached->hop.port);
@@ -222,8 +233,9 @@ static __always_inline int send_up(struct xdp_md *ctx, struct packet *packet, st
 }
 
 /*
- * When a control frame last came from a subscriber, or any frame while the fence is shut. For the port probes. The lower
- * half is indexed by access port, the upper half, for control frames, by the port's low four bits and the outer VLAN.
+ * For the port probes: when a control frame last came from a subscriber, or any packet of a session while the fence is
+ * shut. The lower half is indexed by access port. The upper half has only control frames, and is indexed by the port's
+ * low four bits and the outer VLAN.
  */
 struct {
 	__uint(type, BPF_MAP_TYPE_ARRAY);
@@ -254,7 +266,10 @@ static __always_inline int accept_packet(struct xdp_md *ctx, struct packet *pack
 	int result;
 
 	if (!fence_open_at(session->slot, now)) {
-		/* A standby cannot ask a PPPoE subscriber, but a switch that has lost the active node floods its traffic. */
+		/*
+		 * A standby cannot probe a PPPoE subscriber. But a switch that has lost the active node floods the
+		 * subscriber's traffic, which shows that this node's port works.
+		 */
 		if (!by.from_core)
 			note_heard(session->port, now);
 		return drop_xdp(DROP_FENCE_SHUT);
@@ -263,9 +278,12 @@ static __always_inline int accept_packet(struct xdp_md *ctx, struct packet *pack
 		return drop_xdp(DROP_DISALLOWED);
 	if (!counters)
 		return drop_xdp(DROP_NO_SESSION);
+
 	result = meter(&counters->up, limits_of(session, false), packet->bytes, now);
 	if (result == METER_DROP)
 		return XDP_DROP;
+
+	/* Remove the tags and the PPPoE header. The source MAC is not restored, because it is overwritten later. */
 	if ((void *)(eth + 1) > (void *)(long)ctx->data_end)
 		return drop_xdp(DROP_MALFORMED);
 	copy_mac(vmac, eth->h_dest);
@@ -276,30 +294,41 @@ static __always_inline int accept_packet(struct xdp_md *ctx, struct packet *pack
 		return drop_xdp(DROP_MALFORMED);
 	copy_mac(eth->h_dest, vmac);
 	eth->h_proto = bpf_htons(packet->type);
+
 	if (result == METER_CONGESTED)
 		mark_congestion(ctx);
 	return send_up(ctx, packet, counters, by);
 }
 
-/* Finds the session of a packet. */
+/*
+ * Finds the session of a packet, and checks that the source address is the session's. Returns NULL with packet->verdict
+ * set.
+ */
 static __always_inline struct up_value *session_of(struct up_key *key, __u32 slot, struct packet *packet)
 {
 	struct up_value *session = bpf_map_lookup_elem(&sessions_up, key);
 
+	/*
+	 * The source may be in a network that is routed to the session. The session's own address then stands for it.
+	 */
 	if (packet->type == ETH_P_IP && (!session || session->path.address != packet->source)) {
 		__be32 *holder = session_key4(packet->source);
 
 		/* An address inside a routed network may be another session's own. */
 		if (holder && !bpf_map_lookup_elem(&sessions_down, &packet->source)) {
 			packet->source = *holder;
+			/* The key of an IPoE session contains its address. */
 			if (!key->sid) {
 				key->address = packet->source;
 				session = bpf_map_lookup_elem(&sessions_up, key);
 			}
 		}
 	}
+
 	if (!session)
 		return set_verdict(packet, drop_unknown(key, slot, packet->type, packet->source));
+
+	/* The source is 0 for an IPv6 address that no session has. */
 	if (session->path.address != packet->source)
 		return set_verdict(packet, drop_xdp(packet->source ? DROP_SPOOFED_SOURCE : DROP_NO_SESSION));
 	return session;
@@ -326,6 +355,7 @@ static __always_inline int cache_get_up(struct xdp_md *ctx, const struct parsed 
 	packet->strip = offset - sizeof(*eth);
 	if ((void *)(eth + 1) > end || !is_virtual(eth->h_dest))
 		return CACHE_BYPASS;
+
 	if (p->type == ETHERTYPE_PPPOE_SESSION) {
 		if ((void *)(pppoe + 1) > end || pppoe->version_type != PPPOE_VERSION_TYPE || pppoe->code || !pppoe->sid)
 			return CACHE_BYPASS;
@@ -336,20 +366,25 @@ static __always_inline int cache_get_up(struct xdp_md *ctx, const struct parsed 
 		max_len = bpf_ntohs(pppoe->length);
 		ip = pppoe + 1;
 	}
+
 	key->macs = mac_bits(eth->h_source) | (__u64)eth->h_dest[ETH_ALEN - 1] << 48;
-	if (packet->type == ETH_P_IP && read4(ip, end, &u)) {
-		packet->bytes = eligible4(ip, end, &u);
+	if (packet->type == ETH_P_IP && parse4(ip, end, &u)) {
+		packet->bytes = eligible_len4(ip, end, &u);
 		class = ((struct iphdr *)ip)->tos;
 		set_key4(key, ip);
-	} else if (packet->type == ETH_P_IPV6 && read6(ip, end, &u)) {
-		packet->bytes = eligible6(ip, end, &u);
+	} else if (packet->type == ETH_P_IPV6 && parse6(ip, end, &u)) {
+		packet->bytes = eligible_len6(ip, end, &u);
 		class = bpf_ntohs(*(__be16 *)ip) >> ECN6_SHIFT;
 		set_key6(key, ip);
 	} else {
 		return CACHE_BYPASS;
 	}
+
+	/* The length is 0 if the packet is not eligible. PPPoE's length field includes the PPP protocol. */
 	if (!packet->bytes || packet->bytes + TYPE_LEN > max_len)
 		return CACHE_BYPASS;
+
+	/* The route may depend on the DSCP, but not on the ECN bits, which change within a flow. */
 	key->ports = key_ports(ctx, &u);
 	key->line |= (__u64)p->outer << 16 | (__u64)p->inner << 32 | (__u64)u.protocol << KEY_PROTOCOL_SHIFT |
 		    (__u64)(class & ~ECN_MASK) << 56;
@@ -380,7 +415,7 @@ static __always_inline bool fits_frame(struct xdp_md *ctx, const struct packet *
 	return sizeof(struct ethhdr) + packet->strip + packet->bytes <= bpf_xdp_get_buff_len(ctx);
 }
 
-/* Validates a frame and returns its session, or NULL with packet->verdict set. `lns` is set for one from a tunnel. */
+/* Validates a frame and returns its session, or NULL with packet->verdict set. `lns` is set for a frame from L2TP. */
 static __noinline struct up_value *identify(struct xdp_md *ctx, const struct parsed *p, struct packet *packet,
 					    const struct lns *lns)
 {
@@ -403,8 +438,11 @@ static __noinline struct up_value *identify(struct xdp_md *ctx, const struct par
 	group = group_at(port.slot);
 	if (!group)
 		return set_verdict(packet, drop_xdp(DROP_NO_GROUP));
+
 	if (p->type == ETHERTYPE_PPPOE_DISCOVERY || p->type == ETH_P_ARP)
-		return set_verdict(packet, control(packet, &port));
+		return set_verdict(packet, pass_control(packet, &port));
+
+	/* A standby needs port probes too, so they are policed but not fenced. */
 	if (p->type == ETHERTYPE_PROBE) {
 		packet->control_port = port.port;
 		return set_verdict(packet, XDP_PASS);
@@ -419,7 +457,7 @@ static __noinline struct up_value *identify(struct xdp_md *ctx, const struct par
 		    pppoe->code != 0)
 			return set_verdict(packet, drop_xdp(DROP_MALFORMED));
 		if (bpf_ntohs(pppoe->protocol) >= PPP_CONTROL_MIN)
-			return set_verdict(packet, control(packet, &port));
+			return set_verdict(packet, pass_control(packet, &port));
 		if (pppoe->protocol == bpf_htons(PPP_IPV4))
 			packet->type = ETH_P_IP;
 		else if (pppoe->protocol == bpf_htons(PPP_IPV6))
@@ -428,6 +466,7 @@ static __noinline struct up_value *identify(struct xdp_md *ctx, const struct par
 			return set_verdict(packet, drop_xdp(DROP_NOT_IPV4));
 		max_len = bpf_ntohs(pppoe->length);
 		key.sid = bpf_ntohs(pppoe->sid);
+		/* Session ID 0 would match the key of an IPoE session. */
 		if (!key.sid || max_len < TYPE_LEN)
 			return set_verdict(packet, drop_xdp(DROP_MALFORMED));
 		max_len -= TYPE_LEN;
@@ -438,8 +477,9 @@ static __noinline struct up_value *identify(struct xdp_md *ctx, const struct par
 	if (packet->type == ETH_P_IP) {
 		if ((void *)(ip + 1) > end)
 			return set_verdict(packet, drop_xdp(DROP_MALFORMED));
+		/* The daemon serves DHCP only for IPoE. Inside a PPP session, it is ordinary traffic. */
 		if (!key.sid && is_dhcp_request(ip, end))
-			return set_verdict(packet, control(packet, &port));
+			return set_verdict(packet, pass_control(packet, &port));
 		packet->bytes = bpf_ntohs(ip->tot_len);
 		if (ip->version != 4 || ip->ihl < 5 || packet->bytes < sizeof(*ip))
 			return set_verdict(packet, drop_xdp(DROP_MALFORMED));
@@ -451,9 +491,10 @@ static __noinline struct up_value *identify(struct xdp_md *ctx, const struct par
 		if ((void *)(ip6 + 1) > end || ip6->version != 6)
 			return set_verdict(packet, drop_xdp(DROP_MALFORMED));
 		if (!key.sid && is_relayed6(ip6, end))
-			return set_verdict(packet, control(packet, &port));
+			return set_verdict(packet, pass_control(packet, &port));
+		/* Link-local and multicast packets are never forwarded, but some are for the daemon. */
 		if (stays_on_link(&ip6->daddr))
-			return set_verdict(packet, is_control6(ip6, end) ? control(packet, &port) :
+			return set_verdict(packet, is_control6(ip6, end) ? pass_control(packet, &port) :
 								       drop_xdp(DROP_LINK_LOCAL));
 		if (stays_on_link(&ip6->saddr))
 			return set_verdict(packet, drop_xdp(DROP_LINK_LOCAL));
@@ -465,12 +506,16 @@ static __noinline struct up_value *identify(struct xdp_md *ctx, const struct par
 		return set_verdict(packet, drop_xdp(DROP_NOT_IPV4));
 	}
 
+	/* The packet must fit its PPPoE payload and its frame. `end` covers only the first of the frame's buffers. */
 	if (packet->bytes > max_len || (packet->bytes > end - (void *)ip && !fits_frame(ctx, packet)))
 		return set_verdict(packet, drop_xdp(DROP_MALFORMED));
+
+	/* Only frames for the virtual MAC of this port's group are routed. */
 	if (!same_mac(eth->h_dest, group->vmac))
 		return set_verdict(packet, drop_xdp(DROP_OTHER_MAC));
 	if (packet->type == ETH_P_IP && banned(ip->saddr, ip->daddr, ip->protocol))
 		return set_verdict(packet, drop_xdp(DROP_BANNED));
+
 	key.port = port.port;
 	key.outer = p->outer;
 	key.inner = p->inner;
@@ -494,6 +539,8 @@ static __always_inline bool find_session(struct xdp_md *ctx, const struct parsed
 		return false;
 	packet->cached.up.session = session->path;
 	packet->block = session->block;
+
+	/* The exemption changes only this flow's copy of the session. */
 	if (is_exempt_xdp(ctx, ETH_HLEN + packet->strip, packet->type == ETH_P_IPV6, false))
 		exempt(&packet->cached.up.session);
 	return true;

@@ -63,7 +63,7 @@ static __always_inline bool refresh_mapped(struct flow_packet *p, const struct r
 	}
 	if (!refresh_flow(p))
 		return false;
-	touch(&at, m, &e, is_up);
+	touch_mapping(&at, m, &e, is_up);
 	p->is_established &= m->state == FLOW_OPEN;
 	return true;
 }
@@ -79,12 +79,20 @@ __noinline int cache_refresh(union cached *copy, __u32 is_up, __u64 now)
 	tuple_of(&p->tuple, &copy->head.key);
 	if (!p->tuple.is_ipv6)
 		to = is_up ? copy->up.rewrite : copy->down.rewrite;
+
+	/*
+	 * Only plain and CGNAT flows are refreshed here. A NAT rule's translation needs a miss, as does a download to a
+	 * routed network.
+	 */
 	if (is_up ? to.destination : to.source || (copy->down.session.flags & F_BY_ROUTE))
 		return CACHE_MISS;
+
 	p->is_up = is_up;
 	p->is_cached = true;
 	if (!(to.source || to.destination ? refresh_mapped(p, &to, is_up) : refresh_flow(p)))
 		return CACHE_MISS;
+
+	/* An established flow has a long timeout, so its next refresh can wait longer. */
 	copy->up.due = ((now - copy->head.filled_ns) >> TICK_SHIFT) +
 		       (!p->is_established ? REFRESH_TICKS : p->tuple.protocol == IPPROTO_TCP ? REFRESH_TCP_TICKS : REFRESH_UDP_TICKS);
 	/* Some route changes have no notification. resolve_up() looks the route up again, and stores the entry. */

@@ -120,7 +120,10 @@ __noinline int capture_submit(void)
 	return 0;
 }
 
-/* The verifier of Linux 6.1 learns nothing from `bytes != 0`, so one comparison of this checks both bounds. */
+/*
+ * Returns `bytes - 1`, which wraps for 0, so that one comparison checks both bounds. The verifier of Linux 6.1 learns
+ * nothing from `bytes != 0`.
+ */
 static __always_inline __u64 last_byte(__u64 bytes)
 {
 	__u64 last = bytes - 1;

@@ -49,11 +49,15 @@ __noinline int may_match(const struct flow_packet *p)
 
 	if (!p)
 		return true;
+
+	/* Packets are sampled only while there are no rules. */
 	if (p->is_sampled)
 		return false;
 	key.value.in6_u.u6_addr8[0] = p->tuple.protocol;
 	key.value.in6_u.u6_addr8[1] = !!p->is_up << 1 | !!p->tuple.is_ipv6;
 	kind = rules_for(&key, FIELD_KIND);
+
+	/* A lookup fails until the daemon has loaded its rules. The classifier may err only towards nftables. */
 	if (!kind)
 		return true;
 	key.value.in6_u.u6_addr16[0] = p->tuple.source_port;
@@ -66,6 +70,7 @@ __noinline int may_match(const struct flow_packet *p)
 	destination = rules_for(&key, FIELD_DESTINATION);
 	if (!source || !destination || !source_port || !destination_port)
 		return true;
+
 	for (int i = 0; i < RULE_WORDS; i++)
 		if (kind->words[i])
 			any |= kind->words[i] & source->words[i] & destination->words[i] & source_port->words[i] &

@@ -55,7 +55,7 @@
 #define HANDOFF_QUEUE bpf_htons(0x5551) /* routed already; to be queued on an access port */
 #define HANDOFF_DROP bpf_htons(0x5544)	/* counted as dropped; see steering.h */
 #define HANDOFF_TUNNEL bpf_htons(0x554c) /* from an L2TP session, by way of an access port; see l2tp_skb.h */
-#define HANDOFF_CORE 0x5560		/* likewise on a core port, whose number is added; in host order */
+#define HANDOFF_CORE 0x5560		/* routed already; plus the number of its core port; in host order */
 
 struct handoff {
 	__be16 step;
@@ -66,8 +66,8 @@ _Static_assert(sizeof(struct handoff) == ETH_ALEN, "must fit the source MAC fiel
 
 #define TICK_SHIFT 30 /* timeouts are counted in ticks of 2^30 ns, 1.07 s */
 /*
- * The flow cache refreshes a flow with replies this often, so its timeouts include one period. A RST does not remove the
- * entry of the other direction, so that of TCP is no longer than a closing mapping lasts.
+ * The flow cache refreshes a flow with replies this often, so the flow's timeouts include one period. A RST does not
+ * remove the cache entry of the other direction, so TCP's period is no longer than the timeout of a closing mapping.
  */
 #define REFRESH_TCP_TICKS 224
 #define REFRESH_UDP_TICKS 56
@@ -94,10 +94,10 @@ _Static_assert(sizeof(struct handoff) == ETH_ALEN, "must fit the source MAC fiel
 /* flags of struct runtime */
 #define XDP_ATTACHED 0x01    /* every frame of an access port should pass access_xdp */
 #define ACCESS_NATIVE 0x02   /* no access port is in generic mode */
-#define CORE_NATIVE 0x04     /* no core port is */
+#define CORE_NATIVE 0x04     /* no core port is in generic mode */
 #define BILLS_ON_XMIT 0x08   /* trace.bpf.c counts the packets that leave a session's queue */
 
-/* What this process has found out about the ports. All zeros is safe, but slow. */
+/* The ports' capabilities, as the daemon has detected them. All zeros is safe, but slow. */
 struct runtime {
 	__u32 flags;
 	/* CPUs from this number on must not redirect, since the driver has no transmit queue for them. */
@@ -434,13 +434,13 @@ static __always_inline bool is_protected(__be32 address)
 }
 
 /* Whether a protocol is tracked and translated by its addresses alone. */
-static __always_inline bool is_tunnel(__u8 protocol)
+static __always_inline bool is_esp_or_gre(__u8 protocol)
 {
 	return protocol == IPPROTO_ESP || protocol == IPPROTO_GRE;
 }
 
 /* Whether the clients of a UDP service take a new port for each request. */
-static __always_inline bool is_brief(__be16 port)
+static __always_inline bool is_dns_or_ntp(__be16 port)
 {
 	return port == bpf_htons(PORT_DNS) || port == bpf_htons(PORT_NTP);
 }

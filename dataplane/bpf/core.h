@@ -6,7 +6,7 @@
 #include "flow_skb.h"
 #include "nat_skb.h"
 
-/* Next hop of the public networks if no other route leads there (src/routing/hairpin.rs). */
+/* Whether this is the next hop of the public networks' routes of last resort (src/routing/hairpin.rs). */
 static __always_inline bool is_hairpin_hop(const __u8 *mac)
 {
 	return mac_bits(mac) == bpf_htons(0x0200);
@@ -28,7 +28,10 @@ static __noinline int is_return_probe(struct __sk_buff *skb)
 	return magic == bpf_htonl(RETURN_PROBE_MAGIC);
 }
 
-/* Sends a packet from the core port's egress to its ingress. Generic XDP sees it there, and so it loses its source MAC. */
+/*
+ * Sends a packet from the core port's egress to its ingress. Generic XDP sees it there, so its source MAC is cleared to
+ * keep it out of the port's counters.
+ */
 static __always_inline int to_ingress(struct __sk_buff *skb, __u32 mark)
 {
 	__u64 none = 0;
@@ -68,7 +71,10 @@ static __always_inline int via_core(struct __sk_buff *skb, __u32 slot)
 	return bpf_redirect(settings.devices[0], 0);
 }
 
-/* Whether such a packet returns to this node. On a shared segment it can instead reach the group on another node. */
+/*
+ * Whether a packet for this virtual MAC returns to this node's ingress. On a shared segment it can instead be sent to
+ * the group on another node.
+ */
 static __always_inline bool stays_on_node(const __u8 *vmac)
 {
 	struct vmac_key key = {};
@@ -79,7 +85,9 @@ static __always_inline bool stays_on_node(const __u8 *vmac)
 	return !slot || fence_open(*slot) || is_set(ROUTED);
 }
 
-/* Addresses a packet for a public CGNAT address to its group, if another node on this segment is active for that. */
+/*
+ * Addresses a packet for a public CGNAT address to its group, if another node on this segment is active for the group.
+ */
 static __noinline int to_other_node(struct __sk_buff *skb)
 {
 	struct group *group;
@@ -102,20 +110,26 @@ static __noinline int hairpin(struct __sk_buff *skb)
 {
 	bool is_inbound = skb->mark == MARK_FRAGMENT;
 	struct group *group;
-	struct view v = {};
+	struct nat_packet v = {};
 	__u32 *slot;
 
-	slot = has_ip(skb, &v) ? public_slot(v.ip.daddr) : NULL;
+	slot = load_ip4(skb, &v) ? public_slot(v.ip.daddr) : NULL;
 	group = slot ? group_at(*slot) : NULL;
 	if (!group || !fence_open(*slot))
 		return TC_ACT_OK;
+
+	/*
+	 * A local sender without CGNAT knows the receiver by its public address. M_HAIRPIN has the replies translated
+	 * too.
+	 */
 	switch (translate_in(skb, &v, is_inbound || public_slot(v.ip.saddr) ? 0 : M_HAIRPIN)) {
 	case NAT_DONE:
 		return reinject(skb, group, skb->mark);
 	case NAT_REWRITE_FAILED:
 		return drop_tc(DROP_NO_ROOM);
 	default:
-		return has_rules() && !is_inbound ? reinject(skb, group, 0) : TC_ACT_OK;
+		/* Without a mapping, one of the operator's NAT rules may forward the port. */
+		return has_operator_nat() && !is_inbound ? reinject(skb, group, 0) : TC_ACT_OK;
 	}
 }
 
@@ -128,18 +142,30 @@ static __noinline int needs_hairpin(struct __sk_buff *skb)
 	struct fragment fragment = {};
 	struct counters *counters;
 	struct down_value *session;
-	struct view v = {};
+	struct nat_packet v = {};
 
-	if (!has_ip(skb, &v) || (skb->mark & MARK_NEW_SOURCE) || !is_private(v.ip.saddr) || is_private(v.ip.daddr))
+	if (!load_ip4(skb, &v))
+		return false;
+
+	/* The packet is a reply in a flow of a NAT rule, and flow_egress() translates its source. */
+	if (skb->mark & MARK_NEW_SOURCE)
+		return false;
+
+	/* Only a packet from a private to a public address can need translation. */
+	if (!is_private(v.ip.saddr) || is_private(v.ip.daddr))
 		return false;
 	if (is_set(ISOLATED))
 		return true;
+
 	fragment = (struct fragment){ v.ip.saddr, v.ip.daddr, v.ip.id, v.ip.protocol, 0 };
+
+	/* A later fragment has no ports, so it follows the first fragment, which is recorded below. */
 	if (v.ip.frag_off & bpf_htons(IP_FRAGMENT_OFFSET))
 		return bpf_map_lookup_elem(&pieces, &fragment) != NULL;
+
 	session = bpf_map_lookup_elem(&sessions_down, &v.ip.saddr);
 	counters = session ? bpf_map_lookup_elem(&session_flows, &session->path.index) : NULL;
-	if (!counters || view(skb, &v, true))
+	if (!counters || parse_endpoint(skb, &v, true))
 		return false;
 	v.endpoint.effect = ONLY_HAIRPIN;
 	if (!nat_out(&session->block, counters, &v.endpoint))
@@ -152,12 +178,16 @@ static __noinline int needs_hairpin(struct __sk_buff *skb)
 /* Translates an IPv4 packet from the core. Not inlined, or its stack frame would add to that of the flow table. */
 static __noinline int translate_from_core(struct __sk_buff *skb)
 {
-	struct view v = {};
+	struct nat_packet v = {};
 
-	if (!has_ip(skb, &v) || !public_slot(v.ip.daddr))
+	if (!load_ip4(skb, &v) || !public_slot(v.ip.daddr))
 		return NAT_DONE;
 	if (!(v.ip.frag_off & bpf_htons(IP_FRAGMENT_OFFSET | IP_MORE_FRAGMENTS)))
 		return translate_in(skb, &v, 0);
+
+	/*
+	 * Only the first fragment has ports. The stack reassembles the packet, and hairpin() translates it on egress.
+	 */
 	skb->mark = MARK_FRAGMENT;
 	return NAT_DONE;
 }
@@ -171,7 +201,9 @@ static __always_inline int nat_ingress(struct __sk_buff *skb)
 		return drop_tc(DROP_NO_ROOM);
 	if (flow_ingress(skb, false) != TC_ACT_OK)
 		return TC_ACT_SHOT;
-	return result == NAT_DONE || (skb->mark & MARK_ACCEPTED) || has_rules() ? TC_ACT_OK : drop_tc(DROP_NO_MAPPING);
+	if (result == NAT_DONE || (skb->mark & MARK_ACCEPTED) || has_operator_nat())
+		return TC_ACT_OK;
+	return drop_tc(DROP_NO_MAPPING);
 }
 
 /* Drops a subscriber's packet that cannot be translated, and has the stack send an ICMP error (RFC 6888 REQ-11). */
@@ -183,6 +215,8 @@ static __always_inline int reject(struct __sk_buff *skb, __u32 reason)
 	if (counters && reason == DROP_NO_PORT)
 		__sync_fetch_and_add(&counters->up.refused, 1);
 	count_drop(reason);
+
+	/* A session gets at most one ICMP error in a tick. */
 	if (!counters || !is_error_due(counters, tick))
 		return TC_ACT_SHOT;
 	counters->up.rejected = tick;
@@ -200,24 +234,32 @@ static __always_inline int reject(struct __sk_buff *skb, __u32 reason)
  */
 static __noinline int nat_egress(struct __sk_buff *skb, __u32 is_subscriber)
 {
-	struct view v = {};
+	struct nat_packet v = {};
 	bool private;
 	int result;
 
-	if (!has_ip(skb, &v))
+	if (!load_ip4(skb, &v))
 		return is_subscriber ? drop_tc(DROP_MALFORMED) : TC_ACT_OK;
 	if (!is_subscriber && v.ip.protocol != IPPROTO_ICMP)
 		return TC_ACT_OK;
 	private = is_private(v.ip.saddr);
+
+	/*
+	 * Two kinds of packets go on: a subscriber's with a private source, and ICMP with any other source, which may
+	 * be an error about a translated packet.
+	 */
 	if (private ? !is_subscriber : v.ip.protocol != IPPROTO_ICMP)
 		return TC_ACT_OK;
+
 	result = translate_out(skb, &v);
 	if (result == NAT_REWRITE_FAILED)
 		return drop_tc(DROP_NO_ROOM);
 	if (result == NAT_DONE || !private)
 		return TC_ACT_OK;
+
+	/* A RST or an ICMP error without a mapping gets no ICMP error in return. */
 	if (result == NAT_NO_PORT && !(v.endpoint.effect & EFFECT_ERROR))
-		return reject(skb, is_tunnel(v.ip.protocol) ? DROP_UNTRANSLATED : DROP_NO_PORT);
+		return reject(skb, is_esp_or_gre(v.ip.protocol) ? DROP_UNTRANSLATED : DROP_NO_PORT);
 	return result == NAT_OTHER_PROTOCOL ? reject(skb, DROP_UNTRANSLATED) : drop_tc(DROP_UNTRANSLATED);
 }
 

@@ -141,6 +141,10 @@ static __always_inline int map_source(struct cached_up *cached, struct block *bl
 	cached->rewrite.source_port = nat_out(block, counters, e);
 	if (cached->rewrite.source_port)
 		return is_banned(block->public, e->protocol) ? drop_xdp(DROP_BANNED) : XDP_REDIRECT;
+
+	/*
+	 * There is no port. The stack's path sends the ICMP error if one is due, and handles a RST without a mapping.
+	 */
 	if ((e->effect & EFFECT_ERROR) || is_error_due(counters, e->tick))
 		return XDP_PASS;
 	__sync_fetch_and_add(&counters->up.refused, 1);
@@ -157,9 +161,11 @@ static __noinline int resolve_up4(struct xdp_md *ctx, struct cached_up *cached, 
 	struct transport u = {};
 	struct endpoint e = {};
 
-	if (!p || !read4(ip, end, &u) || !eligible4(ip, end, &u) || is_special4(ip->daddr) ||
-	    !clamp_mss(&u, end, cached->session.mtu, sizeof(*ip)))
+	if (!p || !parse4(ip, end, &u) || !eligible_len4(ip, end, &u) || is_special4(ip->daddr))
 		return XDP_PASS;
+	if (!clamp_mss(&u, end, cached->session.mtu, sizeof(*ip)))
+		return XDP_PASS;
+
 	set_mapped(&p->tuple.source, ip->saddr);
 	set_mapped(&p->tuple.destination, ip->daddr);
 	set_transport(p, &u);
@@ -171,6 +177,8 @@ static __noinline int resolve_up4(struct xdp_md *ctx, struct cached_up *cached, 
 	cached->rewrite = (struct rewrite){};
 	if (!add_translation(&cached->rewrite, p, found))
 		return drop_xdp(DROP_BANNED);
+
+	/* The route depends on the translated destination. Its MTU is 0 if the stack must handle the packet. */
 	route_up4(ctx, cached);
 	if (!cached->hop.mtu)
 		return XDP_PASS;
@@ -179,12 +187,16 @@ static __noinline int resolve_up4(struct xdp_md *ctx, struct cached_up *cached, 
 		if (verdict != XDP_REDIRECT)
 			return verdict;
 	}
+
+	/* A NAT rule's source replaces CGNAT. A private source must never leave, so such a packet goes to the stack. */
 	if (found == FLOW_NEW_SOURCE)
 		return is_private(cached->rewrite.source) ? XDP_PASS : XDP_REDIRECT;
+
 	e.address = unmapped(&p->tuple.source);
 	/* Networks routed to a subscriber have no port block. */
 	if (!block->size || e.address != cached->session.address)
 		return is_private(e.address) ? XDP_PASS : XDP_REDIRECT;
+
 	e.port = p->tuple.source_port;
 	e.protocol = p->tuple.protocol;
 	e.remote = unmapped(found == FLOW_NEW_DESTINATION ? &p->address : &p->tuple.destination);
@@ -203,15 +215,18 @@ static __noinline int resolve_up6(struct xdp_md *ctx, struct cached_up *cached, 
 	struct transport u = {};
 	int found;
 
-	if (!p || !read6(ip, end, &u) || !eligible6(ip, end, &u) || is_special6(&ip->daddr) ||
-	    !clamp_mss(&u, end, cached->session.mtu, sizeof(*ip)))
+	if (!p || !parse6(ip, end, &u) || !eligible_len6(ip, end, &u) || is_special6(&ip->daddr))
 		return XDP_PASS;
+	if (!clamp_mss(&u, end, cached->session.mtu, sizeof(*ip)))
+		return XDP_PASS;
+
 	p->tuple.source = ip->saddr;
 	p->tuple.destination = ip->daddr;
 	p->tuple.is_ipv6 = true;
 	set_transport(p, &u);
 	p->is_up = true;
 	p->session = block->session;
+
 	route_up6(ctx, cached);
 	if (!cached->hop.mtu)
 		return XDP_PASS;
@@ -272,7 +287,11 @@ static __always_inline int drop_unsolicited(struct flow_packet *p)
 {
 	__u32 *slot = public_slot(unmapped(&p->tuple.destination));
 
-	if (!slot || is_shared(unmapped(&p->tuple.destination)) || (has_rules() && may_match(p)))
+	/*
+	 * The stack decides if the address is not CGNAT's, if the host uses it too, or if a NAT rule may forward the
+	 * port.
+	 */
+	if (!slot || is_shared(unmapped(&p->tuple.destination)) || (has_operator_nat() && may_match(p)))
 		return XDP_PASS;
 	return drop_xdp(fence_open(*slot) ? DROP_NO_MAPPING : DROP_FENCE_SHUT);
 }
@@ -291,15 +310,19 @@ static __always_inline int admit_down(struct xdp_md *ctx, struct cached_down *ca
 		return drop_xdp(DROP_DISALLOWED);
 	if (session->path.flags & F_NO_FAST_PATH)
 		return XDP_PASS;
+
+	/* The hosts of a PPP subscriber may not know the session's MTU, so the MSS of a SYN is lowered. */
 	if ((p->tcp & TCP_SYN) && is_ppp(&session->path) &&
 	    (!parse_transport(ip_header(ctx) + ip_bytes, end, IPPROTO_TCP, &u) ||
 	     !clamp_mss(&u, end, session->path.mtu, ip_bytes)))
 		return XDP_PASS;
+
 	cached->session = session->path;
 	p->session = session->block.session;
 	return found == FLOW_UNKNOWN ? accept_flow(p, session->path.index) : XDP_REDIRECT;
 }
 
+/* Resolves an IPv4 packet from the core: its CGNAT mapping, then its flow, then its session. */
 static __noinline int resolve_down4(struct xdp_md *ctx, struct cached_down *cached)
 {
 	void *end = (void *)(long)ctx->data_end;
@@ -314,25 +337,34 @@ static __noinline int resolve_down4(struct xdp_md *ctx, struct cached_down *cach
 	__u8 flags = 0;
 	__be32 to;
 
-	if (!p || !read4(ip, end, &u) || is_special4(ip->saddr))
+	if (!p || !parse4(ip, end, &u) || is_special4(ip->saddr))
 		return XDP_PASS;
-	at.address = to = ip->daddr;
+
+	to = ip->daddr;
+	at.address = to;
 	at.port = u.ports[1];
-	at.protocol = e.protocol = u.protocol;
+	e.protocol = u.protocol;
+	at.protocol = u.protocol;
 	e.effect = packet_effect(u.protocol, u.tcp, u.ports[0]);
 	e.remote = ip->saddr;
 	e.remote_port = u.ports[0];
 	e.tick = p->tick;
 	set_transport(p, &u);
+
+	/* Traffic from a network behind an IPsec tunnel is left to the stack, which has the IPsec policies. */
 	if (is_protected(e.remote))
 		return XDP_PASS;
+
 	cached->rewrite = (struct rewrite){};
 	m = nat_in(&at, &e);
 	if (m) {
-		cached->rewrite.destination = to = m->address;
+		to = m->address;
+		cached->rewrite.destination = to;
 		cached->rewrite.destination_port = p->tuple.destination_port = m->port;
 		p->is_mapped = true;
 	}
+
+	/* The flow table knows a CGNAT subscriber by its private address. */
 	set_mapped(&p->tuple.source, e.remote);
 	set_mapped(&p->tuple.destination, to);
 	found = flow_lookup(p);
@@ -342,24 +374,42 @@ static __noinline int resolve_down4(struct xdp_md *ctx, struct cached_down *cach
 		return drop_xdp(DROP_BANNED);
 	if (found == FLOW_NEW_DESTINATION)
 		to = cached->rewrite.destination;
+
 	session = bpf_map_lookup_elem(&sessions_down, &to);
 	if (!session) {
+		/*
+		 * The address may be in a network that is routed to a session, unless a more specific route leads
+		 * elsewhere.
+		 */
 		session = session_at(session_key4(to));
 		if (!session || !is_routed_to(ctx, to, session->path.port))
 			return drop_unsolicited(p);
 		flags = F_BY_ROUTE;
 	}
+
+	/*
+	 * A mapping is valid only for the session that made it. Without a mapping, only a port forward reaches a
+	 * private address.
+	 */
 	if (m ? !belongs_to(&at, m, &session->block) : found != FLOW_NEW_DESTINATION && is_private(to))
 		return XDP_PASS;
+
+	/* A ban may name the public or the private address. */
 	if (banned(e.remote, at.address, e.protocol) || (m && is_banned(to, e.protocol)))
 		return drop_xdp(DROP_BANNED);
+
 	verdict = admit_down(ctx, cached, session, p, found);
 	cached->session.flags |= flags;
+
+	/* Only a packet that the fast path forwards refreshes its mapping here. */
 	if (m && verdict == XDP_REDIRECT)
-		touch(&at, m, &e, false);
+		touch_mapping(&at, m, &e, false);
 	return verdict;
 }
 
+/*
+ * Like resolve_down4(), without CGNAT. A flow that is blocked, or that a NAT rule translates, goes through the stack.
+ */
 static __noinline int resolve_down6(struct xdp_md *ctx, struct cached_down *cached)
 {
 	struct flow_packet *p = new_flow_packet();
@@ -368,9 +418,11 @@ static __noinline int resolve_down6(struct xdp_md *ctx, struct cached_down *cach
 	struct transport u = {};
 	int found;
 
-	if (!p || !read6(ip, (void *)(long)ctx->data_end, &u) || stays_on_link(&ip->daddr) ||
-	    stays_on_link(&ip->saddr) || is_special6(&ip->saddr))
+	if (!p || !parse6(ip, (void *)(long)ctx->data_end, &u))
 		return XDP_PASS;
+	if (stays_on_link(&ip->daddr) || stays_on_link(&ip->saddr) || is_special6(&ip->saddr))
+		return XDP_PASS;
+
 	p->tuple.source = ip->saddr;
 	p->tuple.destination = ip->daddr;
 	p->tuple.is_ipv6 = true;
@@ -384,8 +436,8 @@ static __noinline int resolve_down6(struct xdp_md *ctx, struct cached_down *cach
 }
 
 /* Encapsulates a packet for its LAC. Returns the egress ifindex, or 0. */
-static __noinline __u32 enter_tunnel(struct xdp_md *ctx, const struct down_path *session, const struct next_hop *hop,
-				     bool is_ipv6, __u32 bytes)
+static __noinline __u32 encapsulate_l2tp(struct xdp_md *ctx, const struct down_path *session,
+					 const struct next_hop *hop, bool is_ipv6, __u32 bytes)
 {
 	struct group *group = group_at(session->slot);
 	struct ethhdr *eth;
@@ -402,9 +454,9 @@ static __noinline __u32 enter_tunnel(struct xdp_md *ctx, const struct down_path 
 	return core_device(hop->port);
 }
 
-/* The same for an access port. */
-static __always_inline __u32 enter_line(struct xdp_md *ctx, const struct down_path *session, const struct group *group,
-					bool is_ipv6, __u32 bytes)
+/* Encapsulates a packet for its access port. Returns the egress ifindex, or 0. */
+static __always_inline __u32 encapsulate_access(struct xdp_md *ctx, const struct down_path *session,
+						const struct group *group, bool is_ipv6, __u32 bytes)
 {
 	__u32 grow = encap_len(session);
 
@@ -418,8 +470,8 @@ static __always_inline __u32 enter_line(struct xdp_md *ctx, const struct down_pa
 }
 
 /*
- * Sends a packet to its subscriber by its cache entry, after the checks of access_egress. If its session has a queue, or
- * it cannot be redirected, that program gets it from core_ingress.
+ * Sends a packet to its subscriber by its cache entry, with the same checks as access_egress. If its session has a
+ * queue, or it cannot be redirected, core_ingress passes it to access_egress.
  */
 static __always_inline int forward_down(struct xdp_md *ctx, struct cached_down *cached, bool is_ipv6, __u32 bytes,
 					__u64 now, bool is_steered)
@@ -432,20 +484,28 @@ static __always_inline int forward_down(struct xdp_md *ctx, struct cached_down *
 	__u32 device = session->device;
 	int result;
 
-	if (!group || (void *)(eth + 1) > (void *)(long)ctx->data_end || !same_mac(eth->h_dest, group->vmac) ||
-	    bytes > session->mtu)
+	if (!group || (void *)(eth + 1) > (void *)(long)ctx->data_end || !same_mac(eth->h_dest, group->vmac))
 		return XDP_PASS;
+
+	/* The stack fragments a larger packet, or sends an ICMP error. */
+	if (bytes > session->mtu)
+		return XDP_PASS;
+
 	if (is_l2tp(session)) {
 		hop = route_to_lac(ctx, session->lac);
 		if (!hop || TUNNEL_LEN + bytes > hop->mtu)
 			device = 0;
 	}
-	if (!device || !may_redirect((struct arrival){ true, is_steered }, hop)) {
+
+	/* access_egress will fence, police and bill the packet. Only L2TP has a `hop`, and leaves by the core. */
+	if (!device || !may_redirect((struct arrival){ .from_core = true, .is_steered = is_steered }, hop)) {
 		if (!rewrite_packet(ctx, is_ipv6, &cached->rewrite))
 			return drop_xdp(DROP_MALFORMED);
 		count_fast(FAST_DOWN);
 		return hand_off(eth, HANDOFF_QUEUE, session->port);
 	}
+
+	/* The fence and the rate are checked for every packet, and are never cached. */
 	counters = bpf_map_lookup_elem(&session_flows, &session->index);
 	if (!counters)
 		return drop_xdp(DROP_NO_SESSION);
@@ -456,11 +516,13 @@ static __always_inline int forward_down(struct xdp_md *ctx, struct cached_down *
 		return XDP_DROP;
 	if (result == METER_CONGESTED)
 		mark_congestion(ctx);
+
 	if (!rewrite_packet(ctx, is_ipv6, &cached->rewrite))
 		return drop_xdp(DROP_MALFORMED);
 	if (is_sample_due())
 		sample_xdp(ctx, session->index, bytes, session->port, CORE_PORTS_MAX);
-	device = hop ? enter_tunnel(ctx, session, hop, is_ipv6, bytes) : enter_line(ctx, session, group, is_ipv6, bytes);
+	device = hop ? encapsulate_l2tp(ctx, session, hop, is_ipv6, bytes) :
+		       encapsulate_access(ctx, session, group, is_ipv6, bytes);
 	if (!device)
 		return drop_xdp(DROP_NO_ROOM);
 	count_packet(&counters->down, bytes);
@@ -478,11 +540,12 @@ static __always_inline int fast_down(struct xdp_md *ctx, bool is_ipv6, bool is_s
 	__u32 bytes;
 	int verdict;
 
-	if (!packet || (is_ipv6 ? !read6(ip, end, &u) : !read4(ip, end, &u)))
+	if (!packet || (is_ipv6 ? !parse6(ip, end, &u) : !parse4(ip, end, &u)))
 		return XDP_PASS;
-	bytes = is_ipv6 ? eligible6(ip, end, &u) : eligible4(ip, end, &u);
+	bytes = is_ipv6 ? eligible_len6(ip, end, &u) : eligible_len4(ip, end, &u);
 	if (!bytes)
 		return XDP_PASS;
+
 	key = &packet->cached.head.key;
 	*key = (struct cache_key){ .ports = key_ports(ctx, &u), .line = (__u64)u.protocol << KEY_PROTOCOL_SHIFT };
 	if (is_ipv6)
@@ -491,6 +554,7 @@ static __always_inline int fast_down(struct xdp_md *ctx, bool is_ipv6, bool is_s
 		set_key4(key, ip);
 	packet->now = bpf_ktime_get_boot_ns();
 	packet->cache = cache_lookup(&packet->cached, false, changes_state(&u, u.ports[0]), packet->now);
+
 	if (packet->cache != CACHE_HIT) {
 		verdict = is_ipv6 ? resolve_down6(ctx, &packet->cached.down) : resolve_down4(ctx, &packet->cached.down);
 		if (verdict != XDP_REDIRECT)

@@ -19,7 +19,10 @@
 #include "common.h"
 
 #define GOLDEN 0x9e3779b97f4a7c15ull /* multiplier for Fibonacci hashing */
-/* The first period. A hit does not keep a flow and its mapping alive, so this must stay below their shortest timeouts. */
+/*
+ * The time until an entry's first refresh. A hit does not keep a flow and its mapping alive, so this must stay below
+ * their shortest timeouts.
+ */
 #define REFRESH_TICKS 16
 /* A flow keeps its entry for this long, so that a full set is not rewritten by every packet. */
 #define CACHE_PROTECTED_NS (2ull << TICK_SHIFT)
@@ -93,8 +96,9 @@ _Static_assert(__builtin_offsetof(struct cached_up, session.index) == __builtin_
 	       "these fields are read without regard to the direction");
 
 /*
- * The directory of CACHE_WAYS entries. For each it has a tag, which is some bits of the key's hash, and below that the
- * session's index; or 0 if the entry is unused. Way 0 holds no flow, but the way that was replaced last.
+ * The directory of a set. The word of each way has a tag, which is some bits of the key's hash, and below the tag the
+ * session's index. It is 0 if the way is unused. Way 0 holds no flow: its word is the number of the way that was
+ * replaced last.
  */
 struct cache_set {
 	__u32 ways[CACHE_WAYS];
@@ -142,7 +146,7 @@ static __always_inline __u64 mix(__u64 hash, __u64 word)
 	return ((hash ^ hash >> 32) + word) * GOLDEN;
 }
 
-static __always_inline bool is_same(const struct cache_key *a, const struct cache_key *b)
+static __always_inline bool same_key(const struct cache_key *a, const struct cache_key *b)
 {
 	return !((a->addresses[0] ^ b->addresses[0]) | (a->addresses[1] ^ b->addresses[1]) |
 		 (a->addresses[2] ^ b->addresses[2]) | (a->addresses[3] ^ b->addresses[3]) | (a->ports ^ b->ports) |
@@ -165,9 +169,12 @@ static __always_inline struct cache_place place_of(const struct cache_key *key, 
 
 	hash = mix(hash, key->line);
 	at = ((hash >> 32) * sets >> 32) + (is_up ? 0 : sets);
-	return (struct cache_place){ bpf_map_lookup_elem(&cache_directory, &at), at * CACHE_WAYS,
-				     (hash & ~MARK_INDEX_MASK) | (MARK_INDEX_MASK + 1),
-				     ((__u8)(hash >> 32) * (CACHE_WAYS - 1) >> 8) + 1 };
+	return (struct cache_place){
+		.set = bpf_map_lookup_elem(&cache_directory, &at),
+		.first = at * CACHE_WAYS,
+		.tag = (hash & ~MARK_INDEX_MASK) | (MARK_INDEX_MASK + 1), /* never 0, which marks an unused way */
+		.home = ((__u8)(hash >> 32) * (CACHE_WAYS - 1) >> 8) + 1, /* never way 0, which holds no flow */
+	};
 }
 
 static __always_inline union cached *entry_at(const struct cache_place *place, __u32 way)
@@ -188,7 +195,7 @@ static __always_inline bool is_refresh_due(const union cached *entry, __u64 now)
 	return now > entry->head.filled_ns + ((__u64)entry->up.due << TICK_SHIFT);
 }
 
-/* Returns the way with this tag, or 0. */
+/* Returns the way with this tag, or 0. The XOR of equal tags leaves only the bits of the session's index. */
 static __always_inline __u32 find_way(const struct cache_set *set, __u32 tag)
 {
 #pragma unroll
@@ -200,7 +207,7 @@ static __always_inline __u32 find_way(const struct cache_set *set, __u32 tag)
 
 static __always_inline __u32 *way_at(struct cache_set *set, __u64 way)
 {
-	/* Keeps the compiler from dropping the mask. */
+	/* Keeps the compiler from dropping the mask, which proves the bounds to the verifier. */
 	asm volatile("" : "+r"(way));
 	return &set->ways[way & (CACHE_WAYS - 1)];
 }
@@ -225,6 +232,8 @@ static __always_inline int cache_get(union cached *copy, bool is_up, bool change
 
 	if (!place.set || !entry)
 		return CACHE_BYPASS;
+
+	/* Most entries are in their home way, so fetch both of its CPU cache lines while the directory is read. */
 	prefetch(&entry->head);
 	prefetch(&entry->up.session);
 	way = (*way_at(place.set, place.home) ^ place.tag) <= MARK_INDEX_MASK ? place.home : find_way(place.set, place.tag);
@@ -234,6 +243,7 @@ static __always_inline int cache_get(union cached *copy, bool is_up, bool change
 		*way_at(place.set, way) = 0;
 		return CACHE_BYPASS;
 	}
+
 	index = *way_at(place.set, way) & MARK_INDEX_MASK;
 	entry = entry_at(&place, way);
 	counters = bpf_map_lookup_elem(&session_flows, &index);
@@ -243,16 +253,28 @@ static __always_inline int cache_get(union cached *copy, bool is_up, bool change
 		return CACHE_MISS;
 	prefetch(is_up ? &counters->up : &counters->down);
 	prefetch(own_change);
+
+	/* Read the entry under its sequence lock. */
 	filled_ns = *(volatile __u64 *)&entry->head.filled_ns;
 	read_barrier();
 	for (int i = CACHED_WORDS / 2; i < CACHED_WORDS; i++)
 		copy->words[i] = entry->words[i];
-	if (filled_ns <= *(volatile __u64 *)own_change || filled_ns <= *(volatile __u64 *)any_change ||
-	    copy->up.session.index != index || !is_same(&entry->head.key, &copy->head.key))
+
+	/* The daemon has changed the session, or a map for all sessions, since the entry was filled. */
+	if (filled_ns <= *(volatile __u64 *)own_change || filled_ns <= *(volatile __u64 *)any_change)
+		return CACHE_MISS;
+
+	/*
+	 * The tag is only a part of the hash, and another CPU may have replaced the entry since the directory was read.
+	 */
+	if (copy->up.session.index != index || !same_key(&entry->head.key, &copy->head.key))
 		return CACHE_MISS;
 	read_barrier();
+
+	/* Another CPU has written to the entry during the read. */
 	if ((filled_ns & BEING_WRITTEN) || filled_ns != *(volatile __u64 *)&entry->head.filled_ns)
 		return CACHE_MISS;
+
 	copy->head.filled_ns = filled_ns;
 	return is_refresh_due(copy, now) ? CACHE_EXPIRED : CACHE_HIT;
 }
@@ -271,6 +293,11 @@ __noinline int cache_put(const union cached *copy, __u32 is_up)
 	entry = entry_at(&place, place.home);
 	if (!place.set || !entry)
 		return 0;
+
+	/*
+	 * Choose a way, in this order: the key's own entry, the home way if it is unused, any unused way, the home way
+	 * if its refresh is overdue, and last each way in turn.
+	 */
 	way = find_way(place.set, place.tag);
 	if (!way)
 		way = *way_at(place.set, place.home) ? find_way(place.set, 0) : place.home;
@@ -283,10 +310,16 @@ __noinline int cache_put(const union cached *copy, __u32 is_up)
 	entry = entry_at(&place, way);
 	if (!entry)
 		return 0;
+
 	filled_ns = copy->head.filled_ns & ~BEING_WRITTEN;
 	old_ns = *(volatile __u64 *)&entry->head.filled_ns;
-	if ((old_ns & BEING_WRITTEN) || filled_ns <= old_ns + min_age_ns ||
-	    __sync_val_compare_and_swap(&entry->head.filled_ns, old_ns, old_ns | BEING_WRITTEN) != old_ns)
+
+	/* Give up if another CPU is writing, or if the present entry is newer or still protected. */
+	if ((old_ns & BEING_WRITTEN) || filled_ns <= old_ns + min_age_ns)
+		return 0;
+
+	/* Take the sequence lock. Storing the new time releases it. */
+	if (__sync_val_compare_and_swap(&entry->head.filled_ns, old_ns, old_ns | BEING_WRITTEN) != old_ns)
 		return 0;
 	entry->head.key = copy->head.key;
 	for (int i = CACHED_WORDS / 2; i < CACHED_WORDS; i++)
@@ -296,7 +329,10 @@ __noinline int cache_put(const union cached *copy, __u32 is_up)
 	return 0;
 }
 
-/* Stores a changed copy of an entry. It stays as old as it was, or it could outlast a change of its session. */
+/*
+ * Stores a changed copy of an entry. Its time grows only by the least step that cache_put() accepts, or the entry could
+ * outlast a change of its session.
+ */
 static __always_inline void cache_update(union cached *copy, bool is_up)
 {
 	copy->head.filled_ns += 2 * BEING_WRITTEN;

@@ -58,6 +58,7 @@ static __noinline __u32 flow_read_ip(struct __sk_buff *skb, struct flow_packet *
 			p->fragment = ip.frag_off & bpf_htons(IP_FRAGMENT_OFFSET) ? LATER_FRAGMENT : FIRST_FRAGMENT;
 		return at + ip.ihl * 4;
 	}
+
 	if (bpf_skb_load_bytes(skb, at, &ip6, sizeof(ip6)))
 		return 0;
 	p->tuple.source = ip6.saddr;
@@ -74,6 +75,7 @@ static __noinline __u32 flow_read_ip(struct __sk_buff *skb, struct flow_packet *
 		p->tuple.protocol = header.next;
 		if (is_fragment)
 			p->fragment = header.fragment & bpf_htons(IP6_FRAGMENT_OFFSET) ? LATER_FRAGMENT : FIRST_FRAGMENT;
+		/* Only payload follows the fragment header of a later fragment. */
 		if (p->fragment == LATER_FRAGMENT)
 			break;
 	}
@@ -97,6 +99,8 @@ static __noinline int flow_parse(struct __sk_buff *skb, struct flow_packet *p)
 	at = p->l4 = flow_read_ip(skb, p, AT_IP);
 	if (!at || p->fragment == LATER_FRAGMENT)
 		return at != 0;
+
+	/* Of ICMP, only an unfragmented error belongs to a flow: that of the packet which it quotes. */
 	if (t->protocol == (t->is_ipv6 ? IPPROTO_ICMPV6 : IPPROTO_ICMP)) {
 		if (p->fragment || bpf_skb_load_bytes(skb, at, &byte, sizeof(byte)) ||
 		    (t->is_ipv6 ? byte > ICMPV6_ERROR_MAX : !is_icmp_error(byte)))
@@ -107,17 +111,22 @@ static __noinline int flow_parse(struct __sk_buff *skb, struct flow_packet *p)
 		if (!at || p->fragment == LATER_FRAGMENT)
 			return false;
 		p->fragment = WHOLE;
+		/* The error travels like a reply to the quoted packet, so addresses and ports are swapped. */
 		source = t->source;
 		t->source = t->destination;
 		t->destination = source;
 	}
-	if (is_tunnel(t->protocol))
+
+	/* ESP and GRE have no ports. */
+	if (is_esp_or_gre(t->protocol))
 		return true;
 	if ((t->protocol != IPPROTO_TCP && t->protocol != IPPROTO_UDP) || bpf_skb_load_bytes(skb, at, ports, sizeof(ports)))
 		return false;
 	p->ports = at;
 	t->source_port = p->is_error ? ports[1] : ports[0];
 	t->destination_port = p->is_error ? ports[0] : ports[1];
+
+	/* An ICMP error need not quote the TCP flags. */
 	if (t->protocol != IPPROTO_TCP || p->is_error)
 		return true;
 	if (bpf_skb_load_bytes(skb, at + TCP_FLAGS_AT, &byte, sizeof(byte)))
@@ -174,15 +183,19 @@ static __noinline int flow_rewrite(struct __sk_buff *skb, const struct flow_pack
 			return false;
 	} else if (p->ports) {
 		address_sum = sum = p->l4 + (p->tuple.protocol == IPPROTO_TCP ? TCP_SUM_AT : UDP_SUM_AT);
+		/* A UDP checksum of 0 means that there is none, and must stay 0. */
 		flags = p->tuple.protocol == IPPROTO_UDP ? BPF_F_MARK_MANGLED_0 : 0;
 	}
 	if (put_flow_address(skb, p, old, AT_IP, is_source, address_sum, flags | BPF_F_PSEUDO_HDR))
 		return false;
 	port = p->port;
-	return !p->ports || (!bpf_l4_csum_replace(skb, sum, is_source ? p->tuple.source_port : p->tuple.destination_port,
-						  port, flags | sizeof(port)) &&
-			     !bpf_skb_store_bytes(skb, p->ports + (!is_source == !p->is_error ? 2 : 0), &port,
-						  sizeof(port), 0));
+	if (!p->ports)
+		return true;
+	if (bpf_l4_csum_replace(skb, sum, is_source ? p->tuple.source_port : p->tuple.destination_port, port,
+				flags | sizeof(port)))
+		return false;
+	/* The destination port comes second. In a quoted packet, source and destination are swapped. */
+	return !bpf_skb_store_bytes(skb, p->ports + (!is_source == !p->is_error ? 2 : 0), &port, sizeof(port), 0);
 }
 
 /* Keeps a packet's parse results for the egress hook. */
@@ -217,7 +230,9 @@ static __always_inline bool is_for_other_group(__u32 mark, const struct down_val
 	return receiver && receiver->path.slot != slot_of(mark) && settings.devices[0];
 }
 
-/* Leaves a packet to the rules. If it is for another group, they must take it for one that leaves by the core. */
+/*
+ * Leaves a packet to the rules. If it is for another group, it is marked so that they treat it as leaving by the core.
+ */
 static __noinline int leave_to_rules(struct __sk_buff *skb, const struct flow_packet *p)
 {
 	const struct in6_addr *to = &p->tuple.destination;
@@ -240,27 +255,38 @@ static __noinline int flow_ingress(struct __sk_buff *skb, __u32 is_up)
 		return TC_ACT_OK;
 	p->is_up = !!is_up;
 	p->is_sampled = is_sampled;
+
 	/* After reassembly, a packet has the mark and the note of its first fragment. */
 	if (!flow_parse(skb, p) || p->fragment == LATER_FRAGMENT)
 		return leave_to_rules(skb, p);
 	/* The egress hook would see a packet for an IPsec tunnel only in encrypted form. */
 	if (!p->tuple.is_ipv6 && is_protected(unmapped(is_up ? &p->tuple.destination : &p->tuple.source)))
 		return TC_ACT_OK;
+
+	/* CGNAT has put the session's index into the mark if it has translated the packet. */
 	p->is_mapped = !is_up && (mark & MARK_INDEX_MASK);
 	found = flow_find(p);
 	/* A subscriber's ICMP error must be about its own flow. */
 	if (is_up && p->index != (mark & MARK_INDEX_MASK))
 		found = FLOW_UNKNOWN;
+
 	/* Fragments with different destinations would not be reassembled, so the NAT rule translates these again. */
 	if (found == FLOW_UNKNOWN || (found == FLOW_NEW_DESTINATION && p->fragment)) {
 		if (!p->is_error)
 			note_packet(skb, p);
 		return leave_to_rules(skb, p);
 	}
+
+	/* Without rules, the table decides nothing. */
 	if (p->is_sampled)
 		return TC_ACT_OK;
 	if (found == FLOW_BLOCKED)
 		return drop_tc(DROP_DISALLOWED);
+
+	/*
+	 * The mark takes the packet past conntrack and the rules. A new source is noted for the egress hook, and a new
+	 * destination is written now, before the stack routes the packet.
+	 */
 	mark = MARK_ACCEPTED | (is_up ? mark : MARK_SIGN_FLOW | p->index);
 	if (found == FLOW_NEW_SOURCE) {
 		mark |= MARK_NEW_SOURCE;
@@ -274,6 +300,8 @@ static __noinline int flow_ingress(struct __sk_buff *skb, __u32 is_up)
 static __always_inline int translate_own_error(struct __sk_buff *skb, struct flow_packet *p)
 {
 	p->is_mapped = true;
+
+	/* The quoted packet may have come from either side. */
 	for (int is_up = 0; is_up < 2; is_up++) {
 		p->is_up = is_up;
 		p->session = 0;
@@ -297,14 +325,23 @@ static __noinline int flow_egress(struct __sk_buff *skb, __u32 to_access)
 	__u32 mark = skb->mark, number = skb->tc_index;
 	struct flow_packet *p, *note;
 
+	/*
+	 * Unless its source must be translated, a packet needs nothing if its flow is in the table or must stay in
+	 * conntrack, or if it has no note and there are no rules.
+	 */
 	if (!(mark & MARK_NEW_SOURCE) && ((mark & (MARK_ACCEPTED | MARK_CONNTRACK)) || (!number && !is_set(TRACKED))))
 		return TC_ACT_OK;
 	p = new_flow_packet();
 	if (!p || !flow_parse(skb, p))
 		return TC_ACT_OK;
+
+	/* The node's own packets have passed no ingress hook, and so have no note. */
 	if (!number)
 		return p->is_error ? translate_own_error(skb, p) : TC_ACT_OK;
+
 	note = bpf_map_lookup_elem(&flow_notes, &number);
+
+	/* Without its note, a packet that needs a new source would leave untranslated. */
 	if (!note || !is_noted(p, note))
 		return mark & MARK_NEW_SOURCE ? drop_tc(DROP_STALE_FLOW) : TC_ACT_OK;
 	if (mark & MARK_NEW_SOURCE) {
@@ -312,8 +349,16 @@ static __noinline int flow_egress(struct __sk_buff *skb, __u32 to_access)
 		p->port = note->port;
 		return flow_rewrite(skb, p, true) ? TC_ACT_OK : drop_tc(DROP_NO_ROOM);
 	}
-	if (p->fragment == LATER_FRAGMENT || p->is_error || (!note->is_up && !to_access))
+
+	/* The rules have accepted the packet, but a later fragment or an ICMP error begins no flow. */
+	if (p->fragment == LATER_FRAGMENT || p->is_error)
 		return TC_ACT_OK;
+
+	/* A packet from the core to the core belongs to no subscriber. */
+	if (!note->is_up && !to_access)
+		return TC_ACT_OK;
+
+	/* The flow has the tuple from before the rules, and the present destination as its translation. */
 	p->address = p->tuple.destination;
 	p->port = p->tuple.destination_port;
 	p->tuple = note->tuple;

@@ -179,7 +179,7 @@ static __always_inline struct flow_packet *new_flow_packet(void)
 	return p;
 }
 
-/* Returns the key for packets with these endpoints that arrive from the access ports, or from the core. */
+/* Sets the key for packets with these endpoints that arrive from the access ports, or from the core. */
 static __always_inline void set_key(struct tuple *key, const struct tuple *packet, bool is_up,
 				    const struct in6_addr *source, __be16 source_port,
 				    const struct in6_addr *destination, __be16 destination_port)
@@ -214,8 +214,8 @@ static __always_inline bool is_live(const struct flow *flow, __u8 protocol, __u3
 }
 
 /*
- * Whether a flow is worth replicating. Half-open connections, DNS queries and unanswered inbound packets are not. Queries
- * to a forwarded port are, or CGNAT would give the replies another port.
+ * Whether a flow is worth replicating. Half-open connections, DNS and NTP queries and unanswered inbound packets are
+ * not. Queries to a forwarded port are replicated, or CGNAT would give the replies another port after a failover.
  */
 static __always_inline bool is_replicated(const struct flow *flow, __u8 protocol)
 {
@@ -245,18 +245,20 @@ static __always_inline bool flow_replicate(const struct tuple *key, const struct
 /* Returns the states that a packet adds to its flow. */
 static __always_inline __u8 state_of(const struct flow_packet *p, bool is_reply)
 {
-	/* A sample may lack the handshake. A subscriber's acknowledgement stands for it. */
+	/* Sampling may have missed the handshake, so a subscriber's ACK counts as proof of it. */
 	__u8 state = p->is_sampled && p->is_up && (p->tcp & (TCP_SYN | TCP_ACK)) == TCP_ACK ? ESTABLISHED : 0;
 
 	if (p->tcp & TCP_RST)
 		return RESET;
 	if (is_reply)
 		return state | SEEN_REPLY | (p->tcp & TCP_FIN ? FIN_REPLY : 0);
-	return p->tcp & TCP_SYN ? 0 : state | SEEN_ORIGINAL | (p->tcp & TCP_FIN ? FIN_ORIGINAL : 0);
+	if (p->tcp & TCP_SYN)
+		return 0;
+	return state | SEEN_ORIGINAL | (p->tcp & TCP_FIN ? FIN_ORIGINAL : 0);
 }
 
 /* Returns the result of flow_find() for a packet of a flow that is blocked or ended. A SYN begins another flow. */
-static __always_inline int stopped(const struct flow_packet *p, __u8 state, bool is_reply)
+static __always_inline int stopped_flow_result(const struct flow_packet *p, __u8 state, bool is_reply)
 {
 	return is_reply && !(state & ENDED) && (p->tcp & (TCP_SYN | TCP_ACK)) != TCP_SYN ? FLOW_BLOCKED : FLOW_UNKNOWN;
 }
@@ -269,19 +271,27 @@ __noinline int flow_touch(const struct tuple *key, struct flow *flow, __u32 stat
 
 	if (!key || !flow)
 		return 0;
-	/* Packets were in flight during a RST. Later ones show that the endpoint has ignored it. */
+
+	/*
+	 * Packets just after a RST were already in flight, and change nothing. Later packets show that the endpoint has
+	 * ignored the RST, and clear RESET.
+	 */
 	if ((flow->state & RESET) && !(state & RESET) && tick - flow->seen <= 1)
 		return 0;
 	state |= flow->state & ~(RESET | UNSYNCED);
 	if (flow->seen == tick && state == (flow->state & ~UNSYNCED))
 		return 0;
+
 	timeout = flow_timeout(flow, key->protocol);
 	period = timeout / FLOW_SYNCS;
 	phase = key->source_port; /* spreads the flows' updates over the period */
+	/* Replicate after a failed attempt, once in each period, and as soon as the flow qualifies. */
 	is_due = (flow->state & UNSYNCED) || (flow->seen + phase) / period != (tick + phase) / period ||
 		 !is_replicated(flow, key->protocol);
 	flow->state = state;
 	flow->seen = tick;
+
+	/* A new timeout means that the flow has opened or closed, which is replicated at once. */
 	if ((is_due || flow_timeout(flow, key->protocol) != timeout) && !flow_replicate(key, flow))
 		flow->state |= UNSYNCED;
 	return 0;
@@ -302,7 +312,10 @@ __noinline int flow_session(struct flow_packet *p, const struct in6_addr *addres
 	return true;
 }
 
-/* Updates the entry of a paired flow's other direction. Returns FLOW_KNOWN unless that is replaced or stopped. */
+/*
+ * Updates the entry of a paired flow's other direction. Returns FLOW_KNOWN unless that entry is gone, replaced, blocked
+ * or ended.
+ */
 __noinline int flow_touch_pair(const struct flow_packet *p, __u32 roles, __u32 is_reply)
 {
 	const struct in6_addr *own, *source, *destination;
@@ -318,12 +331,17 @@ __noinline int flow_touch_pair(const struct flow_packet *p, __u32 roles, __u32 i
 	destination = is_reply ? &p->address : &t->source;
 	set_key(&key, t, roles & PAIRED_UP, source, is_reply ? t->destination_port : p->port, destination,
 		is_reply ? p->port : t->source_port);
+
 	other = bpf_map_lookup_elem(&flow_table, &key);
+
+	/* The other entry must point back at this one, or it belongs to another flow. */
 	if (!other || !(other->roles & (PAIRED_UP | PAIRED_DOWN)) || !same_address(&other->address, own) ||
 	    other->port != (is_reply ? t->source_port : t->destination_port))
 		return FLOW_UNKNOWN;
 	if (other->state & (BLOCKED | ENDED))
-		return stopped(p, other->state, is_reply);
+		return stopped_flow_result(p, other->state, is_reply);
+
+	/* An ICMP error does not keep its flow alive. */
 	if (!p->is_error)
 		flow_touch(&key, other, state_of(p, is_reply), p->tick);
 	return FLOW_KNOWN;
@@ -346,36 +364,52 @@ __noinline int flow_find(struct flow_packet *p)
 	flow = bpf_map_lookup_elem(&flow_table, &key);
 	if (!flow || !is_live(flow, t->protocol, p->tick))
 		return FLOW_UNKNOWN;
+
+	/* The entry must be for packets from this side. */
 	role = flow->roles & (p->is_up ? UP_ORIGINAL | UP_REPLY : DOWN_ORIGINAL | DOWN_REPLY);
-	/* A SYN after the end begins a new connection, which the rules must see. */
-	if (!role || ((p->tcp & TCP_SYN) && is_closed(flow->state)))
+	if (!role)
 		return FLOW_UNKNOWN;
+	/* A SYN after the end begins a new connection, which the rules must see. */
+	if ((p->tcp & TCP_SYN) && is_closed(flow->state))
+		return FLOW_UNKNOWN;
+
 	is_reply = role & (UP_REPLY | DOWN_REPLY);
 	if (flow->roles & (PAIRED_UP | PAIRED_DOWN)) {
 		p->address = flow->address;
 		p->port = flow->port;
+		/* A flow between two subscribers is paired too, but need not be translated. */
 		if (!same_address(&p->address, is_reply ? &t->source : &t->destination) ||
 		    p->port != (is_reply ? t->source_port : t->destination_port))
 			result = is_reply ? FLOW_NEW_SOURCE : FLOW_NEW_DESTINATION;
 	}
+
+	/* An entry is valid only for the session that made it, so the next holder of an address inherits nothing. */
 	if (p->is_cached)
 		p->session = flow->session;
 	if (!p->session && !flow_session(p, !p->is_up && result == FLOW_NEW_DESTINATION ? &p->address : &key.source))
 		return FLOW_UNKNOWN;
 	if (p->session != flow->session)
 		return FLOW_UNKNOWN;
+
 	/* The core reaches a private address only through a mapping or a port forward. */
 	if (!p->is_up && !p->is_mapped && result != FLOW_NEW_DESTINATION && !t->is_ipv6 &&
 	    is_private(unmapped(&t->destination)))
 		return FLOW_UNKNOWN;
-	/* Under isolation, so do subscribers. This flow began before it. */
+
+	/*
+	 * Under isolation, subscribers too reach a private address only in those ways. This flow began before isolation
+	 * was turned on.
+	 */
 	if (p->is_up && result == FLOW_KNOWN && !t->is_ipv6 && is_set(ISOLATED) && is_private(unmapped(&t->destination)))
 		return FLOW_BLOCKED;
 	if (flow->state & (BLOCKED | ENDED))
-		return stopped(p, flow->state, is_reply);
+		return stopped_flow_result(p, flow->state, is_reply);
+
 	pair = flow->roles & (PAIRED_UP | PAIRED_DOWN) ? flow_touch_pair(p, flow->roles, is_reply) : FLOW_KNOWN;
 	if (pair != FLOW_KNOWN)
 		return pair;
+
+	/* An ICMP error does not keep its flow alive. */
 	if (!p->is_error)
 		flow_touch(&key, flow, state_of(p, is_reply), p->tick);
 	p->is_established = flow->state == ESTABLISHED && !(flow->roles & BRIEF);
@@ -429,7 +463,8 @@ static __always_inline bool take_share(const struct flow_packet *p, __u8 roles)
 {
 	__u32 index = p->index;
 	bool is_inbound = roles & INBOUND;
-	struct counters *own = bpf_map_lookup_elem(&session_flows, &index), *all;
+	struct counters *own = bpf_map_lookup_elem(&session_flows, &index);
+	struct counters *all;
 	__u32 zero = 0;
 	__s64 free;
 
@@ -439,10 +474,16 @@ static __always_inline bool take_share(const struct flow_packet *p, __u8 roles)
 	free = (__s64)settings.flows_max - all->up.flows - all->down.flows;
 	if (is_inbound && free > (__s64)(settings.flows_max / 2) - all->down.flows)
 		free = (__s64)(settings.flows_max / 2) - all->down.flows;
+
+	/*
+	 * Beyond its share, a session may still send a few DNS and NTP queries, so that names resolve. A sampled packet
+	 * is not dropped, and so does not count as refused.
+	 */
 	if ((is_inbound ? own->down.flows : own->up.flows) >= free >> SHARE_SHIFT &&
 	    (p->is_sampled || !exceed_share(p->session, p->tick,
 					    !is_inbound && (roles & BRIEF) && free > settings.flows_max >> EXTRA_FLOOR_SHIFT)))
 		return false;
+
 	__sync_fetch_and_add(is_inbound ? &own->down.flows : &own->up.flows, 1);
 	__sync_fetch_and_add(is_inbound ? &all->down.flows : &all->up.flows, 1);
 	return true;
@@ -465,10 +506,16 @@ __noinline int flow_put(struct flow_packet *p, __u32 roles, __u32 is_reply)
 	flow.session = p->session;
 	flow.seen = p->tick;
 	flow.state = state_of(p, false);
-	flow.roles = roles | (t->protocol == IPPROTO_UDP && is_brief(t->destination_port) ? BRIEF : 0);
+	flow.roles = roles | (t->protocol == IPPROTO_UDP && is_dns_or_ntp(t->destination_port) ? BRIEF : 0);
 	flow.address = *(is_reply ? &t->destination : &p->address);
 	flow.port = is_reply ? t->destination_port : p->port;
+
 	old = bpf_map_lookup_elem(&flow_table, &key);
+
+	/*
+	 * The same flow may have a live entry already: it has this session and translation, and lacks at most the role
+	 * for original packets.
+	 */
 	if (old && old->session == flow.session && (old->roles | (roles & ORIGINAL)) == flow.roles && old->port == flow.port &&
 	    same_address(&old->address, &flow.address) && !is_closed(old->state) && is_live(old, t->protocol, p->tick)) {
 		if (old->roles == flow.roles && !(old->state & (BLOCKED | ENDED)))
@@ -476,6 +523,8 @@ __noinline int flow_put(struct flow_packet *p, __u32 roles, __u32 is_reply)
 		/* The rules have accepted the flow again, and it goes on where it was. */
 		flow.state |= old->state & (ESTABLISHED | FINISHED);
 	}
+
+	/* Replacing an entry takes no more room. */
 	if (!old && !take_share(p, flow.roles))
 		return false;
 	if (!flow_replicate(&key, &flow))
@@ -500,17 +549,30 @@ __noinline int flow_create(struct flow_packet *p)
 	__u32 original, reply;
 	const struct tuple *t;
 
-	if (!p || (p->tcp & TCP_RST) || (p->is_sampled && !shows_initiator(p)))
+	/* A RST begins no flow. */
+	if (!p || (p->tcp & TCP_RST))
 		return true;
+	if (p->is_sampled && !shows_initiator(p))
+		return true;
+
 	t = &p->tuple;
 	original = p->is_up ? UP_ORIGINAL : DOWN_ORIGINAL;
 	reply = p->to_access ? UP_REPLY : DOWN_REPLY;
 	if (!p->session && !flow_session(p, p->is_up ? &t->source : &p->address))
 		return true;
+
+	/*
+	 * An untranslated flow between a subscriber and the core has one entry for both directions. Without rules
+	 * (is_sampled), a lack of room never drops a packet.
+	 */
 	if (p->is_up != p->to_access && p->port == t->destination_port && same_address(&p->address, &t->destination))
 		return flow_put(p, original | reply, false) || p->is_sampled;
+
+	/* Any other flow has an entry for each direction. */
 	if (!flow_put(p, original | (p->to_access ? PAIRED_UP : PAIRED_DOWN), false))
 		return p->is_sampled;
+
+	/* Between two subscribers, the entry for the replies belongs to the receiver's session. */
 	if (p->is_up && p->to_access && !flow_session(p, &p->address))
 		return true;
 	return flow_put(p, reply | (p->is_up ? PAIRED_UP : PAIRED_DOWN), true) || p->is_sampled;

@@ -124,9 +124,19 @@ static __always_inline bool put_tunnel(void *data, void *end, const struct down_
 		.daddr = session->lac,
 	};
 	set_checksum(ip);
-	*udp = (struct udphdr){ bpf_htons(PORT_L2TP), bpf_htons(session->sid), bpf_htons(TUNNEL_LEN - sizeof(*ip) + bytes), 0 };
-	*l2tp = (struct l2tp_data){ bpf_htons(L2TP_VERSION), bpf_htons(session->outer), bpf_htons(session->inner),
-				    bpf_htons(PPP_PREFIX), bpf_htons(is_ipv6 ? PPP_IPV6 : PPP_IPV4) };
+	*udp = (struct udphdr){
+		.source = bpf_htons(PORT_L2TP),
+		.dest = bpf_htons(session->sid),
+		.len = bpf_htons(TUNNEL_LEN - sizeof(*ip) + bytes),
+		.check = 0,
+	};
+	*l2tp = (struct l2tp_data){
+		.flags = bpf_htons(L2TP_VERSION),
+		.tunnel = bpf_htons(session->outer),
+		.session = bpf_htons(session->inner),
+		.prefix = bpf_htons(PPP_PREFIX),
+		.protocol = bpf_htons(is_ipv6 ? PPP_IPV6 : PPP_IPV4),
+	};
 	return true;
 }
 

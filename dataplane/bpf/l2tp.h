@@ -47,10 +47,13 @@ static __noinline struct tunnel_packet *parse_tunnel(struct xdp_md *ctx)
 	struct transport u = {};
 	__u16 flags;
 
-	if (!t || (void *)(at + 4) > end || !read4(ip, end, &u) || u.protocol != IPPROTO_UDP ||
+	if (!t || (void *)(at + 4) > end || !parse4(ip, end, &u) || u.protocol != IPPROTO_UDP ||
 	    u.ports[1] != bpf_htons(PORT_L2TP))
 		return NULL;
+
 	flags = bpf_ntohs(*at++);
+
+	/* Control messages and other versions go to the daemon. */
 	if ((flags & (L2TP_CONTROL | L2TP_VERSION_MASK)) != L2TP_VERSION)
 		return NULL;
 	if (flags & L2TP_LENGTH)
@@ -61,9 +64,15 @@ static __noinline struct tunnel_packet *parse_tunnel(struct xdp_md *ctx)
 	t->mac[2] = *at++;
 	if (flags & L2TP_SEQUENCE)
 		at += 2;
-	/* The shortest PPP frame has three words too. */
+
+	/*
+	 * Up to three words are read below, and even the shortest PPP frame has that many. A packet with offset padding
+	 * goes to the daemon.
+	 */
 	if ((void *)(at + 3) > end || ((flags & L2TP_OFFSET) && *at++))
 		return NULL;
+
+	/* The address and control fields may be left out (RFC 1661 section 6.6). */
 	if (*at == bpf_htons(PPP_PREFIX))
 		at++;
 	t->protocol = *at++;
@@ -72,7 +81,7 @@ static __noinline struct tunnel_packet *parse_tunnel(struct xdp_md *ctx)
 }
 
 /* Returns the key of an L2TP session in sessions_up. */
-static __always_inline struct up_key call_key(__be32 lac, const void *mac)
+static __always_inline struct up_key l2tp_key(__be32 lac, const void *mac)
 {
 	struct up_key key = { .outer = bpf_ntohl(lac) >> 16, .inner = bpf_ntohl(lac), .sid = SID_L2TP };
 
@@ -81,10 +90,10 @@ static __always_inline struct up_key call_key(__be32 lac, const void *mac)
 }
 
 /* Passes a subscriber's control frame to the daemon, within the limit of a host. */
-static __noinline int police_call(const struct tunnel_packet *t, __u32 kind)
+static __noinline int police_l2tp(const struct tunnel_packet *t, __u32 kind)
 {
 	struct control_limit *limit = bpf_map_lookup_elem(&control_limits, &kind);
-	struct up_key host = call_key(t->lac, t->mac);
+	struct up_key host = l2tp_key(t->lac, t->mac);
 	struct line_key line = {};
 
 	host.pad = kind;
@@ -93,7 +102,7 @@ static __noinline int police_call(const struct tunnel_packet *t, __u32 kind)
 }
 
 /* Turns a data packet into a plain frame from its session's MAC address, and returns XDP_REDIRECT; or another action. */
-static __noinline int leave_tunnel(struct xdp_md *ctx, const struct tunnel_packet *t, __u32 slot)
+static __noinline int decapsulate_l2tp(struct xdp_md *ctx, const struct tunnel_packet *t, __u32 slot)
 {
 	void *data = (void *)(long)ctx->data, *end = (void *)(long)ctx->data_end;
 	struct ipv6hdr *ip6 = data + (t->offset & ~1);
@@ -102,16 +111,22 @@ static __noinline int leave_tunnel(struct xdp_md *ctx, const struct tunnel_packe
 
 	if (!group || (void *)(eth + 1) > end)
 		return drop_xdp(DROP_NO_GROUP);
+
+	/* A capture finds a session's frames by its MAC address. */
 	if (is_capturing()) {
 		copy_mac(eth->h_source, (const __u8 *)t->mac);
 		capture_xdp(ctx, false);
 	}
+
+	/* PPP's control protocols and link-local IPv6 go to the daemon, and keep the tunnel's headers. */
 	if (t->protocol == bpf_htons(PPP_IPV6)) {
 		if ((void *)(ip6 + 1) <= end && stays_on_link(&ip6->daddr))
-			return is_control6(ip6, end) ? police_call(t, kind_of_ipv6(ip6, end)) : drop_xdp(DROP_LINK_LOCAL);
+			return is_control6(ip6, end) ? police_l2tp(t, kind_of_ipv6(ip6, end)) :
+						       drop_xdp(DROP_LINK_LOCAL);
 	} else if (t->protocol != bpf_htons(PPP_IPV4)) {
-		return police_call(t, CONTROL_PPP);
+		return police_l2tp(t, CONTROL_PPP);
 	}
+
 	if (bpf_xdp_adjust_head(ctx, t->offset - sizeof(*eth)))
 		return drop_xdp(DROP_NO_ROOM);
 	eth = (void *)(long)ctx->data;
@@ -133,19 +148,23 @@ static __always_inline int from_tunnel(struct xdp_md *ctx, const struct lns *lns
 	/* A tunnel is one UDP flow, which a NIC cannot spread. */
 	if (!is_steered && steer_to(is_linear ? &core_queues_linear : &core_queues, t->mac[1] ^ t->mac[2]))
 		return XDP_REDIRECT;
-	verdict = leave_tunnel(ctx, t, lns->slot);
+	verdict = decapsulate_l2tp(ctx, t, lns->slot);
 	if (verdict != XDP_REDIRECT)
 		return verdict;
 	packet = per_cpu(CPU_PACKET, struct packet);
 	if (!packet)
 		return drop_xdp(DROP_NO_ROOM);
+
+	/* In the key of an L2TP session, the LAC's address takes the place of the VLAN IDs. */
 	p = (struct parsed){
 		.outer = bpf_ntohl(t->lac) >> 16,
 		.inner = bpf_ntohl(t->lac),
 		.type = t->protocol == bpf_htons(PPP_IPV4) ? ETH_P_IP : ETH_P_IPV6,
 		.offset = sizeof(struct ethhdr),
 	};
-	return find_session(ctx, &p, packet, lns) ? accept_packet(ctx, packet, (struct arrival){ true, is_steered }) : XDP_DROP;
+	if (!find_session(ctx, &p, packet, lns))
+		return XDP_DROP;
+	return accept_packet(ctx, packet, (struct arrival){ .from_core = true, .is_steered = is_steered });
 }
 
 #endif

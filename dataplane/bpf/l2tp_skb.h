@@ -95,11 +95,14 @@ static __noinline int accept_reassembled(struct __sk_buff *skb, const struct eth
 	struct up_value *session;
 	struct up_key key;
 
+	/* A capture finds a received frame by its source MAC. */
 	if (is_capturing() && !bpf_skb_store_bytes(skb, ETH_ALEN, eth->h_dest, ETH_ALEN, 0))
 		capture_skb(skb, false);
 	if (!sender)
 		return TC_ACT_SHOT;
-	key = call_key(sender->path.lac, eth->h_dest);
+
+	/* The session that has the source address must be the session that the packet came from. */
+	key = l2tp_key(sender->path.lac, eth->h_dest);
 	session = bpf_map_lookup_elem(&sessions_up, &key);
 	if (!session || session->path.index != sender->path.index)
 		return drop_tc(DROP_SPOOFED_SOURCE);
@@ -108,9 +111,12 @@ static __noinline int accept_reassembled(struct __sk_buff *skb, const struct eth
 	counters = bpf_map_lookup_elem(&session_flows, &session->path.index);
 	if (!counters || (session->path.flags & F_BLOCK))
 		return drop_tc(DROP_DISALLOWED);
+
 	if (!is_exempt_skb(skb, eth->h_proto, false) &&
 	    meter(&counters->up, limits_of(&session->path, false), bytes, now) == METER_DROP)
 		return TC_ACT_SHOT;
+
+	/* Like send_up(), bill the packet now unless core_egress will see it. */
 	if (is_bound_for_core(skb, eth->h_proto, session->path.port))
 		return tunnel_to_stack(skb, mark_of(&session->path) | MARK_UNBILLED);
 	count_packet(&counters->up, bytes);
@@ -137,6 +143,8 @@ static __noinline int send_to_lac(struct __sk_buff *skb, const struct down_path 
 		return drop_tc(DROP_NO_ROOM);
 	if (is_capturing())
 		capture_skb(skb, true);
+
+	/* The kernel resolves the next hop if its MAC address is not known yet. */
 	if (result == BPF_FIB_LKUP_RET_NO_NEIGH)
 		return bpf_redirect_neigh(fib.ifindex, NULL, 0, 0);
 	return bpf_skb_store_bytes(skb, 0, fib.dmac, ETH_ALEN, 0) ? drop_tc(DROP_NO_ROOM) : bpf_redirect(fib.ifindex, 0);

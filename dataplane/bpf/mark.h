@@ -10,14 +10,14 @@
 #define MARK_SIGN 0x40000000u
 #define MARK_SIGN_MASK 0xc0000000u
 #define MARK_UNBILLED 0x01000000u   /* to be billed when it leaves the stack, or its session's queue */
-#define MARK_CLASS 0x00800000u
+#define MARK_CLASS 0x00800000u      /* to be queued in its session's HTB class */
 #define MARK_ACCEPTED 0x00400000u   /* its flow is in the flow table, so it bypasses conntrack and the rules */
 #define MARK_NEW_SOURCE 0x00200000u /* that flow's source must be translated on egress */
 #define MARK_CONNTRACK 0x00100000u  /* set by nftables: the flow must stay in conntrack */
 #define MARK_HAIRPIN 0x00080000u    /* for a local subscriber, but to be delivered as if it came from the core */
 #define MARK_RESTRICTED 0x00040000u /* from a session in the walled garden */
 #define MARK_GARDEN 0x00020000u     /* set by nftables: from a host that such sessions may reach */
-#define MARK_OTHER_GROUP 0x04000000u /* for a subscriber of another group, so the rules take it for one to the core */
+#define MARK_OTHER_GROUP 0x04000000u /* for another group, so the rules treat it as leaving by the core */
 #define MARK_INDEX_MASK 0x0001ffffu
 
 /*
@@ -41,6 +41,6 @@
  * index, and may have MARK_CLASS, MARK_UNBILLED and MARK_DOWN. skb->tc_index has the length of the IP packet.
  */
 #define MARK_LEAVING 0xe0000000u
-#define MARK_DOWN 0x02000000u
+#define MARK_DOWN 0x02000000u /* counts as the session's download */
 
 #endif

@@ -23,7 +23,10 @@ struct {
 	__type(value, __u32);
 } exempt_networks SEC(".maps");
 
-/* Whether a packet is exempt, in XDP or tc. `load` is the helper that reads it, and `ip` the offset of its IP header. */
+/*
+ * Whether a packet's remote address is exempt, in XDP or tc. `load` is the helper that reads the packet, and `ip` the
+ * offset of its IP header. The remote address is the source of a download, and the destination of an upload.
+ */
 #define is_exempt_by(load, ctx, ip, is_ipv6, is_down)                                                              \
 	({                                                                                                         \
 		struct exempt_key key = { .prefix_len = 160, .version = (is_ipv6) ? 6 : 4 };                       \
@@ -43,7 +46,11 @@ static __noinline int is_exempt_skb(struct __sk_buff *skb, __be16 type, bool is_
 }
 
 /* Removes all rates from a copy of a `struct up_path` or `struct down_path`. */
-#define exempt(path) ((path)->rate = (struct rate){}, (path)->flags &= ~(F_POLICE | F_CLASS))
+#define exempt(path)                                    \
+	do {                                            \
+		(path)->rate = (struct rate){};         \
+		(path)->flags &= ~(F_POLICE | F_CLASS); \
+	} while (0)
 
 /* The limits of one direction of a session. */
 struct limits {
@@ -63,7 +70,7 @@ static __always_inline void refund(struct direction *d, __u64 bytes, __u64 rate_
 	__sync_fetch_and_add(&d->tat_ns, -(bytes * BYTE_NS / rate_bps));
 }
 
-static __always_inline int refuse(struct direction *d, __u32 reason)
+static __always_inline int drop_metered(struct direction *d, __u32 reason)
 {
 	__sync_fetch_and_add(&d->dropped, 1);
 	count_drop(reason);
@@ -87,27 +94,30 @@ static __always_inline int meter_plan(struct direction *d, struct limits limits,
 			left_ns = peak_left_ns;
 	}
 	if (left_ns < 0)
-		return refuse(d, DROP_POLICED);
+		return drop_metered(d, DROP_POLICED);
 	return pass_or_mark(limits.policer, limits.peak ? PEAK_BURST_NS : burst_ns, left_ns, now);
 }
 
 /*
- * The same unless the session has a queue, and then at its share of its limits. Not inlined, to limit stack use, so
- * `plan` packs the numbers of a `struct limits`.
+ * Polices a packet at its session's rate, unless a queue enforces that rate, and then at its share of its shared
+ * limits. Not inlined, to limit stack use, so `plan` packs the numbers of a `struct limits`.
  */
 static __noinline int meter_member(struct direction *d, const struct rate *rate, __u64 plan, __u32 bytes, __u64 now)
 {
-	struct limits limits = { rate, plan >> 32, plan >> 8, plan };
-	int own = limits.flags & F_POLICE ? meter_plan(d, limits, bytes, now) : METER_PASS, shared;
+	struct limits limits = { .rate = rate, .policer = plan >> 32, .peak = plan >> 8, .flags = plan };
+	int own = limits.flags & F_POLICE ? meter_plan(d, limits, bytes, now) : METER_PASS;
+	int shared;
 
 	if (own == METER_DROP || !rate->limit)
 		return own;
 	shared = meter_share(rate, limits.policer, bytes, now, limits.flags & F_CLASS ? limits.peak | QUEUED : 0);
 	if (shared != METER_DROP)
 		return own | shared;
+
+	/* A packet that a shared limit drops must not use up the session's own rate. */
 	if ((limits.flags & F_POLICE) && rate->bps)
 		refund(d, bytes, rate->bps);
-	return refuse(d, DROP_SHARED_LIMIT);
+	return drop_metered(d, DROP_SHARED_LIMIT);
 }
 
 static __always_inline int meter(struct direction *d, struct limits limits, __u32 bytes, __u64 now)

@@ -36,7 +36,7 @@ static __always_inline __u32 *public_slot(__be32 address)
 static __always_inline __u8 packet_effect(__u8 protocol, __u8 flags, __be16 remote_port)
 {
 	if (protocol == IPPROTO_UDP)
-		return is_brief(remote_port) ? EFFECT_BEGIN : 0;
+		return is_dns_or_ntp(remote_port) ? EFFECT_BEGIN : 0;
 	return (flags & TCP_SYN ? EFFECT_BEGIN : 0) | (flags & (TCP_FIN | TCP_RST) ? EFFECT_END : 0) |
 	       (flags & TCP_RST ? EFFECT_ERROR : 0);
 }
@@ -47,8 +47,8 @@ static __always_inline bool is_dns(const struct endpoint *e)
 }
 
 /*
- * Returns what stands for the port of ESP and GRE: a hash of the remote address. Of the subscribers that share a public
- * address, one at a time can thus have a tunnel to a server.
+ * Returns the substitute for a port in ESP and GRE: a hash of the remote address. Of the subscribers that share a
+ * public address, only one at a time can thus have a tunnel to a given server.
  */
 static __always_inline __be16 tunnel_port(__be32 remote)
 {
@@ -57,13 +57,16 @@ static __always_inline __be16 tunnel_port(__be32 remote)
 	return port ? port : 1;
 }
 
-static __always_inline bool has_rules(void)
+/* Whether the operator has NAT rules. */
+static __always_inline bool has_operator_nat(void)
 {
-	__u32 zero = 0, *n = bpf_map_lookup_elem(&has_nat_rules, &zero);
+	__u32 zero = 0;
+	__u32 *n = bpf_map_lookup_elem(&has_nat_rules, &zero);
 
 	return n && *n;
 }
 
+/* Whether a NAT rule may change the destination of an upload. */
 static __always_inline bool may_be_diverted(void)
 {
 	__u32 *flags = only_entry(&has_nat_rules);
@@ -71,11 +74,12 @@ static __always_inline bool may_be_diverted(void)
 	return flags && (*flags & RULES_DIVERT);
 }
 
+/* Whether a NAT rule reserves this port, on this address or on all. */
 static __always_inline bool is_forwarded(const struct outside *at)
 {
 	struct outside any_address = { 0, at->port, at->protocol, 0 };
 
-	return has_rules() &&
+	return has_operator_nat() &&
 	       (bpf_map_lookup_elem(&forwards, at) || bpf_map_lookup_elem(&forwards, &any_address));
 }
 
@@ -85,18 +89,18 @@ static __always_inline struct shared_address *shared_at(const __be32 *address)
 }
 
 /* Whether an endpoint belongs to the host. ESP and GRE on a shared address do, since it may have tunnels of its own. */
-static __always_inline bool is_hosts(const struct outside *at)
+static __always_inline bool is_host_endpoint(const struct outside *at)
 {
 	struct shared_address *shared = shared_at(&at->address);
 
-	return shared && (is_tunnel(at->protocol) || bpf_ntohs(at->port) >= shared->host_first ||
+	return shared && (is_esp_or_gre(at->protocol) || bpf_ntohs(at->port) >= shared->host_first ||
 			  bpf_map_lookup_elem(&host_ports, at));
 }
 
 /* Whether CGNAT must leave an endpoint alone. */
 static __always_inline bool is_reserved(const struct outside *at)
 {
-	return is_forwarded(at) || is_hosts(at);
+	return is_forwarded(at) || is_host_endpoint(at);
 }
 
 static __always_inline __s32 idle_max(const struct mapping *m, __u8 protocol)
@@ -129,7 +133,7 @@ static __always_inline bool has_port(const struct block *block, __be16 port)
 static __always_inline bool belongs_to(const struct outside *at, const struct mapping *m, const struct block *block)
 {
 	return (__u32)block->session == m->session && at->address == block->public &&
-	       (has_port(block, at->port) || is_tunnel(at->protocol));
+	       (has_port(block, at->port) || is_esp_or_gre(at->protocol));
 }
 
 /* Whether a mapping's session still has its inside address and outside port. */
@@ -170,8 +174,9 @@ static __always_inline void start_flow(struct mapping *m, const struct endpoint 
  */
 static __always_inline bool update_state(struct mapping *m, const struct endpoint *e, bool out)
 {
-	bool of_latest = m->remote == e->remote && m->remote_port == e->remote_port;
+	bool is_latest_flow = m->remote == e->remote && m->remote_port == e->remote_port;
 
+	/* A UDP mapping opens with its first outbound packet that is not DNS or NTP. */
 	if (e->protocol == IPPROTO_UDP) {
 		if (!out || m->state == FLOW_OPEN || (e->effect & EFFECT_BEGIN))
 			return false;
@@ -180,8 +185,12 @@ static __always_inline bool update_state(struct mapping *m, const struct endpoin
 	}
 	if (e->protocol != IPPROTO_TCP)
 		return false;
+
 	if (e->effect & EFFECT_END) {
-		if (!of_latest || (m->flags & M_SHARED) || m->state == FLOW_CLOSING)
+		/*
+		 * Only the latest connection is tracked. Its end does not close a mapping that other connections use.
+		 */
+		if (!is_latest_flow || (m->flags & M_SHARED) || m->state == FLOW_CLOSING)
 			return false;
 		/* A connection ends with a RST, or with a FIN from each side (RFC 5382 section 5). */
 		if (!(e->effect & EFFECT_ERROR)) {
@@ -192,25 +201,34 @@ static __always_inline bool update_state(struct mapping *m, const struct endpoin
 		m->state = FLOW_CLOSING;
 		return true;
 	}
+
 	/* Traffic goes on well after a RST, so the endpoint has ignored it (RFC 7857 section 2.2). */
-	if (m->state == FLOW_CLOSING && of_latest && !e->effect && (m->flags & M_FINS) != M_FINS &&
+	if (m->state == FLOW_CLOSING && is_latest_flow && !e->effect && (m->flags & M_FINS) != M_FINS &&
 	    e->tick - m->seen > 1) {
 		m->state = FLOW_OPEN;
 		return true;
 	}
+
+	/* Only the subscriber's packets open a connection. */
 	if (!out)
 		return false;
-	if (of_latest) {
+	if (is_latest_flow) {
+		/* A SYN after the end begins a new connection, which is not replicated while it is half-open. */
 		if (e->effect & EFFECT_BEGIN) {
 			if (m->state == FLOW_CLOSING)
 				start_flow(m, e);
 			return false;
 		}
+		/* Any other segment completes the handshake. */
 		if (m->state != FLOW_TRANSIENT)
 			return false;
 		m->state = FLOW_OPEN;
 		return true;
 	}
+
+	/*
+	 * The packet is for another remote endpoint. An open connection now shares the mapping; any other is replaced.
+	 */
 	if (m->state == FLOW_OPEN) {
 		if (m->flags & M_SHARED)
 			return false;
@@ -221,8 +239,9 @@ static __always_inline bool update_state(struct mapping *m, const struct endpoin
 	return m->state == FLOW_OPEN;
 }
 
-static __always_inline void touch(const struct outside *at, struct mapping *m, const struct endpoint *e,
-				  bool out)
+/* Updates a mapping for one packet, and replicates it if its state has changed or a periodic update is due. */
+static __always_inline void touch_mapping(const struct outside *at, struct mapping *m, const struct endpoint *e,
+					  bool out)
 {
 	bool needs_sync = update_state(m, e, out);
 
@@ -258,12 +277,17 @@ __noinline int claim(const struct mapping_event *new, __u32 rank)
 	t = *new;
 	m = bpf_map_lookup_elem(&mappings, &t.outside);
 	if (m) {
-		/* Another CPU has just created the same mapping. */
+		/*
+		 * Another CPU has just created the same mapping. A shared DNS port, ESP and GRE serve only one remote
+		 * address.
+		 */
 		if (m->address == t.mapping.address && m->port == t.mapping.port && m->session == t.mapping.session &&
 		    !is_expired(m, t.outside.protocol, t.mapping.seen))
-			return m->remote == t.mapping.remote || !(t.outside.is_shared || is_tunnel(t.outside.protocol));
+			return m->remote == t.mapping.remote ||
+			       !(t.outside.is_shared || is_esp_or_gre(t.outside.protocol));
 		if (port_rank(&t.outside, m, t.mapping.seen) < rank)
 			return false;
+		/* Evict the old mapping, with its entry in `moved`. */
 		if (m->flags & M_MOVED) {
 			struct inside old = { m->address, m->port, t.outside.protocol, 0 };
 
@@ -317,11 +341,18 @@ __noinline int try_port(__u32 step, struct search *s)
 	at = s->at;
 	at.port = port_at(s, position);
 	m = bpf_map_lookup_elem(&mappings, &at);
-	rank = m ? port_rank(&at, m, s->tick) : is_reserved(&at) ? PORT_BUSY : PORT_FREE;
+	if (m)
+		rank = port_rank(&at, m, s->tick);
+	else
+		rank = is_reserved(&at) ? PORT_BUSY : PORT_FREE;
 	if (rank > s->rank) {
 		s->rank = rank;
 		s->best = position;
 	}
+
+	/*
+	 * A free port ends the search at once. After some tries, a port with an idle transient mapping is good enough.
+	 */
 	return s->rank == PORT_FREE || (s->rank == PORT_TRANSIENT && step >= 3 * SEARCH_PARITY);
 }
 
@@ -340,9 +371,11 @@ static __always_inline bool claim_other(struct new_mapping *new, const struct bl
 	struct mapping_event *t = &new->event;
 	struct search *s = &new->search;
 	__u32 protocol = t->outside.protocol == IPPROTO_TCP ? 0 : t->outside.protocol == IPPROTO_UDP ? 1 : 2;
-	__u32 full = t->mapping.seen * 8 + block->count, to;
+	__u32 full = t->mapping.seen * 8 + block->count; /* changes with the tick and with the number of blocks */
+	__u32 to;
 	struct inside from;
 
+	/* A search in this tick has already found these blocks full. */
 	if (up->full[protocol] == full)
 		return false;
 	*s = (struct search){
@@ -355,12 +388,14 @@ static __always_inline bool claim_other(struct new_mapping *new, const struct bl
 		.preferred = bpf_ntohs(t->outside.port) - block->first,
 		.cursor = up->cursor[protocol],
 	};
+
 	for (__u32 step = 0; step < 1 << 16 && !try_ports(step, s); step += SEARCH_CHUNK)
 		;
 	if (s->rank == PORT_BUSY) {
 		up->full[protocol] = full;
 		return false;
 	}
+
 	up->cursor[protocol] = s->best;
 	to = t->outside.port = port_at(s, s->best);
 	t->mapping.flags = M_MOVED;
@@ -397,6 +432,7 @@ __noinline __u32 nat_new(struct block *block, struct endpoint *e, struct counter
 	struct new_mapping *new = per_cpu(CPU_MAPPING, struct new_mapping);
 	struct mapping_event *t;
 
+	/* A RST or an ICMP error never creates a mapping. */
 	if (!new || !block || !e || !counters || (e->effect & EFFECT_ERROR))
 		return 0;
 	t = &new->event;
@@ -410,7 +446,12 @@ __noinline __u32 nat_new(struct block *block, struct endpoint *e, struct counter
 	t->mapping.seen = e->tick;
 	start_flow(&t->mapping, e);
 	t->mapping.synced = t->mapping.state == FLOW_OPEN ? e->tick : e->tick + LONG_AGO;
-	if (!claim(t, PORT_FREE) && (is_tunnel(e->protocol) || !claim_other(new, block, &counters->up)) &&
+
+	/*
+	 * Try the preferred port, then any other, and last, for a DNS query, a shared port. ESP and GRE have no port
+	 * that could be changed.
+	 */
+	if (!claim(t, PORT_FREE) && (is_esp_or_gre(e->protocol) || !claim_other(new, block, &counters->up)) &&
 	    !(is_dns(e) && claim_shared(t, block)))
 		return 0;
 	/* Replicate now: the flow may stay idle for a long time. */
@@ -430,9 +471,13 @@ __noinline __u32 nat_at(struct block *block, struct endpoint *e, __u32 port)
 	at.address = block->public;
 	at.protocol = e->protocol;
 	m = bpf_map_lookup_elem(&mappings, &at);
-	if (!m || m->address != e->address || m->port != e->port || (is_tunnel(e->protocol) && m->remote != e->remote))
+
+	/* The port of ESP and GRE is a hash, which two remote addresses may share. */
+	if (!m || m->address != e->address || m->port != e->port ||
+	    (is_esp_or_gre(e->protocol) && m->remote != e->remote))
 		return 0;
 	if (!belongs_to(&at, m, block) || is_expired(m, e->protocol, e->tick)) {
+		/* A packet that may not create a mapping may not revive one either. */
 		if (e->effect & (EFFECT_ERROR | ONLY_HAIRPIN))
 			return 0;
 		/* Reuse the stale mapping: same endpoint, new flows. */
@@ -442,10 +487,13 @@ __noinline __u32 nat_at(struct block *block, struct endpoint *e, __u32 port)
 		m->synced = e->tick + LONG_AGO;
 		start_flow(m, e);
 	}
+
 	if (e->effect & ONLY_HAIRPIN)
 		return m->flags & M_HAIRPIN ? port : 0;
+
+	/* An ICMP error does not keep the mapping alive. A RST has EFFECT_END too. */
 	if (e->effect != EFFECT_ERROR)
-		touch(&at, m, e, true);
+		touch_mapping(&at, m, e, true);
 	return port;
 }
 
@@ -458,11 +506,13 @@ static __always_inline __be16 nat_out(struct block *block, struct counters *coun
 
 	if (!block->size)
 		return 0;
-	if (!is_tunnel(e->protocol))
+	if (!is_esp_or_gre(e->protocol))
 		preferred = bpf_htons(block->first + (__u16)(bpf_ntohs(e->port) - block->first) % block->size);
 	port = nat_at(block, e, preferred);
 	if (port)
 		return port;
+
+	/* The preferred port may have been taken when the mapping was made. */
 	to = bpf_map_lookup_elem(&moved, &from);
 	if (to && has_port(block, *to)) {
 		port = nat_at(block, e, *to);
@@ -479,6 +529,8 @@ static __always_inline struct mapping *nat_in(struct outside *at, const struct e
 
 	if (is_reserved(at))
 		return NULL;
+
+	/* A DNS reply may be for the second user of a shared port (claim_shared()). */
 	if (is_dns(e)) {
 		at->is_shared = true;
 		m = bpf_map_lookup_elem(&mappings, at);
@@ -489,10 +541,10 @@ static __always_inline struct mapping *nat_in(struct outside *at, const struct e
 	m = bpf_map_lookup_elem(&mappings, at);
 	if (!m || is_expired(m, e->protocol, e->tick))
 		return NULL;
-	return is_tunnel(e->protocol) && m->remote != e->remote ? NULL : m;
+	return is_esp_or_gre(e->protocol) && m->remote != e->remote ? NULL : m;
 }
 
-/* Whether a session's packet that CGNAT refuses gets an ICMP error. One in each tick does. */
+/* Whether a session's packet that CGNAT refuses gets an ICMP error. A session gets one error in each tick. */
 static __always_inline bool is_error_due(const struct counters *counters, __u32 tick)
 {
 	return counters->up.rejected != (__u16)tick;

@@ -14,7 +14,7 @@
 #define IDLE_UDP 336	     /* RFC 4787 REQ-5, plus REFRESH_UDP_TICKS */
 #define IDLE_UDP_BRIEF 28    /* REQ-5a: DNS and NTP, whose clients take a new port each time */
 #define IDLE_TCP 7160	     /* RFC 5382 REQ-5, established, plus REFRESH_TCP_TICKS */
-#define IDLE_TCP_TRANSIENT 225  /* the same, opening and closing */
+#define IDLE_TCP_TRANSIENT 225  /* RFC 5382 REQ-5, opening and closing */
 #define IDLE_ICMP 56	     /* RFC 5508 REQ-2 */
 /* In a full block, mappings that are half-open, closed or only used for DNS or NTP may be reused after this. */
 #define IDLE_PRESSURE 10

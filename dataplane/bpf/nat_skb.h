@@ -8,6 +8,7 @@
 
 #include "nat.h"
 
+/* The offset of the IP header in a frame without tags, and that of a field in a header. */
 #define AT_IP ((__u32)sizeof(struct ethhdr))
 #define IN(type, field) ((__u32)__builtin_offsetof(struct type, field))
 
@@ -41,7 +42,7 @@ struct {
 } pieces SEC(".maps");
 
 /* A parsed packet, with the offsets of the endpoint to translate. */
-struct view {
+struct nat_packet {
 	struct iphdr ip;
 	struct endpoint endpoint;
 	__u32 l4;     /* offset of the transport header */
@@ -56,7 +57,7 @@ static __always_inline bool is_icmp_error(__u8 type)
 }
 
 /* Parses the packet quoted in an ICMP error. It travelled the other way, so source and destination swap roles. */
-static __always_inline int view_quoted(struct __sk_buff *skb, struct view *v, bool out)
+static __always_inline int parse_quoted(struct __sk_buff *skb, struct nat_packet *v, bool out)
 {
 	struct iphdr ip;
 	__be16 ports[2];
@@ -70,10 +71,13 @@ static __always_inline int view_quoted(struct __sk_buff *skb, struct view *v, bo
 	v->endpoint.protocol = ip.protocol;
 	v->endpoint.address = out ? ip.daddr : ip.saddr;
 	v->endpoint.remote = out ? ip.saddr : ip.daddr;
-	if (is_tunnel(ip.protocol)) {
+
+	if (is_esp_or_gre(ip.protocol)) {
 		v->endpoint.port = tunnel_port(v->endpoint.remote);
 		return NAT_DONE;
 	}
+
+	/* The identifier of an ICMP query serves as its port. */
 	if (ip.protocol == IPPROTO_ICMP) {
 		v->port_at = l4 + 4;
 		if (bpf_skb_load_bytes(skb, v->port_at, ports, sizeof(ports[0])))
@@ -81,6 +85,8 @@ static __always_inline int view_quoted(struct __sk_buff *skb, struct view *v, bo
 		v->endpoint.port = ports[0];
 		return NAT_DONE;
 	}
+
+	/* Only TCP and UDP have ports, and only in the first fragment. */
 	if ((ip.protocol != IPPROTO_TCP && ip.protocol != IPPROTO_UDP) ||
 	    (ip.frag_off & bpf_htons(IP_FRAGMENT_OFFSET)) ||
 	    bpf_skb_load_bytes(skb, l4, ports, sizeof(ports)))
@@ -92,7 +98,7 @@ static __always_inline int view_quoted(struct __sk_buff *skb, struct view *v, bo
 }
 
 /* Parses the transport header of an unfragmented packet or a first fragment. */
-static __always_inline int view(struct __sk_buff *skb, struct view *v, bool out)
+static __always_inline int parse_endpoint(struct __sk_buff *skb, struct nat_packet *v, bool out)
 {
 	__be16 ports[4]; /* or an ICMP header */
 	__u8 flags = 0;
@@ -102,7 +108,7 @@ static __always_inline int view(struct __sk_buff *skb, struct view *v, bool out)
 	v->endpoint.protocol = v->ip.protocol;
 	v->endpoint.address = out ? v->ip.saddr : v->ip.daddr;
 	v->endpoint.remote = out ? v->ip.daddr : v->ip.saddr;
-	if (is_tunnel(v->ip.protocol)) {
+	if (is_esp_or_gre(v->ip.protocol)) {
 		v->endpoint.port = tunnel_port(v->endpoint.remote);
 		return NAT_DONE;
 	}
@@ -110,13 +116,16 @@ static __always_inline int view(struct __sk_buff *skb, struct view *v, bool out)
 		return NAT_OTHER_PROTOCOL;
 	if (v->ip.ihl < 5 || bpf_skb_load_bytes(skb, v->l4, ports, sizeof(ports)))
 		return NAT_MALFORMED;
+
 	if (v->ip.protocol == IPPROTO_ICMP) {
 		if (is_icmp_error(*(__u8 *)ports))
-			return view_quoted(skb, v, out);
+			return parse_quoted(skb, v, out);
+		/* The identifier of an ICMP query serves as its port. */
 		v->port_at = v->l4 + 4;
 		v->endpoint.port = ports[2];
 		return NAT_DONE;
 	}
+
 	v->port_at = out ? v->l4 : v->l4 + 2;
 	v->endpoint.port = out ? ports[0] : ports[1];
 	v->endpoint.remote_port = out ? ports[1] : ports[0];
@@ -137,7 +146,7 @@ static __always_inline int put_address(struct __sk_buff *skb, __u32 ip_at, __u32
  * Rewrites an endpoint's address and port. In an ICMP error, the quoted IP checksum offsets the address change, so
  * the ICMP checksum changes only by the port. The quoted transport checksum is left as it is.
  */
-static __always_inline int put_endpoint(struct __sk_buff *skb, struct view *v, bool out, __be32 address,
+static __always_inline int put_endpoint(struct __sk_buff *skb, struct nat_packet *v, bool out, __be32 address,
 				   __be16 port)
 {
 	__u32 field = out ? IN(iphdr, saddr) : IN(iphdr, daddr);
@@ -153,7 +162,11 @@ static __always_inline int put_endpoint(struct __sk_buff *skb, struct view *v, b
 		if (out && outer != v->endpoint.address && !is_private(outer))
 			outer = 0;
 	} else if (v->port_at && v->ip.protocol != IPPROTO_ICMP) {
-		sum = v->l4 + (v->ip.protocol == IPPROTO_TCP ? 16 : 6);
+		/*
+		 * TCP and UDP checksums cover the address. A UDP checksum of 0 means that there is none, and must stay
+		 * 0.
+		 */
+		sum = v->l4 + (v->ip.protocol == IPPROTO_TCP ? TCP_SUM_AT : UDP_SUM_AT);
 		mangled = v->ip.protocol == IPPROTO_UDP ? BPF_F_MARK_MANGLED_0 : 0;
 		if (bpf_l4_csum_replace(skb, sum, v->endpoint.address, address,
 					BPF_F_PSEUDO_HDR | mangled | sizeof(address)))
@@ -166,7 +179,7 @@ static __always_inline int put_endpoint(struct __sk_buff *skb, struct view *v, b
 }
 
 /* Translates the inside endpoint of an outbound packet. */
-static __always_inline int translate_out(struct __sk_buff *skb, struct view *v)
+static __always_inline int translate_out(struct __sk_buff *skb, struct nat_packet *v)
 {
 	struct down_value *session;
 	struct counters *counters;
@@ -181,7 +194,8 @@ static __always_inline int translate_out(struct __sk_buff *skb, struct view *v)
 		return put_address(skb, AT_IP, IN(iphdr, saddr), v->ip.saddr, session->block.public) ?
 			       NAT_REWRITE_FAILED : NAT_DONE;
 	}
-	verdict = view(skb, v, true);
+
+	verdict = parse_endpoint(skb, v, true);
 	if (verdict)
 		return verdict;
 	session = bpf_map_lookup_elem(&sessions_down, &v->endpoint.address);
@@ -200,7 +214,7 @@ static __always_inline int translate_out(struct __sk_buff *skb, struct view *v)
  * Translates the outside endpoint of an inbound packet and marks it with its session. `flags` are added to the
  * mapping.
  */
-static __always_inline int translate_in(struct __sk_buff *skb, struct view *v, __u8 flags)
+static __always_inline int translate_in(struct __sk_buff *skb, struct nat_packet *v, __u8 flags)
 {
 	bool is_fragment = v->ip.frag_off & bpf_htons(IP_FRAGMENT_OFFSET | IP_MORE_FRAGMENTS);
 	struct fragment fragment = { v->ip.saddr, v->ip.daddr, v->ip.id, v->ip.protocol, 0 };
@@ -211,6 +225,7 @@ static __always_inline int translate_in(struct __sk_buff *skb, struct view *v, _
 	__be32 to;
 	int verdict;
 
+	/* A later fragment has no ports, so it gets the inside address that was recorded for the first fragment. */
 	if (v->ip.frag_off & bpf_htons(IP_FRAGMENT_OFFSET)) {
 		__be32 *inside = bpf_map_lookup_elem(&pieces, &fragment);
 
@@ -225,7 +240,8 @@ static __always_inline int translate_in(struct __sk_buff *skb, struct view *v, _
 		skb->mark = MARK_SIGN_FLOW | (session->path.index & MARK_INDEX_MASK);
 		return NAT_DONE;
 	}
-	verdict = view(skb, v, false);
+
+	verdict = parse_endpoint(skb, v, false);
 	if (verdict)
 		return verdict;
 	at.address = v->endpoint.address;
@@ -236,13 +252,20 @@ static __always_inline int translate_in(struct __sk_buff *skb, struct view *v, _
 		return NAT_NOT_OURS;
 	to = m->address;
 	session = bpf_map_lookup_elem(&sessions_down, &to);
+
+	/* The inside address may have gone to another session since the mapping was made. */
 	if (!session || !belongs_to(&at, m, &session->block))
 		return NAT_NOT_OURS;
+
 	mark = MARK_SIGN_FLOW | (session->path.index & MARK_INDEX_MASK);
+
+	/* A node of release 0.2.0 replicates no flows, so its mapping stands in for the flows that it may have had. */
 	if ((m->flags & M_REPLICATED) && ((m->flags & M_SHARED) || m->remote == v->endpoint.remote))
 		mark |= MARK_REPLICATED;
+
+	/* An ICMP error does not change its mapping. */
 	if (!v->quoted) {
-		touch(&at, m, &v->endpoint, false);
+		touch_mapping(&at, m, &v->endpoint, false);
 		if (flags & ~m->flags) {
 			m->flags |= flags;
 			replicate(&at, m, v->endpoint.tick);
@@ -256,7 +279,7 @@ static __always_inline int translate_in(struct __sk_buff *skb, struct view *v, _
 }
 
 /* Loads the IPv4 header of a frame without tags. */
-static __always_inline bool has_ip(struct __sk_buff *skb, struct view *v)
+static __always_inline bool load_ip4(struct __sk_buff *skb, struct nat_packet *v)
 {
 	return !bpf_skb_load_bytes(skb, AT_IP, &v->ip, sizeof(v->ip));
 }

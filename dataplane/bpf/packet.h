@@ -80,6 +80,7 @@ static __always_inline void decrement_ttl(struct iphdr *ip)
 static __always_inline void rewrite_endpoint(struct iphdr *ip, struct transport *u, __be32 *address, __be32 new,
 				       __be16 *port, __be16 new_port)
 {
+	/* A UDP checksum of 0 means that there is none, so a computed 0 is sent as 0xffff (RFC 768). */
 	if (*u->sum || u->protocol == IPPROTO_TCP) {
 		__u16 sum = csum_update(*u->sum, *address, new, *port, new_port);
 
@@ -99,14 +100,14 @@ static __always_inline void translate(struct iphdr *ip, struct transport *u, con
 }
 
 /* Parses an unfragmented IPv4 packet without options, and its TCP or UDP header. */
-static __always_inline bool read4(struct iphdr *ip, void *end, struct transport *u)
+static __always_inline bool parse4(struct iphdr *ip, void *end, struct transport *u)
 {
 	return (void *)(ip + 1) <= end && ip->version == 4 && ip->ihl == 5 &&
 	       !(ip->frag_off & bpf_htons(IP_FRAGMENT_OFFSET | IP_MORE_FRAGMENTS)) &&
 	       parse_transport(ip + 1, end, ip->protocol, u);
 }
 
-static __always_inline bool read6(struct ipv6hdr *ip, void *end, struct transport *u)
+static __always_inline bool parse6(struct ipv6hdr *ip, void *end, struct transport *u)
 {
 	return (void *)(ip + 1) <= end && ip->version == 6 && parse_transport(ip + 1, end, ip->nexthdr, u);
 }
@@ -142,7 +143,7 @@ static __always_inline bool fills_frame(__u64 bytes, __u64 payload_bytes)
 }
 
 /* Returns the length of a parsed packet if it is complete and eligible for the fast path, otherwise 0. */
-static __always_inline __u32 eligible4(struct iphdr *ip, void *end, struct transport *u)
+static __always_inline __u32 eligible_len4(struct iphdr *ip, void *end, struct transport *u)
 {
 	__u32 bytes = bpf_ntohs(ip->tot_len);
 
@@ -151,7 +152,7 @@ static __always_inline __u32 eligible4(struct iphdr *ip, void *end, struct trans
 	return is_csum_offloaded(u, (__u64)ip->saddr + ip->daddr, bytes - sizeof(*ip)) ? 0 : bytes;
 }
 
-static __always_inline __u32 eligible6(struct ipv6hdr *ip, void *end, struct transport *u)
+static __always_inline __u32 eligible_len6(struct ipv6hdr *ip, void *end, struct transport *u)
 {
 	__u32 bytes = sizeof(*ip) + bpf_ntohs(ip->payload_len);
 
@@ -163,7 +164,7 @@ static __always_inline __u32 eligible6(struct ipv6hdr *ip, void *end, struct tra
 /* Whether a packet may change the state of its flow or mapping, and so must not use the flow cache. */
 static __always_inline bool changes_state(const struct transport *u, __be16 remote_port)
 {
-	return u->protocol == IPPROTO_UDP ? is_brief(remote_port) : u->tcp & (TCP_SYN | TCP_FIN | TCP_RST);
+	return u->protocol == IPPROTO_UDP ? is_dns_or_ntp(remote_port) : u->tcp & (TCP_SYN | TCP_FIN | TCP_RST);
 }
 
 static __always_inline void set_key4(struct cache_key *key, const struct iphdr *ip)
@@ -199,6 +200,8 @@ static __always_inline bool clamp_mss(struct transport *u, void *end, __u16 mtu,
 		return true;
 	if ((void *)option > end || mtu > PPPOE_MTU || mtu < IPV6_MIN_MTU)
 		return false;
+
+	/* A SYN without options has no MSS to lower. */
 	if (*offset >> 4 == TCP_LEN_MIN / 4)
 		return true;
 	if ((void *)(option + 2) > end || option[0] != bpf_htons(TCP_OPTION_MSS))

@@ -61,8 +61,9 @@ __noinline int police_peak(__u32 at, __u64 bytes, __u64 peak_bps, __u64 now)
 }
 
 /*
- * Whether to mark a packet that is this far into the marking range. Only a packet that goes further is marked, so marks
- * end as soon as the sender slows down, as drops would. Otherwise it would slow down again in each round trip.
+ * Whether to mark a packet that is `into_ns` into the marking range. Only a packet that goes further than the last
+ * marked one is marked, so marks end as soon as the sender slows down, as drops would. Otherwise the sender would slow
+ * down again in each round trip.
  */
 __noinline int is_mark_due(__u32 at, __u64 into_ns, __u64 now)
 {
@@ -75,7 +76,7 @@ __noinline int is_mark_due(__u32 at, __u64 into_ns, __u64 now)
 	return true;
 }
 
-/* Returns the result for a packet that has left so much of a bucket's depth. */
+/* Returns the result for a conforming packet, after which `left_ns` of the bucket's depth remain. */
 static __always_inline int pass_or_mark(__u32 at, __u64 depth_ns, __s64 left_ns, __u64 now)
 {
 	__s64 into_ns = MARK_RANGE_NS(depth_ns) - left_ns;

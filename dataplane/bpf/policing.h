@@ -185,6 +185,7 @@ static __always_inline __u32 classify(void *payload, void *end, __u16 type, stru
 	if (type == ETHERTYPE_PROBE)
 		return CONTROL_PROBE;
 	if (type == ETHERTYPE_PPPOE_DISCOVERY) {
+		/* A discovery header has no PPP protocol field. A truncated one is policed as a PADI. */
 		if (payload + __builtin_offsetof(struct pppoe, protocol) > end || pppoe->code == PPPOE_PADI)
 			return CONTROL_PADI;
 		host->sid = bpf_ntohs(pppoe->sid);
@@ -199,12 +200,15 @@ static __always_inline __u32 classify(void *payload, void *end, __u16 type, stru
 	if (type == ETH_P_ARP) {
 		mac_word *sender = payload + ARP_SENDER_ADDRESS_AT;
 
+		/* The sender's address completes the key of an IPoE session. */
 		if ((void *)(sender + 2) <= end) {
 			((mac_word *)&host->address)[0] = sender[0];
 			((mac_word *)&host->address)[1] = sender[1];
 		}
 		return CONTROL_ARP;
 	}
+
+	/* DHCP is the only IPv4 that identify() takes for a control frame. The rest is IPv6. */
 	if (type == ETH_P_IP)
 		return classify_dhcp(payload, end, host);
 	if (take_relayed_host(payload, end, host))
@@ -268,7 +272,8 @@ static __always_inline __u64 *line_bucket(const struct line_key *line, __u32 kin
 		if (!buckets)
 			return NULL;
 	}
-	/* Keeps the compiler from dropping the mask. */
+
+	/* Keeps the compiler from dropping the mask, which proves the bounds to the verifier. */
 	asm volatile("" : "+r"(at));
 	return &buckets->tat_ns[at & (CONTROL_KINDS - 1)];
 }
@@ -312,19 +317,31 @@ static __noinline int police(struct xdp_md *ctx, const struct parsed *p, __u16 p
 	limit = bpf_map_lookup_elem(&control_limits, &kind);
 	if (!limit)
 		return verdict;
+
 	is_established = bpf_map_lookup_elem(&sessions_up, &host);
 	now = bpf_ktime_get_boot_ns();
-	/* Other frames may come from any network into which the port was put by mistake. */
+
+	/*
+	 * Only a session's frame or a PADI shows that the port reaches subscribers. Other frames may come from any
+	 * network into which the port was put by mistake.
+	 */
 	if (is_established || kind == CONTROL_PADI) {
 		note_heard(port, now);
 		note_heard(1 << 16 | (port & 0xf) << 12 | (line.outer & 0xfff), now);
 	}
+
+	/* A frame that the fence drops has been noted above, and takes no token. */
 	if (verdict != XDP_PASS)
 		return verdict;
+
+	/* A session's frame is charged to that session alone, so that no flood on its line can starve it. */
 	host.pad = kind;
 	if (is_established)
 		return host_conforms(&host, &limit->host, now) ? XDP_PASS : drop_policed(&line, kind, host.mac);
 
+	/*
+	 * Without a session, the host's bucket is keyed by its MAC address, whichever session ID or address it claims.
+	 */
 	host.sid = 0;
 	host.address = 0;
 	line_tat_ns = line_bucket(&line, kind);

@@ -68,7 +68,7 @@ static __always_inline void count_skb(struct __sk_buff *skb, bool is_sent)
 		count_frames(skb->ifindex, is_sent, skb->len, skb->gso_segs ? skb->gso_segs : 1);
 }
 
-/* Counts a frame that an egress program passes. One that may yet be dropped by its queue is left to trace.bpf.c. */
+/* Counts a frame that an egress program passes. A frame that its queue may yet drop is left to trace.bpf.c. */
 static __always_inline int count_sent(struct __sk_buff *skb, int verdict)
 {
 	if (verdict == TC_ACT_OK && (skb->mark & (MARK_LEAVING | MARK_UNBILLED)) != (MARK_LEAVING | MARK_UNBILLED))

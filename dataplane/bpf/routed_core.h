@@ -56,14 +56,18 @@ static __always_inline bool is_member(__be32 address)
 /* Removes the outer header from a packet that a member has relayed; false for other packets. Not inlined, to limit stack use. */
 static __noinline int end_relay(struct xdp_md *ctx)
 {
-	struct ethhdr *eth = (void *)(long)ctx->data, copy __attribute__((aligned(2)));
+	struct ethhdr *eth = (void *)(long)ctx->data;
+	struct ethhdr copy __attribute__((aligned(2)));
 	struct iphdr *ip = (void *)(eth + 1);
 
+	/* relay() sends only unfragmented IP-in-IPv4 packets without options. */
 	if ((void *)(ip + 1) > (void *)(long)ctx->data_end || eth->h_proto != bpf_htons(ETH_P_IP) ||
 	    (ip->protocol != IPPROTO_IPIP && ip->protocol != IPPROTO_IPV6) || ip->ihl != 5 ||
-	    (ip->frag_off & bpf_htons(IP_FRAGMENT_OFFSET | IP_MORE_FRAGMENTS)) || !is_member(ip->daddr) ||
-	    !is_member(ip->saddr))
+	    (ip->frag_off & bpf_htons(IP_FRAGMENT_OFFSET | IP_MORE_FRAGMENTS)))
 		return false;
+	if (!is_member(ip->daddr) || !is_member(ip->saddr))
+		return false;
+
 	copy = *eth;
 	copy.h_proto = bpf_htons(ip->protocol == IPPROTO_IPIP ? ETH_P_IP : ETH_P_IPV6);
 	if (bpf_xdp_adjust_head(ctx, sizeof(*ip)))
@@ -86,9 +90,11 @@ static __always_inline int relay(struct xdp_md *ctx, __u32 slot)
 
 	if (!tunnel || !tunnel->peer)
 		return drop_xdp(DROP_FENCE_SHUT);
-	/* The driver or the router would drop it uncounted. */
+
+	/* The driver or the router would drop a packet above the MTU without counting it. */
 	if (bpf_check_mtu(ctx, 0, &bytes, 0, 0) == BPF_MTU_CHK_RET_FRAG_NEEDED)
 		return drop_xdp(DROP_TOO_BIG);
+
 	if (bpf_xdp_adjust_head(ctx, -(int)sizeof(*ip)))
 		return drop_xdp(DROP_NO_ROOM);
 	eth = (void *)(long)ctx->data;
@@ -136,9 +142,12 @@ static __always_inline __u32 receiving_slot(struct xdp_md *ctx)
 		key.address = ip6->daddr;
 	else
 		return GROUPS_MAX;
+
 	network = bpf_map_lookup_elem(&group_networks, &key);
 	if (network && network->is_pool)
 		return network->slot;
+
+	/* Outside the pools, a session's own route or address takes precedence over a group's network. */
 	session = session_at(bpf_map_lookup_elem(&networks6, &key));
 	if (!session && eth->h_proto == bpf_htons(ETH_P_IP))
 		session = session_at(&key.address.in6_u.u6_addr32[3]);
@@ -164,7 +173,7 @@ static __always_inline bool is_return_probe_xdp(struct xdp_md *ctx)
 	       *magic6 == bpf_htonl(RETURN_PROBE_MAGIC);
 }
 
-/* Returns XDP_PASS if the frame stays on this node. */
+/* Gives a frame its group's virtual MAC, or relays it to the active node. Returns XDP_PASS if it stays on this node. */
 static __noinline int from_routed_core(struct xdp_md *ctx, __u32 is_relayed)
 {
 	__u32 slot = receiving_slot(ctx);
@@ -174,6 +183,7 @@ static __noinline int from_routed_core(struct xdp_md *ctx, __u32 is_relayed)
 	if (!group)
 		return is_relayed ? drop_xdp(DROP_NO_GROUP) : XDP_PASS;
 	if (!fence_open(slot)) {
+		/* A packet is relayed only once, so that it cannot loop. */
 		if (is_relayed)
 			return drop_xdp(DROP_FENCE_SHUT);
 		/* A relayed probe would hide that the router sends the network to the wrong node. */

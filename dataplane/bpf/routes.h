@@ -107,7 +107,9 @@ static __always_inline void *route_entry(bool is_ipv6, __u64 hash)
 	if (entry)
 		return entry;
 	spare = per_cpu(CPU_ROUTES, struct spare_routes);
-	return !spare ? NULL : is_ipv6 ? (void *)&spare->ipv6 : (void *)&spare->ipv4;
+	if (!spare)
+		return NULL;
+	return is_ipv6 ? (void *)&spare->ipv6 : (void *)&spare->ipv4;
 }
 
 /* Returns a next hop that leads nowhere, with the generation and period of a lookup that begins now. */
@@ -120,7 +122,10 @@ static __always_inline struct next_hop no_hop(void)
 	};
 }
 
-/* Whether a cached route is still valid for this ingress device. None is while routes depend on ports. */
+/*
+ * Whether a cached route is still valid for this ingress device. The cache is keyed by addresses, so no entry is valid
+ * while routes depend on ports.
+ */
 static __always_inline bool is_fresh(const struct route *route, const struct xdp_md *ctx, const struct next_hop *now)
 {
 	return route->hop.generation == now->generation && route->hop.period == now->period &&
@@ -157,7 +162,7 @@ static __always_inline void find_hop(void *ctx, __u32 port, struct next_hop *hop
 		hop->mtu = fib->mtu_result;
 }
 
-/* The same, and caches the result in `route`. */
+/* Like find_hop(), and caches the result in `route`. */
 static __always_inline void lookup_route(struct xdp_md *ctx, const struct cached_up *cached, struct route *route,
 					 struct bpf_fib_lookup *fib)
 {
@@ -166,7 +171,10 @@ static __always_inline void lookup_route(struct xdp_md *ctx, const struct cached
 	find_hop(ctx, cached->session.port, &route->hop, fib);
 }
 
-/* Hairpinning and IPsec happen in the stack. Neither shows up as a route change, so this is not cached. */
+/*
+ * Whether the routes alone decide where a packet goes. Hairpinning and IPsec happen in the stack. Neither shows up as a
+ * route change, so the result is not cached.
+ */
 static __always_inline bool follows_routes(__be32 to)
 {
 	return !public_slot(to) && !is_protected(to);
@@ -198,11 +206,19 @@ static __noinline void route_up4(struct xdp_md *ctx, struct cached_up *cached)
 	if ((void *)ports > (void *)(long)ctx->data_end)
 		return;
 	to = cached->rewrite.destination ? cached->rewrite.destination : ip->daddr;
+
+	/* Just after a failover, the route to another subscriber of the group may still lead to the former node. */
 	if (is_moving && is_in_group4(to, cached->session.slot))
 		return;
+
 	route = route_entry(false, to);
 	if (!route)
 		return;
+
+	/*
+	 * Repeat the lookup if the entry is old or for another destination. Source and TOS matter only to policy
+	 * routing.
+	 */
 	if (!is_fresh(&route->route, ctx, &cached->hop) || route->to != to ||
 	    (is_set(BY_SOURCE) && (route->source != ip->saddr || route->route.tos != ip->tos))) {
 		route->to = fib.ipv4_dst = to;
@@ -220,6 +236,7 @@ static __noinline void route_up4(struct xdp_md *ctx, struct cached_up *cached)
 		cached->hop = route->route.hop;
 }
 
+/* Like route_up4(). */
 static __noinline void route_up6(struct xdp_md *ctx, struct cached_up *cached)
 {
 	struct ipv6hdr *ip = (void *)(long)ctx->data + sizeof(struct ethhdr);
@@ -232,12 +249,22 @@ static __noinline void route_up6(struct xdp_md *ctx, struct cached_up *cached)
 	cached->hop = no_hop();
 	if ((void *)(ports + 2) > (void *)(long)ctx->data_end)
 		return;
+
+	/* Just after a failover, the route to another subscriber of the group may still lead to the former node. */
 	if (is_moving && is_in_group6(&ip->daddr, cached->session.slot))
 		return;
+
 	flow = *(__be32 *)ip & bpf_htonl(0x0fffffff);
 	route = route_entry(true, sum_words(&ip->daddr));
+
+	/* With NO_FIB6, bpf_fib_lookup() would ignore one of the IPv6 routing rules. */
 	if (!route || is_set(NO_FIB6))
 		return;
+
+	/*
+	 * Repeat the lookup if the entry is old or for another destination. Source and flow information matter only to
+	 * policy routing.
+	 */
 	if (!is_fresh(&route->route, ctx, &cached->hop) || !same_address(&route->to, &ip->daddr) ||
 	    (is_set(BY_SOURCE) && (!same_address(&route->source, &ip->saddr) || route->route.tos != flow))) {
 		route->to = ip->daddr;

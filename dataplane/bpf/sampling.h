@@ -48,7 +48,10 @@ __noinline int count_for_sample(__u32 rate)
 	struct sampler *sampler = only_entry(&samplers);
 	__u32 gaps = 2 * rate - 1;
 
-	/* A longer gap is from a former rate. */
+	/*
+	 * The counter wraps when it runs out, which makes the sample due. A gap that is too long for this rate is left
+	 * from a former rate, and ends too.
+	 */
 	if (!sampler || --sampler->to_skip < gaps)
 		return false;
 	sampler->to_skip = bpf_get_prandom_u32() % gaps;

@@ -20,7 +20,9 @@ static __always_inline struct group *group_behind(__be32 address)
 	__u32 *slot = public_slot(address);
 	struct down_value *session = slot ? NULL : session_at(&address);
 
-	return slot ? group_at(*slot) : session ? group_at(session->path.slot) : NULL;
+	if (slot)
+		return group_at(*slot);
+	return session ? group_at(session->path.slot) : NULL;
 }
 
 /* Gives a frame for the port's MAC address that of its group, if it may be a subscriber's. */
@@ -33,10 +35,15 @@ static __noinline int address_to_group(struct xdp_md *ctx)
 	struct group *group;
 	struct outside at;
 
-	if (!read4(ip, (void *)(long)ctx->data_end, &u) || eth->h_proto != bpf_htons(ETH_P_IP))
+	if (!parse4(ip, (void *)(long)ctx->data_end, &u) || eth->h_proto != bpf_htons(ETH_P_IP))
 		return false;
 	at = (struct outside){ ip->daddr, u.ports[1], u.protocol, 0 };
 	shared = shared_at(&at.address);
+
+	/*
+	 * On a shared address, only a packet with a mapping is a subscriber's, and only the port's own address is
+	 * reached by the port's MAC address.
+	 */
 	if (shared && !(shared->is_local && bpf_map_lookup_elem(&mappings, &at)))
 		return false;
 	group = group_behind(at.address);
@@ -74,10 +81,10 @@ static __always_inline struct shared_address *shared_destination(struct __sk_buf
 /* Translates a packet that has a mapping. The stack would keep fragments, so they are translated as they come. */
 static __noinline int translate_shared(struct __sk_buff *skb)
 {
-	struct view v = {};
+	struct nat_packet v = {};
 	__u8 type = 0;
 
-	if (!has_ip(skb, &v))
+	if (!load_ip4(skb, &v))
 		return NAT_NOT_OURS;
 	if (!(v.ip.frag_off & bpf_htons(IP_FRAGMENT_OFFSET))) {
 		struct fragment fragment = { v.ip.saddr, v.ip.daddr, v.ip.id, v.ip.protocol, 0 };
@@ -85,6 +92,7 @@ static __noinline int translate_shared(struct __sk_buff *skb)
 		/* An earlier packet with this identification may have been a subscriber's. */
 		if (v.ip.frag_off & bpf_htons(IP_MORE_FRAGMENTS))
 			bpf_map_delete_elem(&pieces, &fragment);
+		/* An echo request is for the host, even if its identifier matches a mapping. */
 		if (v.ip.protocol == IPPROTO_ICMP && !bpf_skb_load_bytes(skb, AT_IP + v.ip.ihl * 4, &type, 1) &&
 		    type == ICMP_ECHO_REQUEST)
 			return NAT_NOT_OURS;

@@ -24,8 +24,9 @@
 #define LOAD_FULL 1024ll
 
 /*
- * A limit is adjusted once in a period. That is long enough for a few packets at its rate, and an eighth of the time that its
- * members' buckets hold: they delay the effect of a share by that much, so a faster controller would oscillate.
+ * A limit is adjusted once in a period. A period is long enough for a few packets at the limit's rate. It is also at
+ * least an eighth of the time that the members' buckets hold: the buckets delay the effect of a share, so a faster
+ * controller would oscillate.
  */
 #define PERIOD_MIN_NS (10 * MS)
 #define PERIOD_MAX_NS (250 * MS)
@@ -90,7 +91,7 @@ struct limit_view {
 	__u32 slowest_kbps;
 	__u16 dropped;
 	__u8 is_capped;
-	__u8 period_ms; /* that suits the member of the last packet; 0 unless a limit is full */
+	__u8 period_ms; /* the period that suits the last packet's member; 0 unless a limit is full */
 };
 
 /* Has a part for every CPU that is present. Those that are added later use the first. */
@@ -104,15 +105,20 @@ struct {
 
 static __always_inline __s64 clamped(__s64 value, __s64 min, __s64 max)
 {
-	return value < min ? min : value > max ? max : value;
+	if (value < min)
+		return min;
+	return value > max ? max : value;
 }
 
 /* Moves the share towards a full load with a short queue. One CPU does so for each period. */
 static __always_inline void adjust_share(struct shared_limit *limit, __u64 rate_bps, __s64 period_ns, __u64 now)
 {
-	__u64 last_ns = *(volatile __u64 *)&limit->adjusted_ns, passed_ns = now - last_ns, offered_ns, queue_ns;
+	__u64 last_ns = *(volatile __u64 *)&limit->adjusted_ns;
+	__u64 passed_ns = now - last_ns;
+	__u64 offered_ns, queue_ns;
 	__s64 share = limit->share, load = limit->load, periods, error;
 
+	/* The CPU that swaps the time makes the adjustment. */
 	if ((__s64)passed_ns < period_ns || __sync_val_compare_and_swap(&limit->adjusted_ns, last_ns, now) != last_ns)
 		return;
 	offered_ns = (__u64)__sync_lock_test_and_set(&limit->offered, 0) * (BYTE_NS >> 3) / rate_bps << 3;
@@ -150,12 +156,16 @@ __noinline int charge_limit(struct limit_view *view, __u32 at, __u64 now)
 	if (!rate_bps)
 		return limit->parent;
 	__sync_fetch_and_add(&limit->offered, view->bytes + view->capped_bytes);
+
+	/* The period suits the limit's rate, and while the limit is full, also its members' buckets. */
 	if (limit->share == SHARE_FULL)
 		limit->periods_ms = 0;
 	else if (view->period_ms)
 		limit->periods_ms += view->period_ms - limit->periods_ms / AVERAGED;
 	period_ns = clamped(PERIOD_BYTES * BYTE_NS / rate_bps, PERIOD_MIN_NS, PERIOD_MAX_NS);
 	period_ns = clamped(limit->periods_ms * (MS / AVERAGED), period_ns, PERIOD_MAX_NS);
+
+	/* Add the batch to the virtual queue. An idle queue starts from now. */
 	tat_ns = *(volatile __u64 *)&limit->tat_ns;
 	if (tat_ns < now)
 		__sync_val_compare_and_swap(&limit->tat_ns, tat_ns, now);
@@ -163,10 +173,13 @@ __noinline int charge_limit(struct limit_view *view, __u32 at, __u64 now)
 	if (tat_ns < now + 2 * QUEUE_CAP_PERIODS * period_ns)
 		__sync_fetch_and_add(&limit->tat_ns, view->bytes * BYTE_NS / rate_bps);
 	adjust_share(limit, rate_bps, period_ns, now);
+
 	/* The cap sets in at a random point. At a fixed one, steady senders lock in phase, and the same ones lose for seconds. */
 	cap_ns = now + QUEUE_CAP_PERIODS * period_ns;
 	if (limit->tat_ns > cap_ns)
 		view->is_capped |= limit->tat_ns > cap_ns + (bpf_get_prandom_u32() >> 24) * (QUEUE_CAP_SPREAD_PERIODS * period_ns >> 8);
+
+	/* The view keeps the smallest share and the slowest rate on the way to the root. */
 	if (limit->share < view->share)
 		view->share = limit->share;
 	kbps = (rate_bps >> 10) + 1;
@@ -175,6 +188,7 @@ __noinline int charge_limit(struct limit_view *view, __u32 at, __u64 now)
 	return limit->parent;
 }
 
+/* Charges a view's batch to its limit and all limits above, and reads their state into the view. */
 static __always_inline void end_batch(struct limit_view *view, __u32 at, __u64 now)
 {
 	view->share = SHARE_FULL;
@@ -188,17 +202,19 @@ static __always_inline void end_batch(struct limit_view *view, __u32 at, __u64 n
 }
 
 /*
- * Like police_rate(), but returns bytes. The bucket has the time of its last packet, and below that its backlog as a part of its
- * depth, so that a new share leaves it as full as it was. A backlog in time would block a slow member long after its share has
- * risen, and one in bytes would turn each change of a fast member's depth into a burst.
+ * Like police_rate(), but returns the bytes that are left. The bucket's upper half is the time of its last packet. The
+ * lower half is its backlog as a fraction of its depth, so that a new share leaves it as full as it was. A backlog in
+ * time would block a slow member long after its share has risen. A backlog in bytes would turn each change of a fast
+ * member's depth into a burst.
  */
 static __always_inline __s64 police_backlog(__u64 *bucket, __u32 bytes, __u64 bps, __s64 depth_bytes, __u64 now)
 {
 	/* Retry on contention. After the last attempt the packet passes uncharged. */
 	for (int i = 0; i < 4; i++) {
 		__u64 old = *(volatile __u64 *)bucket;
-		/* Another CPU may have read the clock a little later. */
-		__u32 time = now >> BUCKET_TIME_SHIFT, passed = time - (old >> 32) + BUCKET_SECOND;
+		__u32 time = now >> BUCKET_TIME_SHIFT;
+		/* Another CPU may have read the clock a little later. The added second prevents a wrap. */
+		__u32 passed = time - (old >> 32) + BUCKET_SECOND;
 		__u64 drained = (__u64)clamped((__s64)passed - BUCKET_SECOND, 0, 8 * BUCKET_SECOND) * (bps >> 3) / BUCKET_SECOND;
 		__u64 before = (__u64)(__u32)old * depth_bytes >> BUCKET_LEVEL_SHIFT;
 		__s64 backlog = before > drained ? before - drained : 0;
@@ -217,7 +233,8 @@ static __always_inline int police_share(struct limit_view *view, const struct ra
 	struct policer *policer = bpf_map_lookup_elem(&policers, &at);
 	bool is_full = view->share < SHARE_FULL || view->is_capped;
 	__u64 guaranteed_bps = (__u64)rate->guaranteed << rate->guaranteed_shift;
-	__u64 slowest_bps = (__u64)view->slowest_kbps << 10, floor_bps = clamped(slowest_bps >> 6, 1, FLOOR_BPS_MAX);
+	__u64 slowest_bps = (__u64)view->slowest_kbps << 10;
+	__u64 floor_bps = clamped(slowest_bps >> 6, 1, FLOOR_BPS_MAX);
 	/* A session without a rate weighs as much as its slowest limit. */
 	__u64 bps = rate->bps ? rate->bps : slowest_bps;
 	__s64 depth, left;
@@ -225,6 +242,10 @@ static __always_inline int police_share(struct limit_view *view, const struct ra
 
 	if (!policer)
 		return METER_PASS;
+
+	/*
+	 * The rate is the plan times the share. While no limit is full, it is the plan, or its peak if it has a burst.
+	 */
 	if (is_full)
 		bps = ((bps >> 4) * view->share >> (SHARE_BITS - 4)) + 1;
 	else if ((__u16)queued)
@@ -236,11 +257,17 @@ static __always_inline int police_share(struct limit_view *view, const struct ra
 	/* Otherwise a member with a fast plan would count as light, and pass the cap, until the share has fallen. */
 	if (is_full && bps > slowest_bps)
 		bps = slowest_bps;
+
 	depth = clamped(bps / (8 * SHARE_DEPTHS_PER_S), SHARE_DEPTH_BYTES_MIN, SHARE_DEPTH_BYTES_MAX);
 	left = police_backlog(&policer->share_bucket, bytes, bps, depth, now);
 	/* What exceeds the plan is for the queue to drop, and is no load of the limit. */
 	if (left < 0 && !is_full)
 		return METER_PASS;
+
+	/*
+	 * The packet passes within its share. At a capped limit, the member must have used at most a quarter of its
+	 * bucket.
+	 */
 	if (left >= 0 && !(view->is_capped && left < depth - (depth >> 2))) {
 		view->bytes += bytes;
 		if (!is_full)
@@ -249,8 +276,12 @@ static __always_inline int police_share(struct limit_view *view, const struct ra
 		view->period_ms = clamped(depth_ns / (PERIODS_PER_BUCKET * MS), 1, PERIOD_MAX_NS / MS);
 		return pass_or_mark(at, depth_ns, left * BYTE_NS / bps, now);
 	}
+
+	/* A packet that only the cap has dropped still counts as offered load. */
 	if (left >= 0)
 		view->capped_bytes += bytes;
+
+	/* The 16-bit counter saturates, and then the next packet ends the batch. */
 	if (!++view->dropped) {
 		view->dropped--;
 		view->due_ns = 0;
@@ -269,10 +300,13 @@ __noinline int meter_share(const struct rate *rate, __u32 at, __u32 bytes, __u64
 	entry = (rate->limit * 2 + (at & 1)) % LIMIT_ENTRIES;
 	own = bpf_get_smp_processor_id() * LIMIT_ENTRIES + entry;
 	view = bpf_map_lookup_elem(&limit_views, &own);
+
+	/* A CPU that was added after the programs were loaded has no views of its own. */
 	if (!view)
 		view = bpf_map_lookup_elem(&limit_views, &entry);
 	if (!view)
 		return METER_PASS;
+
 	if (now >= view->due_ns || view->bytes + view->capped_bytes >= view->batch_bytes)
 		end_batch(view, entry, now);
 	if (view->share < SHARE_FULL || view->is_capped || queued)

@@ -30,10 +30,14 @@ struct {
 	__type(value, struct bpf_cpumap_val);
 } access_queues SEC(".maps"), access_queues_linear SEC(".maps"), core_queues SEC(".maps"), core_queues_linear SEC(".maps");
 
-/* Queues a frame for the CPU of a 16-bit hash, unless that is this one. Frames with one hash thus stay in order. */
+/*
+ * Queues a frame for the CPU that a 16-bit hash selects; false if that is the current CPU, or steering is off. Frames
+ * with the same hash thus stay in order.
+ */
 static __always_inline bool steer_to(void *queues, __u32 hash)
 {
-	__u32 slot = (hash ^ hash >> 8) % STEERING_SLOTS, *cpu = bpf_map_lookup_elem(&steering, &slot);
+	__u32 slot = (hash ^ hash >> 8) % STEERING_SLOTS;
+	__u32 *cpu = bpf_map_lookup_elem(&steering, &slot);
 
 	return cpu && *cpu && *cpu - 1 != bpf_get_smp_processor_id() &&
 	       bpf_redirect_map(queues, *cpu - 1, XDP_PASS) == XDP_REDIRECT;

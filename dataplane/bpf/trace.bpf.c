@@ -91,7 +91,10 @@ struct {
 	__type(value, struct core);
 } core_device SEC(".maps");
 
-/* The first queue ID of the instance that bills. That of the previous process stays attached until this one is. */
+/*
+ * The first queue ID of the instance that bills. The previous process's program stays attached until the new program
+ * is, and only one of them may bill.
+ */
 struct {
 	__uint(type, BPF_MAP_TYPE_ARRAY);
 	__uint(max_entries, 1);
@@ -123,7 +126,9 @@ static __always_inline struct direction *direction_of(__u32 mark)
 	__u32 index = mark & MARK_INDEX_MASK;
 	struct counters *counters = bpf_map_lookup_elem(&session_flows, &index);
 
-	return !counters ? NULL : mark & MARK_DOWN ? &counters->down : &counters->up;
+	if (!counters)
+		return NULL;
+	return mark & MARK_DOWN ? &counters->down : &counters->up;
 }
 
 /* (skb, dev): a qdisc passes a packet to the driver. For a bond or VLAN device this fires again for the NIC. */
@@ -157,7 +162,7 @@ static __always_inline bool is_in_ip_layer(const struct sk_buff *skb)
 	       (long)BPF_CORE_READ(skb, data) == (long)BPF_CORE_READ(skb, head) + skb->network_header;
 }
 
-/* Returns our reason for one with which the IP stack drops a packet in transit. */
+/* Translates the kernel's reason for dropping a packet in transit into ours, or NOT_COUNTED. */
 static __always_inline __u32 stack_reason(const struct sk_buff *skb, __u32 reason)
 {
 	__u32 sign = skb->mark & MARK_SIGN_MASK;
@@ -216,6 +221,8 @@ int kfree_skb(__u64 *args)
 			count_queue_drop(skb->dev, mark);
 		return 0;
 	}
+
+	/* reject() has counted its packets. Of the rest, only packets that came from one of our devices count. */
 	if (mark == MARK_REJECT || !is_in_namespace(skb->dev) || !bpf_map_lookup_elem(&traced_devices, &ifindex))
 		return 0;
 	reason = stack_reason(skb, reason);
