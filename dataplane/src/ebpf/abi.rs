@@ -314,8 +314,10 @@ fn rate_flags(shaper: Shaper, index: u32, rate_bps: u64) -> u8 {
 pub(crate) fn up_key(entry: &SessionEntry) -> UpKey {
     let Attachment { port, vlans, mac } = entry.attachment;
     if let Encapsulation::L2tp { lac, .. } = entry.encapsulation {
+        // The LAC's address takes the place of the VLAN IDs.
         let [a, b, c, d] = lac.ip().octets();
-        let [outer, inner] = [[a, b], [c, d]].map(u16::from_be_bytes);
+        let outer = u16::from_be_bytes([a, b]);
+        let inner = u16::from_be_bytes([c, d]);
         return UpKey { outer, inner, sid: SID_L2TP, mac: mac.0, ..UpKey::default() };
     }
     UpKey {
@@ -337,26 +339,34 @@ pub(crate) fn records(
     fast_ports: &FastPathPorts,
 ) -> SessionRecords {
     let IndexedSession { entry, index } = *placed;
-    let (port, [up_shaper, down_shaper]) =
-        (entry.attachment.port, shapers.map(|s| entry.encapsulation.shaper(s)));
-    let s_tag = if entry.s_tag { F_S_TAG } else { 0 };
-    let block = if entry.allowed { 0 } else { F_BLOCK }
-        | if entry.is_restricted { F_RESTRICT } else { 0 }
-        | if entry.is_inspected { F_INSPECT } else { 0 };
+    let port = entry.attachment.port;
     let [down_limit, up_limit] = entry.limits();
     let [up_rate, down_rate] = RateValue::of(&entry);
+
+    let s_tag = if entry.s_tag { F_S_TAG } else { 0 };
+    let blocked = if entry.allowed { 0 } else { F_BLOCK };
+    let restricted = if entry.is_restricted { F_RESTRICT } else { 0 };
+    let inspected = if entry.is_inspected { F_INSPECT } else { 0 };
+    let policy_flags = blocked | restricted | inspected;
+
+    // A block size of 0 stands for a session without CGNAT.
     let nat = entry.nat.map(|nat| (nat.public.octets(), nat.first_port, ports(&nat)));
     let (nat_public, nat_first, nat_size) = nat.unwrap_or_default();
+    // The count includes the first block. An unused extra block has first port 0.
     let nat_count =
         entry.extra_blocks.iter().fold(1, |count, first| count + u16::from(*first != 0));
+
+    let [up_shaper, down_shaper] = shapers.map(|shaper| entry.encapsulation.shaper(shaper));
     let up_flags = rate_flags(up_shaper, index, entry.rate.up_bps);
     let down_flags = rate_flags(down_shaper, index, entry.rate.down_bps);
     // An XDP redirect would bypass the HTB class.
     let (redirects_up, device) = fast_ports.of_session(&entry);
     let redirect = if up_flags != F_CLASS && redirects_up { F_REDIRECT } else { 0 };
-    let device = device.filter(|_| down_flags != F_CLASS).unwrap_or(0);
-    let mtu = if entry.encapsulation.is_ppp() { PoolRoute::MTU_PPPOE } else { MTU_IPOE };
-    let mtu = entry.mtu.unwrap_or(mtu);
+    let device = if down_flags == F_CLASS { 0 } else { device.unwrap_or(0) };
+
+    let default_mtu = if entry.encapsulation.is_ppp() { PoolRoute::MTU_PPPOE } else { MTU_IPOE };
+    let mtu = entry.mtu.unwrap_or(default_mtu);
+
     SessionRecords {
         up_key: up_key(&entry),
         up: UpValue {
@@ -371,7 +381,8 @@ pub(crate) fn records(
             address: entry.address.octets(),
             port: port.0,
             slot,
-            flags: up_flags | redirect | block,
+            flags: up_flags | redirect | policy_flags,
+            // Upstream, the MTU serves only to lower the MSS of a PPP session's connections.
             mtu: if entry.encapsulation.is_ppp() { mtu } else { 0 },
             peak: up_limit.peak_256ths(),
         },
@@ -382,7 +393,7 @@ pub(crate) fn records(
             index,
             port: port.0,
             slot,
-            flags: down_flags | s_tag | block,
+            flags: down_flags | s_tag | policy_flags,
             nat_public,
             nat_first,
             nat_size,
@@ -422,6 +433,7 @@ fn ports(block: &NatBlock) -> u16 {
 /// and MTU are stored elsewhere and left empty, as is its shared limit.
 pub(crate) fn placed(address: [u8; 4], down: &DownValue, group: model::GroupId) -> IndexedSession {
     let DownValue { outer, inner, sid, lac, .. } = *down;
+    // Only an L2TP session has a LAC. It keeps its IDs in the VLAN fields, and the LAC's UDP port in `sid`.
     let (encapsulation, vlans) = match (lac, sid) {
         ([0, 0, 0, 0], 0) => (Encapsulation::Ipoe, Vlans { outer, inner }),
         ([0, 0, 0, 0], sid) => (Encapsulation::Pppoe { sid }, Vlans { outer, inner }),
@@ -429,6 +441,15 @@ pub(crate) fn placed(address: [u8; 4], down: &DownValue, group: model::GroupId) 
             let lac = std::net::SocketAddrV4::new(address.into(), port);
             (Encapsulation::L2tp { lac, tunnel: outer, session: inner }, Vlans::NONE)
         }
+    };
+    let nat = if down.nat_size > 0 {
+        Some(NatBlock {
+            public: Ipv4Addr::from(down.nat_public),
+            first_port: down.nat_first,
+            last_port: down.nat_first.saturating_add(down.nat_size - 1),
+        })
+    } else {
+        None
     };
     let entry = SessionEntry {
         id: SessionId(down.session),
@@ -440,11 +461,7 @@ pub(crate) fn placed(address: [u8; 4], down: &DownValue, group: model::GroupId) 
         mtu: None,
         s_tag: down.flags & F_S_TAG != 0,
         rate: Rate { down_bps: down.rate.bps(), up_bps: 0 },
-        nat: (down.nat_size > 0).then(|| NatBlock {
-            public: Ipv4Addr::from(down.nat_public),
-            first_port: down.nat_first,
-            last_port: down.nat_first.saturating_add(down.nat_size - 1),
-        }),
+        nat,
         extra_blocks: down.nat_extra,
         allowed: down.flags & F_BLOCK == 0,
         is_restricted: down.flags & F_RESTRICT != 0,
@@ -456,6 +473,7 @@ pub(crate) fn placed(address: [u8; 4], down: &DownValue, group: model::GroupId) 
     IndexedSession { entry, index: down.index }
 }
 
+/// Returns the `sid` field of a session's map entries. For L2TP it holds the LAC's UDP port.
 fn sid_field(encapsulation: Encapsulation) -> u16 {
     match encapsulation {
         Encapsulation::Ipoe => 0,

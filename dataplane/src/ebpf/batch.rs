@@ -56,14 +56,18 @@ pub(crate) fn all<K: Pod + Default, V: Pod + Default>(
     Ok(all)
 }
 
+/// Reads up to [`SLICE`] entries with one system call, from cursor `at` or else from the start.
 fn lookup<K: Pod + Default, V: Pod + Default>(
     map: &HashMap<MapData, K, V>,
     at: Option<u32>,
 ) -> io::Result<Slice<K, V>> {
-    let (mut keys, mut values) = (vec![K::default(); SLICE], vec![V::default(); SLICE]);
-    let (from, mut next) = (at.unwrap_or_default(), 0_u32);
+    let mut keys = vec![K::default(); SLICE];
+    let mut values = vec![V::default(); SLICE];
+    let from = at.unwrap_or_default();
+    let mut next = 0_u32;
     let mut attributes = Attributes {
-        in_batch: at.map_or(0, |_| address(&raw const from)),
+        // A null cursor starts at the first entry.
+        in_batch: if at.is_some() { address(&raw const from) } else { 0 },
         out_batch: address(&raw mut next),
         keys: address(keys.as_mut_ptr()),
         values: address(values.as_mut_ptr()),
@@ -82,6 +86,8 @@ fn lookup<K: Pod + Default, V: Pod + Default>(
             size_of::<Attributes>(),
         )
     };
+
+    // ENOENT reports the end of the map. The call has still returned the last entries.
     let is_last = if done < 0 {
         let error = io::Error::last_os_error();
         if error.raw_os_error() != Some(libc::ENOENT) {
@@ -91,9 +97,11 @@ fn lookup<K: Pod + Default, V: Pod + Default>(
     } else {
         false
     };
+
     let count = usize::try_from(attributes.count).unwrap_or(0).min(SLICE);
     let entries = keys.into_iter().zip(values).take(count).collect();
-    Ok((entries, (!is_last).then_some(next)))
+    let cursor = if is_last { None } else { Some(next) };
+    Ok((entries, cursor))
 }
 
 /// Takes a bounded number of records from a ring buffer.
@@ -106,6 +114,9 @@ pub(crate) fn drain<T: Pod>(ring: &mut RingBuf<MapData>) -> Vec<T> {
 
 /// Decodes a ring buffer record, or returns `None` if it is too short.
 fn read<T: Pod>(bytes: &[u8]) -> Option<T> {
+    if bytes.len() < size_of::<T>() {
+        return None;
+    }
     // SAFETY: the length is checked, and any bit pattern is a valid `Pod`.
-    (bytes.len() >= size_of::<T>()).then(|| unsafe { bytes.as_ptr().cast::<T>().read_unaligned() })
+    Some(unsafe { bytes.as_ptr().cast::<T>().read_unaligned() })
 }

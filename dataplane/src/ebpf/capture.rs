@@ -60,6 +60,7 @@ pub(crate) struct CaptureMaps {
 }
 
 impl CaptureMaps {
+    /// Captures the frames of these hosts until `until`. Without hosts the deadline stays 0, which turns capturing off.
     pub(crate) fn set(
         &mut self,
         hosts: &[CaptureHost],
@@ -76,14 +77,19 @@ impl CaptureMaps {
         self.filter.set(0, value, 0).map_err(map_error("capture_filter"))
     }
 
+    /// Returns the waiting frames, and the total of frames for which the ring buffer had no room.
     pub(crate) fn take(&mut self) -> (Vec<CapturedFrame>, u64) {
-        let (mut frames, mut bytes) = (Vec::new(), 0);
+        let mut frames = Vec::new();
+        let mut bytes = 0;
         while bytes < READ_BYTES_MAX
             && let Some(record) = self.frames.next()
         {
             bytes += record.len();
-            frames.extend(CapturedFrame::parse(&record));
+            if let Some(frame) = CapturedFrame::parse(&record) {
+                frames.push(frame);
+            }
         }
-        (frames, self.missed.get(&0, 0).map_or(0, |per_cpu| per_cpu.iter().sum()))
+        let missed = self.missed.get(&0, 0).map_or(0, |per_cpu| per_cpu.iter().sum());
+        (frames, missed)
     }
 }

@@ -78,19 +78,20 @@ impl CounterMap {
     /// totals.
     pub(crate) fn flows(&self, index: u32) -> [u32; 2] {
         let Some(Session { up, down }) = self.at(index) else { return [0; 2] };
-        [up, down].map(|way| way.flows.load(Ordering::Relaxed))
+        [up, down].map(|direction| direction.flows.load(Ordering::Relaxed))
     }
 
     /// Corrects an earlier result of [`Self::flows`], and keeps what the eBPF programs have added since.
     pub(crate) fn correct_flows(&self, index: u32, earlier: [u32; 2], actual: [u32; 2]) {
         let Some(Session { up, down }) = self.at(index) else { return };
-        for ((way, earlier), actual) in [up, down].into_iter().zip(earlier).zip(actual) {
-            let correct = |now: u32| Some(now.saturating_sub(earlier).saturating_add(actual));
-            let _ = way.flows.fetch_update(Ordering::Relaxed, Ordering::Relaxed, correct);
+        for ((direction, earlier), actual) in [up, down].into_iter().zip(earlier).zip(actual) {
+            let _ = direction.flows.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |now| {
+                Some(now.saturating_sub(earlier).saturating_add(actual))
+            });
         }
     }
 
-    /// Forgives what the token buckets, upstream and downstream, have been charged beyond these times.
+    /// Cancels the debt of the token buckets, upstream and downstream, beyond these theoretical arrival times.
     pub(crate) fn limit_buckets(&self, index: u32, latest_ns: [u64; 2]) {
         let Some(Session { up, down }) = self.at(index) else { return };
         for (direction, latest_ns) in [up, down].into_iter().zip(latest_ns) {
@@ -101,10 +102,20 @@ impl CounterMap {
     /// Resets the counters for a new session at this index.
     pub(crate) fn clear(&self, index: u32) {
         let Some(Session { up, down }) = self.at(index) else { return };
-        for way in [up, down] {
-            let words = [&way.packets, &way.bytes, &way.dropped, &way.tat_ns, &way.refused];
-            words.into_iter().for_each(|word| word.store(0, Ordering::Relaxed));
-            way.search.iter().chain([&way.flows]).for_each(|word| word.store(0, Ordering::Relaxed));
+        for direction in [up, down] {
+            for word in [
+                &direction.packets,
+                &direction.bytes,
+                &direction.dropped,
+                &direction.tat_ns,
+                &direction.refused,
+            ] {
+                word.store(0, Ordering::Relaxed);
+            }
+            for word in &direction.search {
+                word.store(0, Ordering::Relaxed);
+            }
+            direction.flows.store(0, Ordering::Relaxed);
         }
     }
 }

@@ -177,22 +177,34 @@ impl<V: Pod + Default> PinnedGlobal<V> {
     /// Reads the value that the previous process left, or zeros.
     fn read(pins: &Path, pin: &'static str, section: &'static str) -> Result<Self, DataplaneError> {
         let path = pins.join(pin);
-        let read = || Array::try_from(Map::Array(MapData::from_pin(&path)?))?.get(&0, 0);
-        let value = if path.exists() { read().map_err(map_error(pin))? } else { V::default() };
+        let value = if path.exists() {
+            Self::read_pinned(&path).map_err(map_error(pin))?
+        } else {
+            V::default()
+        };
         Ok(Self { section, pin: path, value })
     }
 
-    /// The loader writes a variable's initial value even into a map that it reuses, and that attached programs still read.
+    /// Reads the only entry of the array that is pinned at `path`.
+    fn read_pinned(path: &Path) -> Result<V, MapError> {
+        let array: Array<MapData, V> = Array::try_from(Map::Array(MapData::from_pin(path)?))?;
+        array.get(&0, 0)
+    }
+
+    /// Makes the loader reuse the pinned map, and keep its value. The loader writes a variable's initial value even
+    /// into a reused map, which the attached programs still read, so the previous value becomes the initial value.
     fn keep<'a>(&'a self, loader: &mut EbpfLoader<'a>) {
         let variable = self.section.trim_start_matches(".data.");
         loader.map_pin_path(self.section, &*self.pin).override_global(variable, &self.value, true);
     }
 }
 
+/// Sizes the maps for this host, and loads them with the tc programs. An XDP program is loaded when it is first used.
 fn load_programs(pins: &Path, flows: u32) -> Result<Ebpf, DataplaneError> {
     let sets = flow_cache::sets(memory::total_bytes());
     let possible_cpus = aya::util::nr_cpus().ok().and_then(|n| u32::try_from(n).ok()).unwrap_or(1);
     let present_cpus = cpus::present().last().map_or(possible_cpus, |last| last + 1);
+
     let settings = PinnedGlobal::<CoreValue>::read(pins, "core_device", SETTINGS)?;
     let lns = PinnedGlobal::<LnsValue>::read(pins, "lns_endpoint", LNS_ENDPOINT)?;
     let has_bans = PinnedGlobal::<u32>::read(pins, "has_bans", HAS_BANS)?;
@@ -200,6 +212,7 @@ fn load_programs(pins: &Path, flows: u32) -> Result<Ebpf, DataplaneError> {
     settings.keep(&mut loader);
     lns.keep(&mut loader);
     has_bans.keep(&mut loader);
+
     for program in XdpProgram::ALL {
         loader.map_max_entries(program.names().queues, possible_cpus);
     }
@@ -214,6 +227,7 @@ fn load_programs(pins: &Path, flows: u32) -> Result<Ebpf, DataplaneError> {
         .override_global("cache_sets", &sets, true)
         .load(&super::objects::in_use().tandem)
         .map_err(|e| load_error(&e))?;
+
     for name in TC_PROGRAMS {
         let tc: &mut SchedClassifier = program(&mut ebpf, name)?;
         tc.load().map_err(|e| load_error(&e))?;
@@ -284,8 +298,15 @@ pub(crate) fn load(pin_dir: &Path, flows: u32) -> Result<Loaded, DataplaneError>
         events: take(&mut ebpf, "flow_events")?,
     };
     let route_cache = RouteCache::new(take(&mut ebpf, ".data.routing")?);
-    let (single_buffer, used, attached, tracer) = Default::default();
-    let programs = Programs { ebpf, pins, single_buffer, used, attached, tracer };
+
+    let programs = Programs {
+        ebpf,
+        pins,
+        single_buffer: BTreeSet::new(),
+        used: BTreeMap::new(),
+        attached: Attached::default(),
+        tracer: None,
+    };
     Ok(Loaded { programs, maps, fences, heard_at, counts, limits, nat, flows, route_cache })
 }
 
@@ -311,8 +332,10 @@ pub(super) fn program<'a, P>(ebpf: &'a mut Ebpf, name: &str) -> Result<P, Datapl
 where
     P: TryFrom<&'a mut Program, Error = ProgramError>,
 {
-    let missing = || DataplaneError::Load { detail: format!("the object has no program {name}") };
-    ebpf.program_mut(name).ok_or_else(missing)?.try_into().map_err(|e| load_error(&e))
+    let Some(program) = ebpf.program_mut(name) else {
+        return Err(DataplaneError::Load { detail: format!("the object has no program {name}") });
+    };
+    program.try_into().map_err(|e| load_error(&e))
 }
 
 pub(super) fn take<M: TryFrom<Map, Error = MapError>>(
@@ -330,8 +353,8 @@ fn take_shared<T: Atomics, const LEN: usize>(
 }
 
 fn take_map(ebpf: &mut Ebpf, name: &str) -> Result<Map, DataplaneError> {
-    let missing = || DataplaneError::Load { detail: format!("the object has no map {name}") };
-    ebpf.take_map(name).ok_or_else(missing)
+    ebpf.take_map(name)
+        .ok_or_else(|| DataplaneError::Load { detail: format!("the object has no map {name}") })
 }
 
 /// Creates the pin directory for this layout version and removes those of other versions.
@@ -379,9 +402,9 @@ pub(crate) fn detach_tc(interface: &str, direction: TcAttachType) -> bool {
 pub(crate) fn detach_from_non_ports(devices: &Devices, links: &[Link]) {
     let own: BTreeSet<u32> = devices.interfaces.values().copied().collect();
     for Link { name, .. } in links.iter().filter(|link| !own.contains(&link.index)) {
-        let had = [TcAttachType::Egress, TcAttachType::Ingress]
-            .map(|direction| detach_tc(name, direction));
-        if had.contains(&true) {
+        let had_egress = detach_tc(name, TcAttachType::Egress);
+        let had_ingress = detach_tc(name, TcAttachType::Ingress);
+        if had_egress || had_ingress {
             info!(interface = name, "detached tc programs from an interface that is not a port");
         }
     }
@@ -398,12 +421,15 @@ impl Programs {
     ) -> Result<(), DataplaneError> {
         let failed =
             |detail| DataplaneError::Attach { interface: interface.to_owned(), program, detail };
+
+        // The qdisc may be there already, from a previous process or for the other direction.
         match tc::qdisc_add_clsact(interface) {
             Ok(()) => {}
             Err(e) if format!("{e:?}").contains("AlreadyAttached") => {}
             Err(e) if chain(&e).contains("File exists") => {}
             Err(e) => return Err(failed(chain(&e))),
         }
+
         let classifier: &mut SchedClassifier = self::program(&mut self.ebpf, program)?;
         let handle = TcHandle::new(0, FILTER_HANDLE);
         let options = NlOptions { priority: FILTER_PRIORITY, handle, classid: None };
@@ -411,7 +437,8 @@ impl Programs {
             classifier.attach_with_options(interface, direction, TcAttachOptions::Netlink(options));
         let link_id = match attached {
             Ok(id) => id,
-            Err(first) => {
+            Err(attach_error) => {
+                // A previous process may have left its filter at this priority and handle. Replace its program.
                 let old = SchedClassifierLink::attached(
                     interface,
                     direction,
@@ -420,10 +447,11 @@ impl Programs {
                     None,
                 )
                 .map_err(|e| failed(e.to_string()))?;
-                // There was no filter to replace, so report the original error.
-                classifier.attach_to_link(old).map_err(|_| failed(chain(&first)))?
+                // If this fails too, there was no filter to replace, so report the original error.
+                classifier.attach_to_link(old).map_err(|_| failed(chain(&attach_error)))?
             }
         };
+
         let link = classifier.take_link(link_id).map_err(|e| failed(chain(&e)))?;
         // Dropping the link would detach the filter.
         std::mem::forget(link);

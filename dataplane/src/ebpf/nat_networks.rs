@@ -30,14 +30,16 @@ pub(crate) fn public<'a>(
     groups: impl IntoIterator<Item = &'a GroupConfig>,
     slots: &BTreeMap<GroupId, u8>,
 ) -> Networks {
-    let slot = |group: &GroupConfig| slots.get(&group.id).map_or(0, |slot| u32::from(*slot));
-    let of = |group: &'a GroupConfig| {
-        let ranges = group.pools.iter().filter_map(|pool| pool.nat.as_ref()).map(|nat| nat.public);
-        let networks = ranges.flat_map(|range| Ipv4Subnets::new(range.first, range.last, 0));
-        let slot = slot(group);
-        networks.map(move |net| ((net.prefix_len(), net.network()), slot))
-    };
-    groups.into_iter().flat_map(of).collect()
+    let mut networks = Networks::new();
+    for group in groups {
+        let slot = slots.get(&group.id).map_or(0, |slot| u32::from(*slot));
+        for nat in group.pools.iter().filter_map(|pool| pool.nat.as_ref()) {
+            for net in Ipv4Subnets::new(nat.public.first, nat.public.last, 0) {
+                networks.insert((net.prefix_len(), net.network()), slot);
+            }
+        }
+    }
+    networks
 }
 
 /// Reads the networks from a map.
@@ -51,18 +53,22 @@ pub(crate) fn installed(map: &LpmTrie<MapData, [u8; 4], u32>) -> Result<Networks
     Ok(installed)
 }
 
+/// Returns a network's key in an LPM trie.
+fn key((len, address): Network) -> Key<[u8; 4]> {
+    Key::new(u32::from(len), address.octets())
+}
+
 /// Updates a map from `old` to `new`, adding before removing.
 pub(crate) fn change(
     map: &mut LpmTrie<MapData, [u8; 4], u32>,
     old: &Networks,
     new: &Networks,
 ) -> Result<(), DataplaneError> {
-    let key = |(len, network): &Network| Key::new(u32::from(*len), network.octets());
     for (network, value) in new.iter().filter(|(network, value)| old.get(network) != Some(value)) {
-        map.insert(&key(network), value, 0).map_err(map_error(MAP))?;
+        map.insert(&key(*network), value, 0).map_err(map_error(MAP))?;
     }
     for network in old.keys().filter(|network| !new.contains_key(network)) {
-        ignore_missing(map.remove(&key(network))).map_err(map_error(MAP))?;
+        ignore_missing(map.remove(&key(*network))).map_err(map_error(MAP))?;
     }
     Ok(())
 }

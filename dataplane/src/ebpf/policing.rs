@@ -138,8 +138,11 @@ pub(crate) struct ControlPolicer {
 
 /// Returns the `ipv6_hosts` key of an IPoE session that may have IPv6.
 fn ipv6_host(entry: &SessionEntry) -> Option<UpKey> {
-    let is_wanted = !entry.encapsulation.is_ppp() && entry.networks6.iter().next().is_some();
-    is_wanted.then(|| UpKey { address: [0; 4], ..abi::up_key(entry) })
+    let has_ipv6 = entry.networks6.iter().next().is_some();
+    if entry.encapsulation.is_ppp() || !has_ipv6 {
+        return None;
+    }
+    Some(UpKey { address: [0; 4], ..abi::up_key(entry) })
 }
 
 impl ControlPolicer {
@@ -171,6 +174,7 @@ impl ControlPolicer {
             }
             let Some(after) = after else { continue };
             self.add_host(&after.entry);
+            // Only a new session is a login, which returns tokens to its line.
             if before.is_none() {
                 let key = (after.entry.attachment.line(), after.entry.encapsulation.is_ppp());
                 *logins.entry(key).or_default() += 1;
@@ -206,6 +210,7 @@ impl ControlPolicer {
         let Ok(mut buckets) = self.lines.get(&key, 0) else { return };
         let line_per_s = self.limits.unwrap_or_default().line_per_s;
         for (tat_ns, kind) in buckets.tat_ns.iter_mut().zip(ControlKind::ALL) {
+            // A login refills only the buckets of its own access protocol. Port probes belong to no login.
             if kind.is_pppoe() == is_pppoe && kind != ControlKind::Probe {
                 *tat_ns = tat_ns.saturating_sub(frames * kind.interval_ns(line_per_s));
             }
@@ -233,8 +238,9 @@ impl ControlPolicer {
             ignore_missing(self.policed.remove(&key)).map_err(map_error("policed_lines"))?;
             let vlans = Vlans { outer: key.outer, inner: key.inner };
             let first = Attachment { port: PortId(key.port), vlans, mac: MacAddr(mac) };
-            let kind = ControlKind::ALL.get(usize::from(key.kind));
-            lines.extend(kind.map(|&kind| PolicedLine { first, kind, frames }));
+            if let Some(&kind) = ControlKind::ALL.get(usize::from(key.kind)) {
+                lines.push(PolicedLine { first, kind, frames });
+            }
         }
         Ok(lines)
     }

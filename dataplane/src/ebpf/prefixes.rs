@@ -24,7 +24,8 @@ pub(crate) fn of(entry: &SessionEntry) -> impl Iterator<Item = (Ipv6Net, [u8; 4]
     entry.networks6.iter().map(move |net| (net, address))
 }
 
-/// Whether the map has an address or prefix of this session in a network of another, whose traffic it thus takes.
+/// Whether an address or prefix of this session lies in another session's network. This session then takes a part of
+/// the other session's traffic.
 pub(crate) fn is_inside_another(maps: &Maps, entry: &SessionEntry) -> bool {
     let mut own = entry.networks6.iter().chain([Ipv6Net::host(entry.address.to_ipv6_mapped())]);
     own.any(|net| {
@@ -55,7 +56,9 @@ pub(crate) fn installed(maps: &Maps) -> Result<PrefixMap, DataplaneError> {
     for item in maps.networks6.iter() {
         let (key, address) = item.map_err(map_error(MAP))?;
         let len = u8::try_from(key.prefix_len()).unwrap_or(u8::MAX);
-        installed.extend(Ipv6Net::around(key.data().into(), len).map(|net| (net, address)));
+        if let Some(net) = Ipv6Net::around(key.data().into(), len) {
+            installed.insert(net, address);
+        }
     }
     Ok(installed)
 }

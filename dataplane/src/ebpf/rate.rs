@@ -30,9 +30,14 @@ pub(crate) fn bucket_depths_ns(entry: &SessionEntry) -> [u64; 2] {
 
 /// Returns a rate as its significant bits, rounded up, and their shift.
 fn packed_guarantee(bps: u64) -> u64 {
-    let significant = |shift: u64| bps.div_ceil(1 << shift);
-    let shift = (0..32).find(|shift| significant(*shift) < 1 << GUARANTEE_BITS);
-    shift.map_or(u16::MAX.into(), |shift| significant(shift) | shift << GUARANTEE_BITS)
+    for shift in 0..32_u64 {
+        let significant = bps.div_ceil(1 << shift);
+        if significant < 1 << GUARANTEE_BITS {
+            return significant | shift << GUARANTEE_BITS;
+        }
+    }
+    // The rate is too large for any shift, so it saturates.
+    u16::MAX.into()
 }
 
 impl RateValue {

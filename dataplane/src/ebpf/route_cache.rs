@@ -9,7 +9,7 @@ use std::sync::Mutex;
 
 const MAP: &str = "routing";
 
-/// The map that tells the programs about changes of the kernel's routes.
+/// The map that reports changes of the kernel's routes to the programs.
 pub(crate) struct RouteCache(Mutex<Array<MapData, RoutingValue>>);
 
 impl RouteCache {
@@ -25,10 +25,11 @@ impl RouteCache {
     /// Sets the slots whose networks are routed to another node. If they differ from before, this invalidates the cache.
     pub(crate) fn set_remote(&self, slots: impl Iterator<Item = u8>) -> Result<(), DataplaneError> {
         let bits = slots.fold(0, |bits, slot| bits | 1 << slot);
-        self.change(|before| (bits != before).then_some(bits))
+        self.change(|before| if bits == before { None } else { Some(bits) })
     }
 
-    /// Starts a new generation, if `remote_groups` returns a value for it.
+    /// Starts a new generation. `remote_groups` maps the old bits of the remote groups to the new bits, or returns
+    /// `None` to leave everything as it is.
     fn change(&self, remote_groups: impl FnOnce(u64) -> Option<u64>) -> Result<(), DataplaneError> {
         let mut map = lock(&self.0);
         let old = map.get(&0, 0).map_err(map_error(MAP))?;

@@ -16,6 +16,7 @@ const FRAGMENT_HEADER: u8 = 44;
 /// Hop-by-hop options, routing header and destination options.
 const OPTION_HEADERS: [u8; 3] = [0, 43, 60];
 const TCP_FLAGS_AT: usize = 13;
+const ECN_MASK: u8 = 0x03;
 
 /// The fields that the packets of one exported flow share. Addresses are those on the subscriber's side of CGNAT.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -70,51 +71,86 @@ fn word_at(bytes: &[u8], at: usize) -> u16 {
 fn upper_layer(mut protocol: u8, mut rest: &[u8]) -> (u8, &[u8]) {
     while let [next, units, ..] = *rest {
         let len = match protocol {
+            // A later fragment has no transport header, so all the rest is skipped.
             FRAGMENT_HEADER if word_at(rest, 2) >> 3 != 0 => rest.len(),
             FRAGMENT_HEADER => 8,
             _ if OPTION_HEADERS.contains(&protocol) => 8 + 8 * usize::from(units),
             _ => break,
         };
-        (protocol, rest) = (next, rest.get(len..).unwrap_or_default());
+        protocol = next;
+        rest = rest.get(len..).unwrap_or_default();
     }
     (protocol, rest)
 }
 
-impl Sample {
-    fn parse(value: &SampleValue) -> Option<Self> {
-        let head = value.head.as_flattened();
-        let ip = head.get(..usize::try_from(value.bytes).ok()?).unwrap_or(head);
+/// The fields of a sampled IP header, and the bytes that follow it.
+struct IpHeader<'a> {
+    source: IpAddr,
+    destination: IpAddr,
+    /// The TOS byte or traffic class.
+    class: u8,
+    protocol: u8,
+    /// The sampled bytes from the transport header on. Empty in a later fragment.
+    transport: &'a [u8],
+}
+
+impl<'a> IpHeader<'a> {
+    /// Parses an IPv4 or IPv6 header, or returns `None` if it is truncated.
+    fn parse(ip: &'a [u8]) -> Option<Self> {
         let [first, second] = bytes_at(ip, 0)?;
-        let (addresses, class, (protocol, transport)) = if first >> 4 == 4 {
-            let rest = ip.get(4 * usize::from(first & 15)..).filter(|_| word_at(ip, 6) << 3 == 0);
-            (
-                [bytes_at::<4>(ip, 12)?, bytes_at(ip, 16)?].map(IpAddr::from),
-                second,
-                (*ip.get(9)?, rest.unwrap_or_default()),
-            )
+        if first >> 4 == 4 {
+            let header_len = 4 * usize::from(first & 15);
+            // The shift removes the three flags before the fragment offset.
+            let is_later_fragment = word_at(ip, 6) << 3 != 0;
+            let transport: &[u8] =
+                if is_later_fragment { &[] } else { ip.get(header_len..).unwrap_or_default() };
+            Some(Self {
+                source: IpAddr::from(bytes_at::<4>(ip, 12)?),
+                destination: IpAddr::from(bytes_at::<4>(ip, 16)?),
+                class: second,
+                protocol: *ip.get(9)?,
+                transport,
+            })
         } else {
-            let addresses = [bytes_at::<16>(ip, 8)?, bytes_at(ip, 24)?].map(IpAddr::from);
-            (addresses, first << 4 | second >> 4, upper_layer(*ip.get(6)?, ip.get(40..)?))
+            let (protocol, transport) = upper_layer(*ip.get(6)?, ip.get(40..)?);
+            Some(Self {
+                source: IpAddr::from(bytes_at::<16>(ip, 8)?),
+                destination: IpAddr::from(bytes_at::<16>(ip, 24)?),
+                class: first << 4 | second >> 4,
+                protocol,
+                transport,
+            })
+        }
+    }
+}
+
+impl Sample {
+    /// Decodes `struct sample`, or returns `None` if its IP header is truncated.
+    fn parse(value: &SampleValue) -> Option<Self> {
+        let SampleValue { bytes, input, output, is_down, index, .. } = *value;
+        // Beyond the end of a short packet, the head has bytes of an earlier sample.
+        let head = value.head.as_flattened();
+        let ip = head.get(..usize::try_from(bytes).ok()?).unwrap_or(head);
+        let IpHeader { source, destination, class, protocol, transport } = IpHeader::parse(ip)?;
+
+        let (source_port, destination_port) = match protocol {
+            TCP | UDP | SCTP => (word_at(transport, 0), word_at(transport, 2)),
+            // The type and code take the place of the destination port.
+            ICMP | ICMP6 => (0, word_at(transport, 0)),
+            _ => (0, 0),
         };
-        let ports = match protocol {
-            TCP | UDP | SCTP => [word_at(transport, 0), word_at(transport, 2)],
-            ICMP | ICMP6 => [0, word_at(transport, 0)],
-            _ => [0, 0],
-        };
-        let [source, destination] = [0, 1].map(|end| SocketAddr::new(addresses[end], ports[end]));
-        let SampleValue { bytes, input, output, is_down, .. } = *value;
         let flow = SampledFlow {
-            source,
-            destination,
+            source: SocketAddr::new(source, source_port),
+            destination: SocketAddr::new(destination, destination_port),
             protocol,
-            class: class & !3,
+            class: class & !ECN_MASK,
             input,
             output,
             is_down: is_down != 0,
         };
         let tcp_flags =
-            transport.get(TCP_FLAGS_AT).copied().filter(|_| protocol == TCP).unwrap_or(0);
-        Some(Self { flow, bytes, tcp_flags, session: None, index: value.index })
+            if protocol == TCP { transport.get(TCP_FLAGS_AT).copied().unwrap_or(0) } else { 0 };
+        Some(Self { flow, bytes, tcp_flags, session: None, index })
     }
 }
 
@@ -132,18 +168,19 @@ impl SamplingMaps {
         self.rate.set(0, one_in, 0).map_err(map_error("sampling_rate"))
     }
 
+    /// Returns the waiting samples, and how many samples were lost since the last call.
     pub(crate) fn take(&mut self) -> (Vec<Sample>, u64) {
         // Two batches empty the buffer, so that no sample is left for another rate.
-        let values: Vec<SampleValue> =
-            [(); 2].map(|()| super::batch::drain(&mut self.packets)).concat();
+        let mut values: Vec<SampleValue> = super::batch::drain(&mut self.packets);
+        values.extend(super::batch::drain::<SampleValue>(&mut self.packets));
+
         let missed = self
             .samplers
             .get(&0, 0)
             .map_or(self.missed, |cpus| cpus.iter().map(|cpu| cpu.missed).sum());
-        (
-            values.iter().filter_map(Sample::parse).collect(),
-            missed - std::mem::replace(&mut self.missed, missed),
-        )
+        let reported = std::mem::replace(&mut self.missed, missed);
+        let samples = values.iter().filter_map(Sample::parse).collect();
+        (samples, missed - reported)
     }
 }
 

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU32, AtomicU64};
 pub(super) const VIEWS_PER_CPU: u32 = 16_384;
 const ENTRIES: usize = VIEWS_PER_CPU as usize;
 const _: () = assert!(ENTRIES == 2 * (LIMITS_MAX + 1));
-/// Only packets adjust a share, so one that is older than this belongs to an idle limit.
+/// Only packets adjust a share, so a share that is older than this belongs to an idle limit.
 const SHARE_VALID_NS: u64 = 1_000_000_000;
 
 /// `struct shared_limit`.
@@ -37,6 +37,7 @@ unsafe impl Atomics for Entry {}
 /// The `shared_limits` map.
 pub(crate) struct LimitMap(pub(super) SharedArray<Entry, ENTRIES>);
 
+/// Returns the indexes of a limit's entries, upstream and downstream. Index 0 stands for no limit.
 fn indexes(id: Option<LimitId>) -> [u32; 2] {
     id.map_or([0; 2], |id| [0, 1].map(|is_down| 2 * u32::from(id.number()) + is_down))
 }
@@ -75,7 +76,8 @@ impl LimitMap {
     }
 
     pub(crate) fn loads(&self, id: LimitId, now: Tick) -> [LimitLoad; 2] {
-        let (entries, shares) = (self.entries(id), self.shares(id, now));
+        let entries = self.entries(id);
+        let shares = self.shares(id, now);
         [0, 1].map(|direction| LimitLoad {
             bytes: entries[direction].bytes.load(Relaxed),
             dropped: entries[direction].dropped.load(Relaxed),

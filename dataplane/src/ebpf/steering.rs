@@ -12,17 +12,21 @@ const QUEUE_FRAMES: u32 = 2048;
 
 impl Programs {
     pub(super) fn map(&mut self, map: &'static str) -> Result<&mut Map, DataplaneError> {
-        let missing = || DataplaneError::Map { map, detail: "not in the object".to_owned() };
-        self.ebpf.map_mut(map).ok_or_else(missing)
+        self.ebpf
+            .map_mut(map)
+            .ok_or_else(|| DataplaneError::Map { map, detail: "not in the object".to_owned() })
     }
 
-    /// Steers frames to these CPUs for as long as the programs stay attached. The core needs that only for a relay or L2TP.
+    /// Steers frames to these CPUs for as long as the programs stay attached. The core ports need steering only for
+    /// a relay or L2TP.
     pub(crate) fn steer(&mut self, cpus: &[u32], with_core: bool) -> Result<(), DataplaneError> {
         for program in BTreeSet::from_iter(self.used.values().copied()) {
             if with_core || program.side == Side::Access {
                 self.start_queues(program.names(), cpus)?;
             }
         }
+
+        // A slot holds its CPU's number plus 1, because 0 turns steering off.
         let mut slots = Array::try_from(self.map("steering")?).map_err(map_error("steering"))?;
         for (slot, cpu) in (0..slots.len()).zip(cpus.iter().cycle()) {
             slots.set(slot, cpu + 1, 0).map_err(map_error("steering"))?;
@@ -30,6 +34,7 @@ impl Programs {
         Ok(())
     }
 
+    /// Gives each of these CPUs a queue that feeds the steered program, unless it has a queue already.
     fn start_queues(&mut self, names: Names, cpus: &[u32]) -> Result<(), DataplaneError> {
         let map = names.queues;
         let program = self.xdp(names.steered)?.fd().map_err(|e| load_error(&e))?;

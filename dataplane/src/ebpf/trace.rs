@@ -37,21 +37,26 @@ fn failed(error: &(dyn std::error::Error + 'static)) -> DataplaneError {
 }
 
 impl Tracer {
-    fn follow(&mut self, devices: &Devices) -> Result<(), DataplaneError> {
-        let old: Vec<u32> = self.devices.keys().flatten().collect();
-        for index in old.iter().filter(|old| devices.all().all(|(_, index)| index != *old)) {
-            ignore_missing(self.devices.remove(index)).map_err(map_error(DEVICES))?;
+    /// Makes the map of traced devices list exactly these devices.
+    fn set_devices(&mut self, devices: &Devices) -> Result<(), DataplaneError> {
+        let traced: Vec<u32> = self.devices.keys().flatten().collect();
+        for index in &traced {
+            let is_wanted = devices.all().any(|(_, wanted)| wanted == index);
+            if !is_wanted {
+                ignore_missing(self.devices.remove(index)).map_err(map_error(DEVICES))?;
+            }
         }
-        devices.all().try_for_each(|(name, index)| {
+        for (name, index) in devices.all() {
             let is_port = u32::from(devices.interfaces.contains_key(name));
-            self.devices.insert(index, is_port, 0).map_err(map_error(DEVICES))
-        })
+            self.devices.insert(index, is_port, 0).map_err(map_error(DEVICES))?;
+        }
+        Ok(())
     }
 }
 
 impl Programs {
-    /// Attaches the tracepoint programs for the network namespace with this cookie. Without queues, nothing is billed
-    /// there.
+    /// Attaches the tracepoint programs for the network namespace with this cookie. The billing program is
+    /// attached only if sessions have queues.
     pub(crate) fn trace(
         &mut self,
         cookie: u64,
@@ -70,8 +75,13 @@ impl Programs {
             .override_global("queue_ids", &queue_ids, true)
             .load(&super::objects::in_use().trace)
             .map_err(|e| failed(&e))?;
+
+        let mut names = LOSSES.to_vec();
+        if has_queues {
+            names.push(BILLING);
+        }
         let mut billing = None;
-        for name in LOSSES.into_iter().chain(has_queues.then_some(BILLING)) {
+        for name in names {
             let tracepoint: &mut BtfTracePoint = program(&mut ebpf, name)?;
             tracepoint.load(name, &btf).map_err(|e| failed(&e))?;
             let id = tracepoint.attach().map_err(|e| failed(&e))?;
@@ -79,15 +89,18 @@ impl Programs {
                 billing = Some(FdLink::from(tracepoint.take_link(id).map_err(|e| failed(&e))?));
             }
         }
+
         let mut billing_id: Array<MapData, u32> = take(&mut ebpf, "billing_id")?;
         let mut tracer = Tracer { devices: take(&mut ebpf, DEVICES)?, _ebpf: ebpf };
-        tracer.follow(devices)?;
+        tracer.set_devices(devices)?;
+
+        // The previous process's billing program is still attached. Only the program with this ID bills, so one write
+        // switches between them, and no packet is billed twice.
         billing_id.set(0, queue_ids[0], 0).map_err(map_error("billing_id"))?;
         self.stop_tracing();
-        billing
-            .map(|link| link.pin(self.pins.join(BILLING)))
-            .transpose()
-            .map_err(|e| failed(&e))?;
+        if let Some(link) = billing {
+            link.pin(self.pins.join(BILLING)).map_err(|e| failed(&e))?;
+        }
         self.tracer = Some(tracer);
         Ok(())
     }
@@ -105,7 +118,10 @@ impl Programs {
 
     /// Makes the tracepoint programs count for these devices.
     pub(crate) fn trace_devices(&mut self, devices: &Devices) -> Result<(), DataplaneError> {
-        self.tracer.as_mut().map_or(Ok(()), |tracer| tracer.follow(devices))
+        match &mut self.tracer {
+            Some(tracer) => tracer.set_devices(devices),
+            None => Ok(()),
+        }
     }
 
     fn queues_id(&mut self, name: &'static str) -> Result<u32, DataplaneError> {

@@ -6,7 +6,7 @@ use crate::config::XdpMode;
 use crate::config::core::Core;
 use crate::error::{DataplaneError, chain};
 use crate::fast_path::ports::{Attached, XdpAttachment};
-use crate::interfaces::devices::{Devices, IngressDevice};
+use crate::interfaces::devices::Devices;
 use aya::programs::Xdp;
 use aya::programs::links::{FdLink, PinnedLink};
 use aya::programs::xdp::{XdpLink, XdpMode as AyaXdpMode};
@@ -98,16 +98,20 @@ impl Programs {
             XdpMode::Native => &[("native", AyaXdpMode::Driver)],
             XdpMode::Generic => &[("generic", AyaXdpMode::Skb)],
         };
+
+        // Replacing the program of an existing link leaves no gap in forwarding, so it comes before a better mode.
         for (name, _) in tries {
             let pin = pin_path(&pins, name, index);
             if pin.exists() && replace_xdp(self.xdp_for(side, index, name)?, &pin) {
                 return Ok(name);
             }
         }
+
         for name in XDP_MODES {
             // There may be a link of another mode, or one left by a deleted interface.
             let _ = detach(&pin_path(&pins, name, index));
         }
+
         let mut failed = None;
         for &(name, mode) in tries {
             let xdp = self.xdp_for(side, index, name)?;
@@ -156,24 +160,31 @@ impl Programs {
     ) -> Result<&Attached, DataplaneError> {
         self.single_buffer = single_buffer;
         self.used.clear();
-        let cores =
-            || core.interfaces().filter_map(|name| Some((name, *devices.interfaces.get(name)?)));
-        let wanted =
-            devices.ingress.keys().copied().chain(cores().map(|(_, index)| index)).collect();
+        let access_devices: Vec<(&str, u32)> =
+            devices.ingress.iter().map(|(index, device)| (device.name.as_str(), *index)).collect();
+        let core_devices: Vec<(&str, u32)> = core
+            .interfaces()
+            .filter_map(|name| Some((name, *devices.interfaces.get(name)?)))
+            .collect();
+        let wanted: BTreeSet<u32> =
+            access_devices.iter().chain(&core_devices).map(|(_, index)| *index).collect();
+
         // Detach first: the kernel rejects XDP on a device whose upper device has it.
-        self.keep_xdp(&wanted)
-            .and_then(|()| self.follow_setting(mode, &wanted))
+        self.detach_unwanted(&wanted)
+            .and_then(|()| self.record_mode(mode, &wanted))
             .map_err(|source| DataplaneError::BpfFs { path: self.pins.clone(), source })?;
+
         let mut attached = Attached::default();
-        let access = || devices.ingress.iter().map(|(i, IngressDevice { name, .. })| (&**name, *i));
-        for device in access() {
+        for &device in &access_devices {
             attached.add(device, self.attach(Side::Access, device, mode)?);
         }
-        for device @ (name, _) in cores() {
+        for &device in &core_devices {
+            let (name, _) = device;
             // On a shared segment core XDP is an optimization, so it may fail.
             let mode = if mode == XdpMode::Native { XdpMode::Auto } else { mode };
             match self.attach(Side::Core, device, mode) {
                 Ok(attachment) => attached.add(device, attachment),
+                // A routed core cannot work without XDP, and a program that does not load is no fault of the device.
                 Err(error) if core.is_routed() || matches!(error, DataplaneError::Load { .. }) => {
                     return Err(error);
                 }
@@ -183,19 +194,26 @@ impl Programs {
                 ),
             }
         }
+
         // Many drivers take redirected frames only while they have a native program, so this is known only now. Generic
         // XDP can redirect to any interface, which gains more than native XDP without redirect.
         if mode == XdpMode::Auto {
             // A device that falls back may stop taking frames from the other side, hence the second round.
             for _ in 0..2 {
-                if !cores().all(|(_, index)| attached.takes_redirects(index, devices)) {
-                    access().try_for_each(|to| self.fall_back(Side::Access, to, &mut attached))?;
+                if !core_devices.iter().all(|(_, index)| attached.takes_redirects(*index, devices))
+                {
+                    for &device in &access_devices {
+                        self.fall_back(Side::Access, device, &mut attached)?;
+                    }
                 }
                 if !devices.ports.values().all(|index| attached.takes_redirects(*index, devices)) {
-                    cores().try_for_each(|to| self.fall_back(Side::Core, to, &mut attached))?;
+                    for &device in &core_devices {
+                        self.fall_back(Side::Core, device, &mut attached)?;
+                    }
                 }
             }
         }
+
         for (interface, attachment) in attached.modes() {
             info!(
                 interface,
@@ -222,41 +240,59 @@ impl Programs {
         Ok(())
     }
 
-    fn keep_xdp(&self, wanted: &BTreeSet<u32>) -> io::Result<()> {
+    /// Detaches the pinned XDP links of all devices that are not in `wanted`.
+    fn detach_unwanted(&self, wanted: &BTreeSet<u32>) -> io::Result<()> {
         for entry in fs::read_dir(&self.pins)? {
             let entry = entry?;
             let name = entry.file_name().into_string().unwrap_or_default();
             let index = name.strip_prefix("xdp_").and_then(|name| name.rsplit('_').next());
             let index = index.and_then(|index| index.parse::<u32>().ok());
-            if index.is_some_and(|index| !wanted.contains(&index)) {
+            if let Some(index) = index
+                && !wanted.contains(&index)
+            {
                 detach(&entry.path())?;
             }
         }
         Ok(())
     }
 
-    /// Records the setting as an empty directory among the pins. If an earlier process had another one, detaches its
-    /// generic programs, which would otherwise be kept.
-    fn follow_setting(&self, mode: XdpMode, devices: &BTreeSet<u32>) -> io::Result<()> {
-        let marker = |mode: XdpMode| self.pins.join(format!("setting_{mode:?}"));
-        let all = [XdpMode::Auto, XdpMode::Native, XdpMode::Generic];
-        for former in all.into_iter().filter(|former| *former != mode && marker(*former).exists()) {
-            if mode != XdpMode::Generic {
-                let pins = devices.iter().map(|index| pin_path(&self.pins, GENERIC, *index));
-                pins.filter(|pin| pin.exists()).try_for_each(|pin| detach(&pin))?;
+    /// Records the configured mode as an empty directory among the pins. If an earlier process had another mode,
+    /// detaches its generic programs, which [`Self::attach_xdp`] would otherwise keep.
+    fn record_mode(&self, mode: XdpMode, devices: &BTreeSet<u32>) -> io::Result<()> {
+        for former in [XdpMode::Auto, XdpMode::Native, XdpMode::Generic] {
+            let marker = mode_marker(&self.pins, former);
+            if former == mode || !marker.exists() {
+                continue;
             }
-            fs::remove_dir(marker(former))?;
+            if mode != XdpMode::Generic {
+                for index in devices {
+                    let pin = pin_path(&self.pins, GENERIC, *index);
+                    if pin.exists() {
+                        detach(&pin)?;
+                    }
+                }
+            }
+            fs::remove_dir(marker)?;
         }
-        fs::create_dir_all(marker(mode))
+        fs::create_dir_all(mode_marker(&self.pins, mode))
     }
 
     /// Returns how many devices should have XDP but have no pinned link.
     pub(crate) fn missing_xdp(&self, devices: &Devices) -> usize {
-        let has_xdp =
-            |index: u32| XDP_MODES.iter().any(|mode| pin_path(&self.pins, mode, index).exists());
-        let wanted = devices.ingress.keys().chain(self.attached.devices());
-        wanted.collect::<BTreeSet<_>>().into_iter().filter(|index| !has_xdp(**index)).count()
+        let wanted: BTreeSet<u32> =
+            devices.ingress.keys().chain(self.attached.devices()).copied().collect();
+        wanted.into_iter().filter(|index| !self.has_pinned_link(*index)).count()
     }
+
+    /// Whether a device has a pinned XDP link, in either mode.
+    fn has_pinned_link(&self, index: u32) -> bool {
+        XDP_MODES.iter().any(|mode| pin_path(&self.pins, mode, index).exists())
+    }
+}
+
+/// Returns the directory whose existence records that `mode` is configured.
+fn mode_marker(pins: &Path, mode: XdpMode) -> PathBuf {
+    pins.join(format!("setting_{mode:?}"))
 }
 
 /// Returns the pin path of an XDP link. Uses the ifindex because bpffs rejects the dots in interface names.
@@ -264,6 +300,7 @@ fn pin_path(pins: &Path, mode: &str, index: u32) -> PathBuf {
     pins.join(format!("xdp_{mode}_{index}"))
 }
 
+/// Atomically replaces the program of the link that is pinned at `path`; returns whether that worked.
 fn replace_xdp(xdp: &mut Xdp, path: &Path) -> bool {
     let Ok(pinned) = PinnedLink::from_pin(path) else { return false };
     let link: FdLink = pinned.into();
