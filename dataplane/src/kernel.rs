@@ -140,33 +140,40 @@ impl Kernel {
         MapsGuard::of(lock(&self.maps))
     }
 
+    /// Loads the eBPF programs, adopts the state that a previous process left, and attaches to the interfaces.
     pub(crate) async fn open(cfg: Config) -> Result<Self, DataplaneError> {
         Links::check(&cfg)?;
         let links = Links::open()?;
         let interfaces = Interfaces::open()?;
         let present = interfaces.list().await?;
         let devices = Devices::of(&cfg.access, cfg.core.interfaces(), &present)?;
+
+        // The maps are pinned, so after a restart they still hold the groups and sessions of the previous process.
         let loaded = loader::load(&cfg.pin_dir, FlowTable::capacity())?;
         let loader::Loaded { mut programs, mut maps, counts, nat, flows, .. } = loaded;
         let slots = restore_slots(&maps)?;
         let table = restore_table(&maps, &slots)?;
         table.iter().for_each(|placed| maps.policer.add_host(&placed.entry));
         maps.prune_ports(&cfg.access, &devices)?;
+
         let all = devices.interfaces.keys().cloned().collect();
         attach_tc_programs(&cfg, &mut programs, &links, &all)?;
         let mut nics = NicState::default();
         nics.disable_offloads(&links, &devices);
         detach_from_non_ports(&devices, &present);
+
         let nft = Nft::new(&cfg);
         open_empty_rules(&nft, &cfg).await?;
         let (htb, trees) = open_shaper(&cfg, &mut maps).await?;
 
-        let (sessions, table) = (table.len(), Arc::new(Mutex::new(table)));
+        let sessions = table.len();
+        let table = Arc::new(Mutex::new(table));
         let nat = Nat::open(nat, Arc::clone(&table));
         let counts = Arc::new(counts);
         let flows = Arc::new(FlowTable::open(flows, Arc::clone(&table), Arc::clone(&counts)));
 
-        let (pins, route_cache) = (programs.pins().to_owned(), Arc::new(loaded.route_cache));
+        let pins = programs.pins().to_owned();
+        let route_cache = Arc::new(loaded.route_cache);
         let kernel = Self {
             access: cfg.access.iter().map(|p| (p.port.0, p.interface.clone())).collect(),
             service_tags: Mutex::default(),
@@ -228,8 +235,10 @@ impl Kernel {
         Tick::from_ns(lock(&self.fences).get(&u32::from(slot), 0).unwrap_or(0))
     }
 
+    /// Adds or changes a group: its slot, virtual MAC, ports, NAT networks, routes and nftables rules.
     pub(crate) async fn put_group(&self, group: &GroupConfig) -> Result<(), DataplaneError> {
         let _working = self.work.lock().await;
+        // The programs tell the daemon's frames from the kernel's by the virtual MAC, so no interface may have it.
         for name in self.interfaces() {
             if self.links.mac(name)? == group.vmac.0 {
                 return Err(DataplaneError::VirtualMacInUse {
@@ -238,11 +247,13 @@ impl Kernel {
                 });
             }
         }
+
         self.route_audit.request();
         let vias = self.vias(group)?;
-        let new = !lock(&self.slots).contains_key(&group.id);
+        let is_new = !lock(&self.slots).contains_key(&group.id);
         let slot = slot_of(&mut lock(&self.slots), group.id)?;
-        if new {
+        if is_new {
+            // Slots are reused, so shut the fence. The group may also have been named as remote before it had a slot.
             self.set_fence(group.id, Tick::ZERO)?;
             self.sync_remote_groups()?;
         }
@@ -251,6 +262,7 @@ impl Kernel {
         let old = lock(&self.groups).insert(group.id, group.clone());
         self.sync_nat_networks()?;
         self.sync_shared_addresses()?;
+
         if let Some(old) = &old {
             self.remove_unused(old).await?;
         }
@@ -261,6 +273,7 @@ impl Kernel {
             self.repair_host_routes().await?;
         }
         self.write_rules().await?;
+
         let previous = old.as_ref().map_or(&[][..], |old| &old.ipv6);
         if let Err(error) = self.change_ipv6(previous, &group.ipv6).await {
             // A host with IPv6 disabled continues with IPv4; the reconciler retries.
@@ -293,11 +306,15 @@ impl Kernel {
 
     /// Removes the gateways and routes of `old` that no group uses now. A pool may have moved to another group.
     async fn remove_unused(&self, old: &GroupConfig) -> Result<(), DataplaneError> {
-        let (mut gateways, mut vias) = (old.gateways.clone(), self.vias(old)?);
+        let mut gateways = old.gateways.clone();
+        let mut vias = self.vias(old)?;
         for group in lock(&self.groups).values() {
             gateways.retain(|gateway| !group.gateways.contains(gateway));
-            let networks = || group.pools.iter().map(|pool| (pool.network, pool.prefix_len));
-            vias.retain(|old| networks().all(|net| net != (old.pool.network, old.pool.prefix_len)));
+            for pool in &group.pools {
+                vias.retain(|via| {
+                    (via.pool.network, via.pool.prefix_len) != (pool.network, pool.prefix_len)
+                });
+            }
         }
         self.routes.remove(&gateways, &vias).await
     }
@@ -326,14 +343,15 @@ impl Kernel {
     fn write_group(&self, slot: u8, group: Option<&GroupConfig>) -> Result<(), DataplaneError> {
         let mut maps = self.maps_mut();
         let at = u32::from(slot);
-        let key = |mac| VmacKey { mac, pad: [0; 2] };
         let old = maps.groups.get(&at, 0).map_err(map_error("group_info"))?;
-        if old.known != 0 && group.is_none_or(|g| g.vmac.0 != old.vmac) {
+        let keeps_vmac = group.is_some_and(|group| group.vmac.0 == old.vmac);
+        if old.known != 0 && !keeps_vmac {
             // A missing entry is fine.
-            let _ = maps.vmacs.remove(&key(old.vmac));
+            let _ = maps.vmacs.remove(&VmacKey { mac: old.vmac, pad: [0; 2] });
         }
         if let Some(group) = group {
-            maps.vmacs.insert(key(group.vmac.0), at, 0).map_err(map_error("vmacs"))?;
+            let key = VmacKey { mac: group.vmac.0, pad: [0; 2] };
+            maps.vmacs.insert(key, at, 0).map_err(map_error("vmacs"))?;
         }
         let value = group.map_or_else(GroupValue::default, |g| GroupValue {
             vmac: g.vmac.0,
@@ -356,12 +374,13 @@ impl Kernel {
 
     /// Returns the routes of a group and the interfaces they point at.
     pub(crate) fn vias<'a>(&self, group: &'a GroupConfig) -> Result<Vec<Via<'a>>, DataplaneError> {
-        let via = |pool: &'a crate::config::PoolRoute| {
+        let mut vias = Vec::new();
+        for pool in &group.pools {
             let PortId(port) = pool.port;
             let name = self.access.get(&port).ok_or(DataplaneError::UnknownPort(port))?;
-            Ok(Via { pool, interface: self.attached(name)? })
-        };
-        group.pools.iter().map(via).collect()
+            vias.push(Via { pool, interface: self.attached(name)? });
+        }
+        Ok(vias)
     }
 
     /// Reattaches missing programs; returns how many.
@@ -402,34 +421,44 @@ impl Kernel {
         }
         let port = entry.attachment.port;
         let access = self.cfg.access.iter().find(|access| access.port == port);
-        // The learned TPID applies only to QinQ sessions, which default to an S-tag.
-        let learned = || lock(&self.service_tags).get(&port).copied().filter(|_| entry.s_tag);
-        let set = access.and_then(|access| access.service_tag).or_else(learned);
+        let s_tag = match access.and_then(|access| access.service_tag) {
+            Some(configured) => configured,
+            // The learned TPID applies only to QinQ sessions, which default to an S-tag.
+            None if entry.s_tag => lock(&self.service_tags).get(&port).copied().unwrap_or(true),
+            None => false,
+        };
         let is_inspected = lock(&self.services).inspects(&entry);
-        SessionEntry { s_tag: set.unwrap_or(entry.s_tag), is_inspected, ..entry }
+        SessionEntry { s_tag, is_inspected, ..entry }
     }
 
     pub(crate) fn set_service_tag(&self, port: PortId, is_service: bool) -> bool {
         lock(&self.service_tags).insert(port, is_service) != Some(is_service)
     }
 
+    /// Programs a batch of session changes. Old map entries are removed first, and new ones are written only after
+    /// their HTB classes.
     pub(crate) async fn apply(&self, changes: &[SessionChange]) -> Result<(), DataplaneError> {
         let changes: Vec<_> =
             changes.iter().map(|c| c.map(|entry| self.completed(entry))).collect();
         let _working = self.work.lock().await;
+        // A session of an unknown group fails the batch before anything has changed.
         for change in &changes {
             if let SessionChange::Put(entry) = change {
                 self.slot(entry.group)?;
             }
         }
+
         let mut steps = self.update_table(&mut lock(&self.table), &changes)?;
         // Skip changes that do not affect forwarding, such as lease renewals.
         steps.retain(|step| step.before != step.after);
         lock(&self.maps).policer.follow(&steps);
         self.remove_entries(&steps)?;
+
+        // A failure of `tc` is returned at the end, so that the sessions are programmed nevertheless.
         let shaped = match self.htb {
             Some(htb) => {
-                let (ports, mut script) = (self.ports(), String::new());
+                let ports = self.ports();
+                let mut script = String::new();
                 for step in &steps {
                     htb.step(step, &ports, &mut script);
                 }
@@ -437,6 +466,7 @@ impl Kernel {
             }
             None => Ok(()),
         };
+
         let (old_routes, new_routes) = self.touched_routes(&steps);
         self.put_entries(&steps)?;
         self.limit_buckets(&steps);
@@ -496,11 +526,9 @@ impl Kernel {
 
     pub(crate) fn raise_counters(&self, id: SessionId, by: Counters) -> bool {
         let table = lock(&self.table);
-        let placed = table.get(id);
-        if let Some(placed) = placed {
-            self.counts.add(placed.index, by);
-        }
-        placed.is_some()
+        let Some(placed) = table.get(id) else { return false };
+        self.counts.add(placed.index, by);
+        true
     }
 
     pub(crate) fn take_policed(&self, group: GroupId) -> Result<Vec<PolicedLine>, DataplaneError> {
@@ -509,12 +537,14 @@ impl Kernel {
     }
 
     pub(crate) fn heard_at(&self, port: PortId, outer: Option<u16>) -> Option<Tick> {
-        let in_vlan = |outer: u16| (1 << 16) | u32::from(((port.0 & 0xf) << 12) | (outer & 0xfff));
-        self.heard_at
-            .get(&outer.map_or(port.0.into(), in_vlan), 0)
-            .ok()
-            .filter(|ns| *ns != 0)
-            .map(Tick::from_ns)
+        // The lower half of the map is indexed by port, and the upper half by the port's low four bits and the outer
+        // VLAN (`bpf/access.h`).
+        let index = match outer {
+            Some(outer) => (1 << 16) | u32::from(((port.0 & 0xf) << 12) | (outer & 0xfff)),
+            None => u32::from(port.0),
+        };
+        let ns = self.heard_at.get(&index, 0).ok()?;
+        if ns == 0 { None } else { Some(Tick::from_ns(ns)) }
     }
 
     pub(crate) fn capture(&self) -> Arc<Mutex<CaptureMaps>> {
@@ -530,12 +560,17 @@ impl Kernel {
     }
 
     pub(crate) fn without_carrier(&self) -> Vec<String> {
-        let is_down = |name: &str| !self.links.carrier(name);
-        let core = Some(self.cfg.core.interfaces()).filter(|core| core.clone().all(is_down));
-        let access = self.cfg.access_interfaces().filter(|name| is_down(name));
-        access.chain(core.into_iter().flatten()).map(str::to_owned).collect()
+        // The core counts as down only if none of its links has carrier.
+        let is_core_down = self.cfg.core.interfaces().all(|name| !self.links.carrier(name));
+        let access = self.cfg.access_interfaces().filter(|name| !self.links.carrier(name));
+        let mut down: Vec<String> = access.map(str::to_owned).collect();
+        if is_core_down {
+            down.extend(self.cfg.core.interfaces().map(str::to_owned));
+        }
+        down
     }
 
+    /// Removes everything that the data plane has installed. Attempts every step, and returns the first failure.
     pub(crate) async fn purge(self) -> Result<(), DataplaneError> {
         let groups: Vec<GroupConfig> = lock(&self.groups).values().cloned().collect();
         let mut results = vec![self.remove_host_routes().await];
@@ -547,6 +582,7 @@ impl Kernel {
             };
             results.push(removed.await);
         }
+
         lock(&self.groups).clear();
         self.put_hairpin_routes().await;
         results.push(self.routes.set_nas_stand_in(false).await);
@@ -555,6 +591,7 @@ impl Kernel {
         }
         results.push(self.set_routed_groups(&RoutedGroups::default()).await);
         results.push(self.nft.purge().await);
+
         let mut script = String::new();
         for name in self.interfaces() {
             if self.htb.is_some() {
@@ -564,6 +601,7 @@ impl Kernel {
             results.push(self.links.restore(name));
         }
         results.push(Htb::run(&script).await);
+
         // Removing the last pin of an XDP link detaches it.
         results.push(
             loader::remove_pins(&self.cfg.pin_dir)

@@ -481,8 +481,9 @@ impl Dataplane {
         }
     }
 
-    /// Returns when an access port last received a PADI, or a control frame of a session, even with its fence shut: in any
-    /// VLAN, or in the `outer` one. For any VLAN, data that the shut fence drops counts too. Does not wait for other calls.
+    /// Returns when an access port last received a PADI or a control frame of a session, even with its fence shut.
+    /// With `outer`, only that outer VLAN counts. Without it, all VLANs count, and so does data that the shut fence
+    /// drops. Does not wait for other calls.
     #[must_use]
     pub fn heard_at(&self, port: PortId, outer: Option<u16>) -> Option<Tick> {
         match &self.inner {

@@ -46,7 +46,7 @@ impl PortLayout {
     /// Returns the entry for a device whose default port has no group. A shared device needs one for its other ports.
     fn unassigned(&self, device: u32) -> Option<PortValue> {
         let (_, is_shared) = self.devices.get(&device)?;
-        is_shared.then_some(PortValue { port: NO_PORT, slot: 0, shared: 1 })
+        if *is_shared { Some(PortValue { port: NO_PORT, slot: 0, shared: 1 }) } else { None }
     }
 }
 
@@ -55,9 +55,9 @@ impl Kernel {
     pub(crate) fn write_ports(&self, slot: u8, ports: &[PortId]) -> Result<(), DataplaneError> {
         let layout = PortLayout::of(&self.cfg.access, &lock(&self.devices));
         let mut maps = self.maps_mut();
-        let is_own = |port: u16| ports.contains(&PortId(port));
+        // An entry that has this slot but is not among `ports` belongs to a port that the group has given up.
         for (device, (port, is_shared)) in &layout.devices {
-            if is_own(*port) {
+            if ports.contains(&PortId(*port)) {
                 let value = PortValue { port: *port, slot, shared: (*is_shared).into() };
                 maps.ports.insert(device, value, 0).map_err(map_error("ports"))?;
             } else if maps.ports.get(device, 0).is_ok_and(|old| old.slot == slot) {
@@ -65,7 +65,7 @@ impl Kernel {
             }
         }
         for (key, port) in &layout.vlans {
-            if is_own(*port) {
+            if ports.contains(&PortId(*port)) {
                 let value = PortValue { port: *port, slot, shared: 0 };
                 maps.port_vlans.insert(key, value, 0).map_err(map_error("port_vlans"))?;
             } else if maps.port_vlans.get(key, 0).is_ok_and(|old| old.slot == slot) {
@@ -77,6 +77,7 @@ impl Kernel {
 }
 
 impl Maps {
+    /// Replaces a device's entry with `to`, or removes the entry.
     fn release_device(&mut self, device: u32, to: Option<PortValue>) -> Result<(), DataplaneError> {
         let left = match to {
             Some(value) => self.ports.insert(device, value, 0),
@@ -95,6 +96,7 @@ impl Maps {
         let old: BTreeMap<u32, PortValue> =
             self.ports.iter().collect::<Result<_, _>>().map_err(map_error("ports"))?;
         for (device, value) in &old {
+            // A device that still has the same default port keeps its group.
             match layout.devices.get(device) {
                 Some((port, is_shared)) if *port == value.port => {
                     let value = PortValue { shared: (*is_shared).into(), ..*value };
@@ -103,16 +105,20 @@ impl Maps {
                 _ => self.release_device(*device, layout.unassigned(*device))?,
             }
         }
+        // A new device has no group yet, but needs an entry if other ports claim VLANs on it.
         for device in layout.devices.keys().filter(|device| !old.contains_key(device)) {
             self.release_device(*device, layout.unassigned(*device))?;
         }
+
+        // Remove the VLANs that now belong to another port, or to none.
         let old: Vec<_> =
             self.port_vlans.iter().collect::<Result<_, _>>().map_err(map_error("port_vlans"))?;
-        for (key, _) in
-            old.into_iter().filter(|(key, old)| layout.vlans.get(key) != Some(&old.port))
-        {
-            ignore_missing(self.port_vlans.remove(&key)).map_err(map_error("port_vlans"))?;
+        for (key, value) in old {
+            if layout.vlans.get(&key) != Some(&value.port) {
+                ignore_missing(self.port_vlans.remove(&key)).map_err(map_error("port_vlans"))?;
+            }
         }
+
         // The ports are fixed for the life of the process, and so is this map.
         devices.ports.iter().try_for_each(|(port, index)| {
             self.port_devices.set(u32::from(*port), index, 0).map_err(map_error("port_devices"))

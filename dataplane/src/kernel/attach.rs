@@ -17,12 +17,16 @@ use std::collections::BTreeSet;
 
 /// Returns the tc programs of a configuration: interface, program, direction.
 pub(crate) fn attachments(cfg: &Config) -> Vec<(&str, &'static str, TcAttachType)> {
-    let both = |interface, egress, ingress| {
-        [(interface, egress, TcAttachType::Egress), (interface, ingress, TcAttachType::Ingress)]
-    };
-    let access = cfg.access_interfaces().map(|name| both(name, "access_egress", "access_ingress"));
-    let core = cfg.core.interfaces().map(|name| both(name, "core_egress", "core_ingress"));
-    access.chain(core).flatten().collect()
+    let mut all = Vec::new();
+    for interface in cfg.access_interfaces() {
+        all.push((interface, "access_egress", TcAttachType::Egress));
+        all.push((interface, "access_ingress", TcAttachType::Ingress));
+    }
+    for interface in cfg.core.interfaces() {
+        all.push((interface, "core_egress", TcAttachType::Egress));
+        all.push((interface, "core_ingress", TcAttachType::Ingress));
+    }
+    all
 }
 
 /// Attaches the tc programs to the named interfaces and configures those interfaces.
@@ -55,12 +59,17 @@ fn attach_xdp_programs(
     links: &Links,
     devices: &Devices,
 ) -> Result<FastPathPorts, DataplaneError> {
+    // Only the fast path and a routed core need XDP on the core interfaces.
     let core = if cfg.fast || cfg.core.is_routed() { &cfg.core } else { &Core::None };
-    let hides_headers =
-        |name: &str| devices.stack(name).any(|name| !links.has_headers_in_first_buffer(name));
-    let single_buffer =
-        devices.all().filter(|(name, _)| hides_headers(name)).map(|(_, index)| *index);
-    let attached = programs.attach_xdp_programs(devices, core, cfg.xdp, single_buffer.collect())?;
+    // A program cannot parse a frame whose headers are not in its first buffer. Where a driver builds such frames, the
+    // program must not claim to take frames of several buffers.
+    let mut single_buffer = BTreeSet::new();
+    for (name, index) in devices.all() {
+        if devices.stack(name).any(|device| !links.has_headers_in_first_buffer(device)) {
+            single_buffer.insert(*index);
+        }
+    }
+    let attached = programs.attach_xdp_programs(devices, core, cfg.xdp, single_buffer)?;
     let fast_ports = FastPathPorts::of(devices, core, attached, |index| {
         attached.takes_redirects(index, devices)
     });

@@ -84,28 +84,44 @@ impl Kernel {
     pub(crate) async fn update_fast_path(&self) -> Result<(), DataplaneError> {
         let RoutingRules { selector, suppresses_ipv6 } =
             RoutingRules::read(&self.routes.handle).await?;
+
+        let mut found: Vec<u32> = Vec::new();
+        for name in self.cfg.core.interfaces() {
+            if let Some(index) = lock(&self.devices).interfaces.get(name) {
+                found.push(*index);
+            }
+        }
         let mut devices = [0; Core::INTERFACES_MAX];
-        let index = |name: &str| lock(&self.devices).interfaces.get(name).copied();
-        let found: Vec<u32> = self.cfg.core.interfaces().filter_map(index).collect();
-        devices.iter_mut().zip(&found).for_each(|(device, index)| *device = *index);
+        for (device, index) in devices.iter_mut().zip(&found) {
+            *device = *index;
+        }
         let has_xdp = found.iter().any(|device| lock(&self.programs).attached.has(*device));
+
         let firewall = self.firewall_settings();
         let mut maps = self.maps_mut();
         let previous = maps.core_device.get(&0, 0).map_err(map_error("core_device"))?;
         let had = |flag| previous.flags & flag != 0;
-        let is_known = firewall.is_some() || (had(FAST) && previous.devices == devices);
+        // The fast path bypasses nftables, so it waits until the firewall configuration is known. After a restart it
+        // stays on if the previous process had enabled it on the same core devices.
+        let was_fast = had(FAST) && previous.devices == devices;
+        let may_be_fast = firewall.is_some() || was_fast;
         let is_tracked = firewall.map_or(had(TRACKED), |firewall| firewall.is_tracked);
-        let flows_max = firewall.map_or(previous.flows_max, |firewall| {
-            self.flows.set_limit(conntrack_limits::flows_max(firewall.flows_max), is_tracked)
-        });
+        let flows_max = match firewall {
+            Some(firewall) => {
+                self.flows.set_limit(conntrack_limits::flows_max(firewall.flows_max), is_tracked)
+            }
+            None => previous.flows_max,
+        };
+
         let flags = [
-            (FAST, self.cfg.fast && !found.is_empty() && is_known),
+            (FAST, self.cfg.fast && !found.is_empty() && may_be_fast),
             (CORE_XDP, has_xdp),
             (ROUTED, self.cfg.core.is_routed()),
             // ECMP hashes on the source too.
             (BY_SOURCE, selector >= RuleSelector::Source || found.len() > 1),
             (BY_PORTS, selector == RuleSelector::Ports),
             (NO_FIB6, suppresses_ipv6),
+            // Other functions set these three flags, so they keep their values.
             (SHARES, had(SHARES)),
             (EXEMPTS, had(EXEMPTS)),
             (COUNTS_PORTS, had(COUNTS_PORTS)),

@@ -62,7 +62,8 @@ impl Kernel {
         at: UnixMs,
     ) -> Result<(), DataplaneError> {
         let _working = self.work.lock().await;
-        let (classifier, settings) = (Classifier::of(firewall), self.firewall_settings());
+        let classifier = Classifier::of(firewall);
+        let settings = self.firewall_settings();
         // While the rules change, nftables sees every new flow.
         self.with_classifier(
             |own, maps| if *own == classifier { Ok(()) } else { own.suspend(maps) },
@@ -96,6 +97,7 @@ impl Kernel {
     async fn load(&self, wanted: DesiredFirewall) -> Result<(), DataplaneError> {
         let new = self.table_of(&wanted, self.endpoints());
         let Firewall { flows_max, isolate_nat, .. } = wanted.firewall;
+
         let had_no_rules = self.firewall_settings().is_some_and(|settings| !settings.is_tracked);
         let written = {
             let mut loaded = lock(&self.firewall);
@@ -113,10 +115,13 @@ impl Kernel {
             }
             loaded.written.take()
         };
+
         // The packets of open flows must bypass the first rules from the start.
         if had_no_rules && self.is_tracked() {
             self.update_fast_path().await?;
         }
+
+        // Change only the chains that differ, if the loaded table is known and allows that.
         if let Some(LoadedTable { table, listed }) = written
             && let Some(change) = table.diff_to(&new, &self.nft.firewall_table())
         {
@@ -186,11 +191,14 @@ impl Kernel {
             },
             !firewall.is_empty(),
         );
-        let rule = |line: &str| {
-            let mut words = line.strip_prefix("add rule inet ")?.splitn(2, ' ');
-            words.nth(1).map(str::to_owned)
-        };
-        all.fixed.extend(rules.lines().filter_map(rule));
+        // The built-in rules are shown without their command and table: `add rule inet TABLE`.
+        for line in rules.lines() {
+            if let Some(rest) = line.strip_prefix("add rule inet ")
+                && let Some((_table, rule)) = rest.split_once(' ')
+            {
+                all.fixed.push(rule.to_owned());
+            }
+        }
         all
     }
 
@@ -225,14 +233,19 @@ impl Kernel {
         self.write_rules().await
     }
 
+    /// Replaces the services, and reprograms the sessions whose inspection starts or ends.
     pub(crate) async fn set_services(&self, services: &Services) -> Result<(), DataplaneError> {
         let working = self.work.lock().await;
+        // `write_rules` only sets an L2TP endpoint. Remove it here, even if the services seem unchanged, because the
+        // previous process may have left one.
         if services.lns.is_none() {
             self.put_lns(None).await?;
         }
         if *lock(&self.services) == *services {
             return Ok(());
         }
+
+        // The networks behind IPsec peers must stay off the fast path.
         let protected = services.tunnels.iter().flat_map(|endpoint| &endpoint.protected);
         let protected = protected.map(|net| ((net.prefix_len(), net.network()), 1)).collect();
         let installed = crate::ebpf::nat_networks::installed(&lock(&self.maps).protected)?;
@@ -240,6 +253,7 @@ impl Kernel {
         let before = std::mem::replace(&mut *lock(&self.services), services.clone());
         self.write_rules().await?;
         drop(working);
+
         if before.inspected == services.inspected {
             return Ok(());
         }
@@ -264,16 +278,21 @@ impl Kernel {
 
     /// Writes both tables in one transaction.
     pub(crate) async fn write_rules(&self) -> Result<(), DataplaneError> {
-        let (groups, remote_subscribers) =
-            (lock(&self.groups).clone(), lock(&self.remote_subscribers).clone());
+        let groups = lock(&self.groups).clone();
+        let remote_subscribers = lock(&self.remote_subscribers).clone();
         let (services, slot) = self.services_now();
         let endpoints = self.endpoints();
-        let table_of = |wanted: &DesiredFirewall| self.table_of(wanted, endpoints.clone());
-        let table = lock(&self.firewall).wanted.as_ref().map(table_of);
+        // Before the first `set_firewall` there is no table to write, and that of the previous process stays.
+        let table = lock(&self.firewall)
+            .wanted
+            .as_ref()
+            .map(|wanted| self.table_of(wanted, endpoints.clone()));
         let script = table.as_ref().map(|table| Script {
             text: table.full_script(&self.nft.firewall_table()),
             has_rules: table.exists(),
         });
+
+        // Only firewall rules make subscriber flows use conntrack.
         if script.as_ref().is_some_and(|script| script.has_rules) {
             conntrack_limits::tune(
                 lock(&self.firewall).wanted.as_ref().and_then(|w| w.firewall.flows_max),
@@ -281,10 +300,14 @@ impl Kernel {
         }
         self.routes.set_nas_stand_in(services.nas.is_some()).await?;
         self.put_forwards()?;
+        // VPN traffic is checked against the fence of the endpoint's group, which has a reserved session index.
         if let Some(slot) = slot {
             lock(&self.maps).session_slots.store(crate::ebpf::abi::VPN_INDEX, slot.into());
         }
-        (lock(&self.firewall).written, lock(&self.firewall).own) = (None, None);
+
+        // Forget both listings first, so that the next repair writes the tables again if a step below fails.
+        lock(&self.firewall).written = None;
+        lock(&self.firewall).own = None;
         let context = RuleContext {
             remote: &remote_subscribers,
             services: &services,
@@ -300,6 +323,8 @@ impl Kernel {
         if services.lns.is_some() {
             self.put_lns(services.lns.as_ref()).await?;
         }
+
+        // Keep the kernel's listings, with which a repair detects the changes of other programs.
         let own = self.nft.own_rules().await?;
         lock(&self.firewall).own = Some(own);
         if let Some(table) = table {
@@ -328,7 +353,8 @@ impl Kernel {
             let loaded = lock(&self.firewall);
             (loaded.wanted.is_some(), loaded.written.clone())
         };
-        if !wanted || written.as_ref().is_some_and(|written| !written.table.exists()) {
+        let needs_no_table = written.as_ref().is_some_and(|written| !written.table.exists());
+        if !wanted || needs_no_table {
             return Ok(());
         }
         match self.nft.firewall().await {

@@ -63,7 +63,9 @@ impl Sweeper {
                 let interval =
                     if is_pressed { SWEEP_INTERVAL_UNDER_PRESSURE } else { SWEEP_INTERVAL };
                 tokio::time::sleep(interval).await;
-                let (nat, flows, task) = (nat.clone(), flows.clone(), Arc::downgrade(&is_running));
+                let nat = nat.clone();
+                let flows = flows.clone();
+                let task = Arc::downgrade(&is_running);
                 let swept = tokio::task::spawn_blocking(move || {
                     let go_on = || task.strong_count() > 0;
                     nat.sweep(go_on).and(flows.sweep(go_on))
@@ -98,14 +100,19 @@ impl Dataplane {
     /// [`DataplaneError`] if a table cannot be read.
     pub async fn flows(&self, offset: usize, limit: usize) -> Result<Vec<Flow>, DataplaneError> {
         let Some(kernel) = self.kernel() else { return Ok(Vec::new()) };
-        let (table, is_tracked) = (kernel.flows.clone(), kernel.flows.usage().is_some());
+        let table = kernel.flows.clone();
+        let is_tracked = kernel.flows.usage().is_some();
+        // A flow that the flow table has taken over from conntrack is listed only once, with the flow table.
         let is_listed = move |flow: &Flow| !is_tracked || !table.has(flow);
         let (mut flows, seen) = conntrack::flows(offset, limit, is_listed).await?;
-        let (mut skip, mut at) = (offset.saturating_sub(seen), None);
+
+        let mut skip = offset.saturating_sub(seen);
+        let mut at = None;
         while flows.len() < limit {
             let (page, next) =
                 if is_tracked { kernel.flows.flows(at) } else { kernel.nat.flows(at) }?;
-            let (skipped, room) = (skip.min(page.len()), limit - flows.len());
+            let skipped = skip.min(page.len());
+            let room = limit - flows.len();
             skip -= skipped;
             flows.extend(page.into_iter().skip(skipped).take(room));
             at = next;
@@ -114,6 +121,8 @@ impl Dataplane {
             }
             tokio::task::yield_now().await;
         }
+
+        // CGNAT happens outside the IP stack, so a flow that seems untranslated may still have a public endpoint.
         for flow in flows.iter_mut().filter(|flow| flow.reply_to == flow.source) {
             if let Some((address, port)) = kernel.nat.outside_of(flow) {
                 flow.reply_to = (Some(address), port);
@@ -163,10 +172,11 @@ impl Dataplane {
         let Some(kernel) = self.kernel() else { return Ok((Vec::new(), None)) };
         if in_flows {
             let (page, at) = kernel.flows.page(Some(group), at)?;
-            let next = at.is_some().then_some(SyncCursor { in_flows, at });
+            let next = if at.is_some() { Some(SyncCursor { in_flows, at }) } else { None };
             return Ok((page.into_iter().map(SyncEntry::Flow).collect(), next));
         }
         let (page, at) = kernel.nat.page(Some(group), at)?;
+        // After the last page of mappings, the cursor moves on to the flow table.
         let next = SyncCursor { in_flows: at.is_none(), at };
         Ok((page.into_iter().map(SyncEntry::Mapping).collect(), Some(next)))
     }
@@ -177,15 +187,15 @@ impl Dataplane {
     /// [`DataplaneError::Map`]; some of the entries may be installed then.
     pub fn learn(&self, entries: &[SyncEntry]) -> Result<(), DataplaneError> {
         let Some(kernel) = self.kernel() else { return Ok(()) };
-        let (mut mappings, mut flows) = (Vec::new(), Vec::new());
+        let mut mappings = Vec::new();
+        let mut flows = Vec::new();
         for entry in entries {
             match entry {
                 SyncEntry::Mapping(mapping) => mappings.push(*mapping),
                 SyncEntry::Flow(flow) => flows.push(*flow),
             }
         }
-        let is_active = |group| kernel.is_active(group);
-        kernel.nat.learn(&mappings, is_active)?;
-        kernel.flows.learn(&flows, is_active)
+        kernel.nat.learn(&mappings, |group| kernel.is_active(group))?;
+        kernel.flows.learn(&flows, |group| kernel.is_active(group))
     }
 }

@@ -42,44 +42,70 @@ struct Destination {
 
 /// Returns the addresses and networks of a session that may get a route.
 fn destinations(entry: &SessionEntry, group: &GroupConfig) -> Vec<Destination> {
-    let ipv4 = |net: Ipv4Net| {
-        let covering = group.pools.iter().filter(|pool| contains(pool, net.addr()));
-        let pool = covering.max_by_key(|pool| pool.prefix_len);
-        let source = pool.map_or(group.gateways.first().copied(), |pool| source_of(group, pool));
-        let to = Destination {
-            net: net.into(),
-            source: source.map(IpAddr::V4),
-            pool_mtu: pool.map(|pool| pool.mtu),
-        };
-        (pool.is_none() || net.addr() == entry.address && net.prefix_len() == 32).then_some(to)
+    let mut all = Vec::new();
+    if let Some(to) = ipv4_destination(entry.address.into(), entry, group) {
+        all.push(to);
+    }
+    all.extend(entry.networks6.iter().filter_map(|net| prefix_destination(net, entry, group)));
+    all
+}
+
+/// Returns the destination for a session's IPv4 address or routed network, or `None` if it gets no route.
+fn ipv4_destination(
+    net: Ipv4Net,
+    entry: &SessionEntry,
+    group: &GroupConfig,
+) -> Option<Destination> {
+    let covering = group.pools.iter().filter(|pool| contains(pool, net.addr()));
+    let pool = covering.max_by_key(|pool| pool.prefix_len);
+    // Inside a pool, only the session's own address can get a route. The pool route serves its other networks.
+    let is_own_address = net.addr() == entry.address && net.prefix_len() == 32;
+    if pool.is_some() && !is_own_address {
+        return None;
+    }
+    let source = match pool {
+        Some(pool) => source_of(group, pool),
+        None => group.gateways.first().copied(),
     };
-    let prefix = |net: Ipv6Net| {
-        if let Some(address) = net.address().to_ipv4_mapped() {
-            return ipv4(Ipv4Net::new(address, net.prefix_len().checked_sub(96)?).ok()?);
-        }
-        let pool = group.ipv6.iter().find(|pool| pool.network.overlaps(net));
-        let source = Some(pool.or(group.ipv6.first())?.router.into());
-        let to = IpNet::new(net.address().into(), net.prefix_len()).ok()?;
-        // A route for the whole pool would replace the pool's own.
-        pool.is_none_or(|pool| !net.covers(pool.network)).then_some(Destination {
-            net: to,
-            source,
-            pool_mtu: pool.map(|pool| pool.mtu),
-        })
-    };
-    ipv4(entry.address.into())
-        .into_iter()
-        .chain(entry.networks6.iter().filter_map(prefix))
-        .collect()
+    Some(Destination {
+        net: net.into(),
+        source: source.map(IpAddr::V4),
+        pool_mtu: pool.map(|pool| pool.mtu),
+    })
+}
+
+/// Returns the destination for one of a session's prefixes, or `None` if it gets no route.
+fn prefix_destination(
+    net: Ipv6Net,
+    entry: &SessionEntry,
+    group: &GroupConfig,
+) -> Option<Destination> {
+    // A session keeps its routed IPv4 networks as IPv4-mapped prefixes.
+    if let Some(address) = net.address().to_ipv4_mapped() {
+        let net = Ipv4Net::new(address, net.prefix_len().checked_sub(96)?).ok()?;
+        return ipv4_destination(net, entry, group);
+    }
+    let pool = group.ipv6.iter().find(|pool| pool.network.overlaps(net));
+    // A route for the whole pool would replace the pool's own.
+    if pool.is_some_and(|pool| net.covers(pool.network)) {
+        return None;
+    }
+    let router = pool.or(group.ipv6.first())?.router;
+    Some(Destination {
+        net: IpNet::new(net.address().into(), net.prefix_len()).ok()?,
+        source: Some(router.into()),
+        pool_mtu: pool.map(|pool| pool.mtu),
+    })
 }
 
 /// Whether a route outside the pools leaves the core network and the members reachable.
 fn is_safe(net: IpNet, group: &GroupConfig, members: &[IpAddr]) -> bool {
+    let prefix_len_min =
+        if net.addr().is_ipv4() { EXTERNAL_PREFIX_LEN_MIN } else { EXTERNAL_PREFIX_LEN6_MIN };
     let core = IpNet::new(group.core_address.into(), group.core_prefix_len);
-    net.prefix_len()
-        >= if net.addr().is_ipv4() { EXTERNAL_PREFIX_LEN_MIN } else { EXTERNAL_PREFIX_LEN6_MIN }
-        && !core.is_ok_and(|core| core.contains(&net) || net.contains(&core))
-        && !members.iter().any(|member| net.contains(member))
+    let overlaps_core = core.is_ok_and(|core| core.contains(&net) || net.contains(&core));
+    let covers_member = members.iter().any(|member| net.contains(member));
+    net.prefix_len() >= prefix_len_min && !overlaps_core && !covers_member
 }
 
 impl Kernel {
@@ -92,33 +118,38 @@ impl Kernel {
         for IndexedSession { entry, .. } in sessions {
             let Some(group) = groups.get(&entry.group) else { continue };
             let mut destinations = destinations(entry, group);
-            // A pool route serves a session with the usual MTU.
             destinations.retain(|to| match to.pool_mtu {
                 None => is_safe(to.net, group, &members),
-                Some(mtu) => {
-                    entry.mtu.is_some()
-                        || (entry.encapsulation.is_ppp() && mtu > PoolRoute::MTU_PPPOE)
+                // The pool route serves a session with the usual MTU. A session needs its own route if it has
+                // negotiated another MTU, or if it uses PPP in a pool whose MTU is too large for PPPoE.
+                Some(pool_mtu) => {
+                    let is_pool_mtu_too_large =
+                        entry.encapsulation.is_ppp() && pool_mtu > PoolRoute::MTU_PPPOE;
+                    entry.mtu.is_some() || is_pool_mtu_too_large
                 }
             });
             if destinations.is_empty() {
                 continue;
             }
+
             let port = entry.attachment.port;
-            let found = ports.entry(port).or_insert_with(|| self.port(port));
-            let Some((interface, link)) = *found else { continue };
+            let found = ports.entry(port).or_insert_with(|| self.index_and_mtu(port));
+            let Some((interface, link_mtu)) = *found else { continue };
             let mtu = match entry.encapsulation {
+                // Another node may have negotiated more than this node's port can send.
                 Encapsulation::Pppoe { .. } => entry
                     .mtu
                     .unwrap_or(PoolRoute::MTU_PPPOE)
-                    .min(pppoe_mtu(link, entry.attachment.vlans)),
+                    .min(pppoe_mtu(link_mtu, entry.attachment.vlans)),
                 Encapsulation::L2tp { .. } => entry.mtu.unwrap_or(PoolRoute::MTU_PPPOE),
                 Encapsulation::Ipoe => entry.mtu.unwrap_or(ETHERNET_MTU),
             };
+
             for Destination { net, source, pool_mtu } in destinations {
                 let is_external = pool_mtu.is_none();
                 let (mtu, next_hop) = match net {
                     IpNet::V4(_) => (mtu.max(MTU_MIN), self.routes.next_hop(group).into()),
-                    // FRR tells the group of a route by its next hop.
+                    // FRR identifies the group of an announced route by its next hop.
                     IpNet::V6(_) if is_external => {
                         (mtu.max(MTU6_MIN), group.vmac.link_local().into())
                     }
@@ -130,8 +161,8 @@ impl Kernel {
         routes
     }
 
-    /// Returns the ifindex and MTU of an access port. Another node may have negotiated more than this one can send.
-    fn port(&self, PortId(port): PortId) -> Option<(u32, u16)> {
+    /// Returns the ifindex and MTU of an access port.
+    fn index_and_mtu(&self, PortId(port): PortId) -> Option<(u32, u16)> {
         let name = self.access.get(&port)?;
         Some((Links::index(name).ok()?, self.links.mtu(name)?))
     }
@@ -168,8 +199,8 @@ impl Kernel {
         self.routes.change_host_routes(&installed, &HostRoutes::new()).await
     }
 
-    /// Updates the routes of the public CGNAT networks on a shared segment. A failure, such as with the core port down, is left to the
-    /// reconciler.
+    /// Updates the routes of the public CGNAT networks on a shared segment. A failure, such as with the core port down,
+    /// is left to the reconciler.
     pub(crate) async fn put_hairpin_routes(&self) {
         let Some(core) = self.cfg.core.shared().and_then(|core| self.attached(core).ok()) else {
             return;
@@ -180,14 +211,19 @@ impl Kernel {
         }
     }
 
+    /// Returns those of the installed host routes that are on an access port or lead into an IPv4 pool.
     fn owned_host_routes(&self, mut installed: HostRoutes) -> HostRoutes {
         let ports = self.access.values().filter_map(|name| Links::index(name).ok());
         let ports: BTreeSet<u32> = ports.collect();
         // Include routes on interfaces that are not ports now: they would shadow the pool route.
         let groups = lock(&self.groups);
-        let pools = || groups.values().flat_map(|group| &group.pools);
-        let is_subscriber = |net: &IpNet| matches!(net.addr(), IpAddr::V4(to) if pools().any(|pool| contains(pool, to)));
-        installed.retain(|net, route| ports.contains(&route.interface) || is_subscriber(net));
+        installed.retain(|net, route| {
+            if ports.contains(&route.interface) {
+                return true;
+            }
+            let IpAddr::V4(to) = net.addr() else { return false };
+            groups.values().flat_map(|group| &group.pools).any(|pool| contains(pool, to))
+        });
         installed
     }
 }

@@ -72,7 +72,7 @@ impl Kernel {
         let present = self.interfaces.list().await?;
         let found = Devices::of(&self.cfg.access, self.cfg.core.interfaces(), &present);
         let mut devices = lock(&self.devices);
-        // Forget deleted devices: one recreated under the same name is new even if it reuses the ifindex.
+        // Forget deleted devices, so that a device recreated under the same name is new even if it reuses the ifindex.
         devices.interfaces.retain(|_, index| present.iter().any(|link| link.index == *index));
         devices.ingress.retain(|index, _| present.iter().any(|link| link.index == *index));
         let found = found?;
@@ -96,9 +96,11 @@ impl Kernel {
         let recreated = recreated(&lock(&self.devices), &devices);
         attach_tc_programs(&self.cfg, &mut lock(&self.programs), &self.links, &recreated)?;
         lock(&self.nics).disable_offloads(&self.links, &devices);
+        // A recreated interface has lost its HTB trees.
         if !recreated.is_empty() {
             self.repair_trees().await?;
         }
+
         detach_from_non_ports(&devices, &present);
         self.maps_mut().prune_ports(&self.cfg.access, &devices)?;
         *lock(&self.devices) = devices.clone();
@@ -106,6 +108,7 @@ impl Kernel {
         for group in groups {
             self.write_ports(self.slot(group.id)?, &group.ports)?;
         }
+
         lock(&self.programs).trace_devices(&devices)?;
         self.attach_xdp(&devices)?;
         self.update_fast_path().await
@@ -114,6 +117,9 @@ impl Kernel {
 
 /// Returns the interfaces whose ifindex has changed.
 fn recreated(old: &Devices, new: &Devices) -> BTreeSet<String> {
-    let is_new = |(name, index): &(&String, &u32)| old.interfaces.get(*name) != Some(*index);
-    new.interfaces.iter().filter(is_new).map(|(name, _)| name.clone()).collect()
+    new.interfaces
+        .iter()
+        .filter(|(name, index)| old.interfaces.get(*name) != Some(*index))
+        .map(|(name, _)| name.clone())
+        .collect()
 }

@@ -14,25 +14,32 @@ impl Kernel {
         lock(&self.groups).get(&group)?.ports.first().copied()
     }
 
+    /// Returns the map entry for an endpoint, or `None` if its group has no port or slot on this node.
+    fn lns_value(&self, endpoint: &LnsEndpoint) -> Option<LnsValue> {
+        let PortId(port) = self.tunnel_port(endpoint.group)?;
+        let slot = self.slot(endpoint.group).ok()?;
+        Some(LnsValue { address: endpoint.address.octets(), port, slot: slot.into() })
+    }
+
     /// Sets the endpoint, or removes it if there is none for a group of this node.
     pub(super) async fn put_lns(
         &self,
         endpoint: Option<&LnsEndpoint>,
     ) -> Result<(), DataplaneError> {
-        let value = endpoint.and_then(|&LnsEndpoint { address, group, .. }| {
-            let (port, slot) = (self.tunnel_port(group)?.0, self.slot(group).ok()?.into());
-            Some(LnsValue { address: address.octets(), port, slot })
-        });
-        // After a restart, the previous process's endpoint stays until its group is set.
+        let value = endpoint.and_then(|endpoint| self.lns_value(endpoint));
+        // After a restart, a group has its slot before it is set. The previous process's endpoint stays until then.
         let awaits_group = endpoint.is_some_and(|endpoint| self.slot(endpoint.group).is_ok());
         let old = lock(&self.maps).lns.get(&0, 0).map_err(map_error("lns_endpoint"))?;
-        if value.is_none() && (awaits_group || old == LnsValue::default()) {
+        let is_absent = old == LnsValue::default();
+        if value.is_none() && (awaits_group || is_absent) {
             return Ok(());
         }
+
         lock(&self.maps)
             .lns
             .set(0, value.unwrap_or_default(), 0)
             .map_err(map_error("lns_endpoint"))?;
+        // Tunnels arrive on the core, so its frames must now be spread across the CPUs too.
         let cpus = lock(&self.steered_cpus).clone();
         if value.is_some() && !cpus.is_empty() {
             lock(&self.programs).steer(&cpus, true)?;

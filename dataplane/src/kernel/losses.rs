@@ -32,11 +32,12 @@ pub(super) struct MissedFrames {
 
 impl MissedFrames {
     fn add(&mut self, read: BTreeMap<u32, u64>) {
-        // A driver may reset its counters.
-        let growth = |(index, now): (&u32, &u64)| {
-            self.read.get(index).map(|before| now.checked_sub(*before).unwrap_or(*now))
-        };
-        self.total += read.iter().filter_map(growth).sum::<u64>();
+        for (index, now) in &read {
+            if let Some(before) = self.read.get(index) {
+                // A driver may reset its counters. The whole reading is then new.
+                self.total += now.checked_sub(*before).unwrap_or(*now);
+            }
+        }
         self.read = read;
     }
 }
@@ -84,7 +85,9 @@ impl Kernel {
     pub(super) async fn count_missed(&self, devices: &Devices) {
         let mut read = BTreeMap::new();
         for index in devices.lowest() {
-            read.extend(self.interfaces.status(index).await.map(|status| (index, status.missed)));
+            if let Some(status) = self.interfaces.status(index).await {
+                read.insert(index, status.missed);
+            }
         }
         lock(&self.missed).add(read);
     }

@@ -46,7 +46,8 @@ impl NicState {
         links: &Links,
         devices: &Devices,
     ) -> BTreeMap<String, Vec<String>> {
-        let (known, mut repaired) = (std::mem::take(&mut self.stuck), BTreeMap::new());
+        let known = std::mem::take(&mut self.stuck);
+        let mut repaired = BTreeMap::new();
         for (device, names) in offloads::unwanted(devices) {
             let was_stuck = known.get(&device).map_or(&[][..], Vec::as_slice);
             let wrong = match links.disable_offloads(&device, &names, was_stuck) {
@@ -58,6 +59,8 @@ impl NicState {
                     stuck: vec![format!("unknown ({error})")],
                 },
             };
+
+            // The audit runs every few seconds, so warn only when the stuck offloads have changed.
             if !wrong.stuck.is_empty() && wrong.stuck != was_stuck {
                 warn!(
                     event = "TANDEM-OFFLOAD-STUCK",
@@ -84,12 +87,17 @@ fn restore_settings(cfg: &crate::Config, links: &Links) -> usize {
         warn!(%error, "cannot restore a sysctl");
         restored.clear();
     }
+
+    // On a shared segment, the core port must receive the frames for the virtual MAC addresses.
     let core_flags = if cfg.core.is_routed() { 0 } else { libc::IFF_PROMISC };
     let access = cfg.access_interfaces().map(|name| (name, libc::IFF_NOARP | libc::IFF_PROMISC));
     let ports = access.chain(cfg.core.interfaces().map(|name| (name, core_flags)));
-    restored.extend(
-        ports.filter(|(name, flags)| links.restore_settings(name, *flags)).map(|(name, _)| name),
-    );
+    for (name, flags) in ports {
+        if links.restore_settings(name, flags) {
+            restored.push(name);
+        }
+    }
+
     if !restored.is_empty() {
         warn!(
             event = "TANDEM-SETTINGS-REPAIRED",
@@ -106,13 +114,16 @@ fn redirect_limit<'a>(
     devices: &Devices,
     interfaces: impl Iterator<Item = &'a str>,
 ) -> Option<u32> {
-    let limit = |name| devices.stack(name).filter_map(|name| links.redirect_limit(name)).min();
-    interfaces.filter_map(limit).min()
+    interfaces
+        .flat_map(|interface| devices.stack(interface))
+        .filter_map(|device| links.redirect_limit(device))
+        .min()
 }
 
 impl Dataplane {
-    /// Turns off offloads that have been turned on, restores MTUs, flags, sysctls and IPv6, adapts to the NICs' queues, and counts the frames that
-    /// they have missed. Returns the number of devices that were repaired. Call it every few seconds.
+    /// Turns off offloads that have been turned on, restores MTUs, flags, sysctls and IPv6, adapts to the NICs' queues,
+    /// and counts the frames that they have missed. Returns the number of devices that were repaired. Call it every few
+    /// seconds.
     ///
     /// # Errors
     /// [`DataplaneError`] if the kernel refuses a change.
@@ -121,10 +132,12 @@ impl Dataplane {
         let working = kernel.work.lock().await;
         let devices = lock(&kernel.devices).clone();
         drop(working);
-        let (links, nics, cfg) =
-            (Arc::clone(&kernel.links), Arc::clone(&kernel.nics), kernel.cfg.clone());
+
+        let links = Arc::clone(&kernel.links);
+        let nics = Arc::clone(&kernel.nics);
+        let cfg = kernel.cfg.clone();
         kernel.count_missed(&devices).await;
-        // These calls wait while any NIC of the host is being reset.
+        // These calls wait while any NIC of the host is being reset, so they run on a thread that may block.
         let audit = tokio::task::spawn_blocking(move || {
             let repaired = lock(&nics).disable_offloads(&links, &devices);
             let restored = lock(&nics).restore_mtus(&cfg, &links) + restore_settings(&cfg, &links);
@@ -139,12 +152,16 @@ impl Dataplane {
                 "turned off offloads that another program had turned on"
             );
         }
+
+        // The number of a NIC's queues decides which CPUs can redirect to it, and so which CPUs should get sessions.
         if kernel.set_redirect_limits(limits) {
             kernel.write_runtime()?;
             self.steer_if_needed();
         }
+
         // Turning IPv6 off and on again deletes a port's routes, and the kernel names no program for that.
-        let (_working, mut ipv6) = (kernel.work.lock().await, Drift::default());
+        let _working = kernel.work.lock().await;
+        let mut ipv6 = Drift::default();
         kernel.repair_ipv6(&mut ipv6).await?;
         let has_lost_ipv6 = ipv6 != Drift::default();
         if has_lost_ipv6 {
@@ -193,18 +210,22 @@ impl Kernel {
         let [to_core, to_access] = *lock(&self.redirect_limits);
         let attached = &lock(&self.programs).attached;
         let mut cores = self.cfg.core.interfaces().filter_map(|name| devices.interfaces.get(name));
+        // A limit matters only if the port that redirects, on the opposite side, has native XDP.
+        let is_access_native = devices.ingress.keys().any(|index| attached.is_native(*index));
+        let is_core_native = cores.any(|index| attached.is_native(*index));
         [
-            to_core.filter(|_| devices.ingress.keys().any(|index| attached.is_native(*index))),
-            to_access.filter(|_| cores.any(|index| attached.is_native(*index))),
+            if is_access_native { to_core } else { None },
+            if is_core_native { to_access } else { None },
         ]
     }
 
     /// Passes the modes and limits of the ports to the programs.
     pub(super) fn write_runtime(&self) -> Result<(), DataplaneError> {
         let devices = lock(&self.devices).clone();
-        let cpus =
-            |limit: Option<u32>| limit.and_then(|n| u16::try_from(n).ok()).unwrap_or(u16::MAX);
-        let [cpus_to_core, cpus_to_access] = self.redirect_limits().map(cpus);
+        // The programs take `u16::MAX` for no limit.
+        let [cpus_to_core, cpus_to_access] = self
+            .redirect_limits()
+            .map(|limit| limit.and_then(|n| u16::try_from(n).ok()).unwrap_or(u16::MAX));
         let programs = lock(&self.programs);
         let is_generic = |index: &u32| programs.attached.is_generic(*index);
         let mut cores = self.cfg.core.interfaces().filter_map(|name| devices.interfaces.get(name));

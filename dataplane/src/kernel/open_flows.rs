@@ -30,24 +30,28 @@ impl Kernel {
         forwards.put(&mut self.maps_mut())?;
         let nat = self.nat.clone();
         let reserved = tokio::task::spawn_blocking(move || nat.reserve(&forwards)).await;
+        // Dropping the guard invalidates the flow cache, which may hold the removed mappings.
         drop(self.maps_mut());
         reserved.unwrap_or(Ok(()))
     }
 
     /// Ends the flows whose translation the loaded rules no longer give, and releases blocked ones that they accept.
-    /// `has_nat` is false if neither they nor the previous rules include NAT rules.
+    /// `has_nat` is false if neither the loaded nor the previous rules include NAT rules.
     pub(super) async fn follow_rules(
         &self,
         rules: Ruleset,
         has_nat: bool,
     ) -> Result<(), DataplaneError> {
-        let (old, new, table) = (self.flows.rules(), Arc::new(rules), self.table.clone());
+        let old = self.flows.rules();
+        let new = Arc::new(rules);
+        let table = self.table.clone();
         if old.as_ref() == Some(&new) {
             return Ok(());
         }
         self.flows.set_rules(Some(new.clone()));
         let before = old.clone();
         let reviewed = self.review(move |flows| match old {
+            // If no translation can have changed, only the blocked flows need a review.
             Some(old) if old.has_same_nat(&new) => flows.review_blocked(),
             None if !has_nat => flows.review_blocked(),
             old => {
@@ -72,7 +76,9 @@ impl Kernel {
         let flows = self.flows.clone();
         let changed = tokio::task::spawn_blocking(move || work(&flows)).await;
         let changed = changed.unwrap_or(Ok(Vec::new()));
-        if !changed.as_ref().is_ok_and(Vec::is_empty) {
+        // Work that failed may have changed some entries too.
+        let is_unchanged = changed.as_ref().is_ok_and(Vec::is_empty);
+        if !is_unchanged {
             drop(self.maps_mut());
         }
         self.flows.replicate(changed?, |group| self.is_active(group));
@@ -95,7 +101,8 @@ impl Dataplane {
         let Some(kernel) = self.kernel().filter(|kernel| kernel.is_tracked()) else {
             return Ok(());
         };
-        let (refiltered, table) = (Addresses::of(&kernel.sessions(&ids)), kernel.table.clone());
+        let refiltered = Addresses::of(&kernel.sessions(&ids));
+        let table = kernel.table.clone();
         let reviewed = kernel.review(move |flows| {
             if let Some(rules) = flows.rules() {
                 log_failure(conntrack::end_rejected(&rules, &refiltered, &all_addresses(&table)));

@@ -83,10 +83,12 @@ impl Kernel {
                 None => foreign.push(key),
             }
         }
+
         let difference = Difference::between(&actual, &wanted);
         let mut drift = Drift::default();
         difference.count(&mut drift);
         drift.stale += u64::try_from(foreign.len()).unwrap_or(u64::MAX);
+
         // Delete first to make room.
         let stale = difference.stale.iter().map(|network| trie_key(*network));
         for key in foreign.into_iter().chain(stale) {
@@ -108,11 +110,14 @@ impl Kernel {
         group: GroupId,
     ) -> Result<Vec<UnknownSource>, DataplaneError> {
         let ports = lock(&self.groups).get(&group).map(|g| g.ports.clone()).unwrap_or_default();
-        let ours = |port: u16| ports.contains(&PortId(port));
         let mut maps = lock(&self.maps);
         // The kernel may insert concurrently; a source missed now is returned by the next call.
-        let keys: Vec<UpKey> =
-            maps.unknown.keys().filter_map(Result::ok).filter(|key| ours(key.port)).collect();
+        let keys: Vec<UpKey> = maps
+            .unknown
+            .keys()
+            .filter_map(Result::ok)
+            .filter(|key| ports.contains(&PortId(key.port)))
+            .collect();
         let mut sources = Vec::with_capacity(keys.len());
         for key in keys {
             ignore_missing(maps.unknown.remove(&key)).map_err(map_error("unknown_sources"))?;

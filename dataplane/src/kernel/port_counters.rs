@@ -29,22 +29,26 @@ pub struct PortCounters {
     pub packets_out: u64,
 }
 
+fn io_error(error: &std::io::Error) -> DataplaneError {
+    DataplaneError::Map { map: MAP, detail: error.to_string() }
+}
+
 impl Maps {
     /// Gives each of these devices counters while ports are counted, and removes all others.
     pub(super) fn follow_counted_ports(&mut self, devices: &Devices) -> Result<(), DataplaneError> {
-        let is_on = self.has_flag(COUNTS_PORTS);
-        let wanted: BTreeSet<u32> = devices.all().filter(|_| is_on).map(|(_, at)| *at).collect();
+        let mut wanted: BTreeSet<u32> = BTreeSet::new();
+        if self.has_flag(COUNTS_PORTS) {
+            wanted.extend(devices.all().map(|(_, ifindex)| *ifindex));
+        }
         let installed: BTreeSet<u32> = self.port_counters.keys().flatten().collect();
         for ifindex in installed.difference(&wanted) {
             ignore_missing(self.port_counters.remove(ifindex)).map_err(map_error(MAP))?;
         }
-        let failed =
-            |error: std::io::Error| DataplaneError::Map { map: MAP, detail: error.to_string() };
         for ifindex in wanted.difference(&installed) {
-            let cpus = aya::util::nr_cpus().map_err(|(_, error)| failed(error))?;
+            let cpus = aya::util::nr_cpus().map_err(|(_, error)| io_error(&error))?;
             let zeros = PerCpuValues::try_from(vec![PortCountersValue::default(); cpus]);
             self.port_counters
-                .insert(ifindex, zeros.map_err(failed)?, 0)
+                .insert(ifindex, zeros.map_err(|error| io_error(&error))?, 0)
                 .map_err(map_error(MAP))?;
         }
         Ok(())
@@ -70,7 +74,8 @@ impl Dataplane {
         let Inner::Kernel(kernel) = &self.inner else { return Vec::new() };
         let devices = lock(&kernel.devices).clone();
         let maps = lock(&kernel.maps);
-        let total = |(name, &ifindex): (&String, &u32)| {
+        let mut totals = Vec::new();
+        for (name, &ifindex) in &devices.interfaces {
             let mut total = PortCounters { interface: name.clone(), ifindex, ..Default::default() };
             // XDP sees a bond's frames on its members.
             let below = devices.lower.get(name).into_iter().flat_map(|lower| lower.values());
@@ -83,8 +88,8 @@ impl Dataplane {
                     total.packets_out += packets[1];
                 }
             }
-            total
-        };
-        devices.interfaces.iter().map(total).collect()
+            totals.push(total);
+        }
+        totals
     }
 }

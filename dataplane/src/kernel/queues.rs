@@ -24,7 +24,10 @@ impl Dataplane {
         let indexes: BTreeSet<u32> = waiting.iter().map(|key| key.index).collect();
         let sessions: Vec<_> =
             lock(&kernel.table).iter().filter(|s| indexes.contains(&s.index)).copied().collect();
-        let (ports, now, mut script) = (kernel.ports(), boottime_now(), String::new());
+
+        let ports = kernel.ports();
+        let now = boottime_now();
+        let mut script = String::new();
         for session in sessions.iter().filter(|s| kernel.fence(s.entry.group) <= now) {
             for (key, class) in htb.classes(session, &ports) {
                 if waiting.contains(&key) {

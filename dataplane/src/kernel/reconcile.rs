@@ -39,6 +39,7 @@ pub(crate) async fn run(
     kernel: &Kernel,
     desired: &[SessionEntry],
 ) -> Result<Drift, DataplaneError> {
+    // A session of an unknown group fails the call before anything has changed.
     for entry in desired {
         kernel.slot(entry.group)?;
     }
@@ -50,7 +51,8 @@ pub(crate) async fn run(
     lock(&kernel.maps).policer.follow(&steps);
     let placed: Vec<IndexedSession> = lock(&kernel.table).iter().copied().collect();
 
-    let (wanted, actual) = (wanted_entries(kernel, &placed)?, actual_entries(kernel)?);
+    let wanted = wanted_entries(kernel, &placed)?;
+    let actual = actual_entries(kernel)?;
     let differences = Differences {
         up: Difference::between(&actual.up, &wanted.up),
         down: Difference::between(&actual.down, &wanted.down),
@@ -162,6 +164,8 @@ pub(crate) async fn repair_queues(
     Htb::run(&script).await
 }
 
+/// Repairs all routes if an audit is due. Otherwise changes only the host routes of `steps`, because listing the routes
+/// is slow with a full BGP table.
 async fn audit_routes(
     kernel: &Kernel,
     steps: &[Step],
@@ -173,6 +177,7 @@ async fn audit_routes(
         return kernel.update_fast_path().await;
     }
     repair_routes(kernel, drift).await.inspect_err(|_| kernel.route_audit.request())?;
+    // A host with IPv6 disabled continues with IPv4, and the next audit retries.
     if let Err(error) = kernel.repair_ipv6(drift).await {
         warn!(%error, "cannot install IPv6 networks");
         kernel.route_audit.request();

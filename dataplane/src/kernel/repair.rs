@@ -54,7 +54,9 @@ impl Dataplane {
 impl Kernel {
     async fn repair(&self, changes: &ExternalChanges) -> Result<Repaired, DataplaneError> {
         let _working = self.work.lock().await;
-        let (mut repaired, mut done) = (Repaired::default(), Ok(()));
+        let mut repaired = Repaired::default();
+        // Every repair is attempted, and `done` keeps the first failure.
+        let mut done = Ok(());
         if changes.queues {
             done = done.and(reconcile::repair_queues(self, &mut repaired.queues).await);
         }

@@ -25,7 +25,8 @@ impl RouteAudit {
 
     /// Returns whether this audit is to list the routes. If it then fails, it must [`request`](Self::request) another.
     pub(crate) fn take(&self) -> bool {
-        !self.is_verified.swap(true, Relaxed) || !self.is_table_large.load(Relaxed)
+        let was_verified = self.is_verified.swap(true, Relaxed);
+        !was_verified || !self.is_table_large.load(Relaxed)
     }
 }
 

@@ -59,11 +59,11 @@ impl Kernel {
     /// Returns the networks that have a pool route, and the public CGNAT networks.
     fn pool_networks(&self) -> (BTreeSet<IpNet>, BTreeSet<IpNet>) {
         let groups = lock(&self.groups);
-        let pools = || groups.values().flat_map(|group| &group.pools);
-        let ipv4 = pools().map(|pool| IpNet::new(pool.network.into(), pool.prefix_len));
+        let pools = groups.values().flat_map(|group| &group.pools);
+        let ipv4 = pools.clone().map(|pool| IpNet::new(pool.network.into(), pool.prefix_len));
         let ipv6 = groups.values().flat_map(|group| &group.ipv6).map(|route| route.network);
         let ipv6 = ipv6.map(|net| IpNet::new(net.address().into(), net.prefix_len()));
-        let ranges = pools().filter_map(|pool| pool.nat.as_ref()).map(|nat| nat.public);
+        let ranges = pools.filter_map(|pool| pool.nat.as_ref()).map(|nat| nat.public);
         let nat = ranges.flat_map(|range| Ipv4Subnets::new(range.first, range.last, 0));
         (ipv4.chain(ipv6).flatten().collect(), nat.map(IpNet::V4).collect())
     }
@@ -71,8 +71,8 @@ impl Kernel {
     fn put_relays(&self, routed: &RoutedGroups) -> Result<(), DataplaneError> {
         let mut values = [RelayValue::default(); GROUPS_MAX];
         for (group, relay) in &routed.relays {
-            if let Some(value) =
-                self.slot(*group).ok().and_then(|slot| values.get_mut(usize::from(slot)))
+            if let Ok(slot) = self.slot(*group)
+                && let Some(value) = values.get_mut(usize::from(slot))
             {
                 *value = RelayValue { source: relay.source.octets(), peer: relay.peer.octets() };
             }
@@ -89,17 +89,22 @@ impl Kernel {
         routed: &RoutedGroups,
         pools: &BTreeSet<IpNet>,
     ) -> Result<(), DataplaneError> {
-        let entries = routed.networks.iter().filter_map(|(network, group)| {
-            let (slot, is_pool) = (self.slot(*group).ok()?.into(), pools.contains(network).into());
-            Some((key(*network), GroupNetworkValue { slot, is_pool }))
-        });
-        let wanted: BTreeMap<_, _> = entries.collect();
+        let mut wanted = BTreeMap::new();
+        for (network, group) in &routed.networks {
+            // A group that is not programmed yet has no slot.
+            let Ok(slot) = self.slot(*group) else { continue };
+            let value =
+                GroupNetworkValue { slot: slot.into(), is_pool: pools.contains(network).into() };
+            wanted.insert(key(*network), value);
+        }
+
         let map = &mut lock(&self.maps).group_networks;
         let installed = map
             .iter()
             .map(|entry| entry.map(|(key, value)| ((key.prefix_len(), key.data()), value)));
         let installed: BTreeMap<_, _> =
             installed.collect::<Result<_, _>>().map_err(map_error(NETWORKS))?;
+
         for (&(len, address), value) in
             wanted.iter().filter(|(key, value)| installed.get(key) != Some(value))
         {

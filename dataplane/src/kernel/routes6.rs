@@ -9,6 +9,11 @@ use model::{Ipv6Net, PortId};
 use std::collections::BTreeSet;
 use std::net::Ipv6Addr;
 
+/// Returns the gateway addresses of these routes.
+fn routers(routes: &[Ipv6Route]) -> BTreeSet<Ipv6Addr> {
+    routes.iter().map(|route| route.router).collect()
+}
+
 impl Kernel {
     /// Updates a group's IPv6 addresses and routes from `old` to `new`.
     pub(crate) async fn change_ipv6(
@@ -16,14 +21,11 @@ impl Kernel {
         old: &[Ipv6Route],
         new: &[Ipv6Route],
     ) -> Result<(), DataplaneError> {
-        let key = |route: &Ipv6Route| (route.network, route.port);
-        let kept: BTreeSet<(Ipv6Net, PortId)> = new.iter().map(key).collect();
-        for route in old.iter().filter(|route| !kept.contains(&key(route))) {
+        let kept: BTreeSet<(Ipv6Net, PortId)> =
+            new.iter().map(|route| (route.network, route.port)).collect();
+        for route in old.iter().filter(|route| !kept.contains(&(route.network, route.port))) {
             self.routes.remove_ipv6(route.network, self.interface_of(route)?).await?;
         }
-        let routers = |routes: &[Ipv6Route]| -> BTreeSet<Ipv6Addr> {
-            routes.iter().map(|route| route.router).collect()
-        };
         for router in routers(old).difference(&routers(new)) {
             self.routes.remove_router(*router).await?;
         }
@@ -49,11 +51,13 @@ impl Kernel {
             setup::enable_ipv6(self.access.values().map(String::as_str))?;
         }
         let installed = self.routes.list_ipv6().await?;
-        // The kernel takes no route for a port that is down.
-        let is_enabled = |route: &&Ipv6Route| {
-            self.access.get(&route.port.0).is_none_or(|name| self.links.is_enabled(name))
-        };
-        for route in routes.into_iter().filter(is_enabled) {
+        for route in routes {
+            // The kernel takes no route for a port that is down.
+            if let Some(name) = self.access.get(&route.port.0)
+                && !self.links.is_enabled(name)
+            {
+                continue;
+            }
             let interface = self.interface_of(route)?;
             if !installed.contains(&(route.network, interface)) {
                 drift.missing += 1;

@@ -9,7 +9,9 @@ use std::net::{SocketAddr, SocketAddrV4};
 /// Names a sample's session. An upload gets its source address back if a NAT rule has changed that in the IP stack.
 fn attribute(sample: &mut Sample, session: &SessionEntry) {
     sample.session = Some(session.id);
-    if let (SocketAddr::V4(source), false) = (&mut sample.flow.source, sample.flow.is_down)
+    // A source in one of the session's routed networks is the subscriber's own, and stays.
+    if !sample.flow.is_down
+        && let SocketAddr::V4(source) = &mut sample.flow.source
         && !session.networks6.iter().any(|routed| routed.contains(source.ip().to_ipv6_mapped()))
     {
         source.set_ip(session.address);
@@ -44,11 +46,14 @@ impl Dataplane {
     /// Returns the public endpoint of a flow's subscriber, if CGNAT translates it.
     #[must_use]
     pub fn public_end(&self, flow: &SampledFlow) -> Option<SocketAddrV4> {
-        let (Inner::Kernel(kernel), SocketAddr::V4(inside)) = (&self.inner, flow.subscriber())
-        else {
+        let Inner::Kernel(kernel) = &self.inner else { return None };
+        let SocketAddr::V4(inside) = flow.subscriber() else { return None };
+        // CGNAT happens on the core port. The node's own packets (input 0) and those that leave through the port on
+        // which they arrived do not cross it.
+        let is_local = flow.input == 0 || flow.input == flow.output;
+        if is_local {
             return None;
-        };
-        let is_local = [0, flow.output].contains(&flow.input);
-        kernel.nat.mapped(inside, flow.protocol).filter(|_| !is_local)
+        }
+        kernel.nat.mapped(inside, flow.protocol)
     }
 }

@@ -14,30 +14,35 @@ use std::collections::BTreeMap;
 impl Kernel {
     /// Removes the entries that these steps take away.
     pub(super) fn remove_entries(&self, steps: &[Step]) -> Result<(), DataplaneError> {
-        steps.iter().try_for_each(|Step { before, after }| {
-            let Some(before) = before else { return Ok(()) };
+        for Step { before, after } in steps {
+            let Some(before) = before else { continue };
             let mut maps = lock(&self.maps);
             let removed = remove(&mut maps, &before.entry, after.as_ref().map(|p| &p.entry));
+            // A removal that failed may still have changed some of the maps.
             maps.flow_cache.invalidate(before.index);
-            removed
-        })
+            removed?;
+        }
+        Ok(())
     }
 
     /// Writes the sessions as they are after these steps.
     pub(super) fn put_entries(&self, steps: &[Step]) -> Result<(), DataplaneError> {
         let fast_ports = lock(&self.fast_ports).clone();
-        steps.iter().filter_map(|step| step.after).try_for_each(|after| {
+        for after in steps.iter().filter_map(|step| step.after) {
             let slot = self.slot(after.entry.group)?;
             let records = abi::records(&after, slot, self.cfg.shapers(), &fast_ports);
             let mut maps = lock(&self.maps);
             let is_nested = prefixes::is_inside_another(&maps, &after.entry);
             let written = put(&mut maps, &after, &records);
-            match is_nested {
-                true => maps.flow_cache.invalidate_all(),
-                false => maps.flow_cache.invalidate(after.index),
+            if is_nested {
+                // The session takes traffic from another session's network, whose cached flows are now wrong too.
+                maps.flow_cache.invalidate_all();
+            } else {
+                maps.flow_cache.invalidate(after.index);
             }
-            written
-        })
+            written?;
+        }
+        Ok(())
     }
 
     /// Fits the token buckets to changed rates. A used burst would otherwise stop all traffic until it is paid for. Call
@@ -55,6 +60,7 @@ impl Kernel {
     }
 }
 
+/// Removes the map entries of `before` whose keys `after` does not use. The others are overwritten in place.
 fn remove(
     maps: &mut Maps,
     before: &SessionEntry,
@@ -102,7 +108,7 @@ pub(super) fn restore_table(
     for (address, down) in batch::all(&maps.down, "sessions_down")? {
         let Some(&group) = groups.get(&down.slot) else { continue };
         let mut placed = abi::placed(address, &down, group);
-        // Release 0.3.0 has no such map.
+        // Release 0.3.0 has no `session_slots` map, so it is empty after an upgrade from that release.
         maps.session_slots.store(down.index, down.slot.into());
         if let Some(up) = up.get(&abi::up_key(&placed.entry)) {
             placed.entry.rate.up_bps = up.rate.bps();

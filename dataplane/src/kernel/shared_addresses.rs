@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 impl Dataplane {
-    /// Follows the host's addresses and listening ports, which CGNAT must leave to it. Blocks.
+    /// Follows the host's addresses and listening ports, which CGNAT must leave to the host. Blocks.
     ///
     /// # Errors
     /// [`DataplaneError`] if a map cannot be written.
@@ -63,38 +63,43 @@ impl Kernel {
         shared
     }
 
+    /// Writes the public addresses that CGNAT shares with the host, and the ports on them that the host keeps.
     pub(super) fn sync_shared_addresses(&self) -> Result<(), DataplaneError> {
         let own = self.cfg.core.shared().map(host::ipv4_addresses).unwrap_or_default();
-        let (ephemeral, last_port) =
-            (sockets::EphemeralPorts::read(), self.shared_addresses(&own).into_values().max());
-        let host_first =
-            last_port.map_or(ephemeral.first, |last_port| ephemeral.reserve(last_port));
+        let ephemeral = sockets::EphemeralPorts::read();
+        let last_port = self.shared_addresses(&own).into_values().max();
+        // The host keeps all ports from `host_first` on. Below that, it keeps only those on which it listens.
+        let host_first = match last_port {
+            Some(last_port) => ephemeral.reserve(last_port),
+            None => ephemeral.first,
+        };
         let mut listeners = if last_port.is_some() { sockets::listeners() } else { Vec::new() };
         listeners.retain(|(_, port)| (NatPool::FIRST_PORT..host_first).contains(port));
 
         // One call at a time, so that the last one writes the current groups.
         let _syncing = lock(&self.shared_sync);
-        let entry = |address: Ipv4Addr| {
-            (
-                address.octets(),
-                SharedAddressValue { host_first, is_local: own.contains(&address).into() },
-            )
-        };
-        let shared = BTreeMap::from_iter(self.shared_addresses(&own).into_keys().map(entry));
-        let is_tied = lock(&self.groups).values().any(|group| own.contains(&group.core_address));
+        let mut shared = BTreeMap::new();
+        for address in self.shared_addresses(&own).into_keys() {
+            let value = SharedAddressValue { host_first, is_local: own.contains(&address).into() };
+            shared.insert(address.octets(), value);
+        }
+        let group_uses_host_address =
+            lock(&self.groups).values().any(|group| own.contains(&group.core_address));
         let endpoints = shared.keys().flat_map(|&address| {
             listeners.iter().map(move |&(protocol, port)| {
                 (EndpointKey { address, port: port.to_be_bytes(), protocol, pad: 0 }, 1)
             })
         });
+
         let mut maps = self.maps_mut();
         let ports = replace(&mut maps.host_ports, &endpoints.collect(), "host_ports")?;
         let addresses = replace(&mut maps.shared_public, &shared, "shared_public")?;
-        // It stays set when the group gets a spare address, since the router's routes still lead to the host's.
-        if is_tied || !shared.is_empty() {
+        // The flag is never cleared. When a group moves from the host's address to a spare one, the router's routes
+        // still lead to the host's address.
+        if group_uses_host_address || !shared.is_empty() {
             maps.set_flag(SHARES, true)?;
         }
-        // A subscriber that has a port on which the host now listens gets another with its next packet.
+        // A subscriber that has a port on which the host now listens gets another port with its next packet.
         ports.iter().try_for_each(|endpoint| self.nat.remove_at(endpoint))?;
         maps.keep_cache_if(ports.is_empty() && addresses.is_empty());
         Ok(())

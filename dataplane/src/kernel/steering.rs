@@ -16,7 +16,8 @@ const HANDOFF_COST: usize = 4;
 fn with_queues(cpus: Vec<u32>, limit: Option<u32>) -> Vec<u32> {
     let able: Vec<u32> =
         cpus.iter().copied().filter(|cpu| limit.is_none_or(|n| *cpu < n)).collect();
-    if able.len() > 1 && able.len() * HANDOFF_COST >= cpus.len() { able } else { cpus }
+    let are_enough = able.len() > 1 && able.len() * HANDOFF_COST >= cpus.len();
+    if are_enough { able } else { cpus }
 }
 
 impl Dataplane {
