@@ -20,7 +20,7 @@ use std::path::PathBuf;
 pub struct Management {
     /// Its name.
     pub interface: String,
-    /// Whether the core cannot either, except with replies and through port forwards.
+    /// Whether the core cannot reach its network either, except with replies and through port forwards.
     pub is_isolated: bool,
 }
 
@@ -231,7 +231,7 @@ pub struct SessionEntry {
     pub burst: Option<model::Burst>,
     /// The lowest of its shared limits.
     pub limit: Option<crate::LimitId>,
-    /// The rates that a full limit leaves it at least.
+    /// The rates that the session keeps even while a shared limit is saturated.
     pub guaranteed: Rate,
 }
 
@@ -278,22 +278,32 @@ impl Encapsulation {
     fn of(ppp: &model::PppSession) -> Self {
         match ppp.transport {
             model::PppTransport::Pppoe { sid } => Self::Pppoe { sid },
-            // The state machine gives every call its line.
-            model::PppTransport::L2tp(_) => ppp.agent.tunnel.as_ref().map_or(Self::Ipoe, |line| {
-                Self::L2tp { lac: line.lac, tunnel: line.peer_tunnel, session: line.peer_session }
-            }),
+            model::PppTransport::L2tp(_) => match &ppp.agent.tunnel {
+                Some(line) => Self::L2tp {
+                    lac: line.lac,
+                    tunnel: line.peer_tunnel,
+                    session: line.peer_session,
+                },
+                // This does not occur: the state machine gives every L2TP session its tunnel.
+                None => Self::Ipoe,
+            },
         }
     }
 }
 
-fn networks6(session: &Session) -> Networks6 {
-    let mapped = |net: IpNet| match net {
+/// Returns a network as an IPv6 prefix. An IPv4 network becomes IPv4-mapped.
+fn as_ipv6(net: IpNet) -> Option<Ipv6Net> {
+    match net {
         IpNet::V4(net) => {
             Ipv6Net::around(net.addr().to_ipv6_mapped(), MAPPED_PREFIX_LEN + net.prefix_len())
         }
         IpNet::V6(net) => Ipv6Net::around(net.addr(), net.prefix_len()),
-    };
-    session.networks().skip(1).filter_map(mapped).collect()
+    }
+}
+
+/// Returns the networks of a session without the first, which is its IPv4 address.
+fn networks6(session: &Session) -> Networks6 {
+    session.networks().skip(1).filter_map(as_ipv6).collect()
 }
 
 impl From<&Session> for SessionEntry {
@@ -461,13 +471,9 @@ impl Services {
     /// Whether one of the session's networks overlaps an inspected one.
     pub(crate) fn inspects(&self, entry: &SessionEntry) -> bool {
         let mut own = entry.networks6.iter().chain([Ipv6Net::host(entry.address.to_ipv6_mapped())]);
-        let as_ipv6 = |net: &ipnet::IpNet| match net {
-            ipnet::IpNet::V4(net) => {
-                Ipv6Net::around(net.addr().to_ipv6_mapped(), MAPPED_PREFIX_LEN + net.prefix_len())
-            }
-            ipnet::IpNet::V6(net) => Ipv6Net::around(net.addr(), net.prefix_len()),
-        };
-        own.any(|own| self.inspected.iter().filter_map(as_ipv6).any(|net| net.overlaps(own)))
+        own.any(|own| {
+            self.inspected.iter().copied().filter_map(as_ipv6).any(|net| net.overlaps(own))
+        })
     }
 }
 
@@ -483,8 +489,9 @@ pub struct LnsEndpoint {
 }
 
 impl LnsEndpoint {
-    /// The source of a frame with a subscriber's packet that has arrived at the UDP socket. Sent on an access port to the MAC
-    /// address of its call, it is checked, billed and routed. Mirrors `HANDOFF_TUNNEL`.
+    /// The source MAC address with which the daemon injects a subscriber's packet that has arrived at the UDP socket.
+    /// The frame is sent on an access port to the MAC address of the L2TP session, and is then checked, billed and
+    /// routed. Mirrors `HANDOFF_TUNNEL`.
     pub const INJECTED: MacAddr = MacAddr([0x55, 0x4c, 0, 0, 0, 0]);
 }
 
@@ -520,7 +527,7 @@ pub struct NasAddress {
 }
 
 impl NasAddress {
-    /// The address on the loopback interface that stands for it. nftables translates between the two.
+    /// The address on the loopback interface that stands for the NAS address. nftables translates between the two.
     pub const LOCAL: Ipv4Addr = Ipv4Addr::new(169, 254, 18, 12);
 }
 

@@ -186,36 +186,44 @@ struct IpCount {
 
 fn parse_links(json: &str) -> Result<Vec<HostLink>, DataplaneError> {
     let links: Vec<IpLink> = serde_json::from_str(json).map_err(|e| bad_output(IP.program, &e))?;
-    let link = |l: IpLink| {
-        let has = |flag: &str| l.flags.iter().any(|f| f == flag);
-        let address = |a: IpAddress| Some(format!("{}/{}", a.local?, a.prefixlen));
-        let first = l.addr_info.iter().find(|a| a.family.as_deref() == Some("inet"));
-        HostLink {
-            dynamic: first.is_some_and(|a| a.dynamic),
-            vlan: l.linkinfo.and_then(|info| vlan(info, l.link)),
-            index: l.ifindex,
-            enabled: has("UP"),
-            carrier: has("LOWER_UP"),
-            mac: l.address.filter(|_| l.link_type.as_deref() == Some("ether")),
-            mtu: l.mtu,
-            addresses: l.addr_info.into_iter().filter_map(address).collect(),
-            traffic: LinkTraffic {
-                bytes_in: l.stats64.rx.bytes,
-                bytes_out: l.stats64.tx.bytes,
-                packets_in: l.stats64.rx.packets,
-                packets_out: l.stats64.tx.packets,
-                errors_in: l.stats64.rx.errors,
-                errors_out: l.stats64.tx.errors,
-            },
-            name: l.ifname,
-        }
-    };
-    Ok(links.into_iter().map(link).collect())
+    Ok(links.into_iter().map(host_link).collect())
+}
+
+fn host_link(link: IpLink) -> HostLink {
+    let first_ipv4 = link.addr_info.iter().find(|a| a.family.as_deref() == Some("inet"));
+    // For other link types, such as tunnels, `address` is not a MAC address.
+    let is_ethernet = link.link_type.as_deref() == Some("ether");
+    HostLink {
+        dynamic: first_ipv4.is_some_and(|address| address.dynamic),
+        vlan: link.linkinfo.and_then(|info| vlan(info, link.link)),
+        index: link.ifindex,
+        enabled: link.flags.iter().any(|flag| flag == "UP"),
+        carrier: link.flags.iter().any(|flag| flag == "LOWER_UP"),
+        mac: if is_ethernet { link.address } else { None },
+        mtu: link.mtu,
+        addresses: link
+            .addr_info
+            .into_iter()
+            .filter_map(|a| Some(format!("{}/{}", a.local?, a.prefixlen)))
+            .collect(),
+        traffic: LinkTraffic {
+            bytes_in: link.stats64.rx.bytes,
+            bytes_out: link.stats64.tx.bytes,
+            packets_in: link.stats64.rx.packets,
+            packets_out: link.stats64.tx.packets,
+            errors_in: link.stats64.rx.errors,
+            errors_out: link.stats64.tx.errors,
+        },
+        name: link.ifname,
+    }
 }
 
 fn vlan(info: IpLinkInfo, parent: Option<String>) -> Option<HostVlan> {
-    let data = info.info_data.filter(|_| info.info_kind.as_deref() == Some("vlan"))?;
-    Some(HostVlan { id: data.id?.as_u64()?.try_into().ok()?, parent: parent? })
+    if info.info_kind.as_deref() != Some("vlan") {
+        return None;
+    }
+    let id = info.info_data?.id?.as_u64()?;
+    Some(HostVlan { id: id.try_into().ok()?, parent: parent? })
 }
 
 /// Whether this is a subscriber's host route. There are many of those, and the session list covers them.
@@ -228,7 +236,8 @@ fn is_to_subscriber(route: &HostRoute) -> bool {
 
 /// Ends a JSON listing that was cut off at `bytes_max` after its last whole route.
 fn whole_routes(mut json: String, bytes_max: u64) -> String {
-    if let Some(at) = json.rfind(r#",{"dst":"#).filter(|_| json.len() as u64 >= bytes_max) {
+    let is_cut_off = json.len() as u64 >= bytes_max;
+    if is_cut_off && let Some(at) = json.rfind(r#",{"dst":"#) {
         json.replace_range(at.., "]");
     }
     json
@@ -279,7 +288,8 @@ pub async fn route_to(address: IpAddr) -> Option<HostRoute> {
     parse_routes(&text).ok()?.pop()
 }
 
-/// Returns the interface and MAC address of the router through which this host reaches an address, if that has answered.
+/// Returns the interface and MAC address of the router through which this host reaches an address, or `None` if the
+/// router does not answer.
 pub async fn router_to(address: IpAddr) -> Option<(String, model::MacAddr)> {
     #[derive(Deserialize)]
     struct Neighbour {
@@ -287,7 +297,8 @@ pub async fn router_to(address: IpAddr) -> Option<(String, model::MacAddr)> {
     }
     const POLLS: usize = 10;
     let HostRoute { gateway, interface, .. } = route_to(address).await?;
-    let (router, interface) = (gateway?.to_string(), interface?);
+    let router = gateway?.to_string();
+    let interface = interface?;
     for _ in 0..POLLS {
         let text =
             IP.run(&["-j", "neigh", "show", "to", &router, "dev", &interface], "").await.ok()?;
@@ -295,7 +306,7 @@ pub async fn router_to(address: IpAddr) -> Option<(String, model::MacAddr)> {
         if let Some(mac) = known.iter().find_map(|neighbour| neighbour.lladdr) {
             return Some((interface, mac));
         }
-        // Makes the kernel resolve it, as for a packet.
+        // `use` makes the kernel resolve the router's address, as it would for a packet.
         IP.run(&["neigh", "replace", &router, "dev", &interface, "use"], "").await.ok()?;
         tokio::time::sleep(std::time::Duration::from_millis(100)).await;
     }
@@ -306,14 +317,21 @@ pub async fn router_to(address: IpAddr) -> Option<(String, model::MacAddr)> {
 pub async fn dropping_forward_chains() -> Vec<String> {
     let listed = crate::sys::tool::NFT.run(&["-j", "list", "chains"], "").await.unwrap_or_default();
     let listed: serde_json::Value = serde_json::from_str(&listed).unwrap_or_default();
-    let name = |object: &serde_json::Value| {
-        let field = |key: &str| object["chain"][key].as_str();
-        let (family, table, name) = (field("family")?, field("table")?, field("name")?);
-        let drops = (field("hook")?, field("policy")?) == ("forward", "drop");
-        (drops && family != "bridge" && !table.starts_with("tandem_"))
-            .then(|| format!("{family} {table} {name}"))
-    };
-    listed["nftables"].as_array().into_iter().flatten().filter_map(name).collect()
+    listed["nftables"].as_array().into_iter().flatten().filter_map(dropping_forward_chain).collect()
+}
+
+/// Returns `family table chain` if an object of `nft`'s listing is another program's chain that drops routed packets.
+fn dropping_forward_chain(object: &serde_json::Value) -> Option<String> {
+    let chain = &object["chain"];
+    let family = chain["family"].as_str()?;
+    let table = chain["table"].as_str()?;
+    let name = chain["name"].as_str()?;
+    let drops = chain["hook"].as_str()? == "forward" && chain["policy"].as_str()? == "drop";
+    // The forward hook of the bridge family sees only bridged frames.
+    if !drops || family == "bridge" || table.starts_with("tandem_") {
+        return None;
+    }
+    Some(format!("{family} {table} {name}"))
 }
 
 /// Returns the release of the running kernel, such as `6.1.0-32-amd64`.
@@ -328,16 +346,20 @@ pub fn is_tested_kernel(release: &str) -> bool {
     release.split(['.', '-']).map_while(|number| number.parse::<u32>().ok()).ge([6, 1])
 }
 
+/// Returns the IP address of a socket address, or `None` for another family.
+fn ip_of(address: &SockaddrStorage) -> Option<IpAddr> {
+    match address.as_sockaddr_in() {
+        Some(ipv4) => Some(IpAddr::V4(ipv4.ip())),
+        None => Some(IpAddr::V6(address.as_sockaddr_in6()?.ip())),
+    }
+}
+
 /// Returns the addresses of all interfaces, with the name of each one's interface.
 #[must_use]
 pub fn addresses() -> Vec<(String, IpNet)> {
-    let ip = |address: SockaddrStorage| {
-        let ipv4 = address.as_sockaddr_in().map(|address| IpAddr::V4(address.ip()));
-        ipv4.or_else(|| Some(address.as_sockaddr_in6()?.ip().into()))
-    };
     let all = nix::ifaddrs::getifaddrs().into_iter().flatten();
     all.filter_map(|entry| {
-        let network = IpNet::with_netmask(ip(entry.address?)?, ip(entry.netmask?)?).ok()?;
+        let network = IpNet::with_netmask(ip_of(&entry.address?)?, ip_of(&entry.netmask?)?).ok()?;
         Some((entry.interface_name, network))
     })
     .collect()
@@ -346,11 +368,15 @@ pub fn addresses() -> Vec<(String, IpNet)> {
 /// Returns the IPv4 addresses of an interface, also those with a label such as `eth0:1`.
 #[must_use]
 pub fn ipv4_addresses(interface: &str) -> Vec<std::net::Ipv4Addr> {
-    let of_interface = |(label, network): (String, IpNet)| match network {
-        IpNet::V4(network) if label.split(':').next() == Some(interface) => Some(network.addr()),
-        IpNet::V4(_) | IpNet::V6(_) => None,
-    };
-    addresses().into_iter().filter_map(of_interface).collect()
+    let mut found = Vec::new();
+    for (label, network) in addresses() {
+        if let IpNet::V4(network) = network
+            && label.split(':').next() == Some(interface)
+        {
+            found.push(network.addr());
+        }
+    }
+    found
 }
 
 /// Returns the names of the interfaces that are up and have carrier.
@@ -396,18 +422,23 @@ fn parse_routes(json: &str) -> Result<Vec<HostRoute>, DataplaneError> {
     }
     let routes: Vec<IpRoute> =
         serde_json::from_str(json).map_err(|e| bad_output(IP.program, &e))?;
-    let wanted =
-        |r: &IpRoute| !matches!(r.kind.as_deref(), Some("broadcast" | "multicast" | "anycast"));
-    let route = |r: IpRoute| HostRoute {
-        destination: r.dst,
-        kind: r.kind.unwrap_or_else(|| "unicast".to_owned()),
-        gateway: r.gateway.or(r.via.map(|via| via.host)),
-        interface: r.dev,
-        protocol: r.protocol,
-        metric: r.metric,
-        table: r.table.unwrap_or_else(|| "main".to_owned()),
-    };
-    Ok(routes.into_iter().filter(wanted).map(route).collect())
+    let wanted = routes.into_iter().filter(|route| {
+        !matches!(route.kind.as_deref(), Some("broadcast" | "multicast" | "anycast"))
+    });
+    Ok(wanted.map(host_route).collect())
+}
+
+/// Converts a route. `ip` omits the type of a unicast route, and the table if it is `main`.
+fn host_route(route: IpRoute) -> HostRoute {
+    HostRoute {
+        destination: route.dst,
+        kind: route.kind.unwrap_or_else(|| "unicast".to_owned()),
+        gateway: route.gateway.or(route.via.map(|via| via.host)),
+        interface: route.dev,
+        protocol: route.protocol,
+        metric: route.metric,
+        table: route.table.unwrap_or_else(|| "main".to_owned()),
+    }
 }
 
 /// Runs a `vtysh` command and returns its output. `socket` overrides Debian's directory for FRR's sockets.
@@ -478,15 +509,19 @@ struct FrrPeer {
 fn parse_bgp(json: &str) -> Result<BgpSummary, DataplaneError> {
     let summary: FrrSummary =
         serde_json::from_str(json).map_err(|e| bad_output(VTYSH.program, &e))?;
-    let neighbor = |(address, peer): (String, FrrPeer)| BgpNeighbor {
-        address,
-        remote_as: peer.remote_as.0,
-        state: peer.state,
-        since_ms: peer.peer_uptime_msec,
-        prefixes_received: peer.pfx_rcd,
-        prefixes_sent: peer.pfx_snt,
-    };
-    let mut neighbors: Vec<_> = summary.peers.into_iter().map(neighbor).collect();
+    let mut neighbors: Vec<_> = summary
+        .peers
+        .into_iter()
+        .map(|(address, peer)| BgpNeighbor {
+            address,
+            remote_as: peer.remote_as.0,
+            state: peer.state,
+            since_ms: peer.peer_uptime_msec,
+            prefixes_received: peer.pfx_rcd,
+            prefixes_sent: peer.pfx_snt,
+        })
+        .collect();
+    // An unnumbered neighbour has an interface name in place of an address, and comes last.
     neighbors.sort_by_cached_key(|neighbor| {
         let address = neighbor.address.parse::<IpAddr>();
         (address.is_err(), address.ok())

@@ -43,13 +43,15 @@ pub struct Nic {
 /// # Errors
 /// [`DataplaneError::InterfaceMissing`], or another if the interfaces cannot be read.
 pub async fn describe(interface: &str) -> Result<Vec<Nic>, DataplaneError> {
-    let (interfaces, links) = (Interfaces::open()?, Links::open()?);
+    let interfaces = Interfaces::open()?;
+    let links = Links::open()?;
     let all = interfaces.list().await?;
     let top = all.iter().find(|link| link.name == interface);
     let top = top.ok_or_else(|| DataplaneError::InterfaceMissing { name: interface.to_owned() })?;
     let mut nics = Vec::new();
     for link in top.with_lower_devices(&all) {
-        if link.with_lower_devices(&all).len() == 1 {
+        let is_lowest = link.with_lower_devices(&all).len() == 1;
+        if is_lowest {
             // The program is on the NIC, or on the interface above it.
             let mut is_native = None;
             for index in [link.index, top.index] {
@@ -65,13 +67,16 @@ pub async fn describe(interface: &str) -> Result<Vec<Nic>, DataplaneError> {
 /// Returns whether XDP would attach natively, and why.
 fn expected_mode(links: &Links, top: &Link, link: &Link) -> (bool, &'static str) {
     let features = ports::features(link.index).ok();
-    let has = |flag: u64| features.map(|all| all & flag != 0);
-    let is_listed = || driver_of(&link.name).is_some_and(|name| REDIRECT_DRIVERS.contains(&&*name));
-    let takes_frags =
-        has(NETDEV_XDP_ACT_RX_SG) == Some(true) && links.has_headers_in_first_buffer(&link.name);
+    let has_native_xdp = match features {
+        Some(features) => features & NETDEV_XDP_ACT_BASIC != 0,
+        // Before Linux 6.3 the kernel does not report XDP features, so the driver's name decides.
+        None => driver_of(&link.name).is_some_and(|name| REDIRECT_DRIVERS.contains(&&*name)),
+    };
+    let takes_frags = features.is_some_and(|features| features & NETDEV_XDP_ACT_RX_SG != 0)
+        && links.has_headers_in_first_buffer(&link.name);
     if top.vlan.is_some() {
         (false, "a VLAN device has no native XDP")
-    } else if !has(NETDEV_XDP_ACT_BASIC).unwrap_or_else(is_listed) {
+    } else if !has_native_xdp {
         (false, "the driver has no native XDP")
     } else if link.mtu > SINGLE_BUFFER_MTU && !takes_frags {
         (false, "the driver is not known to have native XDP with this MTU")
@@ -82,19 +87,24 @@ fn expected_mode(links: &Links, top: &Link, link: &Link) -> (bool, &'static str)
     }
 }
 
+/// Describes `link`, a lowest device of the interface `top`. `attached_natively` is `None` if it has no XDP program.
 fn nic(links: &Links, top: &Link, link: &Link, attached_natively: Option<bool>) -> Nic {
     let name = &link.name;
     let (is_native, reason) = match (attached_natively, expected_mode(links, top, link)) {
         (Some(true), _) => (true, "a program is attached in the driver"),
+        // The driver would allow native mode, so the reason for generic mode is not known here.
         (Some(false), (true, _)) => {
             (false, "a program is attached in generic mode; `bngctl node ports` has the reason")
         }
         (Some(false) | None, expected) => expected,
     };
+
     let cpus = cpus::for_interrupts();
-    let limit = links.redirect_limit(name).filter(|_| is_native);
+    // Only native XDP needs a transmit queue for each CPU that redirects.
+    let limit = if is_native { links.redirect_limit(name) } else { None };
     let redirecting_cpus = cpus.iter().filter(|cpu| limit.is_none_or(|n| **cpu < n)).count();
     let features = ethtool::features(&links.control, name).unwrap_or_default();
+
     let mut remarks = Vec::new();
     if redirecting_cpus < cpus.len() {
         remarks.push(format!(
@@ -107,6 +117,7 @@ fn nic(links: &Links, top: &Link, link: &Link, attached_natively: Option<bool>) 
             "Native XDP with this MTU needs `ethtool --set-priv-flags {name} {EMPTY_FIRST_BUFFER_FLAG} off`."
         ));
     }
+
     Nic {
         name: name.clone(),
         driver: driver_of(name),

@@ -79,7 +79,8 @@ impl Htb {
         interfaces: impl Iterator<Item = &str>,
         known: &PortTrees,
     ) -> Result<(PortTrees, u64), DataplaneError> {
-        let (mut all, mut missing) = (PortTrees::new(), 0);
+        let mut all = PortTrees::new();
+        let mut missing = 0;
         for interface in BTreeSet::from_iter(interfaces) {
             let found = Trees::read(interface).await?;
             missing += u64::from(found.is_none());
@@ -127,10 +128,10 @@ impl Htb {
 
     /// Writes the commands that bring the classes of one session from `before` to `after`.
     pub(crate) fn step(self, step: &Step, ports: &Ports<'_>, script: &mut String) {
-        let classes = |placed: &Option<IndexedSession>| {
-            placed.as_ref().map(|placed| self.classes(placed, ports)).unwrap_or_default()
-        };
-        let (before, after) = (classes(&step.before), classes(&step.after));
+        let before =
+            step.before.as_ref().map(|placed| self.classes(placed, ports)).unwrap_or_default();
+        let after =
+            step.after.as_ref().map(|placed| self.classes(placed, ports)).unwrap_or_default();
         for key in before.keys().filter(|k| !after.contains_key(k)) {
             key.delete(script);
         }
@@ -154,25 +155,23 @@ impl ClassKey {
         let Self { interface, tree, index } = self;
         let queue = format!("dev {interface} parent {tree:x}:{index:x} handle {:x}:", index + 1);
         let leaf = class.leaf_tc_args().unwrap_or_default();
-        let mut write = |line: String| {
-            script.push_str(&line);
-            script.push('\n');
-        };
+        // Writing to a String cannot fail.
         let Some(old) = current else {
-            write(format!("class replace {}", class.tc_args(self)));
-            return write(format!("qdisc replace {queue} {leaf}"));
+            let _ = writeln!(script, "class replace {}", class.tc_args(self));
+            let _ = writeln!(script, "qdisc replace {queue} {leaf}");
+            return;
         };
         if !old.is_sized_like(class) {
-            write(format!("class change {}", class.tc_args(self)));
+            let _ = writeln!(script, "class change {}", class.tc_args(self));
         }
         if old.leaf != class.leaf {
             // The kernel cannot change the kind of a qdisc under the same handle.
             if old.leaf.is_some() {
-                write(format!("qdisc del dev {interface} parent {tree:x}:{index:x}"));
+                let _ = writeln!(script, "qdisc del dev {interface} parent {tree:x}:{index:x}");
             }
-            write(format!("qdisc replace {queue} {leaf}"));
+            let _ = writeln!(script, "qdisc replace {queue} {leaf}");
         } else if old.leaf_tc_args().as_ref() != Some(&leaf) {
-            write(format!("qdisc change {queue} {leaf}"));
+            let _ = writeln!(script, "qdisc change {queue} {leaf}");
         }
     }
 
@@ -204,6 +203,7 @@ impl Ports<'_> {
     fn rates(&self, placed: &IndexedSession) -> impl Iterator<Item = (ClassKey, Limit)> {
         let IndexedSession { entry, index } = *placed;
         let access = self.access.get(&entry.attachment.port.0).map(String::as_str);
+        // The download is shaped on the access port and the upload on the core port, in the order of `limits`.
         [access, self.core]
             .into_iter()
             .zip(entry.limits())

@@ -42,13 +42,16 @@ impl Core {
     /// Returns the interface on a shared segment.
     #[must_use]
     pub fn shared(&self) -> Option<&str> {
-        self.only().filter(|_| !self.is_routed())
+        match self {
+            Self::Shared(name) => Some(name),
+            Self::None | Self::Routed(_) => None,
+        }
     }
 
     /// Returns the interface if there is exactly one.
     #[must_use]
     pub fn only(&self) -> Option<&str> {
-        self.interfaces().next().filter(|_| self.interfaces().count() == 1)
+        if self.interfaces().count() == 1 { self.interfaces().next() } else { None }
     }
 
     /// Returns whether the core is routed.

@@ -24,14 +24,11 @@ impl Limit {
     /// Returns the limit for a rate that may rise to `peak_bps` for `peak_ms`.
     #[must_use]
     pub fn new(rate_bps: u64, peak_bps: u64, peak_ms: u32) -> Self {
-        match rate_bps > 0 && peak_bps > rate_bps && peak_ms > 0 {
-            true => Self {
-                rate_bps,
-                peak_bps: peak_bps.min(rate_bps.saturating_mul(PEAK_RATIO_MAX)),
-                peak_ms,
-            },
-            false => Self::flat(rate_bps),
+        let has_burst = rate_bps > 0 && peak_bps > rate_bps && peak_ms > 0;
+        if !has_burst {
+            return Self::flat(rate_bps);
         }
+        Self { rate_bps, peak_bps: peak_bps.min(rate_bps.saturating_mul(PEAK_RATIO_MAX)), peak_ms }
     }
 
     /// Returns the peak that is enforced, which is at most 255 times the rate.
@@ -43,9 +40,13 @@ impl Limit {
     /// Returns how long the peak lasts for a session with a queue, if that is shorter than configured.
     #[must_use]
     pub fn shortened_by_queue(self) -> Option<Duration> {
-        let share = (self.queue_credit_ns(), self.credit_ns());
-        let ms = (u128::from(self.peak_ms) * u128::from(share.0)).checked_div(share.1.into())?;
-        (share.0 < share.1).then(|| Duration::from_millis(u64::try_from(ms).unwrap_or(u64::MAX)))
+        let queue_credit_ns = self.queue_credit_ns();
+        let credit_ns = self.credit_ns();
+        if queue_credit_ns >= credit_ns {
+            return None;
+        }
+        let ms = u128::from(self.peak_ms) * u128::from(queue_credit_ns) / u128::from(credit_ns);
+        Some(Duration::from_millis(u64::try_from(ms).unwrap_or(u64::MAX)))
     }
 
     /// Like [`Self::credit_ns`], as far as an HTB class can hold it. `tc` takes the bucket's bytes in 32 bits.
@@ -69,11 +70,10 @@ impl Limit {
 
     /// Returns the peak in 256ths of the rate, or 0 without a burst.
     pub(crate) fn peak_256ths(self) -> u16 {
-        let ratio = self
-            .peak_bps
-            .saturating_mul(256)
-            .checked_div(self.rate_bps)
-            .filter(|_| self.peak_ms > 0);
+        if self.peak_ms == 0 {
+            return 0;
+        }
+        let ratio = self.peak_bps.saturating_mul(256).checked_div(self.rate_bps);
         u16::try_from(ratio.unwrap_or(0)).unwrap_or(u16::MAX)
     }
 }

@@ -39,18 +39,14 @@ impl EphemeralPorts {
         last_port < self.first || self.last.saturating_sub(last_port) >= Self::KEPT
     }
 
-    /// Keeps the kernel from choosing ports up to `last_port`, if it can spare them. Returns the lowest that it still chooses.
+    /// Keeps the kernel from choosing ports up to `last_port`, if it can spare them. Returns the lowest port that the
+    /// kernel still chooses.
     pub(crate) fn reserve(self, last_port: u16) -> u16 {
         if last_port < self.first || !self.can_spare(last_port) {
             return self.first;
         }
         let reserved = read_sysctl(RESERVED).unwrap_or_default();
-        let covers = |range: &str| {
-            let (first, last) = range.split_once('-').unwrap_or((range, range));
-            first.parse().is_ok_and(|first: u16| first <= self.first)
-                && last.parse().is_ok_and(|last: u16| last >= last_port)
-        };
-        if !reserved.split(',').any(covers) {
+        if !reserved.split(',').any(|range| covers(range, self.first, last_port)) {
             // The kernel joins this with the operator's ranges.
             let all = format!("{}-{last_port},{reserved}", self.first);
             if let Err(error) =
@@ -64,22 +60,33 @@ impl EphemeralPorts {
     }
 }
 
+/// Whether a reserved range such as `1000-2000`, or a single port, includes all ports from `from` to `to`.
+fn covers(range: &str, from: u16, to: u16) -> bool {
+    let (first, last) = range.split_once('-').unwrap_or((range, range));
+    first.parse().is_ok_and(|first: u16| first <= from)
+        && last.parse().is_ok_and(|last: u16| last >= to)
+}
+
 /// Returns the protocol and port of each listening TCP socket and each UDP socket. An IPv6 socket may accept IPv4 too.
 pub(crate) fn listeners() -> Vec<(u8, u16)> {
-    let tables = [("tcp", TCP), ("tcp6", TCP), ("udp", UDP), ("udp6", UDP)];
-    let of_table = |(table, protocol): (&str, u8)| {
-        let file = File::open(format!("/proc/thread-self/net/{table}")).ok();
-        let lines = file.into_iter().flat_map(|file| BufReader::new(file).lines().skip(1));
-        // Listening sockets come first.
-        lines.map_while(move |line| Some((protocol, port_of(&line.ok()?, protocol)?)))
-    };
-    tables.into_iter().flat_map(of_table).collect()
+    let mut found = Vec::new();
+    for (table, protocol) in [("tcp", TCP), ("tcp6", TCP), ("udp", UDP), ("udp6", UDP)] {
+        let Ok(file) = File::open(format!("/proc/thread-self/net/{table}")) else { continue };
+        for line in BufReader::new(file).lines().skip(1).map_while(Result::ok) {
+            // Listening sockets come first, so the first connection ends the search.
+            let Some(port) = port_of(&line, protocol) else { break };
+            found.push((protocol, port));
+        }
+    }
+    found
 }
 
 /// Returns the local port in a line of a table, unless it is that of a TCP connection.
 fn port_of(line: &str, protocol: u8) -> Option<u16> {
     let mut fields = line.split_whitespace();
-    let (local, state) = (fields.nth(1)?, fields.nth(1)?);
+    // A line starts with its number, the local address, the remote address and the state.
+    let local = fields.nth(1)?;
+    let state = fields.nth(1)?;
     let port = u16::from_str_radix(local.rsplit(':').next()?, 16).ok()?;
-    (protocol == UDP || state == LISTEN).then_some(port)
+    if protocol == UDP || state == LISTEN { Some(port) } else { None }
 }

@@ -55,13 +55,14 @@ impl Devices {
             let link = devices.add(interface, links)?;
             check_access(link, &all, links)?;
             devices.ports.insert(port.0, link.index);
-            let mut ingress = |link: &Link| {
-                let of = || IngressDevice { name: link.name.clone(), port: port.0 };
-                devices.ingress.entry(link.index).or_insert_with(of);
-            };
             match link.master_kind {
-                Some(MasterKind::Bond(_)) => bond_members(link, links).for_each(ingress),
-                Some(MasterKind::Bridge) | None => ingress(link),
+                // The kernel strips the outer tag before a frame reaches a bond, so XDP runs on its members.
+                Some(MasterKind::Bond(_)) => {
+                    for member in bond_members(link, links) {
+                        devices.add_ingress(member, port.0);
+                    }
+                }
+                Some(MasterKind::Bridge) | None => devices.add_ingress(link, port.0),
             }
         }
         for core in core {
@@ -70,9 +71,19 @@ impl Devices {
         Ok(devices)
     }
 
+    /// Records a device that receives subscriber frames. If several access ports share it, it keeps the first.
+    fn add_ingress(&mut self, link: &Link, port: u16) {
+        self.ingress
+            .entry(link.index)
+            .or_insert_with(|| IngressDevice { name: link.name.clone(), port });
+    }
+
+    /// Checks an interface, and records it with the devices below it.
     fn add<'a>(&mut self, name: &str, links: &'a [Link]) -> Result<&'a Link, DataplaneError> {
-        let missing = || DataplaneError::InterfaceMissing { name: name.to_owned() };
-        let link = links.iter().find(|link| link.name == name).ok_or_else(missing)?;
+        let link = links
+            .iter()
+            .find(|link| link.name == name)
+            .ok_or_else(|| DataplaneError::InterfaceMissing { name: name.to_owned() })?;
         check(link, links)?;
         self.interfaces.insert(name.to_owned(), link.index);
         for below in link.with_lower_devices(links) {
@@ -82,8 +93,10 @@ impl Devices {
                     .or_default()
                     .insert(below.name.clone(), below.index);
             }
-            if let Some(MasterKind::Bond(bond)) = below.master_kind {
-                self.active.extend(bond.active.map(|active| (below.name.clone(), active)));
+            if let Some(MasterKind::Bond(bond)) = below.master_kind
+                && let Some(active) = bond.active
+            {
+                self.active.insert(below.name.clone(), active);
             }
         }
         Ok(link)
@@ -96,11 +109,14 @@ impl Devices {
 
     /// Returns the ifindexes of the NICs, and of the interfaces that have none below them.
     pub(crate) fn lowest(&self) -> BTreeSet<u32> {
-        let is_lowest = |(name, _): &(&String, &u32)| {
-            self.interfaces.contains_key(*name) && !self.lower.contains_key(*name)
-                || driver_of(name).is_some()
-        };
-        self.all().filter(is_lowest).map(|(_, index)| *index).collect()
+        let mut lowest = BTreeSet::new();
+        for (name, index) in self.all() {
+            let stands_alone = self.interfaces.contains_key(name) && !self.lower.contains_key(name);
+            if stands_alone || driver_of(name).is_some() {
+                lowest.insert(*index);
+            }
+        }
+        lowest
     }
 
     /// Returns an interface and the devices below it.
@@ -146,8 +162,11 @@ fn bond_members<'a>(bond: &Link, links: &'a [Link]) -> impl Iterator<Item = &'a 
 }
 
 fn unsuitable(link: &Link, why: impl Into<String>, remedy: impl Into<String>) -> DataplaneError {
-    let (why, remedy) = (why.into(), remedy.into());
-    DataplaneError::InterfaceUnsuitable { name: link.name.clone(), why, remedy }
+    DataplaneError::InterfaceUnsuitable {
+        name: link.name.clone(),
+        why: why.into(),
+        remedy: remedy.into(),
+    }
 }
 
 /// Checks the restrictions that apply to both access and core interfaces.
@@ -178,6 +197,7 @@ fn check(link: &Link, links: &[Link]) -> Result<(), DataplaneError> {
     Ok(())
 }
 
+/// Checks the restrictions that apply only to access interfaces. `all` names every access and core interface.
 fn check_access(link: &Link, all: &[&str], links: &[Link]) -> Result<(), DataplaneError> {
     if link.master_kind == Some(MasterKind::Bridge) {
         let remedy = "make each of its ports an access port of the group, or join them in a bond";
@@ -195,9 +215,9 @@ fn check_access(link: &Link, all: &[&str], links: &[Link]) -> Result<(), Datapla
         if !all.contains(&other.name.as_str()) {
             continue;
         }
-        let is_below =
-            |lower: &Link, upper: &Link| upper.with_lower_devices(links).contains(&lower);
-        if is_below(link, other) || is_below(other, link) {
+        let is_below_other = other.with_lower_devices(links).contains(&link);
+        let is_above_other = link.with_lower_devices(links).contains(&other);
+        if is_below_other || is_above_other {
             let why = format!("would receive the same frames as {}", other.name);
             return Err(unsuitable(link, why, "give each of them its own VLAN device"));
         }

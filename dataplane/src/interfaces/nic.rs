@@ -13,7 +13,9 @@ pub(crate) const EMPTY_FIRST_BUFFER_FLAG: &str = "rx_striding_rq";
 
 /// Returns the number of the first CPU that cannot redirect to a device, if there is such a limit.
 fn redirect_limit(driver: Option<&str>, queues: Option<u32>) -> Option<u32> {
-    driver.filter(|driver| !QUEUE_SHARING_DRIVERS.contains(driver)).and(queues)
+    // A virtual device has no driver, and no limit.
+    let driver = driver?;
+    if QUEUE_SHARING_DRIVERS.contains(&driver) { None } else { queues }
 }
 
 impl Links {

@@ -8,7 +8,7 @@ use std::io;
 
 /// Merged packets cannot be sent to PPPoE or tagged subscribers.
 pub(crate) const COALESCING: [&str; 3] = ["rx-gro", "rx-lro", "rx-gro-hw"];
-/// These would hide the outer tag from XDP. While only one is off, bnxt_en toggles both at every change of the device.
+/// These would hide the outer tag from XDP. Both must be off, or bnxt_en toggles both at every change of the device.
 pub(crate) const VLAN_STRIPPING: [&str; 2] = ["rx-vlan-hw-parse", "rx-vlan-stag-hw-parse"];
 /// NICs cannot apply these inside PPPoE.
 const TRANSMIT: [&str; 10] = [
@@ -35,17 +35,20 @@ pub(crate) struct WrongOffloads {
 
 /// Returns the offloads that must be off, by device name.
 pub(crate) fn unwanted(devices: &Devices) -> BTreeMap<String, Vec<&'static str>> {
-    let of = |(name, index): (&String, &u32)| {
+    let mut unwanted = BTreeMap::new();
+    for (name, index) in devices.all() {
         let mut names = COALESCING.to_vec();
+        // XDP may run on the configured interfaces, and on the members of an access bond.
         if devices.interfaces.contains_key(name) || devices.ingress.contains_key(index) {
             names.extend(VLAN_STRIPPING);
         }
+        // Only access interfaces send PPPoE.
         if devices.ports.values().any(|port| port == index) {
             names.extend(TRANSMIT);
         }
-        (name.clone(), names)
-    };
-    devices.all().map(of).collect()
+        unwanted.insert(name.clone(), names);
+    }
+    unwanted
 }
 
 /// Returns those of these offloads that are in effect.
@@ -65,9 +68,11 @@ impl Links {
     ) -> io::Result<WrongOffloads> {
         let features = ethtool::features(&self.control, device)?;
         let before = active(&features, names);
-        let is_requested =
-            |feature: &Feature| feature.is_requested && names.contains(&&*feature.name);
-        if before.iter().all(|name| stuck.contains(name)) && !features.iter().any(is_requested) {
+        let are_all_stuck = before.iter().all(|name| stuck.contains(name));
+        // The kernel tries to activate a requested offload at the next change of the device.
+        let is_any_requested =
+            features.iter().any(|feature| feature.is_requested && names.contains(&&*feature.name));
+        if are_all_stuck && !is_any_requested {
             return Ok(WrongOffloads { repaired: Vec::new(), stuck: before });
         }
         ethtool::disable(&self.control, device, &features, names)?;

@@ -183,24 +183,25 @@ impl Interfaces {
         wanted: &[LinkSettings],
         done: &mut InterfacesReport,
     ) {
-        let index = |name: &str| links.iter().find(|link| link.name == name).map(|link| link.index);
-        let as_vlan = |vlan: &VlanLink| Some((index(&vlan.parent)?, vlan.id));
+        // Delete our devices that are no longer wanted, or that have another parent or VLAN ID than wanted.
         for link in links.iter().filter(|link| link.ours) {
             let settings = wanted.iter().find(|settings| settings.name == link.name);
             let vlan = settings.and_then(|settings| settings.vlan.as_ref());
-            if vlan.and_then(as_vlan) != link.vlan {
+            if vlan.and_then(|vlan| parent_and_id(vlan, links)) != link.vlan {
                 let deleted = ignore_missing(self.handle.link().del(link.index).execute().await);
                 done.drift.stale += u64::from(done.note(&link.name, "cannot be removed", deleted));
             }
         }
+
         for settings in wanted {
             let Some(vlan) = &settings.vlan else { continue };
             let existing = links.iter().find(|link| link.name == settings.name);
-            let Some((parent, id)) = as_vlan(vlan) else {
+            let Some((parent, id)) = parent_and_id(vlan, links) else {
                 let why = format!("parent interface {} does not exist", vlan.parent);
                 done.refused.insert((settings.name.clone(), why));
                 continue;
             };
+            // If another program's device has the name, the kernel refuses the new device, and that is reported.
             if existing.is_some_and(|link| link.ours && link.vlan == Some((parent, id))) {
                 continue;
             }
@@ -231,18 +232,25 @@ impl Interfaces {
         }
     }
 
+    /// Sets the MTU, administrative state and addresses of one interface. An unset MTU or state is left alone.
     async fn set_link(&self, link: &Link, wanted: &LinkSettings, done: &mut InterfacesReport) {
         let by_index = || LinkUnspec::new_with_index(link.index);
-        if let Some(mtu) = wanted.mtu.filter(|mtu| *mtu != link.mtu) {
+        if let Some(mtu) = wanted.mtu
+            && mtu != link.mtu
+        {
             let set = self.handle.link().set(by_index().mtu(mtu).build()).execute().await;
             done.drift.changed += u64::from(done.note(&link.name, &format!("MTU {mtu}"), set));
         }
-        if let Some(up) = wanted.up.filter(|up| *up != link.up) {
+        if let Some(up) = wanted.up
+            && up != link.up
+        {
             let message = if up { by_index().up() } else { by_index().down() };
             let set = self.handle.link().set(message.build()).execute().await;
             let what = if up { "cannot be enabled" } else { "cannot be disabled" };
             done.drift.changed += u64::from(done.note(&link.name, what, set));
         }
+
+        // Remove only addresses that Tandem added, never those of other software.
         let ours = link.addresses.iter().filter(|(_, ours)| **ours).map(|(address, _)| address);
         for address in ours.filter(|address| !wanted.addresses.contains(address)) {
             let message = address_message(link.index, *address);
@@ -279,19 +287,28 @@ impl Interfaces {
         while let Some(message) =
             messages.try_next().await.map_err(|e| failed("list addresses".to_owned(), &e))?
         {
-            if let Some(link) = links.get_mut(&message.header.index) {
-                link.addresses.extend(address_of(&message));
+            if let Some(link) = links.get_mut(&message.header.index)
+                && let Some((address, ours)) = address_of(&message)
+            {
+                link.addresses.insert(address, ours);
             }
         }
         Ok(links.into_values().collect())
     }
 }
 
+/// Returns the parent's ifindex and the VLAN ID, as in [`Link::vlan`], or `None` if the parent does not exist.
+fn parent_and_id(vlan: &VlanLink, links: &[Link]) -> Option<(u32, u16)> {
+    let parent = links.iter().find(|link| link.name == vlan.parent)?;
+    Some((parent.index, vlan.id))
+}
+
 fn link_of(message: &LinkMessage) -> Link {
     let header = &message.header;
     let up = header.flags.contains(LinkFlags::Up);
     let mut link = Link { index: header.index, up, ..Link::default() };
-    let (mut parent, mut tag) = (None, None);
+    let mut parent = None;
+    let mut tag = None;
     for attribute in &message.attributes {
         if let LinkAttribute::IfName(name) = attribute {
             link.name.clone_from(name);
@@ -317,7 +334,7 @@ fn master_kind_of(info: &LinkInfo) -> Option<MasterKind> {
     if let LinkInfo::Data(InfoData::Bond(settings)) = info {
         return Some(MasterKind::Bond(Bond::of(settings)));
     }
-    matches!(info, LinkInfo::Kind(InfoKind::Bridge)).then_some(MasterKind::Bridge)
+    if matches!(info, LinkInfo::Kind(InfoKind::Bridge)) { Some(MasterKind::Bridge) } else { None }
 }
 
 fn tag_of(info: &LinkInfo) -> Option<u16> {
@@ -327,7 +344,8 @@ fn tag_of(info: &LinkInfo) -> Option<u16> {
 
 /// Returns the address, and whether Tandem added it.
 fn address_of(message: &AddressMessage) -> Option<(IpNet, bool)> {
-    let (mut address, mut ours) = (None, false);
+    let mut address = None;
+    let mut ours = false;
     for attribute in &message.attributes {
         if let AddressAttribute::Local(local) = attribute {
             address = Some(*local);

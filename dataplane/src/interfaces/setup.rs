@@ -15,6 +15,18 @@ const SYSCTLS: &str = "/proc/sys";
 /// Longest interface name, without the terminating zero of `IFNAMSIZ`.
 const INTERFACE_NAME_BYTES_MAX: usize = 15;
 
+/// Whether two access ports would claim the same frames. Two ports without VLANs would both take all unclaimed VLANs.
+fn overlaps(one: &AccessPort, other: &AccessPort) -> bool {
+    one.interface == other.interface
+        && (one.vlans == other.vlans || !one.vlans.common(&other.vlans).is_empty())
+}
+
+/// Whether an interface name is valid for the kernel, and safe in a `tc` or `nft` script.
+fn is_valid_name(name: &str) -> bool {
+    let is_plain = name.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-@".contains(&b));
+    !name.is_empty() && name.len() <= INTERFACE_NAME_BYTES_MAX && is_plain && !name.starts_with('.')
+}
+
 /// Configures interfaces through a control socket in the data plane's network namespace.
 #[derive(Debug)]
 pub(crate) struct Links {
@@ -39,35 +51,24 @@ impl Links {
 
     /// Checks names, and that each interface exists and has one role.
     pub(crate) fn check(cfg: &Config) -> Result<(), DataplaneError> {
-        let overlaps = |one: &AccessPort, other: &AccessPort| {
-            one.interface == other.interface
-                && (one.vlans == other.vlans || !one.vlans.common(&other.vlans).is_empty())
-        };
-        let mut ports = cfg.access.iter().enumerate();
-        if let Some((_, port)) =
-            ports.find(|(i, port)| cfg.access[..*i].iter().any(|other| overlaps(port, other)))
-        {
-            return Err(DataplaneError::InterfaceTwice { name: port.interface.clone() });
+        for (i, port) in cfg.access.iter().enumerate() {
+            if cfg.access[..i].iter().any(|earlier| overlaps(port, earlier)) {
+                return Err(DataplaneError::InterfaceTwice { name: port.interface.clone() });
+            }
         }
         for name in cfg.interfaces() {
-            let plain = |b: u8| b.is_ascii_alphanumeric() || b"._-@".contains(&b);
-            if name.is_empty()
-                || name.len() > INTERFACE_NAME_BYTES_MAX
-                || !name.bytes().all(plain)
-                || name.starts_with('.')
-            {
+            if !is_valid_name(name) {
                 return Err(DataplaneError::InterfaceName { name: name.to_owned() });
             }
             Self::index(name)?;
         }
-        match cfg
-            .core
-            .interfaces()
-            .find(|core| cfg.interfaces().filter(|name| name == core).count() > 1)
-        {
-            Some(core) => Err(DataplaneError::InterfaceTwice { name: core.to_owned() }),
-            None => Ok(()),
+        // Access ports may share an interface, but a core interface has no other role.
+        for core in cfg.core.interfaces() {
+            if cfg.interfaces().filter(|name| *name == core).count() > 1 {
+                return Err(DataplaneError::InterfaceTwice { name: core.to_owned() });
+            }
         }
+        Ok(())
     }
 
     /// Prepares an access interface: promiscuous, no kernel ARP or IPv6, and an MTU with room for encapsulation.
@@ -90,30 +91,36 @@ impl Links {
         Ok(())
     }
 
-    /// Raises an access interface's MTU again if it has fallen below `before` and lacks room for encapsulation. Returns the
-    /// MTU that was found and the one that it has now.
+    /// Raises an access interface's MTU again if it has fallen below `before` and lacks room for encapsulation. Returns
+    /// the MTU that was found and the MTU that the interface has now.
     pub(crate) fn restore_access_mtu(&self, name: &str, before: Option<i32>) -> Option<[i32; 2]> {
         let found = syscall::interface_mtu(&self.control, name).ok()?;
         let wanted = before.unwrap_or(found).min(ACCESS_LINK_MTU_BYTES);
         if found >= wanted {
             return Some([found, found]);
         }
-        let raised = syscall::set_interface_mtu(&self.control, name, wanted).inspect_err(|error| {
+        if let Err(error) = syscall::set_interface_mtu(&self.control, name, wanted) {
             tracing::warn!(interface = name, found, wanted, %error, "cannot raise an MTU that another program has lowered");
-        });
-        Some([found, raised.map_or(found, |()| wanted)])
+            return Some([found, found]);
+        }
+        Some([found, wanted])
     }
 
-    /// Restores the flags and sysctls of an interface that forwarding needs. Returns whether any had changed.
+    /// Restores the flags and sysctls of an interface that forwarding needs. Returns whether any were restored.
     pub(crate) fn restore_settings(&self, name: &str, flags: i32) -> bool {
         let Ok(has) = syscall::interface_flags(&self.control, name) else { return false };
-        let is_changed = |(setting, value): &(&str, &str)| {
-            differs(&format!("net/ipv4/conf/{name}/{setting}"), value)
-        };
-        (has & flags != flags || PORT_SYSCTLS.iter().any(is_changed))
-            && self.prepare(name, flags)
-                .inspect_err(|error| tracing::warn!(interface = name, %error, "cannot restore an interface's settings"))
-                .is_ok()
+        let is_changed = has & flags != flags
+            || PORT_SYSCTLS
+                .iter()
+                .any(|(setting, value)| differs(&format!("net/ipv4/conf/{name}/{setting}"), value));
+        if !is_changed {
+            return false;
+        }
+        if let Err(error) = self.prepare(name, flags) {
+            tracing::warn!(interface = name, %error, "cannot restore an interface's settings");
+            return false;
+        }
+        true
     }
 
     /// Prepares a core interface: promiscuous on a shared segment, and no ARP replies for addresses of other interfaces.
@@ -205,6 +212,7 @@ pub(crate) fn changed_host_sysctls() -> Vec<&'static str> {
 /// `addr_gen_mode` without a link-local address, which keeps the kernel from sending on the interface.
 const NO_ADDRESS: &str = "1";
 
+/// Whether [`enable_ipv6`] has configured an interface, which its `addr_gen_mode` shows.
 fn is_ipv6_enabled(name: &str) -> bool {
     let mode = fs::read_to_string(format!("{SYSCTLS}/net/ipv6/conf/{name}/addr_gen_mode"));
     mode.is_ok_and(|mode| mode.trim() == NO_ADDRESS)
@@ -212,9 +220,10 @@ fn is_ipv6_enabled(name: &str) -> bool {
 
 /// Whether an interface could have the settings of [`enable_ipv6`], but has others.
 pub(crate) fn has_lost_ipv6(name: &str) -> bool {
-    read_sysctl(&format!("net/ipv6/conf/{name}/disable_ipv6")).is_some_and(|disabled| {
-        disabled != "0" || !is_ipv6_enabled(name) || differs(IPV6_FORWARDING, "1")
-    })
+    let Some(disabled) = read_sysctl(&format!("net/ipv6/conf/{name}/disable_ipv6")) else {
+        return false;
+    };
+    disabled != "0" || !is_ipv6_enabled(name) || differs(IPV6_FORWARDING, "1")
 }
 
 /// Enables IPv6 on the access interfaces and turns on IPv6 forwarding.
@@ -231,6 +240,7 @@ pub(crate) fn enable_ipv6<'a>(access: impl Iterator<Item = &'a str>) -> Result<(
         sysctl(&of("addr_gen_mode"), NO_ADDRESS)?;
         sysctl(&of("disable_ipv6"), "0")?;
     }
+
     if read_sysctl(IPV6_FORWARDING).is_some_and(|now| now == "1") {
         return Ok(());
     }

@@ -25,8 +25,11 @@ impl Interfaces {
                 status.missed =
                     stats.rx_missed_errors.max(stats.rx_fifo_errors).max(stats.rx_over_errors);
             } else if let LinkAttribute::Xdp(xdp) = &attribute {
-                let is = |mode| xdp.contains(&LinkXdp::Attached(mode));
-                status.is_xdp_native = (!is(XdpAttached::None)).then(|| is(XdpAttached::Driver));
+                status.is_xdp_native = if xdp.contains(&LinkXdp::Attached(XdpAttached::None)) {
+                    None
+                } else {
+                    Some(xdp.contains(&LinkXdp::Attached(XdpAttached::Driver)))
+                };
             }
         }
         Some(status)

@@ -110,6 +110,7 @@ impl Device {
             return Err(DataplaneError::Tool { program: IP.program, detail });
         }
         if let Err(refused) = IP.run(&["link", "add", name, "type", "wireguard"], "").await {
+            // The kernel may lack the module. If `wireguard-go` is missing too, report the kernel's error.
             match IN_USERSPACE.run(&[name], "").await {
                 Err(DataplaneError::ToolMissing { .. }) => return Err(refused),
                 made => made?,
@@ -129,6 +130,7 @@ impl Device {
             self.create().await?;
         }
         WG.run(&["syncconf", name, "/dev/stdin"], settings.expose()).await?;
+
         let mut lines = format!("link set {name} mtu {mtu} up\n");
         let had = existing.into_iter().flat_map(|link| link.addr_info);
         let had = had.filter_map(|address| IpNet::new(address.local, address.prefixlen).ok());
@@ -139,6 +141,7 @@ impl Device {
             let _ = writeln!(lines, "address replace {address} dev {name}");
         }
         IP.run(&["-batch", "-"], &lines).await?;
+
         for version in ["-4", "-6"] {
             IP.run(&[version, "route", "flush", "dev", name, "proto", "static"], "").await?;
         }

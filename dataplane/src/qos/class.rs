@@ -59,6 +59,7 @@ impl Class {
     /// Returns the class for a session with this rate and line type.
     pub(super) fn of(leaf: Leaf, line: Overhead, limit: Limit) -> Self {
         let [rate_bps, ceil_bps] = [limit.rate_bps, limit.peak_bps].map(|bps| {
+            // PTM carries 64 bytes in every 65, and HTB has no setting for that.
             let bps = if line.encoding == Encoding::Ptm { bps / 65 * 64 } else { bps };
             // The kernel keeps bytes per second.
             (bps / 8).max(1) * 8
@@ -143,10 +144,13 @@ pub(crate) async fn classes(
     handle: &Handle,
     interfaces: &BTreeSet<&str>,
 ) -> Result<BTreeMap<ClassKey, Class>, DataplaneError> {
-    let (mut found, mut names) = (BTreeMap::new(), BTreeMap::new());
+    let mut found = BTreeMap::new();
+    let mut names = BTreeMap::new();
     dump(handle, interfaces, |key, message| {
         names.insert(message.header.index, key.interface.clone());
-        found.extend(class(message).map(|class| (key, class)));
+        if let Some(class) = class(message) {
+            found.insert(key, class);
+        }
     })
     .await?;
     if !found.is_empty() {
@@ -155,18 +159,22 @@ pub(crate) async fn classes(
     Ok(found)
 }
 
+/// Whether an attribute holds statistics of a queue that is not empty.
+fn has_packets(attribute: &TcAttribute) -> bool {
+    let TcAttribute::Stats2(all) = attribute else { return false };
+    all.iter().any(|stats| matches!(stats, TcStats2::Queue(queue) if queue.qlen > 0))
+}
+
 /// Returns the classes in whose queue packets wait.
 pub(crate) async fn backlogged(
     handle: &Handle,
     interfaces: &BTreeSet<&str>,
 ) -> Result<BTreeSet<ClassKey>, DataplaneError> {
-    let has_packets = |attribute: &TcAttribute| {
-        let TcAttribute::Stats2(all) = attribute else { return false };
-        all.iter().any(|stats| matches!(stats, TcStats2::Queue(queue) if queue.qlen > 0))
-    };
     let mut found = BTreeSet::new();
     dump(handle, interfaces, |key, message| {
-        found.extend(message.attributes.iter().any(has_packets).then_some(key));
+        if message.attributes.iter().any(has_packets) {
+            found.insert(key);
+        }
     })
     .await?;
     Ok(found)
@@ -201,6 +209,22 @@ async fn add_queues(
     Ok(())
 }
 
+/// Returns the `N` bytes at an offset.
+fn bytes_at<const N: usize>(bytes: &[u8], at: usize) -> Option<[u8; N]> {
+    bytes.get(at..)?.first_chunk().copied()
+}
+
+/// Reads a rate in bytes per second. A rate above 32 bits is in the attribute `wide` of the options, and any other rate
+/// is at the offset `at` of the parameters.
+fn bytes_per_s(options: &[u8], wide: u16, parameters: &[u8], at: usize) -> Option<u64> {
+    if let Some(value) = find(options, wide)
+        && let Some(bytes) = bytes_at(value, 0)
+    {
+        return Some(u64::from_ne_bytes(bytes));
+    }
+    Some(u32::from_ne_bytes(bytes_at(parameters, at)?).into())
+}
+
 /// Parses a class message, without the leaf.
 fn class(message: &TcMessage) -> Option<Class> {
     let options = message.attributes.iter().find_map(|attribute| {
@@ -212,23 +236,16 @@ fn class(message: &TcMessage) -> Option<Class> {
         Some(bytes)
     })?;
     let parameters = find(&options, TCA_HTB_PARMS)?;
-    let bytes_per_s = |at: usize, long| {
-        // Rates above 32 bits are in a separate attribute.
-        let long = find(&options, long).and_then(|o| Some(u64::from_ne_bytes(*o.first_chunk()?)));
-        let short = || Some(u32::from_ne_bytes(*parameters.get(at..)?.first_chunk()?).into());
-        long.or_else(short)
-    };
-    let short = |at: usize| Some(u16::from_ne_bytes(*parameters.get(at..)?.first_chunk()?));
-    let (rate, ceil) =
-        (bytes_per_s(RATE_AT, TCA_HTB_RATE64)?, bytes_per_s(CEIL_AT, TCA_HTB_CEIL64)?);
-    let depth_ns =
-        u64::from(u32::from_ne_bytes(*parameters.get(BUFFER_AT..)?.first_chunk()?)) * TICK_NS;
+    let rate = bytes_per_s(&options, TCA_HTB_RATE64, parameters, RATE_AT)?;
+    let ceil = bytes_per_s(&options, TCA_HTB_CEIL64, parameters, CEIL_AT)?;
+    let depth_ns = u64::from(u32::from_ne_bytes(bytes_at(parameters, BUFFER_AT)?)) * TICK_NS;
     Some(Class {
         rate_bps: rate.saturating_mul(8),
         ceil_bps: ceil.saturating_mul(8),
+        // Only a class with a burst has a depth. It is rounded to compare equal with the depth that was written.
         depth_ds: if rate == ceil { 0 } else { (depth_ns + DECISECOND_NS / 2) / DECISECOND_NS },
-        overhead: short(OVERHEAD_AT)?,
-        mpu: short(MPU_AT)?,
+        overhead: u16::from_ne_bytes(bytes_at(parameters, OVERHEAD_AT)?),
+        mpu: u16::from_ne_bytes(bytes_at(parameters, MPU_AT)?),
         is_atm: parameters.get(LINK_LAYER_AT)? & LINK_LAYER_MASK == ATM,
         leaf: None,
     })

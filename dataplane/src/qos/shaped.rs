@@ -25,11 +25,11 @@ impl Shaped {
         if rate_bps == 0 {
             return None;
         }
-        let Some(htb) =
-            htb.filter(|_| has_class(entry.encapsulation.shaper(shaper), *index, rate_bps))
-        else {
+        let Some(htb) = htb else { return Some(Self::POLICED) };
+        // Even with HTB, L2TP sessions and sessions beyond the last class number are policed.
+        if !has_class(entry.encapsulation.shaper(shaper), *index, rate_bps) {
             return Some(Self::POLICED);
-        };
+        }
         let by = if htb.leaves.leaf(*index) == Leaf::Cake { "cake" } else { "htb" };
         Some(Self { by, overhead: htb.line })
     }

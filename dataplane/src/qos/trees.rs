@@ -45,19 +45,23 @@ impl Trees {
     pub(super) async fn read(interface: &str) -> Result<Option<Self>, DataplaneError> {
         let root = root_of(interface).await?;
         if !root.starts_with(&format!("qdisc mqprio {ROOT:x}: ")) {
-            return Ok(is_ours(&root).then_some(Self::ONE));
+            return Ok(if is_ours(&root) { Some(Self::ONE) } else { None });
         }
         let parent = format!("{ROOT:x}:");
         let classes = TC.run(&["class", "show", "dev", interface, "parent", &parent], "").await?;
         Ok(Self::below_mqprio(&root, &classes))
     }
 
-    /// Parses the output of `tc`. A driver can reset the priority map when it is reconfigured.
+    /// Returns the trees below an mqprio root from the output of `tc`, or `None` if they are incomplete.
     fn below_mqprio(root: &str, classes: &str) -> Option<Self> {
-        let has_tree = |n: &u16| classes.contains(&format!("leaf {:x}:", FIRST + n));
-        let trees = Self((0..TREES_MAX).take_while(has_tree).last()? + 1);
+        let last = (0..TREES_MAX)
+            .take_while(|n| classes.contains(&format!("leaf {:x}:", FIRST + n)))
+            .last()?;
+        let trees = Self(last + 1);
+        // A driver can reset the priority map when it is reconfigured.
         let root = root.split_whitespace().collect::<Vec<_>>().join(" ");
-        root.contains(&format!(" tc {} map {} ", trees.0, trees.priority_map())).then_some(trees)
+        let has_map = root.contains(&format!(" tc {} map {} ", trees.0, trees.priority_map()));
+        if has_map { Some(trees) } else { None }
     }
 
     fn priority_map(self) -> String {
@@ -72,10 +76,12 @@ impl Trees {
         }
         let ignores_priority =
             driver_of(interface).is_some_and(|d| OWN_QUEUE_SELECTION.contains(&&*d));
-        for trees in [TREES_MAX, 8, 4, 2].map(Self).into_iter().filter(|_| !ignores_priority) {
-            // This fails at its first line if the interface has fewer queues, or the kernel has no mqprio.
-            if TC.run(&["-batch", "-"], &trees.mqprio_script(interface)).await.is_ok() {
-                return Ok(trees);
+        if !ignores_priority {
+            for trees in [TREES_MAX, 8, 4, 2].map(Self) {
+                // This fails at its first line if the interface has fewer queues, or the kernel has no mqprio.
+                if TC.run(&["-batch", "-"], &trees.mqprio_script(interface)).await.is_ok() {
+                    return Ok(trees);
+                }
             }
         }
         if Self::read(interface).await? != Some(Self::ONE) {
@@ -85,15 +91,20 @@ impl Trees {
     }
 
     fn mqprio_script(self, interface: &str) -> String {
-        let (count, map) = (self.0, self.priority_map());
+        let count = self.0;
+        let map = self.priority_map();
         let mut script = format!(
             "qdisc replace dev {interface} root handle {ROOT:x}: mqprio num_tc {count} map {map} queues"
         );
         // Writing to a String cannot fail.
-        (0..count).for_each(|queue| _ = write!(script, " 1@{queue}"));
+        for queue in 0..count {
+            let _ = write!(script, " 1@{queue}");
+        }
         script.push_str(" hw 0\n");
-        let tree = |n| htb_command(interface, &format!("parent {ROOT:x}:{:x}", n + 1), FIRST + n);
-        script.extend((0..count).map(tree));
+        for n in 0..count {
+            let parent = format!("parent {ROOT:x}:{:x}", n + 1);
+            script.push_str(&htb_command(interface, &parent, FIRST + n));
+        }
         script
     }
 

@@ -6,20 +6,31 @@ const PRESENT: &str = "/sys/devices/system/cpu/present";
 
 /// Returns the CPUs of a hexadecimal mask.
 fn of_mask(mask: &str) -> Vec<u32> {
-    let digits = (0..).step_by(4).zip(mask.chars().rev().filter_map(|c| c.to_digit(16)));
-    let set = |(first, digit): (u32, u32)| {
-        (0..4).filter(move |bit| digit >> bit & 1 == 1).map(move |bit| first + bit)
-    };
-    digits.flat_map(set).collect()
+    let digits = mask.chars().rev().filter_map(|c| c.to_digit(16));
+    let mut cpus = Vec::new();
+    // Each digit stands for four CPUs, and the last digit for the lowest.
+    for (first, digit) in (0_u32..).step_by(4).zip(digits) {
+        for bit in 0..4_u32 {
+            if digit >> bit & 1 == 1 {
+                cpus.push(first + bit);
+            }
+        }
+    }
+    cpus
 }
 
 /// Returns the CPUs of a list such as `0-3,8`.
 fn of_list(list: &str) -> Vec<u32> {
-    let range = |part: &str| {
+    let mut cpus = Vec::new();
+    for part in list.trim().split(',') {
         let (first, last) = part.split_once('-').unwrap_or((part, part));
-        Some(first.parse::<u32>().ok()?..=last.parse().ok()?)
-    };
-    list.trim().split(',').filter_map(range).flatten().collect()
+        if let Ok(first) = first.parse::<u32>()
+            && let Ok(last) = last.parse::<u32>()
+        {
+            cpus.extend(first..=last);
+        }
+    }
+    cpus
 }
 
 /// Returns the CPUs that the machine has, online or not. A hypervisor may allow for many more.

@@ -29,6 +29,7 @@ pub(crate) struct Feature {
 
 /// Returns a set of names. A device without that set has none.
 fn strings(fd: &OwnedFd, interface: &str, set: u32) -> io::Result<Vec<String>> {
+    // The request selects the set by a bit in a 64-bit mask.
     let [low, high] = if cfg!(target_endian = "little") { [1 << set, 0] } else { [0, 1 << set] };
     let mut info = [ETHTOOL_GSSET_INFO, 0, low, high, 0];
     ethtool(fd, interface, &mut info)?;
@@ -39,11 +40,13 @@ fn strings(fd: &OwnedFd, interface: &str, set: u32) -> io::Result<Vec<String>> {
     let mut words = vec![ETHTOOL_GSTRINGS, set, count];
     words.resize(3 + count as usize * STRING_WORDS, 0);
     ethtool(fd, interface, &mut words)?;
-    let name = |words: &[u32]| {
-        let bytes = words.iter().flat_map(|word| word.to_ne_bytes());
-        bytes.take_while(|byte| *byte != 0).map(char::from).collect()
-    };
-    Ok(words[3..].chunks(STRING_WORDS).map(name).collect())
+    Ok(words[3..].chunks(STRING_WORDS).map(string_of).collect())
+}
+
+/// Decodes a string that is padded with zeros.
+fn string_of(words: &[u32]) -> String {
+    let bytes = words.iter().flat_map(|word| word.to_ne_bytes());
+    bytes.take_while(|byte| *byte != 0).map(char::from).collect()
 }
 
 /// Returns all features, in the kernel's order.
@@ -54,12 +57,17 @@ pub(crate) fn features(fd: &OwnedFd, interface: &str) -> io::Result<Vec<Feature>
     words.resize(2 + 4 * blocks, 0);
     ethtool(fd, interface, &mut words)?;
     let (blocks, _) = words[2..].as_chunks::<4>();
-    let feature = |(at, name): (usize, String)| {
+    let mut features = Vec::with_capacity(names.len());
+    for (at, name) in names.into_iter().enumerate() {
         let [available, requested, active, _] = blocks[at / WORD_BITS];
-        let has = |word: u32| word >> (at % WORD_BITS) & 1 == 1;
-        Feature { name, is_active: has(active), is_requested: has(available & requested) }
-    };
-    Ok(names.into_iter().enumerate().map(feature).collect())
+        let bit = 1_u32 << (at % WORD_BITS);
+        features.push(Feature {
+            name,
+            is_active: active & bit != 0,
+            is_requested: available & requested & bit != 0,
+        });
+    }
+    Ok(features)
 }
 
 /// Turns off those of a device's `features` that have these names, all in one change. Fixed features stay as they are.
@@ -90,10 +98,9 @@ pub(crate) fn transmit_queues(fd: &OwnedFd, interface: &str) -> Option<u32> {
 /// Whether the driver has a private flag of this name that is on.
 pub(crate) fn has_private_flag(fd: &OwnedFd, interface: &str, name: &str) -> bool {
     let names = strings(fd, interface, ETH_SS_PRIV_FLAGS).unwrap_or_default();
+    let Some(bit) = names.iter().take(WORD_BITS).position(|known| known == name) else {
+        return false;
+    };
     let mut flags = [ETHTOOL_GPFLAGS, 0];
-    names
-        .iter()
-        .take(WORD_BITS)
-        .position(|known| known == name)
-        .is_some_and(|bit| ethtool(fd, interface, &mut flags).is_ok() && flags[1] >> bit & 1 == 1)
+    ethtool(fd, interface, &mut flags).is_ok() && flags[1] >> bit & 1 == 1
 }

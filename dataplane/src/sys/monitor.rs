@@ -196,12 +196,15 @@ fn listen(
     groups: &[u32],
     filter: Option<&[syscall::CbpfInsn]>,
 ) -> io::Result<AsyncFd<OwnedFd>> {
-    let prepare = |fd: &OwnedFd| {
+    let fd = subscribe(protocol, groups, |fd| {
         // Without the privilege to exceed the system limit, the default size is used.
         let _ = setsockopt(fd, sockopt::RcvBufForce, &RECEIVE_BUFFER_BYTES);
-        filter.map_or(Ok(()), |filter| syscall::attach_filter(fd, filter))
-    };
-    syscall::register(subscribe(protocol, groups, prepare)?)
+        match filter {
+            Some(filter) => syscall::attach_filter(fd, filter),
+            None => Ok(()),
+        }
+    })?;
+    syscall::register(fd)
 }
 
 /// Opens a netlink socket, runs `prepare` on it and joins these multicast groups.
@@ -223,9 +226,9 @@ async fn receive(socket: &AsyncFd<OwnedFd>) -> io::Result<Vec<u8>> {
     let mut bytes = vec![0; READ_BYTES];
     loop {
         let mut ready = socket.readable().await?;
-        let read =
-            |fd: &AsyncFd<OwnedFd>| Ok(recv(fd.as_raw_fd(), &mut bytes, MsgFlags::MSG_DONTWAIT)?);
-        if let Ok(len) = ready.try_io(read) {
+        let read = ready.try_io(|fd| Ok(recv(fd.as_raw_fd(), &mut bytes, MsgFlags::MSG_DONTWAIT)?));
+        // `try_io` fails if the socket was not readable after all.
+        if let Ok(len) = read {
             bytes.truncate(len?);
             return Ok(bytes);
         }

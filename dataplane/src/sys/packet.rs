@@ -289,18 +289,21 @@ fn finish(raw: RawReceived, buf: &mut [u8]) -> Received {
 fn clocks_together() -> (Tick, u64) {
     const TRIES: usize = 4;
     const APART_MAX: Duration = Duration::from_micros(5);
-    let mut best = (Duration::MAX, Tick::ZERO, 0);
+    let mut best = (Tick::ZERO, 0);
+    let mut best_apart = Duration::MAX;
     for _ in 0..TRIES {
-        let (before, realtime, after) = (boottime_now(), realtime_ns(), boottime_now());
-        let apart = after.since(before);
-        if apart < best.0 {
-            best = (apart, before, realtime);
+        let before = boottime_now();
+        let realtime = realtime_ns();
+        let apart = boottime_now().since(before);
+        if apart < best_apart {
+            best = (before, realtime);
+            best_apart = apart;
         }
         if apart <= APART_MAX {
             break;
         }
     }
-    (best.1, best.2)
+    best
 }
 
 // Classic BPF, linux/filter.h: absolute and indexed loads, jumps, return.

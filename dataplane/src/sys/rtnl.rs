@@ -36,7 +36,8 @@ impl Drop for SocketThread {
 /// 200 ms, which on a runtime worker would delay Raft and the lease. The socket therefore has a thread of its own.
 pub(crate) fn connect_for_routes() -> Result<(Handle, SocketThread), DataplaneError> {
     let (connection, handle) = bind(rtnetlink::new_connection_with_strict_check())?;
-    let ((connection, abort), runtime) = (abortable(connection), tokio::runtime::Handle::current());
+    let (connection, abort) = abortable(connection);
+    let runtime = tokio::runtime::Handle::current();
     std::thread::Builder::new()
         .name("netlink-routes".to_owned())
         .spawn(move || runtime.block_on(connection))

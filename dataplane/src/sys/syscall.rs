@@ -195,6 +195,7 @@ fn point(header: &mut libc::msghdr, slot: &mut Slot) {
     header.msg_controllen = slot.ancillary.0.len();
 }
 
+/// Reads a received frame's direction from its address, and its VLAN tag and arrival time from the control messages.
 fn describe(header: &libc::msghdr, addr: &libc::sockaddr_ll, len: usize) -> RawReceived {
     let mut got = RawReceived {
         len,
@@ -212,6 +213,7 @@ fn describe(header: &libc::msghdr, addr: &libc::sockaddr_ll, len: usize) -> RawR
             // SAFETY: the kernel wrote a whole tpacket_auxdata; the read does not need alignment.
             let aux = unsafe { data.cast::<libc::tpacket_auxdata>().read_unaligned() };
             if aux.tp_status & libc::TP_STATUS_VLAN_VALID != 0 {
+                // If the kernel does not report the TPID, assume 802.1Q.
                 let tpid = if aux.tp_status & libc::TP_STATUS_VLAN_TPID_VALID != 0 {
                     aux.tp_vlan_tpid
                 } else {
@@ -388,7 +390,8 @@ pub(super) fn ethtool(fd: &OwnedFd, interface: &str, words: &mut [u32]) -> io::R
 
 /// Returns the number that identifies a socket's network namespace until the next boot.
 pub(crate) fn namespace_cookie(fd: &OwnedFd) -> io::Result<u64> {
-    let (mut cookie, mut len) = (0_u64, socklen::<u64>());
+    let mut cookie = 0_u64;
+    let mut len = socklen::<u64>();
     // SAFETY: both pointers lead to locals, and `len` is the size of the first.
     check(unsafe {
         let value = (&raw mut cookie).cast();

@@ -36,9 +36,15 @@ impl Tool {
     /// Returns the path of the program, if it is installed.
     #[must_use]
     pub fn path(self) -> Option<PathBuf> {
-        let own =
-            std::env::var("PATH").ok().filter(|_| self.package.is_empty()).unwrap_or_default();
-        (own.split(':').chain(PATH.split(':')).filter(|directory| directory.starts_with('/')))
+        // A program that Debian does not package may be installed anywhere in the process's own `PATH`.
+        let own = if self.package.is_empty() {
+            std::env::var("PATH").unwrap_or_default()
+        } else {
+            String::new()
+        };
+        own.split(':')
+            .chain(PATH.split(':'))
+            .filter(|directory| directory.starts_with('/'))
             .map(|directory| Path::new(directory).join(self.program))
             .find(|path| path.is_file())
     }
@@ -61,7 +67,10 @@ impl Tool {
             .kill_on_drop(true)
             .spawn()
             .map_err(|e| self.missing(e))?;
-        child.id().into_iter().for_each(monitor::own_tool);
+        // The monitor must not take the tool's changes for those of another program.
+        if let Some(process) = child.id() {
+            monitor::own_tool(process);
+        }
         Ok(child)
     }
 
@@ -84,7 +93,8 @@ impl Tool {
         args: &[&str],
         bytes_max: u64,
     ) -> Result<String, DataplaneError> {
-        let (mut child, mut bytes) = (self.spawn(args)?, Vec::new());
+        let mut child = self.spawn(args)?;
+        let mut bytes = Vec::new();
         if let Some(stdout) = child.stdout.take() {
             self.within_timeout(stdout.take(bytes_max).read_to_end(&mut bytes)).await?;
         }
@@ -106,18 +116,22 @@ impl Tool {
             }
             drop(stdin);
         };
+        // Write and read at the same time, or a full pipe could block both sides.
         let both = async { tokio::join!(feed, child.wait_with_output()).1 };
         let output = self.within_timeout(both).await?;
         if output.status.success() {
             return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
         }
-        // FRR's tools print this for each `vtysh` that they start as an unprivileged user, and may report on stdout.
+
+        // FRR's tools print a `vtysh_pam:` line for each `vtysh` that they start as an unprivileged user.
         let [stderr, stdout] = [&output.stderr, &output.stdout].map(|bytes| {
             let text = String::from_utf8_lossy(bytes);
             Vec::from_iter(text.lines().filter(|line| !line.starts_with("vtysh_pam:"))).join("\n")
         });
+        // FRR's tools may report their errors on standard output.
         let is_frr = self.package.starts_with(VTYSH.package);
-        let mut detail = if is_frr { stderr + "\n" + &stdout } else { stderr }.trim().to_owned();
+        let report = if is_frr { stderr + "\n" + &stdout } else { stderr };
+        let mut detail = report.trim().to_owned();
         let mut cut = detail.len().min(DETAIL_BYTES_MAX);
         while !detail.is_char_boundary(cut) {
             cut -= 1;

@@ -100,32 +100,41 @@ pub(super) struct Change {
 
 /// Decodes rtnetlink messages that passed [`FILTER`].
 pub(super) fn routing(bytes: &[u8]) -> Vec<Change> {
-    let change = |(kind, port, body): (u16, u32, &[u8])| {
-        let subject = match kind {
-            DELADDR | DELROUTE | DELRULE => Subject::Route,
-            // `tcmsg`: family and padding, then the interface.
-            DELQDISC | DELTCLASS | DELTFILTER => Subject::Queue(word(body.get(4..)?)?),
-            _ => return None,
-        };
-        Some(Change { port, subject, by: None })
-    };
-    Messages(bytes).filter_map(change).collect()
+    Messages(bytes).filter_map(|(kind, port, body)| routing_change(kind, port, body)).collect()
 }
 
-/// Reads messages of nftables.
-pub(super) fn nftables(bytes: &[u8]) -> Vec<Change> {
-    let change = |(kind, port, body): (u16, u32, &[u8])| {
-        let text = |wanted| {
-            let value = find(body.get(GENERIC_BYTES..)?, wanted)?;
-            let text = value.split(|byte| *byte == 0).next()?;
-            Some(String::from_utf8_lossy(text).into_owned())
-        };
-        if kind == NEWGEN {
-            return Some(Change { port, subject: Subject::End, by: text(GEN_PROC_NAME) });
-        }
-        Some(Change { port, subject: Subject::Table(text(TABLE)?), by: None })
+fn routing_change(kind: u16, port: u32, body: &[u8]) -> Option<Change> {
+    let subject = match kind {
+        DELADDR | DELROUTE | DELRULE => Subject::Route,
+        // `tcmsg`: family and padding, then the interface.
+        DELQDISC | DELTCLASS | DELTFILTER => Subject::Queue(word(body.get(4..)?)?),
+        _ => return None,
     };
-    Messages(bytes).filter_map(change).collect()
+    Some(Change { port, subject, by: None })
+}
+
+/// Decodes nftables messages.
+pub(super) fn nftables(bytes: &[u8]) -> Vec<Change> {
+    Messages(bytes).filter_map(|(kind, port, body)| nftables_change(kind, port, body)).collect()
+}
+
+fn nftables_change(kind: u16, port: u32, body: &[u8]) -> Option<Change> {
+    // A new generation ends a transaction, and only its message names the process.
+    if kind == NEWGEN {
+        return Some(Change {
+            port,
+            subject: Subject::End,
+            by: text_attribute(body, GEN_PROC_NAME),
+        });
+    }
+    Some(Change { port, subject: Subject::Table(text_attribute(body, TABLE)?), by: None })
+}
+
+/// Returns a string attribute of an nftables message, without its terminating zero.
+fn text_attribute(body: &[u8], kind: u16) -> Option<String> {
+    let value = find(body.get(GENERIC_BYTES..)?, kind)?;
+    let text = value.split(|byte| *byte == 0).next()?;
+    Some(String::from_utf8_lossy(text).into_owned())
 }
 
 /// Iterator over the type, port ID and body of each message. Stops at the first malformed one.
