@@ -166,15 +166,19 @@ impl Daemon {
             .mode(0o700)
             .create(dir)
             .map_err(file_error(dir))?;
+
+        // The short timers of these profiles need a fast disk, so the daemon does not start on a slow one.
         if matches!(config.profile, Profile::Fastest | Profile::Fast) {
             let measured = dir.clone();
             tokio::task::spawn_blocking(move || disk::check_fast(&measured))
                 .await
                 .map_err(|e| file_error(dir)(std::io::Error::other(e)))??;
         }
+
         let bootstrap = bootstrap_token(&dir.join(BOOTSTRAP_FILE))?;
         let tls = api_tls(&config)?;
-        let phase = Phase::new(dir.join("identity").exists());
+        let is_member = dir.join("identity").exists();
+        let phase = Phase::new(is_member);
         let process = Process {
             config,
             member: SetOnce::new(),
@@ -200,6 +204,14 @@ impl Daemon {
         Arc::new(Api::new(self.process.clone(), self.clone()))
     }
 
+    /// Adds the middleware that counts and traces requests.
+    fn instrumented(&self, router: Router) -> Router {
+        let node: Arc<str> = self.config.name.as_str().into();
+        router
+            .layer(from_fn_with_state(self.process.clone(), live::count))
+            .layer(from_fn_with_state(node, telemetry::traced))
+    }
+
     /// Serves until a signal or a fatal error.
     ///
     /// # Errors
@@ -207,41 +219,41 @@ impl Daemon {
     pub async fn run(self: Arc<Self>) -> Result<(), DaemonError> {
         let addr = self.config.api_listen;
         await_address(addr.ip()).await;
-        let node: Arc<str> = self.config.name.as_str().into();
+
+        // The API listens before the membership resumes, so that it can report the progress of the startup.
         let api = self.api();
-        let instrumented = |router: Router| {
-            router
-                .layer(from_fn_with_state(self.process.clone(), live::count))
-                .layer(from_fn_with_state(node.clone(), telemetry::traced))
-        };
         let Routers { own, aifw } = server::http::routers(api.clone());
-        let router = console::over(own.clone(), instrumented(own))
+        let router = console::over(own.clone(), self.instrumented(own))
             .into_make_service_with_connect_info::<std::net::SocketAddr>();
         let handle = axum_server::Handle::new();
-        let server_at =
-            |addr| connections::server(addr, self.tls.config(), self.connections.clone());
-        let mut server = tokio::spawn(server_at(addr).handle(handle.clone()).serve(router.clone()));
+        let listener = connections::server(addr, self.tls.config(), self.connections.clone());
+        let mut server = tokio::spawn(listener.handle(handle.clone()).serve(router.clone()));
         tokio::select! {
             // `None` means that binding failed; the server task then ends with the error.
             Some(_) = handle.listening() => {}
             ended = &mut server => return api_ended(addr, ended),
         }
-        if !addr.ip().is_unspecified() && !addr.ip().is_loopback() {
-            // `bngctl` on this host connects there by default.
-            let local = server_at((std::net::Ipv4Addr::LOCALHOST, addr.port()).into());
+        // `bngctl` on this host connects to the loopback address by default, so the API must listen there too.
+        let covers_loopback = addr.ip().is_unspecified() || addr.ip().is_loopback();
+        if !covers_loopback {
+            let loopback = std::net::SocketAddr::from((std::net::Ipv4Addr::LOCALHOST, addr.port()));
+            let local = connections::server(loopback, self.tls.config(), self.connections.clone());
             tokio::spawn(local.handle(handle.clone()).serve(router).inspect_err(|error| {
                 tracing::warn!(%error, "the API does not listen on the loopback address");
             }));
         }
+
         let reload = tokio::spawn(supervisor::vital(self.tls.clone().follow_files()));
         let recording = tokio::spawn(supervisor::vital(member_tasks::run(api, self.tls.clone())));
-        let aifw = aifw::follow(self.process.clone(), self.tls.clone(), instrumented(aifw));
+        let aifw = aifw::follow(self.process.clone(), self.tls.clone(), self.instrumented(aifw));
         let aifw = tokio::spawn(supervisor::vital(aifw));
         info!(%addr, name = self.config.name, "API listening");
         supervisor::ready();
-        let alive = self.clone();
-        let lease = move || alive.member.get().map(|member| member.context.lease.clone());
-        tokio::spawn(failover::lease::watchdog(lease));
+        let daemon = self.clone();
+        tokio::spawn(failover::lease::watchdog(move || {
+            daemon.member.get().map(|member| member.context.lease.clone())
+        }));
+
         self.clone().resume().await?;
         let ended = tokio::select! {
             ended = &mut server => api_ended(addr, ended),
@@ -250,6 +262,7 @@ impl Daemon {
             () = self.dataplane_available() => Err(DaemonError::Restart("the data plane is available now")),
             fatal = self.store_failed() => Err(self.store_ended(fatal)),
         };
+
         reload.abort();
         recording.abort();
         aifw.abort();
@@ -257,6 +270,7 @@ impl Daemon {
         // Refuse writes before the handover, so that clients send them to another node.
         self.phase.stopping();
         match &ended {
+            // A handover needs a commit, which a failed store cannot make.
             Err(DaemonError::Store(_)) => self.release_all().await,
             Err(DaemonError::Restart(_)) => {
                 // Let the request that triggered the restart get its response.
@@ -271,13 +285,16 @@ impl Daemon {
             }
             Err(_) => self.hand_over().await,
         }
-        self.shut_down(matches!(ended, Err(DaemonError::Restart(_)))).await;
+        let is_restart = matches!(ended, Err(DaemonError::Restart(_)));
+        self.shut_down(is_restart).await;
         ended
     }
 
+    /// Stops the store and saves the live metrics.
     async fn shut_down(&self, is_restart: bool) {
         if let Some(member) = self.member.get() {
             member.context.store.clone().shutdown().await;
+            // systemd stops the SNMP agent only when this process ends, and a restart keeps the process.
             if is_restart {
                 services::snmpd::stop_unit(&member.context).await;
             }
@@ -285,12 +302,12 @@ impl Daemon {
         self.live.save(&self.config.data_dir);
     }
 
-    /// Resumes the cluster membership stored in the data directory. A concurrent init or join waits for the lock; one
-    /// that got it first has already started the member.
+    /// Resumes the cluster membership stored in the data directory. A concurrent init or join waits for the lock.
     ///
     /// If the store is unusable, the API keeps running and the node stays out of service.
     async fn resume(self: Arc<Self>) -> Result<(), DaemonError> {
         let _guard = self.starting.lock().await;
+        // An init or join that got the lock first has already started the member.
         if self.member.get().is_some() {
             return Ok(());
         }
@@ -302,8 +319,11 @@ impl Daemon {
         };
         info!(node = %identity.node, cluster = %identity.cluster_id, "member of a cluster");
         await_address(self.config.raft_addr.ip()).await;
+
+        // Carry out a requested recovery first, because it rebuilds the store and cancels a pending rejoin.
         let node = self.node_record(identity.node);
-        let (config, own_identity) = (self.config.clone(), identity.clone());
+        let config = self.config.clone();
+        let own_identity = identity.clone();
         let recovered =
             tokio::task::spawn_blocking(move || recovery::recover(&config, &own_identity, &node));
         let recovered = recovered.await.map_err(|e| DaemonError::Store(e.to_string()))??;
@@ -311,21 +331,25 @@ impl Daemon {
             self.go_out_of_service(reason);
             return Ok(());
         }
+
         // Open the data plane and the store in parallel: both are slow, and they are independent.
         let config = self.config.clone();
-        let packets = tokio::spawn(async move { OpenedDataplane::open(&config).await });
-        let packets = packets.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()));
+        let dataplane = tokio::spawn(async move { OpenedDataplane::open(&config).await });
+        let dataplane =
+            dataplane.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()));
         let store = match self.open_store(&identity).await {
             Ok(store) => store,
             Err(error) => {
                 // Wait for the data plane and close it, since a rejoin opens it again.
-                drop(packets.await);
+                drop(dataplane.await);
                 return self.clone().handle_open_error(error);
             }
         };
+
+        // The cluster needs this node's vote, so the member starts even if the data plane does not.
         self.phase.starting("opening its data plane".to_owned());
         let member =
-            self.become_member(identity, store, packets, DataplanePolicy::Optional).await?;
+            self.become_member(identity, store, dataplane, DataplanePolicy::Optional).await?;
         if recovered {
             tokio::spawn(restore::record_recovery(member));
         }
@@ -334,7 +358,7 @@ impl Daemon {
 
     /// Handles a store that does not open: fails, or goes out of service until the store appears or the node rejoins.
     fn handle_open_error(self: Arc<Self>, error: OpenError) -> Result<(), DaemonError> {
-        if !recovery::is_lost(&error) {
+        if !recovery::is_permanent(&error) {
             return Err(MemberError::Store(error).into());
         }
         self.go_out_of_service(error.to_string());
@@ -417,9 +441,12 @@ impl Daemon {
         let context = &member.context;
         context.eligibility.set_stopping();
         let open = context.lease.status().borrow().open.clone();
+
         for (group, epoch) in open {
             match member.manager.move_away(group, MoveReason::Stopping).await {
                 Ok(moved) => {
+                    // Wait for the fence to close and for the final counters to be sent. The waits are bounded,
+                    // because the daemon stops in any case.
                     let mut lease = context.lease.status();
                     let gone = lease.wait_for(|s| !s.open.contains_key(&group));
                     let _ = tokio::time::timeout(HANDOVER, gone).await;
@@ -434,8 +461,10 @@ impl Daemon {
                 }
             }
         }
+
+        // Only one node of a pair votes. If this node stopped while it has the vote, the other node would lose its
+        // quorum, so wait for the commit of the membership in which this node is a learner.
         if raft_membership::is_standby_of_pair(context) {
-            // The other node would stop with this one.
             let mut raft = context.store.status();
             let has_no_vote = raft.wait_for(|raft| {
                 let membership = &raft.membership;
@@ -445,29 +474,35 @@ impl Daemon {
         }
     }
 
+    /// Starts the member on an open store, and then the tasks that run beside it.
     async fn become_member(
         &self,
         identity: Identity,
         store: Store,
-        packets: impl Future<Output = OpenedDataplane>,
-        side: DataplanePolicy,
+        dataplane: impl Future<Output = OpenedDataplane>,
+        policy: DataplanePolicy,
     ) -> Result<Arc<Member>, DaemonError> {
         let ca = load_ca(&self.config)?;
+        // Unless the operator has configured a certificate, the API presents the one that the cluster issued.
         if self.config.api_tls.is_none() {
             let (chain, key) = chain_of(&identity);
             self.tls.replace(&chain, &key).map_err(file_error(&self.config.data_dir))?;
         }
+
+        // The store can fail while the member starts, and that ends the startup.
         let watched = store.clone();
         let started = async {
-            let packets = DataplaneStartup { dataplane: packets.await, policy: side };
-            Member::start(&self.config, identity, ca, store, packets, management::above()).await
+            let startup = DataplaneStartup { dataplane: dataplane.await, policy };
+            Member::start(&self.config, identity, ca, store, startup, management::above()).await
         };
         let member = tokio::select! {
             member = started => member?,
             failure = final_failure(&watched) => return Err(self.store_ended(failure)),
         };
+
         management::start(&member);
         supervisor::spawn_vital(raft_membership::run(member.context.clone()));
+        // A node that has joined has no copy of the CA's key yet.
         if member.ca.get().is_none() {
             tokio::spawn(fetch_ca(member.clone(), self.config.data_dir.join("ca")));
         }
@@ -477,6 +512,7 @@ impl Daemon {
         ));
         let _ = self.member.set(member.clone());
         self.phase.serving();
+
         let dir = self.config.data_dir.clone();
         member
             .context
@@ -488,20 +524,23 @@ impl Daemon {
 
 /// Selects the API certificate: the configured one, else the cluster's, else a self-signed one.
 fn api_tls(config: &Config) -> Result<ApiTls, DaemonError> {
-    let of_pem = |(chain, key): (Vec<u8>, Vec<u8>)| {
-        ApiTls::of_pem(&chain, &key).map_err(file_error(&config.data_dir))
-    };
     let cluster = load_identity(config)?.map(|identity| chain_of(&identity));
     let Some((chain, key)) = &config.api_tls else {
-        return of_pem(cluster.map_or_else(|| self_signed(config), Ok)?);
+        let (chain_pem, key_pem) = match cluster {
+            Some(cluster) => cluster,
+            None => self_signed(config)?,
+        };
+        return ApiTls::of_pem(&chain_pem, &key_pem).map_err(file_error(&config.data_dir));
     };
     match (ApiTls::of_files(chain, key), cluster) {
-        (Err(error), Some(cluster)) => {
+        (Err(error), Some((chain_pem, key_pem))) => {
             // A bad API certificate must not keep a member from forwarding and voting.
             warn!(event = "TANDEM-TLS-REFUSED", chain = %chain.display(), %error, "serving the cluster certificate until the configured one is usable");
-            Ok(of_pem(cluster)?.until(chain, key))
+            let fallback =
+                ApiTls::of_pem(&chain_pem, &key_pem).map_err(file_error(&config.data_dir))?;
+            Ok(fallback.until(chain, key))
         }
-        (given, _) => given.map_err(file_error(chain)),
+        (configured, _) => configured.map_err(file_error(chain)),
     }
 }
 
@@ -521,8 +560,8 @@ async fn await_address(address: IpAddr) {
     }
 }
 
-/// Waits for a store failure that ends the process, and returns the reason. The daemon outlives all others: it keeps
-/// voting on leases and serving its open groups.
+/// Waits for a store failure that ends the process, and returns the reason. After a lesser failure the daemon
+/// keeps running: it still votes on quorum leases and serves its open groups.
 async fn final_failure(store: &Store) -> Failure {
     let mut changes = store.fatal();
     loop {
@@ -535,13 +574,15 @@ async fn final_failure(store: &Store) -> Failure {
     }
 }
 
-/// Tells systemd that the daemon stops. A restart keeps the process, which systemd would kill once its time to stop is over.
+/// Notifies systemd that the daemon stops. A restart is not reported: it keeps the process, which systemd would kill
+/// after its stop timeout.
 fn report_end(ended: &Result<(), DaemonError>) {
     if !matches!(ended, Err(DaemonError::Restart(_))) {
         supervisor::stopping();
     }
 }
 
+/// Converts the outcome of the API listener's task to the daemon's exit reason.
 fn api_ended(
     addr: std::net::SocketAddr,
     ended: Result<std::io::Result<()>, tokio::task::JoinError>,
@@ -571,11 +612,12 @@ async fn fetch_ca(member: Arc<Member>, dir: PathBuf) {
     }
 }
 
+/// Waits for SIGTERM or SIGINT; forever if their handlers cannot be installed.
 async fn terminated() {
     use tokio::signal::unix::{SignalKind, signal};
-    let (Ok(mut term), Ok(mut int)) =
-        (signal(SignalKind::terminate()), signal(SignalKind::interrupt()))
-    else {
+    let term = signal(SignalKind::terminate());
+    let int = signal(SignalKind::interrupt());
+    let (Ok(mut term), Ok(mut int)) = (term, int) else {
         return std::future::pending().await;
     };
     tokio::select! {

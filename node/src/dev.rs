@@ -102,7 +102,7 @@ async fn serve(
 /// Returns the configuration of a development node.
 #[must_use]
 pub fn config(args: &DevArgs, data_dir: PathBuf) -> Config {
-    let context = IpAddr::V4(Ipv4Addr::LOCALHOST);
+    let loopback = IpAddr::V4(Ipv4Addr::LOCALHOST);
     let port = args.listen.port();
     Config {
         name: "dev".into(),
@@ -110,8 +110,8 @@ pub fn config(args: &DevArgs, data_dir: PathBuf) -> Config {
         storage_key: data_dir.join("storage.key"),
         storage_engine: raft_store::Engine::default(),
         data_dir,
-        raft_addr: SocketAddr::new(context, port.wrapping_add(1)),
-        lease_addr: SocketAddr::new(context, port.wrapping_add(2)),
+        raft_addr: SocketAddr::new(loopback, port.wrapping_add(1)),
+        lease_addr: SocketAddr::new(loopback, port.wrapping_add(2)),
         profile: Profile::Default,
         hold: context::node_config::HoldConfig::default(),
         disk_slow: Profile::Default.disk_slow(),
@@ -141,8 +141,9 @@ pub fn config(args: &DevArgs, data_dir: PathBuf) -> Config {
     }
 }
 
-fn init_request(args: &DevArgs) -> InitRequest {
-    let pool = |name: &str, net: u8| PoolInit {
+/// Returns the pool 100.`net`.0.0/16, which has the name of the service that it is for.
+fn pool(name: &str, net: u8) -> PoolInit {
+    PoolInit {
         name: name.into(),
         group: GROUP.into(),
         service: name.into(),
@@ -155,7 +156,11 @@ fn init_request(args: &DevArgs) -> InitRequest {
         nat: None,
         rate: None,
         ipv6: None,
-    };
+    }
+}
+
+/// Returns the request for a cluster with one group, and a pool each for PPPoE and DHCP.
+fn init_request(args: &DevArgs) -> InitRequest {
     InitRequest {
         config: None,
         cluster_name: "dev".into(),
@@ -183,7 +188,9 @@ pub async fn begin(daemon: &Arc<Daemon>, args: &DevArgs) -> Result<()> {
         let plan = init_request(args).plan().map_err(|e| anyhow::anyhow!("{e:?}"))?;
         daemon.init(plan).await?;
     }
-    let open = loop {
+
+    // Sessions are proposed with the group's epoch, which is known once the node has opened the group's fence.
+    let (member, group, epoch) = loop {
         if let Some(member) = daemon.member.get() {
             let open = member.context.lease.status().borrow().open.clone();
             if let Some((&group, &epoch)) = open.iter().next() {
@@ -198,7 +205,8 @@ pub async fn begin(daemon: &Arc<Daemon>, args: &DevArgs) -> Result<()> {
         }
         clock::until(Some(clock::now() + READY_POLL)).await;
     };
-    let (member, group, epoch) = open;
+
+    // A data directory from an earlier run already has its sessions.
     if member.context.store.state().sessions().len() > 0 {
         return Ok(());
     }
@@ -220,6 +228,7 @@ pub async fn begin(daemon: &Arc<Daemon>, args: &DevArgs) -> Result<()> {
     Ok(())
 }
 
+/// Returns the login of simulated subscriber `i`: PPPoE for even numbers, DHCP for odd numbers.
 fn simulated(i: u32) -> SessionOp {
     let [_, a, b, c] = i.to_be_bytes();
     let attachment = Attachment {

@@ -94,7 +94,7 @@ fn main() -> ExitCode {
     let source_date_s = build_info::source_date_s!();
     BuildInfo { commit: build_info::commit!(), source_date_s }.install();
     if std::fs::read("/proc/self/comm").is_ok_and(|name| name == b"exe\n") {
-        // After `restart`. Tools such as `pgrep` look for this name.
+        // `restart` executes `/proc/self/exe`, which renames the process. Tools such as `pgrep` look for `bngd`.
         let _ = std::fs::write("/proc/self/comm", "bngd");
     }
     match run(Args::parse()) {
@@ -115,6 +115,8 @@ fn restart() -> ExitCode {
     ExitCode::FAILURE
 }
 
+/// Returns the exit code for an error. An error that a restart does not fix has its own code, so that systemd does not
+/// restart the daemon.
 fn exit_code(error: &anyhow::Error) -> ExitCode {
     if error.is::<ConfigError>() {
         return ExitCode::from(EXIT_CONFIG);
@@ -159,6 +161,7 @@ fn man(dir: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Runs the subcommand.
 fn run(args: Args) -> anyhow::Result<()> {
     let mut telemetry = telemetry::Settings {
         filter: args.log,
@@ -203,6 +206,7 @@ fn role(config: &Config) -> &'static str {
     }
 }
 
+/// Sets up TLS, the async runtime and logging, and runs `main` to its end.
 fn on_runtime(
     settings: &telemetry::Settings,
     main: impl Future<Output = anyhow::Result<()>>,

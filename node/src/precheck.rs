@@ -20,6 +20,7 @@ pub fn warnings(config: &Config) -> Vec<String> {
         ));
     }
     let core = Vec::from_iter(config.core().interfaces()).join(", ");
+    // A listener on all addresses also accepts connections on the core interfaces.
     if config.api_listen.ip().is_unspecified() && !core.is_empty() {
         warnings.push(format!(
             "api.listen: the API is reachable from the core on {core}; set it to \"{}\", or filter it with a firewall rule",
@@ -38,7 +39,8 @@ pub fn warnings(config: &Config) -> Vec<String> {
 
 /// Returns warnings about values that conflict with each other.
 fn contradictions(config: &Config) -> Vec<String> {
-    let (listen, address) = (config.api_listen, config.raft_addr.ip());
+    let listen = config.api_listen;
+    let address = config.raft_addr.ip();
     let mut found = Vec::new();
     if !config.data_dir.is_absolute() {
         found.push(format!(
@@ -59,7 +61,9 @@ fn contradictions(config: &Config) -> Vec<String> {
             config.api_addr
         ));
     }
-    if let Some(plane) = config.dataplane.as_ref().filter(|plane| !plane.simulated)
+    // A simulated data plane uses no real interfaces.
+    if let Some(plane) = &config.dataplane
+        && !plane.simulated
         && let Some(core) =
             plane.access.iter().map(|port| &port.interface).find(|name| plane.core.has(name))
     {

@@ -114,13 +114,16 @@ pub fn run(args: &SelftestArgs, config: &Path) -> anyhow::Result<()> {
     let capacity =
         Capacity::of(host.cores, host.memory_mb, forwarding.slower_pps(), args.assumptions);
     let report = Report { host, forwarding, assumptions: args.assumptions, capacity, nics };
+
     let mut out = std::io::stdout().lock();
     if args.json {
         return Ok(writeln!(out, "{}", serde_json::to_string(&report)?)?);
     }
     let Report { host, forwarding, assumptions, capacity, nics } = report;
     writeln!(out, "{host}\n\n{forwarding}\n\n{capacity}\n{assumptions}")?;
-    nics.iter().try_for_each(|nic| writeln!(out, "\n{nic}"))?;
+    for nic in &nics {
+        writeln!(out, "\n{nic}")?;
+    }
     if interfaces.is_empty() {
         let config = config.display();
         writeln!(
@@ -134,8 +137,13 @@ pub fn run(args: &SelftestArgs, config: &Path) -> anyhow::Result<()> {
 /// Returns the access and core interfaces of the configuration file; none if there is no such file.
 fn configured(path: &Path) -> anyhow::Result<Vec<String>> {
     let mut names = Vec::new();
-    let config = path.exists().then(|| Config::load(path)).transpose()?;
-    if let Some(plane) = config.and_then(|c| c.dataplane).filter(|plane| !plane.simulated) {
+    if !path.exists() {
+        return Ok(names);
+    }
+    let config = Config::load(path)?;
+    if let Some(plane) = config.dataplane
+        && !plane.simulated
+    {
         let access = plane.access.iter().map(|access| &*access.interface);
         for name in access.chain(plane.core.interfaces()).map(str::to_owned) {
             if !names.contains(&name) {

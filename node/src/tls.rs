@@ -18,6 +18,7 @@ const POLL: Duration = Duration::from_secs(5);
 /// Interval between checks of the cluster's certificates and TLS policy.
 const CLUSTER_POLL: Duration = Duration::from_secs(1);
 
+/// Hashes a chain and its key, to detect a change of either file.
 fn digest(chain: &[u8], key: &[u8]) -> [u8; 32] {
     let digest = Sha256::new().chain_update(Sha256::digest(chain));
     digest.chain_update(Sha256::digest(key)).finalize().into()
@@ -39,6 +40,15 @@ struct Files {
     digest: [u8; 32],
 }
 
+impl Files {
+    /// Reads the chain and the key.
+    async fn read(&self) -> io::Result<(Vec<u8>, Vec<u8>)> {
+        let chain = tokio::fs::read(&self.chain).await?;
+        let key = tokio::fs::read(&self.key).await?;
+        Ok((chain, key))
+    }
+}
+
 impl ApiTls {
     /// Loads the certificate chain and key from PEM text.
     ///
@@ -55,7 +65,8 @@ impl ApiTls {
     /// # Errors
     /// If either is unreadable or invalid, or the key does not match the certificate.
     pub fn of_files(chain: &Path, key: &Path) -> io::Result<Self> {
-        let (chain_pem, key_pem) = (std::fs::read(chain)?, std::fs::read(key)?);
+        let chain_pem = std::fs::read(chain)?;
+        let key_pem = std::fs::read(key)?;
         let digest = digest(&chain_pem, &key_pem);
         let files = Files { chain: chain.to_owned(), key: key.to_owned(), digest };
         Ok(Self { files: Some(files), ..Self::of_pem(&chain_pem, &key_pem)? })
@@ -64,6 +75,7 @@ impl ApiTls {
     /// Keeps the current certificate only until a valid one can be loaded from these files.
     #[must_use]
     pub fn until(self, chain: &Path, key: &Path) -> Self {
+        // No contents have this digest, so the files count as changed until they load.
         let files = Files { chain: chain.to_owned(), key: key.to_owned(), digest: [0; 32] };
         Self { files: Some(files), ..self }
     }
@@ -127,17 +139,12 @@ impl ApiTls {
     /// Reloads the files if they changed. An error equal to `last_error` is not logged again.
     async fn reload_if_changed(&mut self, last_error: &mut Option<String>) {
         let Some(files) = self.files.clone() else { return };
-        let read = async {
-            io::Result::Ok((
-                tokio::fs::read(&files.chain).await?,
-                tokio::fs::read(&files.key).await?,
-            ))
-        };
-        let changed = match read.await {
+        let changed = match files.read().await {
             Ok((chain, key)) if digest(&chain, &key) == files.digest => return,
             Ok((chain, key)) => self.replace(&chain, &key).map(|()| digest(&chain, &key)),
             Err(error) => Err(error),
         };
+
         match changed {
             Ok(digest) => {
                 self.files = Some(Files { digest, ..files.clone() });
@@ -148,7 +155,8 @@ impl ApiTls {
                     "certificate reloaded for new connections"
                 );
             }
-            // The two files briefly mismatch while they are being replaced.
+            // The two files briefly mismatch while they are being replaced, so keep the current certificate and try
+            // again at the next poll.
             Err(error) if last_error.as_deref() != Some(error.to_string().as_str()) => {
                 tracing::warn!(
                     event = "TANDEM-TLS-REFUSED",

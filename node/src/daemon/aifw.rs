@@ -9,6 +9,7 @@ use context::clock;
 use context::settings::running;
 use management::auth::connections;
 use management::system::process::Process;
+use raft_store::Store;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -23,23 +24,29 @@ const RETRY: Duration = Duration::from_secs(5);
 
 type Service = IntoMakeServiceWithConnectInfo<Router, SocketAddr>;
 
+/// Returns the listener's settings in the running configuration.
+fn configured(store: &Store) -> AifwConfig {
+    running(&store.state()).config.api.aifw.clone()
+}
+
 /// Serves `router` at the configured address, and rebinds when the configuration changes. Never returns.
 pub(super) async fn follow(process: Arc<Process>, tls: ApiTls, router: Router) {
     let store = &process.member.wait().await.context.store;
-    let configured = || running(&store.state()).config.api.aifw.clone();
     let service = router.into_make_service_with_connect_info::<SocketAddr>();
     loop {
-        let config = configured();
+        let config = configured(store);
         let changed = async {
-            while configured() == config {
+            while configured(store) == config {
                 clock::until(Some(clock::now() + CONFIG_POLL)).await;
             }
         };
         let Some(address) = config.listen() else {
+            // No listener is configured, so an earlier failure to listen no longer matters.
             process.aifw_fault.send_replace(None);
             changed.await;
             continue;
         };
+
         let handle = Handle::new();
         let mut server = pin!(serve(&process, &tls, &config, address, &handle, service.clone()));
         let mut changed = pin!(changed);
@@ -49,6 +56,7 @@ pub(super) async fn follow(process: Arc<Process>, tls: ApiTls, router: Router) {
                 info!(event = "TANDEM-AIFW-OPEN", %address, tls = config.tls, "AiFw API listening");
                 process.aifw_fault.send_replace(None);
             }
+            // This future only reports the opening, and must not end the `select!` below.
             std::future::pending::<()>().await;
         };
         let ended = tokio::select! {
@@ -60,9 +68,12 @@ pub(super) async fn follow(process: Arc<Process>, tls: ApiTls, router: Router) {
             }
             () = opened => Ok(()),
         };
-        let cause = ended
-            .err()
-            .map_or_else(|| "the listener stopped".to_owned(), |error| error.to_string());
+
+        // The listener ended by itself. Try again after a pause, or as soon as the settings change.
+        let cause = match ended {
+            Ok(()) => "the listener stopped".to_owned(),
+            Err(error) => error.to_string(),
+        };
         report_failure(&process, address, &cause);
         tokio::select! {
             () = changed => {}
@@ -71,6 +82,7 @@ pub(super) async fn follow(process: Arc<Process>, tls: ApiTls, router: Router) {
     }
 }
 
+/// Runs the listener, with or without TLS, until it fails or `handle` shuts it down.
 async fn serve(
     process: &Process,
     tls: &ApiTls,
@@ -79,7 +91,8 @@ async fn serve(
     handle: &Handle<SocketAddr>,
     service: Service,
 ) -> io::Result<()> {
-    let (connections, handle) = (process.connections.clone(), handle.clone());
+    let connections = process.connections.clone();
+    let handle = handle.clone();
     if config.tls {
         connections::server(address, tls.config(), connections).handle(handle).serve(service).await
     } else {

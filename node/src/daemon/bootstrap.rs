@@ -25,6 +25,7 @@ impl Daemon {
         if self.belongs() {
             return Err(api::ApiError::AlreadyInitialised);
         }
+        // Every data node routes a pool's networks to subscribers, so a node's address must be outside them.
         let own = self.config.raft_addr.ip();
         if let Some(pool) = plan.pools.iter().find(|pool| pool.leads_to(own)) {
             let why = format!(
@@ -33,6 +34,7 @@ impl Daemon {
             );
             return Err(api::ApiError::invalid("pools", why));
         }
+
         let cluster_id = ClusterId(format!("{}-{:08x}", plan.cluster_name, rand::random::<u32>()));
         let ca = ClusterCa::generate(&cluster_id).map_err(internal)?;
         let node = self.node_record(NodeId(1));
@@ -46,6 +48,7 @@ impl Daemon {
             cert_pem: cert.cert_pem,
             key_pem: cert.key_pem,
         };
+
         // Clear what a failed attempt left behind.
         recovery::set_aside(&self.config).map_err(internal)?;
         let config = plan.config.clone();
@@ -58,6 +61,7 @@ impl Daemon {
             store.shutdown().await;
             return Err(error);
         }
+
         self.save_credentials(&identity, &ca).map_err(internal)?;
         self.become_member(
             identity,
@@ -79,9 +83,9 @@ impl Daemon {
     /// Refuses a first configuration that does not fit this host's addresses, as a commit would.
     fn check_host(&self, state: &raft_store::State) -> Result<(), api::ApiError> {
         let config = &context::settings::running(state).config;
-        let errors = Host::read(&self.config).map(|host| host.errors(state, config));
-        let errors = errors.filter(|errors| !errors.is_empty());
-        errors.map_or(Ok(()), |errors| Err(api::ApiError::Invalid { errors }))
+        // A node that forwards no packets has no addresses to check.
+        let Some(host) = Host::read(&self.config) else { return Ok(()) };
+        api::ApiError::check(host.errors(state, config))
     }
 
     /// Saves the CA and identity of a cluster's first node. The identity is written last: it makes the node a member,
@@ -113,6 +117,7 @@ async fn write_first_entries(
     Ok(())
 }
 
+/// Commits a command, retrying until the new cluster has elected its leader or [`START_TIMEOUT`] has passed.
 async fn propose_first(store: &raft_store::Store, command: Command) -> Result<(), api::ApiError> {
     let deadline = clock::now() + START_TIMEOUT;
     let reply = loop {
@@ -128,6 +133,7 @@ async fn propose_first(store: &raft_store::Store, command: Command) -> Result<()
     Ok(())
 }
 
+/// Builds the first command of a cluster. Without a configured secret for signing tokens, it generates a secret.
 fn bootstrap_command(
     plan: api::types::InitPlan,
     cluster_id: ClusterId,
@@ -136,31 +142,9 @@ fn bootstrap_command(
 ) -> Result<Command, api::ApiError> {
     let mut admin = hash_user(&plan.admin.username, &plan.admin.password)?;
     admin.created_at = clock::wall();
-    let preferred =
-        |names: &[String]| names.iter().filter(|n| **n == node.name).map(|_| node.id).collect();
-    let awaited = |names: &[String]| {
-        let is_here = names.iter().all(|name| *name == node.name);
-        if is_here { Vec::new() } else { names.to_vec() }
-    };
-    let groups = plan
-        .groups
-        .iter()
-        .map(|g| Group {
-            id: g.id,
-            name: g.name.clone(),
-            vrid: g.vrid,
-            core_address: g.core_address,
-            core_prefix_len: g.core_prefix_len,
-            preferred: preferred(&g.preferred),
-            placement: Placement { awaited: awaited(&g.preferred), ..Placement::default() },
-            ac_name: g.ac_name.clone(),
-            services: g.services.clone(),
-            owner: None,
-            epoch: Epoch(0),
-            revision: Revision(0),
-        })
-        .collect();
-    let generated = || Secret::new(hex::encode(rand::random::<[u8; 32]>()));
+    let groups = plan.groups.iter().map(|group| initial_group(group, &node)).collect();
+    let jwt_secret =
+        configured_secret.unwrap_or_else(|| Secret::new(hex::encode(rand::random::<[u8; 32]>())));
     Ok(Command::Bootstrap(Box::new(Bootstrap {
         level: raft_store::LEVEL_SUPPORTED,
         cluster_id,
@@ -169,7 +153,30 @@ fn bootstrap_command(
         pools: plan.pools,
         subscribers: plan.subscribers,
         api_users: vec![admin],
-        jwt_secret: configured_secret.unwrap_or_else(generated),
+        jwt_secret,
         cookie_key: rand::random(),
     })))
+}
+
+/// Converts a planned group to a group without an active node, in a cluster whose only member is `node`.
+fn initial_group(plan: &api::types::GroupPlan, node: &Node) -> Group {
+    // Only `node` has an ID yet. If the plan prefers other nodes too, the whole list is kept by name until they join.
+    let preferred =
+        plan.preferred.iter().filter(|name| **name == node.name).map(|_| node.id).collect();
+    let all_have_joined = plan.preferred.iter().all(|name| *name == node.name);
+    let awaited = if all_have_joined { Vec::new() } else { plan.preferred.clone() };
+    Group {
+        id: plan.id,
+        name: plan.name.clone(),
+        vrid: plan.vrid,
+        core_address: plan.core_address,
+        core_prefix_len: plan.core_prefix_len,
+        preferred,
+        placement: Placement { awaited, ..Placement::default() },
+        ac_name: plan.ac_name.clone(),
+        services: plan.services.clone(),
+        owner: None,
+        epoch: Epoch(0),
+        revision: Revision(0),
+    }
 }

@@ -14,7 +14,8 @@ pub(super) fn file_error(path: &Path) -> impl FnOnce(std::io::Error) -> DaemonEr
     move |source| DaemonError::File { path, source }
 }
 
-/// Loads the node's identity; `None` before init or join. After a change of its address, the certificate is a new one.
+/// Loads the node's identity; `None` before init or join. If the node's address has changed and it has a copy
+/// of the CA, the identity gets a new certificate for that address.
 pub(super) fn load_identity(config: &Config) -> Result<Option<Identity>, DaemonError> {
     let dir = config.data_dir.join("identity");
     if !dir.exists() {
@@ -25,7 +26,8 @@ pub(super) fn load_identity(config: &Config) -> Result<Option<Identity>, DaemonE
         && let Some(ca) = load_ca(config)?
     {
         let new = ca.issue(identity.node, &identity.cluster_id, &certified_addresses(config))?;
-        (identity.cert_pem, identity.key_pem) = (new.cert_pem, new.key_pem);
+        identity.cert_pem = new.cert_pem;
+        identity.key_pem = new.key_pem;
     }
     Ok(Some(identity))
 }
@@ -41,11 +43,14 @@ pub(super) fn load_ca(config: &Config) -> Result<Option<ClusterCa>, DaemonError>
     if !dir.exists() {
         return Ok(None);
     }
-    let read = |name: &str| {
-        let path = dir.join(name);
-        std::fs::read_to_string(&path).map_err(file_error(&path))
-    };
-    Ok(Some(ClusterCa { cert_pem: read("ca.pem")?, key_pem: Secret::new(read("ca.key")?) }))
+    let cert_pem = read_text(&dir.join("ca.pem"))?;
+    let key_pem = Secret::new(read_text(&dir.join("ca.key"))?);
+    Ok(Some(ClusterCa { cert_pem, key_pem }))
+}
+
+/// Reads a file, and names it in the error.
+fn read_text(path: &Path) -> Result<String, DaemonError> {
+    std::fs::read_to_string(path).map_err(file_error(path))
 }
 
 /// Loads the bootstrap token, creating it at the first start. It proves that a caller can read the data directory.
@@ -78,7 +83,8 @@ pub(super) fn self_signed(config: &Config) -> Result<(Vec<u8>, Vec<u8>), DaemonE
 
 /// Saves the cluster CA.
 pub(super) fn save_ca(dir: &Path, ca: &ClusterCa) -> Result<(), DaemonError> {
-    let (cert, key) = (ca.cert_pem.as_bytes(), ca.key_pem.expose().as_bytes());
+    let cert = ca.cert_pem.as_bytes();
+    let key = ca.key_pem.expose().as_bytes();
     write_private_dir(dir, &[("ca.pem", cert), ("ca.key", key)]).map_err(file_error(dir))
 }
 

@@ -23,11 +23,14 @@ impl Daemon {
         self.join_with_ticket(ticket).await
     }
 
+    /// Requests admission from the members that the ticket names, and starts as a member with an empty store. The
+    /// caller holds the `starting` lock.
     pub(super) async fn join_with_ticket(
         &self,
         ticket: api::JoinTicket,
     ) -> Result<api::types::JoinResponse, api::ApiError> {
         let request = KeyRequest::generate().map_err(internal)?;
+        // The cluster assigns the node's ID, so this ID is a placeholder that is not sent.
         let me = self.node_record(NodeId(0));
         let admit = api::types::AdmitRequest {
             token: ticket.secret.clone(),
@@ -38,6 +41,8 @@ impl Daemon {
             lease_addr: me.lease_addr,
             api_addr: me.api_addr,
         };
+
+        // The CA's fingerprint in the ticket ensures that only a real member receives the ticket's secret.
         let client = client::Client::new(client::ClientConfig {
             urls: ticket.api_addrs.iter().map(|a| format!("https://{a}")).collect(),
             token: None,
@@ -55,6 +60,8 @@ impl Daemon {
             };
             api::ApiError::conflict(format!("the cluster did not admit this node: {why}"))
         })?;
+
+        // A node that rejoins gives up its old store and identity only now that it has been admitted.
         recovery::set_aside(&self.config).map_err(internal)?;
         let identity = Identity {
             node: admitted.node_id,
@@ -64,6 +71,7 @@ impl Daemon {
             key_pem: request.key_pem,
         };
         identity.save(&self.config.data_dir.join("identity")).map_err(internal)?;
+
         let store = open_store(&self.config, &identity).await.map_err(internal)?;
         self.become_member(
             identity,
@@ -77,6 +85,7 @@ impl Daemon {
         Ok(api::types::JoinResponse { cluster_id: admitted.cluster_id, node_id: admitted.node_id })
     }
 
+    /// Describes this node, as its configuration file does, under the given ID.
     pub(super) fn node_record(&self, id: NodeId) -> Node {
         Node {
             id,

@@ -28,7 +28,7 @@ const REJOIN_FILE: &str = "taken-out";
 const TOKEN_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Whether another start would fail the same way, so that the node must stay up for a rejoin or a recovery.
-pub(super) fn is_lost(error: &OpenError) -> bool {
+pub(super) fn is_permanent(error: &OpenError) -> bool {
     match error {
         OpenError::Corrupt { .. }
         | OpenError::KeyMissing { .. }
@@ -51,6 +51,7 @@ fn write(path: &Path, text: &str) -> Result<(), DaemonError> {
     write_private(path, text.as_bytes()).map_err(file_error(path))
 }
 
+/// Removes a file, if it exists.
 fn remove(path: &Path) -> Result<(), DaemonError> {
     match std::fs::remove_file(path) {
         Err(e) if e.kind() != std::io::ErrorKind::NotFound => Err(file_error(path)(e)),
@@ -74,7 +75,10 @@ pub(super) fn request_recovery(
     cluster: &ClusterId,
     up_to: Option<Revision>,
 ) -> Result<(), DaemonError> {
-    let text = up_to.map_or_else(|| cluster.0.clone(), |up_to| format!("{cluster}\n{up_to}"));
+    let text = match up_to {
+        Some(up_to) => format!("{cluster}\n{up_to}"),
+        None => cluster.0.clone(),
+    };
     write(&config.data_dir.join(RECOVER_FILE), &text)
 }
 
@@ -87,20 +91,30 @@ pub(super) fn recover(
 ) -> Result<bool, DaemonError> {
     let marker = config.data_dir.join(RECOVER_FILE);
     let Ok(text) = std::fs::read_to_string(&marker) else { return Ok(false) };
+
+    // The marker's first line is the cluster ID, and its optional second line the last revision to keep.
     let mut lines = text.trim().lines();
-    let is_own = lines.next() == Some(identity.cluster_id.0.as_str());
+    let is_own_cluster = lines.next() == Some(identity.cluster_id.0.as_str());
     let up_to = match lines.next().map(|line| line.parse().map(Revision)).transpose() {
-        Ok(up_to) if is_own => up_to,
-        Ok(_) | Err(_) => return remove(&marker).map(|()| false),
+        Ok(up_to) if is_own_cluster => up_to,
+        // The marker is for another cluster, or is damaged.
+        Ok(_) | Err(_) => {
+            remove(&marker)?;
+            return Ok(false);
+        }
     };
+
     let former = match raft_store::recover(&store_config(config, identity), node, up_to) {
         Ok(former) => former,
         Err(OpenError::Recovery(reason)) => {
             error!(event = "TANDEM-RECOVERY-FAILED", reason, "the store is unchanged");
-            return remove(&marker).map(|()| false);
+            remove(&marker)?;
+            return Ok(false);
         }
         Err(e) => return Err(DaemonError::Member(e.into())),
     };
+
+    // The node is now a cluster of its own, so it has nothing to rejoin.
     remove(&config.data_dir.join(REJOIN_FILE))?;
     remove(&marker)?;
     warn!(
@@ -115,7 +129,8 @@ pub(super) fn recover(
 /// Clears the store and identity for a new membership. The old store is kept as `raft.old`.
 pub(super) fn set_aside(config: &Config) -> Result<(), DaemonError> {
     let dir = &config.data_dir;
-    let (store, old) = (dir.join(STORE), dir.join("raft.old"));
+    let store = dir.join(STORE);
+    let old = dir.join("raft.old");
     if store.exists() {
         if old.exists() {
             std::fs::remove_dir_all(&old).map_err(file_error(&old))?;
@@ -153,8 +168,8 @@ pub(super) async fn save_members(context: NodeContext, data_dir: PathBuf) {
     }
 }
 
-/// Requests a join token from the other members, with which this node replaces itself. Its certificate authenticates
-/// the request.
+/// Requests a join token from the other members, with which this node replaces itself. The node's certificate
+/// authenticates the request.
 pub(super) async fn request_rejoin_token(
     config: &Config,
     identity: &Identity,
@@ -166,7 +181,8 @@ pub(super) async fn request_rejoin_token(
     let timing = raft_timing(config.profile);
     let mut refusals = Vec::new();
     for (id, addr) in members.iter().filter(|(id, _)| **id != identity.node.0) {
-        let (member, payload) = (NodeId(*id), payload.clone());
+        let member = NodeId(*id);
+        let payload = payload.clone();
         match request_member(identity, &timing, member, addr, payload, TOKEN_REQUEST_TIMEOUT).await
         {
             Ok(response) => return serde_json::from_slice(&response).map_err(|e| e.to_string()),

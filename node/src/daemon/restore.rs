@@ -41,15 +41,21 @@ impl Daemon {
         if self.belongs() {
             return Err(ApiError::AlreadyInitialised);
         }
+
         let (info, state) = backup::file::read(&self.config.data_dir, backup, key.clone()).await?;
+        // Two clusters must not serve the same subscribers. With `force`, the operator vouches for that.
         if !force {
             self.ensure_old_cluster_is_down(&state).await?;
         }
         let sessions = u64::try_from(state.sessions().len()).unwrap_or(u64::MAX);
+
         // Keep the name given at `init`, with a new random suffix.
-        let name =
-            info.cluster_id.0.rsplit_once('-').map_or(info.cluster_id.0.as_str(), |(n, _)| n);
+        let name = match info.cluster_id.0.rsplit_once('-') {
+            Some((name, _suffix)) => name,
+            None => info.cluster_id.0.as_str(),
+        };
         let cluster_id = ClusterId(format!("{name}-{:08x}", rand::random::<u32>()));
+        // The old cluster may have admitted nodes after the backup. The offset keeps their IDs from being reused.
         let node = self.node_record(NodeId(state.applied().0 + State::RECOVERY_OFFSET));
         let ca = ClusterCa::generate(&cluster_id).map_err(internal)?;
         let cert = ca
@@ -62,14 +68,18 @@ impl Daemon {
             cert_pem: cert.cert_pem,
             key_pem: cert.key_pem,
         };
+
         // Clear what a failed attempt left behind.
         recovery::set_aside(&self.config).map_err(internal)?;
-        let (cfg, id, member) =
-            (store_config(&self.config, &identity), cluster_id.clone(), node.clone());
-        let create = move || {
-            raft_store::create_from_state(&cfg, &state.into_recovered(id, &member), &member, 1)
-        };
-        tokio::task::spawn_blocking(create).await.map_err(internal)?.map_err(internal)?;
+        let cfg = store_config(&self.config, &identity);
+        let new_id = cluster_id.clone();
+        let only_member = node.clone();
+        let created = tokio::task::spawn_blocking(move || {
+            let recovered = state.into_recovered(new_id, &only_member);
+            raft_store::create_from_state(&cfg, &recovered, &only_member, 1)
+        });
+        created.await.map_err(internal)?.map_err(internal)?;
+
         let store = open_store(&self.config, &identity).await.map_err(internal)?;
         self.save_credentials(&identity, &ca).map_err(internal)?;
         let running = self
@@ -81,10 +91,11 @@ impl Daemon {
             )
             .await
             .map_err(internal)?;
+
         warn!(event = "TANDEM-CLUSTER-RESTORED", cluster = %cluster_id, from = %info.cluster_id, revision = %info.revision, "cluster restored from a backup");
-        let act = AuditEvent::new("cluster.restore", format!("cluster/{cluster_id}"))
+        let event = AuditEvent::new("cluster.restore", format!("cluster/{cluster_id}"))
             .before(serde_json::json!({ "cluster": info.cluster_id, "revision": info.revision }));
-        tokio::spawn(record(running, act));
+        tokio::spawn(record(running, event));
         Ok(Restored {
             cluster_id,
             former_id: info.cluster_id,
@@ -106,8 +117,10 @@ impl Daemon {
                 timeout: HEALTH_TIMEOUT,
             });
             let health = client.ok()?.health().await.ok()?.data;
-            (health.initialised && !health.out_of_service)
-                .then(|| format!("{} ({})", node.name, node.api_addr))
+            if !health.initialised || health.out_of_service {
+                return None;
+            }
+            Some(format!("{} ({})", node.name, node.api_addr))
         });
         futures::future::join_all(probes).await.into_iter().flatten().collect()
     }
@@ -135,15 +148,18 @@ impl Daemon {
         request: &RecoverRequest,
     ) -> Result<Recovering, ApiError> {
         let member = self.member.get();
+        // Without a member, the store is replayed from disk below. That must wait while the node starts or stops.
         if member.is_none() && self.phase.step().is_some() {
             return Err(self.phase.refusal());
         }
         let identity = load_identity(&self.config).map_err(internal)?;
         let identity = identity.ok_or(ApiError::NotInitialised)?;
-        let (cluster, up_to) = (&identity.cluster_id, request.up_to);
+        let cluster = &identity.cluster_id;
+        let up_to = request.up_to;
         if request.cluster_id != *cluster {
             return Err(ApiError::invalid("cluster_id", format!("this is cluster {cluster}")));
         }
+
         let state = match member {
             Some(member) => check_open_store(member, up_to).await?,
             None => {
@@ -153,13 +169,15 @@ impl Daemon {
                 Arc::new(replayed.map_err(|e| ApiError::conflict(e.to_string()))?.state)
             }
         };
-        // Members whose stores have failed still vote on leases, and cannot learn that they were removed. It takes a
-        // majority of them to forward, or only one with a hold or the only vote. A replayed state may lack the newest members and holds.
+
+        // Members whose stores have failed still vote on quorum leases, and cannot learn that they were removed. It
+        // normally takes a majority of them to forward, but one member is enough if it has a hold or the only vote.
         let running = self.running_members(&state).await;
-        let one_may_forward = up_to.is_some()
-            || member.is_none()
-            || state.holds().next().is_some()
-            || has_one_voter(&state);
+        // A state that is replayed from disk, or cut back to `up_to`, may lack the newest members and holds, so it
+        // cannot rule out either case.
+        let may_be_outdated = up_to.is_some() || member.is_none();
+        let has_hold = state.holds().next().is_some();
+        let one_may_forward = may_be_outdated || has_hold || has_one_voter(&state);
         let running_max = if one_may_forward { 0 } else { state.nodes().count() / 2 };
         if running.len() > running_max {
             return Err(ApiError::conflict(format!(
@@ -167,6 +185,7 @@ impl Daemon {
                 running.join(", ")
             )));
         }
+
         recovery::request_recovery(&self.config, cluster, up_to).map_err(internal)?;
         let others = state.nodes().filter(|node| node.id != identity.node);
         let lost: Vec<_> = others.map(|node| node.name.clone()).collect();
@@ -185,40 +204,41 @@ impl Daemon {
         token: Option<&Secret>,
     ) -> Result<JoinResponse, ApiError> {
         let _guard = self.starting.lock().await;
-        let decode = |token: &str| {
-            JoinTicket::decode(token).map_err(|e| ApiError::invalid("token", e.to_string()))
-        };
-        let ticket = token.map(|token| decode(token.expose())).transpose()?;
-        // After two recoveries, no member that this node knows may be left to tell it.
-        let must_rejoin = |member: &Arc<Member>| {
-            digest::differs(&member.context)
-                || (token.is_some() && !member.context.store.has_leader())
-        };
-        if self.member.get().is_some_and(must_rejoin) {
+        let ticket = token.map(|token| decode_ticket(token.expose())).transpose()?;
+
+        // A running member cannot replace its open store. It restarts, and is then out of service and can rejoin.
+        if let Some(member) = self.member.get()
+            && must_rejoin(member, token.is_some())
+        {
             recovery::require_rejoin(&self.config, "an operator has asked it to rejoin")
                 .map_err(internal)?;
             self.restart.notify_one();
             return Err(ApiError::Stopping);
         }
+
+        // Only a node that is out of service gives up its store.
         if self.out_of_service().is_none() {
+            let is_starting_or_stopping = self.phase.step().is_some();
+            if is_starting_or_stopping {
+                return Err(self.phase.refusal());
+            }
             let name = &self.config.name;
-            return Err(self.phase.step().map_or_else(
-                || ApiError::conflict(format!(
-                    "this node does not need to rejoin: its store is healthy, or it is not a cluster member. If it has no leader \
-                     after a forced recovery, pass a token from `bngctl cluster token --name {name} --replace` with --token"
-                )),
-                |_| self.phase.refusal(),
-            ));
+            return Err(ApiError::conflict(format!(
+                "this node does not need to rejoin: its store is healthy, or it is not a cluster member. If it has no leader \
+                 after a forced recovery, pass a token from `bngctl cluster token --name {name} --replace` with --token"
+            )));
         }
+
         let ticket = match ticket {
             Some(ticket) => ticket,
-            None => decode(&self.request_rejoin_token().await?)?,
+            None => decode_ticket(&self.request_rejoin_token().await?)?,
         };
         let joined = self.join_with_ticket(ticket).await?;
         info!(event = "TANDEM-NODE-REJOINED", node = %joined.node_id, "rejoined with a new store");
         Ok(joined)
     }
 
+    /// Requests a join token from the other members, for a rejoin for which the operator gave none.
     async fn request_rejoin_token(&self) -> Result<String, ApiError> {
         let identity = load_identity(&self.config).map_err(internal)?;
         let identity = identity.ok_or(ApiError::NotInitialised)?;
@@ -243,12 +263,28 @@ impl Daemon {
     }
 }
 
+/// Decodes the join token of a rejoin.
+fn decode_ticket(token: &str) -> Result<JoinTicket, ApiError> {
+    JoinTicket::decode(token).map_err(|e| ApiError::invalid("token", e.to_string()))
+}
+
+/// Returns whether a running member must give up its store when the operator requests a rejoin.
+fn must_rejoin(member: &Member, has_token: bool) -> bool {
+    if digest::differs(&member.context) {
+        return true;
+    }
+    // After two recoveries, none of the members that this node knows may be left to report that it was removed. The
+    // node then only sees that it has no leader, and the operator's token decides.
+    has_token && !member.context.store.has_leader()
+}
+
 /// Checks that a member with an open store needs a recovery and can do it, and returns its state.
 async fn check_open_store(
     member: &Member,
     up_to: Option<Revision>,
 ) -> Result<Arc<State>, ApiError> {
     let store = &member.context.store;
+    // A read index is granted only if a quorum confirms the leader.
     if store.read_index().await.is_ok() {
         return Err(ApiError::conflict(
             "the cluster has a quorum: remove dead members with `bngctl cluster remove` instead",
@@ -256,6 +292,7 @@ async fn check_open_store(
     }
     let state = store.state();
     let raft = store.status().borrow().clone();
+
     if let Some(up_to) = up_to {
         // The status of a failed store may lack its last entries, which the recovery itself checks.
         let has_failed = store.fatal().borrow().is_some();
@@ -264,14 +301,17 @@ async fn check_open_store(
         raft_store::check_up_to(up_to, snapshot, last).map_err(ApiError::conflict)?;
         return Ok(state);
     }
+
+    // A cluster that is only in an election needs no recovery. While the membership changes there are two sets of
+    // voters, and an election needs a majority of each set.
     let members = raft.membership.addresses.keys().copied().collect();
     let responding = ownership::statuses(&member.context, members, STATUS_TIMEOUT).await;
-    let majority = |set: &std::collections::BTreeSet<NodeId>| {
-        2 * set.iter().filter(|id| responding.contains_key(id)).count() > set.len()
-    };
-    let name = |id: &NodeId| state.node_name(*id);
-    if raft.membership.voters.iter().all(majority) {
-        let names: Vec<_> = responding.keys().map(name).collect();
+    let can_elect_leader = raft.membership.voters.iter().all(|voters| {
+        let responding_voters = voters.iter().filter(|id| responding.contains_key(id)).count();
+        2 * responding_voters > voters.len()
+    });
+    if can_elect_leader {
+        let names: Vec<_> = responding.keys().map(|id| state.node_name(*id)).collect();
         return Err(ApiError::conflict(format!(
             "{} can reach each other and are a majority, so they will elect a leader. If they do not, check their logs",
             names.join(", ")
@@ -286,10 +326,11 @@ pub(super) async fn record_recovery(member: Arc<Member>) {
     record(member, AuditEvent::new("cluster.recover", format!("cluster/{cluster}"))).await;
 }
 
-async fn record(member: Arc<Member>, act: AuditEvent) {
+/// Writes an audit record, retrying for up to [`START_TIMEOUT`] while the cluster accepts no writes.
+async fn record(member: Arc<Member>, event: AuditEvent) {
     let journal = Journal::new(&member.context);
     let deadline = clock::now() + START_TIMEOUT;
-    while !journal.record_done(&Actor::system(), act.clone()).await && clock::now() < deadline {
+    while !journal.record_done(&Actor::system(), event.clone()).await && clock::now() < deadline {
         clock::until(Some(clock::now() + Duration::from_millis(100))).await;
     }
 }

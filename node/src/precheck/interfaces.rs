@@ -17,52 +17,87 @@ pub struct Interfaces {
     lacks_cake: bool,
 }
 
-/// Returns whether the kernel certainly has no CAKE: it is not loaded, and the lists of its modules lack it.
+/// Returns whether CAKE is neither loaded nor in a readable list of the kernel's modules.
 fn lacks_cake() -> bool {
     let modules = Path::new("/lib/modules").join(host::kernel_release());
-    let is_listed = |list| {
-        std::fs::read_to_string(modules.join(list)).map(|text| text.contains("/sch_cake.ko"))
-    };
-    !Path::new("/sys/module/sch_cake").exists()
-        && ["modules.dep", "modules.builtin"]
-            .into_iter()
-            .all(|list| !is_listed(list).unwrap_or(false))
+    if Path::new("/sys/module/sch_cake").exists() {
+        return false;
+    }
+    let is_listed = ["modules.dep", "modules.builtin"].into_iter().any(|list| {
+        std::fs::read_to_string(modules.join(list)).is_ok_and(|text| text.contains("/sch_cake.ko"))
+    });
+    !is_listed
+}
+
+/// Reads a table of this thread's network namespace from `/proc`. An unreadable table counts as empty.
+fn proc_net_table(name: &str) -> String {
+    std::fs::read_to_string(format!("/proc/thread-self/net/{name}")).unwrap_or_default()
+}
+
+fn is_link_local(address: IpAddr) -> bool {
+    match address {
+        IpAddr::V4(address) => address.is_link_local(),
+        IpAddr::V6(address) => address.is_unicast_link_local(),
+    }
+}
+
+/// Returns the interface of an address label, which may have a suffix, as in `eth0:1`.
+fn interface_of_label(label: &str) -> String {
+    label.split(':').next().unwrap_or(label).to_owned()
+}
+
+/// Returns the interface in a line of the kernel's route table, if the line is a default route.
+fn default_route_interface(line: &str) -> Option<String> {
+    let fields = Vec::from_iter(line.split_whitespace());
+    // The first column is the interface, and the eighth is the netmask.
+    if fields.get(7) != Some(&"00000000") {
+        return None;
+    }
+    Some(fields[0].to_owned())
+}
+
+/// Returns whether a name is that of a VLAN device, as in `eth1.7` or `vlan7`.
+fn is_vlan(name: &str) -> bool {
+    name.contains('.') || name.starts_with("vlan")
 }
 
 impl Interfaces {
-    /// Reads them from the kernel.
+    /// Reads the interfaces, their addresses and the default routes from the kernel.
     #[must_use]
     pub fn read() -> Self {
-        let table = |name: &str| {
-            std::fs::read_to_string(format!("/proc/thread-self/net/{name}")).unwrap_or_default()
-        };
-        let is_global = |address: &IpAddr| match address {
-            IpAddr::V4(address) => !address.is_link_local(),
-            IpAddr::V6(address) => !address.is_unicast_link_local(),
-        };
-        let without_label = |label: &str| label.split(':').next().unwrap_or(label).to_owned();
-        let addresses =
-            host::addresses().into_iter().map(|(label, net)| (without_label(&label), net.addr()));
-        let default_route = |line: &str| {
-            let fields = Vec::from_iter(line.split_whitespace());
-            (fields.get(7) == Some(&"00000000")).then(|| fields[0].to_owned())
-        };
+        let addresses = host::addresses()
+            .into_iter()
+            .map(|(label, net)| (interface_of_label(&label), net.addr()))
+            .filter(|(_, address)| !is_link_local(*address))
+            .collect();
         Self {
-            names: table("dev")
+            names: proc_net_table("dev")
                 .lines()
                 .filter_map(|line| Some(line.split_once(':')?.0.trim().to_owned()))
                 .collect(),
-            addresses: addresses.filter(|(_, address)| is_global(address)).collect(),
-            default_routes: table("route").lines().filter_map(default_route).collect(),
+            addresses,
+            default_routes: proc_net_table("route")
+                .lines()
+                .filter_map(default_route_interface)
+                .collect(),
             lacks_cake: lacks_cake(),
         }
     }
 
     /// Returns the data plane's settings and the interface with the cluster address, if the file is for this machine.
-    fn subject<'a>(&'a self, config: &'a Config) -> Option<(&'a DataplaneConfig, &'a str)> {
-        let address = Some(config.raft_addr.ip()).filter(|address| !address.is_loopback())?;
+    fn local_dataplane<'a>(&'a self, config: &'a Config) -> Option<(&'a DataplaneConfig, &'a str)> {
+        let address = config.raft_addr.ip();
+        // Every machine has the loopback address, so it does not show which machine the file is for.
+        if address.is_loopback() {
+            return None;
+        }
         let (management, _) = self.addresses.iter().find(|(_, own)| *own == address)?;
-        Some((config.dataplane.as_ref().filter(|plane| !plane.simulated)?, management))
+        let plane = config.dataplane.as_ref()?;
+        // A simulated data plane uses no real interfaces.
+        if plane.simulated {
+            return None;
+        }
+        Some((plane, management.as_str()))
     }
 
     /// Refuses an access port that has the cluster address, at which the node would no longer answer.
@@ -70,7 +105,7 @@ impl Interfaces {
     /// # Errors
     /// [`ConfigError::Value`].
     pub fn check_access(&self, path: &Path, config: &Config) -> Result<(), ConfigError> {
-        let Some((plane, name)) = self.subject(config) else { return Ok(()) };
+        let Some((plane, name)) = self.local_dataplane(config) else { return Ok(()) };
         if plane.access.iter().all(|port| port.interface != name) {
             return Ok(());
         }
@@ -86,11 +121,10 @@ impl Interfaces {
     /// # Errors
     /// [`ConfigError::Value`].
     pub fn check_names(&self, path: &Path, config: &Config) -> Result<(), ConfigError> {
-        let Some((plane, _)) = self.subject(config) else { return Ok(()) };
+        let Some((plane, _)) = self.local_dataplane(config) else { return Ok(()) };
         let mut used =
             plane.access.iter().map(|port| &*port.interface).chain(plane.core.interfaces());
-        // The cluster configuration may create a VLAN device.
-        let is_vlan = |name: &str| name.contains('.') || name.starts_with("vlan");
+        // A VLAN device may be missing, because the cluster configuration can create it.
         let Some(missing) = used.find(|name| !self.names.contains(*name) && !is_vlan(name)) else {
             return Ok(());
         };
@@ -104,15 +138,19 @@ impl Interfaces {
         ))
     }
 
+    /// Returns warnings about settings that do not fit this machine's addresses, routes or kernel.
     pub(super) fn warnings(&self, config: &Config) -> Vec<String> {
-        let Some((plane, management)) = self.subject(config) else { return Vec::new() };
-        let is_access = |name: &str| plane.access.iter().any(|port| port.interface == name);
-        let silenced =
-            self.addresses.iter().filter(|(name, _)| is_access(name) && name != management);
-        let mut warnings = Vec::from_iter(silenced.map(|(name, address)| {
-            format!("dataplane.access: {name} has the address {address}, which no longer answers once it is an access port")
-        }));
-        if let Some(core) = plane.core.shared().filter(|core| !self.default_routes.contains(*core))
+        let Some((plane, management)) = self.local_dataplane(config) else { return Vec::new() };
+        let mut warnings = Vec::new();
+        for (name, address) in &self.addresses {
+            let is_access = plane.access.iter().any(|port| port.interface == *name);
+            // An access port with the cluster address is an error, which `check_access` reports.
+            if is_access && name != management {
+                warnings.push(format!("dataplane.access: {name} has the address {address}, which no longer answers once it is an access port"));
+            }
+        }
+        if let Some(core) = plane.core.shared()
+            && !self.default_routes.contains(core)
             && let Some(other) = self.default_routes.first()
         {
             warnings.push(format!(

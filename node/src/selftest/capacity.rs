@@ -26,7 +26,8 @@ pub(super) struct Assumptions {
 
 impl fmt::Display for Assumptions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (pps, load) = (thousands(self.subscriber_pps), self.load_percent);
+        let pps = thousands(self.subscriber_pps);
+        let load = self.load_percent;
         write!(
             f,
             "This assumes {pps} packets per second for each subscriber (--subscriber-pps), forwarding cores\n\
@@ -71,15 +72,14 @@ impl Capacity {
             n if n == by_cpu => Limit::Cpu,
             _ => Limit::Memory,
         };
-        let (by_sessions, shares_cores) = (SESSIONS_MAX, cores <= DAEMON_CORES);
         Self {
             subscribers,
             limited_by,
             by_cpu,
             by_memory,
-            by_sessions,
+            by_sessions: SESSIONS_MAX,
             forwarding_cores,
-            shares_cores,
+            shares_cores: cores <= DAEMON_CORES,
         }
     }
 }
@@ -92,12 +92,10 @@ impl fmt::Display for Capacity {
             Limit::Sessions => "the session limit",
         };
         writeln!(f, "Capacity: {} subscribers, limited by {limit}", thousands(self.subscribers))?;
-        let cores = match self.shares_cores {
-            true => "one core; the daemon needs two more, so add cores".to_owned(),
-            false => format!(
-                "{} for forwarding and {DAEMON_CORES} for the daemon",
-                self.forwarding_cores
-            ),
+        let cores = if self.shares_cores {
+            "one core; the daemon needs two more, so add cores".to_owned()
+        } else {
+            format!("{} for forwarding and {DAEMON_CORES} for the daemon", self.forwarding_cores)
         };
         let memory =
             format!("{} MB, and {SUBSCRIBER_KB} kB for each subscriber", thousands(BASE_MB));

@@ -31,15 +31,15 @@ pub(super) struct Host {
 
 impl Host {
     pub(super) fn read() -> Result<Self, SelftestError> {
-        let read =
-            |path| fs::read_to_string(path).map_err(|source| SelftestError::Read { path, source });
-        let (memory, status) = (read("/proc/meminfo")?, read("/proc/self/status")?);
+        let memory = read_proc("/proc/meminfo")?;
+        let status = read_proc("/proc/self/status")?;
         let cpus =
             fs::read_dir(CPUS).map_err(|source| SelftestError::Read { path: CPUS, source })?;
-        // Only online CPUs have this file.
-        let siblings =
-            |cpu: fs::DirEntry| fs::read(cpu.path().join("topology/thread_siblings_list")).ok();
-        let cores: BTreeSet<_> = cpus.flatten().filter_map(siblings).collect();
+        // Only online CPUs have this file. The hyperthreads of a core have the same list, so the set counts cores.
+        let cores: BTreeSet<_> = cpus
+            .flatten()
+            .filter_map(|cpu| fs::read(cpu.path().join("topology/thread_siblings_list")).ok())
+            .collect();
         Ok(Self {
             kernel: dataplane::host::kernel_release(),
             cores: cores.len().max(1) as u64,
@@ -76,6 +76,11 @@ impl fmt::Display for Host {
             thousands(*memory_mb)
         )
     }
+}
+
+/// Reads a file of `/proc`.
+fn read_proc(path: &'static str) -> Result<String, SelftestError> {
+    fs::read_to_string(path).map_err(|source| SelftestError::Read { path, source })
 }
 
 /// Returns the number after `name` in a file of `/proc`, or zero.

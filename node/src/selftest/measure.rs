@@ -14,8 +14,9 @@ use testbed::track::{self, Track, median};
 const ROUNDS: usize = 3;
 /// No further round starts after this time, so that a slow machine finishes too.
 const ROUNDS_WITHIN: Duration = Duration::from_secs(20);
-/// Packets in one measurement: for each flow, and at least in all.
+/// Packets for each flow in one measurement.
 const PACKETS_PER_FLOW: usize = 20;
+/// Minimum number of packets in one measurement.
 const PACKETS_MIN: usize = 5000;
 
 /// The measured speed of one core.
@@ -30,7 +31,7 @@ pub(super) struct Forwarding {
     down_pps: u64,
     /// Packets sent in all measurements. All of them arrived.
     packets: u64,
-    /// Those that took the fast path.
+    /// Packets that took the fast path.
     fast_packets: u64,
 }
 
@@ -49,7 +50,8 @@ impl fmt::Display for Forwarding {
         )?;
         writeln!(f, "  upstream   {:>10}  packets per second", thousands(self.up_pps))?;
         writeln!(f, "  downstream {:>10}  packets per second", thousands(self.down_pps))?;
-        let (packets, fast) = (thousands(self.packets), 100 * self.fast_packets / self.packets);
+        let packets = thousands(self.packets);
+        let fast = 100 * self.fast_packets / self.packets;
         write!(
             f,
             "All {packets} packets arrived, {fast} % by the fast path, on veth with {} XDP.",
@@ -78,12 +80,15 @@ pub(super) fn run(subscribers: usize) -> Result<Forwarding> {
         counts_ports: false,
         routes: 0,
     };
+
     let mut drops = Drops::load().context("cannot load an eBPF program")?;
     let gateway =
         Gateway::build(0, variant, &mut drops).context("cannot build the test gateway")?;
+    // The test can run without tracing drops, so this failure is only a warning.
     if let Some(Err(error)) = gateway.dataplane.as_ref().map(Dataplane::trace_drops) {
         eprintln!("warning: {error}");
     }
+
     track::pin()?;
     measure(&gateway, &mut drops).with_context(|| {
         let mut dropped: Vec<_> = gateway.dataplane.iter().flat_map(|plane| plane.drops()).collect();
@@ -92,13 +97,18 @@ pub(super) fn run(subscribers: usize) -> Result<Forwarding> {
     })
 }
 
+/// Checks both directions, and then measures each direction in several rounds. The result is the median of the rounds.
 fn measure(gateway: &Gateway, drops: &mut Drops) -> Result<Forwarding> {
     eprintln!("Checking each subscriber's packets in both directions");
-    let (mut tracks, mut outside) = (Vec::new(), Vec::new());
+    let mut tracks = Vec::new();
+    let mut outside = Vec::new();
     for direction in [Direction::Up, Direction::Down] {
         tracks.push((Track::open(gateway, direction, &mut outside, drops)?, Vec::new()));
     }
-    let (since, fast_before, mut packets) = (boottime_now(), gateway.fast_packets(), 0);
+
+    let since = boottime_now();
+    let fast_before = gateway.fast_packets();
+    let mut packets = 0;
     for round in 1..=ROUNDS {
         eprintln!("Measuring, round {round} of {ROUNDS}");
         for (track, times) in &mut tracks {
@@ -111,14 +121,15 @@ fn measure(gateway: &Gateway, drops: &mut Drops) -> Result<Forwarding> {
             break;
         }
     }
+
     let [up_pps, down_pps] = [0, 1].map(|at| per_s(median(&mut tracks[at].1)));
-    let (subscribers, fast_packets) =
-        (gateway.variant.subscribers, gateway.fast_packets() - fast_before);
+    let subscribers = gateway.variant.subscribers;
+    let fast_packets = gateway.fast_packets() - fast_before;
     let xdp = if tracks.iter().all(|(track, _)| track.native) { "native" } else { "generic" };
     Ok(Forwarding { subscribers, xdp, up_pps, down_pps, packets, fast_packets })
 }
 
-/// Returns the packets per second at this time for each, rounded to thousands.
+/// Converts nanoseconds per packet to packets per second, rounded to thousands.
 #[expect(clippy::cast_possible_truncation, reason = "a whole number of at most a million")]
 fn per_s(ns: f64) -> u64 {
     (1e6 / ns.max(1.0)).round() as u64 * 1000

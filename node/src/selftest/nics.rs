@@ -60,6 +60,9 @@ impl fmt::Display for NicReport {
         if !nic.offloads_on.is_empty() {
             write!(f, "\n  offloads         bngd turns these off: {}", nic.offloads_on.join(", "))?;
         }
-        nic.remarks.iter().try_for_each(|remark| write!(f, "\n  {remark}"))
+        for remark in &nic.remarks {
+            write!(f, "\n  {remark}")?;
+        }
+        Ok(())
     }
 }

@@ -60,8 +60,10 @@ impl Certificates {
         Self { own, named: BTreeMap::new(), min_version: TlsVersion::default() }
     }
 
+    /// Replaces the ACME certificates and the TLS policy. A certificate that does not load is left out.
     pub(super) fn apply(&mut self, cluster: &ClusterTls) {
-        (self.named, self.min_version) = (BTreeMap::new(), cluster.min_version);
+        self.named = BTreeMap::new();
+        self.min_version = cluster.min_version;
         for issued in &cluster.issued {
             match certified(issued.chain_pem.as_bytes(), issued.key_pem.expose().as_bytes()) {
                 Ok(key) => {
@@ -72,6 +74,15 @@ impl Certificates {
                 }
             }
         }
+    }
+
+    /// Returns the ACME certificate for exactly this host name, or else the wildcard certificate of its parent domain.
+    fn for_name(&self, name: &str) -> Option<&Arc<CertifiedKey>> {
+        if let Some(exact) = self.named.get(name) {
+            return Some(exact);
+        }
+        let (_, parent) = name.split_once('.')?;
+        self.named.get(&format!("*.{parent}"))
     }
 
     /// Builds a server configuration for TLS 1.2 and 1.3 at most; RFC 8996 deprecates the older versions.
@@ -93,11 +104,7 @@ impl Certificates {
 
 impl ResolvesServerCert for Certificates {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        let named = hello.server_name().and_then(|name| {
-            self.named
-                .get(name)
-                .or_else(|| self.named.get(&format!("*.{}", name.split_once('.')?.1)))
-        });
+        let named = hello.server_name().and_then(|name| self.for_name(name));
         Some(named.unwrap_or(&self.own).clone())
     }
 }
