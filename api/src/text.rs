@@ -27,7 +27,12 @@ pub fn fold_letters(text: &str) -> String {
     if text.is_ascii() {
         return text.to_ascii_lowercase();
     }
-    let plain = |letter| match letter {
+    text.to_lowercase().replace('ß', "ss").chars().filter_map(without_accent).collect()
+}
+
+/// Returns a lower-case letter without its accent, or `None` for a character that is only an accent.
+fn without_accent(letter: char) -> Option<char> {
+    match letter {
         'à'..='å' => Some('a'),
         'ç' => Some('c'),
         'è'..='ë' => Some('e'),
@@ -40,8 +45,7 @@ pub fn fold_letters(text: &str) -> String {
         // Combining accents.
         '\u{300}'..='\u{36f}' => None,
         other => Some(other),
-    };
-    text.to_lowercase().replace('ß', "ss").chars().filter_map(plain).collect()
+    }
 }
 
 /// Normalises a column title so that `Rate down`, `rate_down` and `RATE-DOWN` are equal.

@@ -91,7 +91,8 @@ impl Client {
         query: &ConvertQuery,
     ) -> Result<Answer<ConvertReport>, ClientError> {
         let mut call = Call::new(Method::POST, &["api", "v1", "system", "config", "convert"]);
-        (call.query, call.body) = (query_of(query), Some(file));
+        call.query = query_of(query);
+        call.body = Some(file);
         self.enveloped(call).await
     }
 

@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Silence after which a node counts as dead; a live one sends its position every 15 seconds.
+/// Silence after which a node counts as dead; a live node sends its position every 15 seconds.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(40);
 /// Time allowed for the response headers, so that a hung node delays failover only this long.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -133,6 +133,7 @@ impl EventFollower {
         }
     }
 
+    /// Opens the stream on any node, retrying for up to [`RECONNECT_MAX`].
     async fn connect(&mut self) -> Result<OpenStream, ClientError> {
         let deadline = Instant::now() + RECONNECT_MAX;
         loop {
@@ -147,6 +148,7 @@ impl EventFollower {
         }
     }
 
+    /// Tries each node once, until one opens the stream or rejects the request for good.
     async fn connect_once(&mut self) -> Result<OpenStream, ClientError> {
         let mut tried = Vec::new();
         for _ in 0..self.client.urls.len() {
@@ -164,7 +166,9 @@ impl EventFollower {
         Err(ClientError::Unreachable { tried })
     }
 
+    /// Opens the stream on one node, at the position of the last item returned.
     async fn connect_to(&self, base: &Url) -> Result<OpenStream, ClientError> {
+        // The query's position is only where the stream began. The header below carries the current position.
         let query = EventQuery { last_event_id: None, ..self.query.clone() };
         let path = ["api", "v1", "events", "subscribers"];
         let call = Call::new(Method::GET, &path).query(&query);
@@ -213,13 +217,16 @@ struct Parser {
 }
 
 impl Parser {
+    /// Adds received bytes, and returns the items that they complete. An empty line ends an item.
     fn push(&mut self, chunk: &[u8]) -> Result<VecDeque<StreamItem>, String> {
         self.buffer.extend_from_slice(chunk);
         let mut items = VecDeque::new();
         while let Some(end) = self.buffer.windows(2).position(|two| two == b"\n\n") {
             let rest = self.buffer.split_off(end + 2);
             let block = std::mem::replace(&mut self.buffer, rest);
-            items.extend(parse_item(&String::from_utf8_lossy(&block))?);
+            if let Some(item) = parse_item(&String::from_utf8_lossy(&block))? {
+                items.push_back(item);
+            }
         }
         if self.buffer.len() > EVENT_BYTES_MAX {
             return Err(format!("an event exceeds {EVENT_BYTES_MAX} bytes"));
@@ -228,22 +235,30 @@ impl Parser {
     }
 }
 
+/// Returns the value of a block's first `name: value` line.
+fn field<'a>(block: &'a str, name: &str) -> Option<&'a str> {
+    let value = block.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?;
+    Some(value.strip_prefix(' ').unwrap_or(value))
+}
+
+fn parse_error(cause: impl std::fmt::Display) -> String {
+    format!("cannot parse the event stream: {cause}")
+}
+
+/// Parses one block of the stream. Returns `None` for a block that is not an item.
 fn parse_item(block: &str) -> Result<Option<StreamItem>, String> {
-    let field = |name: &str| {
-        let line = block.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?;
-        Some(line.strip_prefix(' ').unwrap_or(line))
-    };
-    let bad = |e: &dyn std::error::Error| format!("cannot parse the event stream: {e}");
-    match (field("event"), field("id"), field("data")) {
+    match (field(block, "event"), field(block, "id"), field(block, "data")) {
         (Some("resync"), _, Some(data)) => {
-            let resync: Resync = serde_json::from_str(data).map_err(|e| bad(&e))?;
+            let resync: Resync = serde_json::from_str(data).map_err(parse_error)?;
             Ok(Some(StreamItem::Resync(resync)))
         }
         (Some(_), _, Some(data)) => {
-            let event: SubscriberEvent = serde_json::from_str(data).map_err(|e| bad(&e))?;
+            let event: SubscriberEvent = serde_json::from_str(data).map_err(parse_error)?;
             Ok(Some(StreamItem::Event(Box::new(event))))
         }
-        (None, Some(id), None) => Ok(Some(StreamItem::Position(id.parse().map_err(|e| bad(&e))?))),
+        (None, Some(id), None) => {
+            Ok(Some(StreamItem::Position(id.parse::<EventId>().map_err(parse_error)?)))
+        }
         // Ignore comments and anything that later versions add.
         _ => Ok(None),
     }

@@ -334,7 +334,8 @@ impl RawResponse {
     }
 
     fn unexpected_body(&self, cause: &serde_json::Error) -> ClientError {
-        let (url, status) = (self.url.clone(), self.status.as_u16());
+        let url = self.url.clone();
+        let status = self.status.as_u16();
         ClientError::Foreign { url, status, cause: cause.to_string() }
     }
 }
@@ -407,13 +408,14 @@ impl Client {
         self.send(call).await?.enveloped()
     }
 
+    /// Sends a request. With a startup wait, it repeats the request while the error is that a node is starting.
     async fn send(&self, call: Call<'_>) -> Result<RawResponse, ClientError> {
         // A URL drops these segments, so the request would go to another resource.
         if let Some(name) = call.path.iter().find(|name| matches!(**name, "." | "..")) {
             return Err(ClientError::Name((*name).to_owned()));
         }
         let started = Instant::now();
-        let mut last = String::new();
+        let mut last_message = String::new();
         loop {
             let failed = match self.send_once(&call).await {
                 Err(e) if e.code() == Some("starting") => e,
@@ -422,9 +424,9 @@ impl Client {
             match &self.startup_wait {
                 Some(startup_wait) if started.elapsed() < startup_wait.timeout => {
                     let message = failed.to_string();
-                    if message != last {
+                    if message != last_message {
                         (startup_wait.on_progress)(&message);
-                        last = message;
+                        last_message = message;
                     }
                 }
                 Some(_) | None => return Err(failed),
@@ -435,9 +437,12 @@ impl Client {
 
     /// Tries each node once, until one responds.
     async fn send_once(&self, call: &Call<'_>) -> Result<RawResponse, ClientError> {
+        // A request that concerns one particular node goes only to the first URL. Other requests begin with the node
+        // that responded last.
         let count = if call.first_only { 1 } else { self.urls.len() };
         let start = if call.first_only { 0 } else { self.preferred.load(Ordering::Relaxed) };
         let mut tried = Vec::new();
+        // The most informative refusal so far, with its rank in `TRY_NEXT_NODE`.
         let mut refused: Option<(usize, ClientError)> = None;
         for turn in 0..count {
             let at = (start + turn) % self.urls.len();
@@ -448,6 +453,7 @@ impl Client {
                 }
                 Err(ClientError::Unreachable { tried: one }) => tried.extend(one),
                 Err(e) => {
+                    // An error without a rank is final, because a write may have been applied.
                     let Some(rank) = e.rank() else { return Err(e) };
                     if refused.as_ref().is_none_or(|(highest, _)| rank >= *highest) {
                         refused = Some((rank, e));
@@ -455,8 +461,10 @@ impl Client {
                 }
             }
         }
+
         match refused {
-            // An uninitialised node is not part of the cluster, so report the nodes that were unreachable.
+            // Rank 0 is `not_initialised`. Such a node is not part of the cluster, so report the nodes that were
+            // unreachable.
             Some((0, ClientError::Api { url, body, .. })) if !tried.is_empty() => {
                 tried.push((url, body.message));
                 Err(ClientError::Unreachable { tried })
@@ -472,6 +480,7 @@ impl Client {
         receive(name, response).await
     }
 
+    /// Builds the HTTP request of a call for the node at `base`.
     fn request(&self, base: &Url, call: &Call<'_>) -> reqwest::RequestBuilder {
         let mut url = base.clone();
         if let Ok(mut segments) = url.path_segments_mut() {
@@ -479,6 +488,7 @@ impl Client {
         }
         url.set_query(call.query.as_deref());
         let mut request = self.http.request(call.method.clone(), url).timeout(self.timeout);
+
         let credential = match call.credential {
             Credential::Bootstrap(token) => Some(token),
             Credential::Token => self.token.as_ref(),
@@ -492,6 +502,8 @@ impl Client {
                 request.bearer_auth(text)
             };
         }
+
+        // Only a write needs an idempotency key.
         if call.method != Method::GET
             && let Some(key) = &self.idempotency_key
         {
@@ -518,10 +530,16 @@ fn query_string(pairs: &[(&str, Option<String>)]) -> Option<String> {
 /// Builds a query string from the fields that a query type serialises.
 fn query_of(query: &impl Serialize) -> Option<String> {
     let fields = serde_json::to_value(query).expect("API types always serialise");
-    let text =
-        |value: &serde_json::Value| value.as_str().map_or_else(|| value.to_string(), Into::into);
-    let fields = fields.as_object().into_iter().flatten();
-    query_string(&fields.map(|(name, value)| (&**name, Some(text(value)))).collect::<Vec<_>>())
+    let mut pairs = Vec::new();
+    for (name, value) in fields.as_object()? {
+        // A string goes into the query without the quotes of JSON.
+        let text = match value.as_str() {
+            Some(text) => text.to_owned(),
+            None => value.to_string(),
+        };
+        pairs.push((name.as_str(), Some(text)));
+    }
+    query_string(&pairs)
 }
 
 /// Returns a node's URL as shown in messages.
@@ -529,13 +547,17 @@ fn display_url(base: &Url) -> String {
     base.as_str().trim_end_matches('/').to_owned()
 }
 
+/// Returns the value of a response header, if it is a number.
+fn numeric_header(response: &Response, name: &str) -> Option<u64> {
+    response.headers().get(name)?.to_str().ok()?.parse().ok()
+}
+
+/// Reads a whole response. A status other than 2xx becomes an error.
 async fn receive(url: String, mut response: Response) -> Result<RawResponse, ClientError> {
     let status = response.status();
-    let number = |name: &str| {
-        response.headers().get(name).and_then(|v| v.to_str().ok()).and_then(|v| v.parse().ok())
-    };
-    let revision = number(REVISION_HEADER).map(Revision);
-    let retry_after_s = number(header::RETRY_AFTER.as_str());
+    let revision = numeric_header(&response, REVISION_HEADER).map(Revision);
+    let retry_after_s = numeric_header(&response, header::RETRY_AFTER.as_str());
+
     let mut body = Vec::new();
     while let Some(chunk) = response.chunk().await.map_err(|e| transport(&url, &e))? {
         body.extend_from_slice(&chunk);
@@ -544,6 +566,7 @@ async fn receive(url: String, mut response: Response) -> Result<RawResponse, Cli
             return Err(ClientError::Foreign { url, status: status.as_u16(), cause });
         }
     }
+
     let body = String::from_utf8_lossy(&body).into_owned();
     let raw = RawResponse { url, status, revision, body };
     if status.is_success() {
@@ -561,6 +584,7 @@ async fn receive(url: String, mut response: Response) -> Result<RawResponse, Cli
     }
 }
 
+/// Classifies an error of the HTTP library. Only a failure to connect proves that nothing was sent.
 fn transport(url: &str, e: &reqwest::Error) -> ClientError {
     let url = url.to_owned();
     if e.is_connect() {

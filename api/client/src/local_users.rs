@@ -22,7 +22,7 @@ impl Client {
         self.local_users_at(query, api::ReadLevel::default()).await
     }
 
-    /// The same, with a read level.
+    /// `GET /api/v1/subscribers/users`, one page, with a read level.
     pub async fn local_users_at(
         &self,
         query: &LocalUserQuery,
@@ -76,7 +76,8 @@ impl Client {
         mut on_progress: impl FnMut(&ImportProgress),
     ) -> Result<Answer<ImportReport>, ClientError> {
         let mut call = Call::new(Method::POST, &["api", "v1", "subscribers", "import"]);
-        (call.query, call.body) = (query_of(query), Some(file));
+        call.query = query_of(query);
+        call.body = Some(file);
         let mut stream = self.open_stream(&call).await?;
         if !stream.has_lines() {
             // A node of release 0.2.0 reports no progress.

@@ -6,6 +6,7 @@ use reqwest::Url;
 /// Default port of the API.
 const DEFAULT_PORT: u16 = 8443;
 
+/// Parses a URL. The scheme defaults to HTTPS, and the port of HTTPS to [`DEFAULT_PORT`].
 pub(super) fn parse(text: &str) -> Result<Url, ClientError> {
     let bad = |reason: &str| ClientError::Url { url: text.to_owned(), reason: reason.to_owned() };
     let full = if text.contains("://") { text.to_owned() } else { format!("https://{text}") };
@@ -20,7 +21,9 @@ pub(super) fn parse(text: &str) -> Result<Url, ClientError> {
         "http" => return Err(bad("plain HTTP would expose the token; use https")),
         _ => return Err(bad("the scheme must be https")),
     }
-    if url.scheme() == "https" && url.port().is_none() && !full.ends_with(":443") {
+    // The parser drops the default port of a scheme, so only the text shows whether 443 was given.
+    let has_port = url.port().is_some() || full.ends_with(":443");
+    if url.scheme() == "https" && !has_port {
         url.set_port(Some(DEFAULT_PORT)).map_err(|()| bad("it cannot have a port"))?;
     }
     if url.query().is_some() || url.fragment().is_some() || !url.username().is_empty() {

@@ -120,6 +120,7 @@ impl Client {
                     return download(url, response).await;
                 }
                 Ok(response) => match receive(url.clone(), response).await {
+                    // This node did nothing, for example because it is stopping, so try the next node.
                     Err(e) if e.allows_next_node() => tried.push((url, e.to_string())),
                     Err(e) => return Err(e),
                     Ok(_) => tried.push((url, "unexpected response".to_owned())),
@@ -179,7 +180,9 @@ impl Client {
     ) -> Result<Answer<Restored>, ClientError> {
         let path = ["api", "v1", "cluster", "restore"];
         let mut call = Call::new(Method::POST, &path).credential(Credential::Bootstrap(bootstrap));
-        call.query = force.then(|| "force=true".to_owned());
+        if force {
+            call.query = Some("force=true".to_owned());
+        }
         let body = reqwest::Body::wrap_stream(api::file_stream(file, CHUNK_BYTES));
         self.upload(&call, key, body).await?.enveloped()
     }
@@ -239,10 +242,9 @@ impl Client {
         query: &PageQuery,
     ) -> Result<Answer<T>, ClientError> {
         let mut call = Call::new(Method::GET, path);
-        let (limit, after) = (query.limit, query.after);
         call.query = query_string(&[
-            ("limit", limit.map(|n| n.to_string())),
-            ("after", after.map(|id| id.to_string())),
+            ("limit", query.limit.map(|n| n.to_string())),
+            ("after", query.after.map(|id| id.to_string())),
         ]);
         self.enveloped(call).await
     }
@@ -329,16 +331,23 @@ async fn download(url: String, mut response: Response) -> Result<BackupDownload,
             Some(chunk) if first.len() <= BackupInfo::HEADER_BYTES_MAX => {
                 first.extend_from_slice(&chunk);
             }
+            // The body has ended, or its first line is too long for a header.
             Some(_) | None => {
-                let (status, cause) = (response.status().as_u16(), "no backup header".to_owned());
+                let status = response.status().as_u16();
+                let cause = "no backup header".to_owned();
                 return Err(ClientError::Foreign { url, status, cause });
             }
         }
     };
+
     let info = BackupInfo::parse(&String::from_utf8_lossy(&first[..end])).map_err(|cause| {
         ClientError::Foreign { url: url.clone(), status: response.status().as_u16(), cause }
     })?;
-    let (digest, received) = (Sha256::new_with_prefix(&first[end + 1..]), first.len() - end - 1);
+
+    // The header's size and checksum cover only the data after the header line.
+    let data = &first[end + 1..];
+    let digest = Sha256::new_with_prefix(data);
+    let received = data.len();
     Ok(BackupDownload {
         info,
         url,

@@ -26,7 +26,8 @@ pub struct ResponseStream {
 impl Client {
     /// Sends a request to each node until one accepts it.
     pub(super) async fn open_stream(&self, call: &Call<'_>) -> Result<ResponseStream, ClientError> {
-        let (mut tried, mut refused) = (Vec::new(), None);
+        let mut tried = Vec::new();
+        let mut refused = None;
         for base in self.urls.iter() {
             let url = display_url(base);
             let request = self.request(base, call).header(header::ACCEPT, JSON_LINES);
@@ -39,12 +40,14 @@ impl Client {
                 Ok(Err(error)) => Some(transport(&url, &error)),
                 Err(_) => Some(ClientError::Timeout { url }),
             };
+            // Try the next node only if this node certainly did nothing.
             match error {
                 Some(ClientError::Unreachable { tried: one }) => tried.extend(one),
                 Some(error) if !error.allows_next_node() => return Err(error),
                 error => refused = error,
             }
         }
+        // A node's refusal says more about the cluster than a failure to connect.
         Err(refused.unwrap_or(ClientError::Unreachable { tried }))
     }
 }
@@ -66,6 +69,7 @@ impl ResponseStream {
         loop {
             while let Some(end) = self.buffer.iter().position(|byte| *byte == b'\n') {
                 let line: Vec<u8> = self.buffer.drain(..=end).collect();
+                // An empty line only shows that the node is alive.
                 if end > 0 {
                     return serde_json::from_slice(&line).map_err(|e| self.foreign(e.to_string()));
                 }
@@ -75,7 +79,8 @@ impl ResponseStream {
             }
             match tokio::time::timeout(IDLE_TIMEOUT, self.next_chunk()).await {
                 Ok(Ok(Some(chunk))) => self.buffer.extend_from_slice(&chunk),
-                Ok(end) => return end.map(|_| None),
+                Ok(Ok(None)) => return Ok(None),
+                Ok(Err(error)) => return Err(error),
                 Err(_) => return Err(ClientError::Timeout { url: self.url.clone() }),
             }
         }

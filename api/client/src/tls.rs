@@ -27,11 +27,10 @@ pub(super) fn apply(
             return Ok(builder);
         }
         TlsTrust::Ca { pem } => {
-            let tls = |e: &dyn std::error::Error| ClientError::Tls(e.to_string());
             let mut roots = RootCertStore::empty();
             for cert in CertificateDer::pem_slice_iter(pem.as_bytes()) {
-                let cert = cert.map_err(|e| tls(&e))?;
-                roots.add(cert).map_err(|e| tls(&e))?;
+                let cert = cert.map_err(|e| ClientError::Tls(e.to_string()))?;
+                roots.add(cert).map_err(|e| ClientError::Tls(e.to_string()))?;
             }
             if roots.is_empty() {
                 return Err(ClientError::Tls("the CA file holds no certificate".to_owned()));
@@ -64,7 +63,7 @@ fn parse_fingerprint(text: &str) -> Result<[u8; 32], ClientError> {
     Ok(sha256)
 }
 
-/// Accepts a chain that ends in the certificate with this SHA-256 fingerprint, or any chain if there is none.
+/// Accepts a chain that ends in the certificate with this SHA-256 fingerprint, or any chain if no fingerprint is set.
 #[derive(Debug)]
 struct Pinned {
     sha256: Option<[u8; 32]>,
@@ -86,6 +85,8 @@ impl ServerCertVerifier for Pinned {
         if is_pinned(end_entity) {
             return Ok(ServerCertVerified::assertion());
         }
+        // Otherwise the fingerprint must be that of a CA in the chain. Anybody can send a copy of the CA's certificate,
+        // so the server's certificate must also be signed by that CA.
         let Some(anchor) = intermediates.iter().find(|cert| is_pinned(cert)) else {
             return Err(Error::InvalidCertificate(CertificateError::UnknownIssuer));
         };

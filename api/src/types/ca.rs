@@ -115,20 +115,25 @@ pub enum AlternativeName<'a> {
     Email(&'a str),
 }
 
+/// Returns whether a name is a domain name without a trailing dot.
+fn is_host(name: &str) -> bool {
+    is_domain(name) && !name.ends_with('.')
+}
+
 impl<'a> AlternativeName<'a> {
     /// Recognises the kind of a name.
     #[must_use]
     pub fn parse(text: &'a str) -> Option<Self> {
-        let is_host = |name: &str| is_domain(name) && !name.ends_with('.');
         if let Ok(address) = text.parse() {
             return Some(Self::Address(address));
         }
         if let Some((user, host)) = text.split_once('@') {
             let is_user = (1..=NAME_CHARS_MAX).contains(&user.len())
                 && user.bytes().all(|b| b.is_ascii_graphic());
-            return (is_user && is_host(host)).then_some(Self::Email(text));
+            return if is_user && is_host(host) { Some(Self::Email(text)) } else { None };
         }
-        is_host(text.strip_prefix("*.").unwrap_or(text)).then_some(Self::Dns(text))
+        let host = text.strip_prefix("*.").unwrap_or(text);
+        if is_host(host) { Some(Self::Dns(text)) } else { None }
     }
 }
 
@@ -201,31 +206,37 @@ pub struct IssuedCertificate {
     pub ca_certificate_pem: String,
 }
 
-fn check_name(path: &str, name: &str) -> Option<FieldError> {
+/// Adds an error unless `name` can be part of a certificate's subject.
+fn check_name(errors: &mut Vec<FieldError>, path: &str, name: &str) {
     let is_valid = !name.trim().is_empty()
         && name.chars().count() <= NAME_CHARS_MAX
         && !name.contains(char::is_control);
-    (!is_valid).then(|| {
-        FieldError::new(path, format!("must be 1 to {NAME_CHARS_MAX} printable characters"))
-    })
+    if !is_valid {
+        errors.push(FieldError::new(
+            path,
+            format!("must be 1 to {NAME_CHARS_MAX} printable characters"),
+        ));
+    }
 }
 
-fn check_days(days: u32) -> Option<FieldError> {
-    let is_valid = (1..=VALIDITY_DAYS_MAX).contains(&days);
-    (!is_valid)
-        .then(|| FieldError::new("validity_days", format!("must be 1 to {VALIDITY_DAYS_MAX}")))
+/// Adds an error unless `days` is an allowed period of validity.
+fn check_days(errors: &mut Vec<FieldError>, days: u32) {
+    if !(1..=VALIDITY_DAYS_MAX).contains(&days) {
+        errors.push(FieldError::new("validity_days", format!("must be 1 to {VALIDITY_DAYS_MAX}")));
+    }
 }
 
 impl CaRequest {
     /// Returns all validation errors.
     #[must_use]
     pub fn errors(&self) -> Vec<FieldError> {
-        let organization =
-            self.organization.as_ref().and_then(|name| check_name("organization", name));
-        [check_name("common_name", &self.common_name), organization, check_days(self.validity_days)]
-            .into_iter()
-            .flatten()
-            .collect()
+        let mut errors = Vec::new();
+        check_name(&mut errors, "common_name", &self.common_name);
+        if let Some(organization) = &self.organization {
+            check_name(&mut errors, "organization", organization);
+        }
+        check_days(&mut errors, self.validity_days);
+        errors
     }
 }
 
@@ -234,17 +245,22 @@ impl CertificateRequest {
     #[must_use]
     pub fn alternative_names(&self) -> Vec<String> {
         let name = &self.common_name;
-        let is_added = self.cert_type == CertificateType::Server
+        let needs_common_name = self.cert_type == CertificateType::Server
             && !self.sans.contains(name)
             && AlternativeName::parse(name).is_some();
-        is_added.then_some(name).into_iter().chain(&self.sans).cloned().collect()
+        let mut names = self.sans.clone();
+        if needs_common_name {
+            names.insert(0, name.clone());
+        }
+        names
     }
 
     /// Returns all validation errors.
     #[must_use]
     pub fn errors(&self) -> Vec<FieldError> {
-        let mut errors = Vec::from_iter(check_name("common_name", &self.common_name));
-        errors.extend(check_days(self.validity_days));
+        let mut errors = Vec::new();
+        check_name(&mut errors, "common_name", &self.common_name);
+        check_days(&mut errors, self.validity_days);
         if self.sans.len() > SANS_MAX {
             errors.push(FieldError::new("sans", format!("must have at most {SANS_MAX} entries")));
         } else if let Some(n) =

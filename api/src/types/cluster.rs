@@ -371,28 +371,39 @@ impl ClusterStatus {
     /// Describes a missing quorum, and what to do. `None` while there is a leader.
     #[must_use]
     pub fn quorum_notice(&self) -> Option<String> {
-        let voters = || self.nodes.iter().filter(|node| node.voter);
-        let is_down = |node: &&NodeStatus| !node.reachable || node.store_failure.is_some();
-        let down: Vec<&str> = voters().filter(is_down).map(|node| node.name.as_str()).collect();
         if self.leader.is_some() {
             return None;
-        } else if 2 * down.len() < voters().count() || down.is_empty() {
+        }
+        let voters: Vec<&NodeStatus> = self.nodes.iter().filter(|node| node.voter).collect();
+        // A node whose store has failed responds, but cannot take part in Raft.
+        let down: Vec<&str> = voters
+            .iter()
+            .filter(|node| !node.reachable || node.store_failure.is_some())
+            .map(|node| node.name.as_str())
+            .collect();
+
+        // With a majority of the voters up, there is either an election or a problem between the members.
+        let has_majority = 2 * down.len() < voters.len();
+        if has_majority || down.is_empty() {
             return Some(
                 "There is no leader. If that lasts, check TCP port 7400 between the members."
                     .to_owned(),
             );
         }
-        if let ([voter], 2) = (&down[..], self.nodes.len())
-            && voters().count() == 1
-        {
+
+        // Only one node of a pair votes, and the other node never takes over by itself.
+        let is_pair = self.nodes.len() == 2 && voters.len() == 1;
+        if is_pair && let [voter] = &down[..] {
             return Some(format!(
                 "No quorum: {voter} is the only voter. Bring it back. If you know that it is down, `bngctl cluster recover` on the other node takes over."
             ));
         }
+
         let mut text = format!(
             "No quorum: a majority of the voters must work. Bring back {}.",
             down.join(" or ")
         );
+        // A group whose fence is open is still forwarding, and needs no advice.
         for group in self.groups.iter().filter(|group| group.fence != Some(Fence::Open)) {
             text += &format!(
                 " If you know that they are down, `bngctl group hold extend {}` resumes forwarding.",
@@ -409,6 +420,7 @@ impl GroupStatus {
     pub fn quorum_notice(&self) -> Option<String> {
         let group = &self.name;
         let Some(GroupHold { node, remaining_s }) = &self.hold else {
+            // Without a hold, there is a notice only while the active node forwards without a quorum.
             return self.no_quorum_since.map(|_| {
                 "Logins, changes and failover are impossible until a majority of the members works again.".to_owned()
             });

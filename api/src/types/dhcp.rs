@@ -192,6 +192,10 @@ impl DhcpV4Config {
         }
         let lease = self.default_lease_time.or(current.default_lease_time);
         let server = self.next_server.as_deref().unwrap_or_default();
+        // A client may send back the value that it read, so the current value is accepted whatever its form.
+        let is_valid_server = server.is_empty()
+            || server.parse::<Ipv4Addr>().is_ok()
+            || self.next_server == current.next_server;
         check_all(&[
             read_only!(enabled, "add or remove `dhcp` in groups.*.services"),
             read_only!(
@@ -217,13 +221,7 @@ impl DhcpV4Config {
                 is_unchanged(self.max_lease_time.as_ref(), lease.as_ref()),
                 "is always default_lease_time: every lease lasts that long",
             ),
-            require(
-                "next_server",
-                server.is_empty()
-                    || server.parse::<Ipv4Addr>().is_ok()
-                    || self.next_server == current.next_server,
-                "is not an IPv4 address",
-            ),
+            require("next_server", is_valid_server, "is not an IPv4 address"),
         ])
     }
 }

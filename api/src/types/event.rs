@@ -66,19 +66,23 @@ impl fmt::Display for EventId {
 #[error("an event id is a revision, such as 42, or a part of one, such as 42.3")]
 pub struct ParseEventIdError;
 
+/// Parses a number that consists only of digits. `u64::from_str` alone would also accept a leading `+`.
+fn parse_digits(digits: &str) -> Result<u64, ParseEventIdError> {
+    if !digits.bytes().all(|b| b.is_ascii_digit()) {
+        return Err(ParseEventIdError);
+    }
+    digits.parse().map_err(|_| ParseEventIdError)
+}
+
 impl FromStr for EventId {
     type Err = ParseEventIdError;
 
     fn from_str(text: &str) -> Result<Self, ParseEventIdError> {
-        let number = |digits: &str| {
-            let plain = digits.bytes().all(|b| b.is_ascii_digit());
-            plain.then(|| digits.parse::<u64>().ok()).flatten().ok_or(ParseEventIdError)
-        };
         let Some((revision, part)) = text.split_once('.') else {
-            return Ok(Self::all_of(Revision(number(text)?)));
+            return Ok(Self::all_of(Revision(parse_digits(text)?)));
         };
-        let first = u32::try_from(number(part)?).map_err(|_| ParseEventIdError)?;
-        Ok(Self { revision: Revision(number(revision)?), part: Part::First(first) })
+        let first = u32::try_from(parse_digits(part)?).map_err(|_| ParseEventIdError)?;
+        Ok(Self { revision: Revision(parse_digits(revision)?), part: Part::First(first) })
     }
 }
 

@@ -84,7 +84,9 @@ impl DiffQuery {
     /// # Errors
     /// A message if the older version is missing or a version is given twice.
     pub fn versions(&self) -> Result<(u64, Option<u64>), String> {
-        if (self.v1.is_some() && self.from.is_some()) || (self.v2.is_some() && self.to.is_some()) {
+        let has_older_twice = self.v1.is_some() && self.from.is_some();
+        let has_newer_twice = self.v2.is_some() && self.to.is_some();
+        if has_older_twice || has_newer_twice {
             return Err("give v1 and v2, or from and to, not both".to_owned());
         }
         let old = self.v1.or(self.from).ok_or("v1 (or from) must name a version")?;

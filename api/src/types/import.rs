@@ -176,16 +176,20 @@ pub struct SkippedSetting {
     pub count: usize,
 }
 
+/// Formats a run of consecutive line numbers, as in `3-5` or `9`. The run must not be empty.
+fn run_text(run: &[u64]) -> String {
+    match run {
+        [first, .., last] => format!("{first}-{last}"),
+        _ => run[0].to_string(),
+    }
+}
+
 impl SkippedSetting {
     /// Formats the lines, as in `3-5, 9`. Past eight such parts, the rest is only counted.
     #[must_use]
     pub fn lines_text(&self) -> String {
         let runs = Vec::from_iter(self.lines.chunk_by(|a, b| a + 1 == *b).take(8));
-        let text = |run: &&[u64]| match run {
-            [first, .., last] => format!("{first}-{last}"),
-            _ => run[0].to_string(),
-        };
-        let shown = Vec::from_iter(runs.iter().map(text)).join(", ");
+        let shown = Vec::from_iter(runs.iter().copied().map(run_text)).join(", ");
         match self.count.saturating_sub(runs.iter().map(|run| run.len()).sum()) {
             0 => shown,
             more => format!("{shown} and {more} more"),

@@ -108,8 +108,13 @@ impl FromStr for UserState {
 /// [`customer_name`] leaves alone: with spaces, in two halves, or without separators.
 #[must_use]
 pub fn host_mac(name: &str) -> Option<MacAddr> {
-    let halves = name.split_once('-').filter(|(first, last)| first.len() == 6 && last.len() == 6);
-    halves.map_or_else(|| name.parse(), |(first, last)| format!("{first}{last}").parse()).ok()
+    if let Some((first, last)) = name.split_once('-')
+        && first.len() == 6
+        && last.len() == 6
+    {
+        return format!("{first}{last}").parse().ok();
+    }
+    name.parse().ok()
 }
 
 impl LocalUserQuery {
@@ -329,11 +334,14 @@ impl LocalUserRequest {
                 ));
             }
         }
+
+        // A request without a password keeps the user's current password.
         let password = self.password.as_ref().or(existing.map(|user| &user.password));
         // IPoE hosts have no password, and neither do users that only a RADIUS server authenticates.
         let password_optional = existing.is_some() || username.parse::<MacAddr>().is_ok();
         let has_no_password =
             password_optional && password.is_none_or(|password| password.expose().is_empty());
+        // `plan_subscriber` requires a password, so a user without one is validated with a placeholder.
         let checked = if has_no_password {
             Secret::new("none")
         } else {
@@ -346,8 +354,10 @@ impl LocalUserRequest {
             address: self.address.clone(),
             pool: self.pool.clone(),
         };
+
         match plan_subscriber(&user, pools) {
             Ok(user) if errors.is_empty() => {
+                // The state and the text fields keep their current values if the request leaves them out.
                 let text = |new: &Option<String>, old: fn(&Subscriber) -> &String| {
                     new.as_ref().or(existing.map(old)).cloned().unwrap_or_default()
                 };
@@ -368,16 +378,20 @@ impl LocalUserRequest {
             }
             Ok(_) => Err(errors),
             Err(mut others) => {
+                // For a missing password, replace the general message about its length.
                 let is_missing = checked.expose().is_empty();
-                for error in others.iter_mut().filter(|e| is_missing && e.path == "password") {
-                    "is missing: a new PPPoE user needs a password".clone_into(&mut error.message);
+                for error in &mut others {
+                    if is_missing && error.path == "password" {
+                        "is missing: a new PPPoE user needs a password"
+                            .clone_into(&mut error.message);
+                    }
                 }
                 Err([others, errors].concat())
             }
         }
     }
 
-    /// Returns the user's fixed prefix and routes.
+    /// Returns the user's fixed prefix and routes. Each keeps its current value if the request leaves it out.
     fn networks(
         &self,
         existing: Option<&Subscriber>,
@@ -385,27 +399,31 @@ impl LocalUserRequest {
     ) -> (Option<Ipv6Net>, Vec<Ipv4Net>) {
         let prefix = match self.prefix.as_deref().map(str::trim) {
             None => existing.and_then(|user| user.prefix),
+            // An empty text removes the prefix.
             Some("") => None,
-            Some(text) => text
-                .parse()
-                .ok()
-                .filter(|net: &Ipv6Net| (32..=64).contains(&net.prefix_len()))
-                .or_else(|| {
+            Some(text) => match text.parse::<Ipv6Net>() {
+                Ok(net) if (32..=64).contains(&net.prefix_len()) => Some(net),
+                Ok(_) | Err(_) => {
                     errors.push(FieldError::new(
                         "prefix",
                         "is not an IPv6 prefix of length 32 to 64, such as 2001:db8:100::/56",
                     ));
                     None
-                }),
+                }
+            },
         };
-        let route = |text: &String| {
-            text.trim()
-                .parse::<Ipv4Net>()
-                .map_err(|error| errors.push(FieldError::new("routes", error.to_string())))
-                .ok()
+
+        let Some(texts) = &self.routes else {
+            return (prefix, existing.map(|user| user.routes.clone()).unwrap_or_default());
         };
-        let routes = self.routes.as_ref().map(|routes| routes.iter().filter_map(route).collect());
-        (prefix, routes.or_else(|| existing.map(|user| user.routes.clone())).unwrap_or_default())
+        let mut routes = Vec::new();
+        for text in texts {
+            match text.trim().parse::<Ipv4Net>() {
+                Ok(route) => routes.push(route),
+                Err(error) => errors.push(FieldError::new("routes", error.to_string())),
+            }
+        }
+        (prefix, routes)
     }
 
     /// Returns the user's own rates, if the request has any.

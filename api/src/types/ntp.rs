@@ -116,9 +116,18 @@ impl TimeSource {
     #[must_use]
     pub fn new(id: &str, config: &TimeSourceConfig) -> Self {
         let TimeSourceConfig { address, nts, min_poll, max_poll, enabled } = config.clone();
-        let (state, stratum, offset_ms) = (None, None, None);
         let id = id.to_owned();
-        Self { id, address, nts, min_poll, max_poll, enabled, state, stratum, offset_ms }
+        Self {
+            id,
+            address,
+            nts,
+            min_poll,
+            max_poll,
+            enabled,
+            state: None,
+            stratum: None,
+            offset_ms: None,
+        }
     }
 }
 

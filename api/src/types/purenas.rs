@@ -185,7 +185,7 @@ impl From<&IpoeSubscriber> for PureNasSubscriber {
             mac: subscriber.mac_address.map(|mac| mac.to_string()),
             ratedown: rate(subscriber.rate_down),
             rateup: rate(subscriber.rate_up),
-            hits: is_shaped.then_some(subscriber.packets_in),
+            hits: if is_shaped { Some(subscriber.packets_in) } else { None },
             flag: format!("{seen}{bound}"),
         }
     }

@@ -38,6 +38,11 @@ impl AuditKind {
         }
     }
 
+    /// Returns the kind with this [`Self::label`].
+    fn from_label(label: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|kind| kind.label() == label)
+    }
+
     /// Returns the kind of an action that was not refused.
     #[must_use]
     pub fn of(action: &str) -> Self {
@@ -82,8 +87,7 @@ impl AuditQuery {
     /// [`ApiError::BadRequest`] for an unknown kind.
     pub fn kinds(&self) -> Result<Vec<AuditKind>, ApiError> {
         let Some(names) = &self.kind else { return Ok(AuditKind::ALL.to_vec()) };
-        let find = |name: &str| AuditKind::ALL.into_iter().find(|kind| kind.label() == name);
-        names.split(',').map(find).collect::<Option<Vec<_>>>().ok_or_else(|| {
+        names.split(',').map(AuditKind::from_label).collect::<Option<Vec<_>>>().ok_or_else(|| {
             let all = AuditKind::ALL.map(AuditKind::label).join(", ");
             ApiError::BadRequest { message: format!("kind must be one or more of {all}") }
         })

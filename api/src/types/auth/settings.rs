@@ -69,6 +69,22 @@ pub struct AuthSettingsUpdate {
     pub password_min_length: Option<u32>,
 }
 
+/// Returns a setting's new value, or its old value if the update has none. A new value outside `range` adds an error.
+fn bounded(
+    errors: &mut Vec<FieldError>,
+    name: &str,
+    new: Option<u32>,
+    old: u32,
+    range: RangeInclusive<u32>,
+) -> u32 {
+    let Some(value) = new else { return old };
+    if !range.contains(&value) {
+        let message = format!("must be {} to {}", range.start(), range.end());
+        errors.push(FieldError::new(name, message));
+    }
+    value
+}
+
 impl AuthSettingsUpdate {
     /// Returns `old` with this update applied.
     ///
@@ -76,40 +92,37 @@ impl AuthSettingsUpdate {
     /// One error for each value that is out of range.
     pub fn apply(&self, old: &AuthSettings) -> Result<AuthSettings, Vec<FieldError>> {
         let mut errors = Vec::new();
-        let mut bounded = |name: &str, new: Option<u32>, old: u32, range: RangeInclusive<u32>| {
-            let value = new.unwrap_or(old);
-            if new.is_some() && !range.contains(&value) {
-                let message = format!("must be {} to {}", range.start(), range.end());
-                errors.push(FieldError::new(name, message));
-            }
-            value
-        };
         let new = AuthSettings {
             access_token_expiry_mins: bounded(
+                &mut errors,
                 "access_token_expiry_mins",
                 self.access_token_expiry_mins,
                 old.access_token_expiry_mins,
                 1..=1440,
             ),
             refresh_token_expiry_days: bounded(
+                &mut errors,
                 "refresh_token_expiry_days",
                 self.refresh_token_expiry_days,
                 old.refresh_token_expiry_days,
                 1..=365,
             ),
             max_login_attempts: bounded(
+                &mut errors,
                 "max_login_attempts",
                 self.max_login_attempts,
                 old.max_login_attempts,
                 1..=100,
             ),
             lockout_duration_secs: bounded(
+                &mut errors,
                 "lockout_duration_secs",
                 self.lockout_duration_secs,
                 old.lockout_duration_secs,
                 10..=86_400,
             ),
             password_min_length: bounded(
+                &mut errors,
                 "password_min_length",
                 self.password_min_length,
                 old.password_min_length,
@@ -120,6 +133,8 @@ impl AuthSettingsUpdate {
             require_totp_for_oauth: false,
             auto_create_oauth_users: false,
         };
+
+        // These two settings are always off. A client may send them, but cannot turn them on.
         for (name, requested) in [
             ("require_totp_for_oauth", self.require_totp_for_oauth),
             ("auto_create_oauth_users", self.auto_create_oauth_users),

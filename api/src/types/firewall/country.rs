@@ -121,14 +121,17 @@ fn rule_request(
         }
         CountryAction::Block => (RuleAction::Block, 0),
     };
-    let is_new = before != Some(request.action);
-    Ok(RuleRequest {
-        action: is_new.then_some(action),
-        priority: is_new.then_some(priority),
+    let mut rule = RuleRequest {
         src_addr: Some(format!("{COUNTRY_PREFIX}{country}")),
         status: request.status,
         ..RuleRequest::default()
-    })
+    };
+    // A rule whose action does not change keeps its place and its kind of blocking.
+    if before != Some(request.action) {
+        rule.action = Some(action);
+        rule.priority = Some(priority);
+    }
+    Ok(rule)
 }
 
 /// Adds a GeoIP rule under a new ID.
@@ -140,11 +143,14 @@ pub fn add_country_rule(
     id: &str,
     request: &CountryRuleRequest,
 ) -> Result<CountryRule, ApiError> {
-    let (interface, direction) = (Some("core".to_owned()), Some(RuleDirection::In));
-    let request = RuleRequest { interface, direction, ..rule_request(firewall, request, None)? };
-    // Leave the priority of an allow rule to `add_item`: it puts the rule last, and a retried request stays
-    // identical.
-    let request = RuleRequest { priority: request.priority.filter(|first| *first == 0), ..request };
+    let mut request = rule_request(firewall, request, None)?;
+    request.interface = Some("core".to_owned());
+    request.direction = Some(RuleDirection::In);
+    // Only a block rule has priority 0. Leave the priority of an allow rule to `add_item`: it puts the rule last, and a
+    // retried request stays identical.
+    if request.priority != Some(0) {
+        request.priority = None;
+    }
     let created = add_item::<RuleConfig>(firewall, id, request)?;
     country_rule(firewall, &created.id)
 }

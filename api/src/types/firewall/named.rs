@@ -64,9 +64,11 @@ impl Item for AliasConfig {
     }
 
     fn create(request: &AliasRequest) -> Result<Self, ApiError> {
-        let missing = |field| ApiError::invalid(field, "is missing");
-        request.name.as_ref().ok_or_else(|| missing("name"))?;
-        let alias_type = request.alias_type.ok_or_else(|| missing("alias_type"))?;
+        if request.name.is_none() {
+            return Err(ApiError::invalid("name", "is missing"));
+        }
+        let alias_type =
+            request.alias_type.ok_or_else(|| ApiError::invalid("alias_type", "is missing"))?;
         Ok(Self { alias_type, entries: vec![], description: String::new(), enabled: true })
     }
 
@@ -80,8 +82,21 @@ impl Item for AliasConfig {
 
     fn view(&self, id: &str) -> Alias {
         let Self { alias_type, entries, description, enabled } = self.clone();
-        let (id, name) = (id.to_owned(), id.to_owned());
-        Alias { id, name, alias_type, entries, description, enabled }
+        Alias { id: id.to_owned(), name: id.to_owned(), alias_type, entries, description, enabled }
+    }
+}
+
+/// Replaces the alias name `old` with `new` in the address and port fields of a rule.
+fn rename_references(
+    old: &str,
+    new: &str,
+    addresses: [&mut String; 2],
+    ports: [&mut Option<String>; 2],
+) {
+    for field in addresses.into_iter().chain(ports.into_iter().flatten()) {
+        if field.as_str() == old {
+            new.clone_into(field);
+        }
     }
 }
 
@@ -96,15 +111,21 @@ pub fn rename_alias(firewall: &mut FirewallConfig, old: &str, new: &str) -> Resu
     let alias = firewall.aliases.remove(old);
     let alias = alias.ok_or_else(|| ApiError::not_found(format!("alias {old}")))?;
     firewall.aliases.insert(new.to_owned(), alias);
-    let rename = |addresses: [&mut String; 2], ports: [&mut Option<String>; 2]| {
-        let fields = addresses.into_iter().chain(ports.into_iter().flatten());
-        fields.filter(|field| *field == old).for_each(|field| new.clone_into(field));
-    };
     change_all(firewall, |rule: &mut super::RuleConfig| {
-        rename([&mut rule.src_addr, &mut rule.dst_addr], [&mut rule.src_port, &mut rule.dst_port]);
+        rename_references(
+            old,
+            new,
+            [&mut rule.src_addr, &mut rule.dst_addr],
+            [&mut rule.src_port, &mut rule.dst_port],
+        );
     });
     change_all(firewall, |rule: &mut super::NatRuleConfig| {
-        rename([&mut rule.src_addr, &mut rule.dst_addr], [&mut rule.src_port, &mut rule.dst_port]);
+        rename_references(
+            old,
+            new,
+            [&mut rule.src_addr, &mut rule.dst_addr],
+            [&mut rule.src_port, &mut rule.dst_port],
+        );
     });
     Ok(())
 }

@@ -121,10 +121,9 @@ pub struct NatRequest {
 impl NatRequest {
     /// Returns the translated address and port from the flat or the nested fields.
     fn target(&self) -> Result<NatRedirectRequest, ApiError> {
-        let (start, end) = (self.redirect_port_start, self.redirect_port_end);
         let flat = NatRedirectRequest {
             address: self.redirect_addr.clone(),
-            port: ports("redirect_port", None, start, end)?,
+            port: ports("redirect_port", None, self.redirect_port_start, self.redirect_port_end)?,
         };
         flat_or_nested("redirect", flat, self.redirect.as_ref())
     }
@@ -150,10 +149,10 @@ impl Item for NatRuleConfig {
 
     fn apply(&mut self, request: NatRequest) -> Result<(), ApiError> {
         let target = request.target()?;
-        let (start, end) = (request.src_port_start, request.src_port_end);
-        let source_port = ports("src_port", request.src_port, start, end)?;
-        let (start, end) = (request.dst_port_start, request.dst_port_end);
-        let destination_port = ports("dst_port", request.dst_port, start, end)?;
+        let source_port =
+            ports("src_port", request.src_port, request.src_port_start, request.src_port_end)?;
+        let destination_port =
+            ports("dst_port", request.dst_port, request.dst_port_start, request.dst_port_end)?;
         replace(&mut self.nat_type, request.nat_type);
         replace(&mut self.interface, request.interface);
         replace(&mut self.protocol, request.protocol);

@@ -74,7 +74,7 @@ pub fn add_item<I: Item>(
     let mut item = I::create(&request)?;
     let all = I::all_mut(firewall);
     if let Some(priority) = item.priority_mut() {
-        // Last, unless the request sets a priority.
+        // The item goes last, unless the request sets a priority.
         *priority = all.values().map(I::priority).max().unwrap_or(0).max(PRIORITY_DEFAULT);
     }
     item.apply(request)?;
@@ -192,7 +192,7 @@ pub(super) fn replace<T>(target: &mut T, given: Option<T>) {
 /// Like [`replace`] for an optional field; an empty string clears it.
 pub(super) fn replace_text(target: &mut Option<String>, given: Option<String>) {
     if let Some(given) = given {
-        *target = Some(given).filter(|text| !text.is_empty());
+        *target = if given.is_empty() { None } else { Some(given) };
     }
 }
 
@@ -241,14 +241,17 @@ fn unknown<I: Item>(id: &str) -> ApiError {
 const ID_RANDOM_OFFSET: usize = 14;
 const ID_BYTES: usize = 36;
 
+/// Reads up to eight bytes as a big-endian number.
+fn big_endian(bytes: &[u8]) -> u64 {
+    bytes.iter().fold(0_u64, |word, byte| word << 8 | u64::from(*byte))
+}
+
 /// Generates an item ID: a version 7 UUID (RFC 9562 §5.7), so that items of equal priority sort by creation time.
 #[must_use]
 pub fn item_id(at: UnixMs, random: &[u8; 32]) -> String {
     let ms = at.0 & 0xffff_ffff_ffff;
-    let word = |from: usize| {
-        random.iter().skip(from).take(8).fold(0_u64, |word, byte| word << 8 | u64::from(*byte))
-    };
-    let (first, second) = (word(0), word(8));
+    let first = big_endian(&random[..8]);
+    let second = big_endian(&random[8..16]);
     format!(
         "{:08x}-{:04x}-7{:03x}-{:04x}-{:012x}",
         ms >> 16,
@@ -261,16 +264,23 @@ pub fn item_id(at: UnixMs, random: &[u8; 32]) -> String {
 
 /// Returns whether two generated IDs have the same random part, as those of a retried request do.
 fn is_retry(existing: &str, id: &str) -> bool {
-    let random = id.get(ID_RANDOM_OFFSET..).filter(|_| id.len() == ID_BYTES);
-    random.is_some_and(|random| existing.len() == ID_BYTES && existing.ends_with(random))
+    if id.len() != ID_BYTES || existing.len() != ID_BYTES {
+        return false;
+    }
+    id.get(ID_RANDOM_OFFSET..).is_some_and(|random| existing.ends_with(random))
 }
 
 /// Returns the creation time (Unix seconds) encoded in a generated ID.
 pub(super) fn created_at(id: &str) -> Option<u64> {
     let is_generated =
         id.len() == ID_BYTES && id.get(ID_RANDOM_OFFSET..=ID_RANDOM_OFFSET) == Some("7");
-    let time = id.get(..8).zip(id.get(9..13)).filter(|_| is_generated)?;
-    let ms = u64::from_str_radix(&format!("{}{}", time.0, time.1), 16).ok()?;
+    if !is_generated {
+        return None;
+    }
+    // The first two groups of a version 7 UUID are the time in milliseconds.
+    let high = id.get(..8)?;
+    let low = id.get(9..13)?;
+    let ms = u64::from_str_radix(&format!("{high}{low}"), 16).ok()?;
     Some(UnixMs(ms).as_secs())
 }
 

@@ -35,7 +35,7 @@ pub(super) fn checked_rate(check: &mut Validator, path: &str, rate: RateInit) ->
     Rate { down_bps: rate.down_bps, up_bps: rate.up_bps }
 }
 
-/// Narrows a number. One that is too large is reported, and replaced so that the other checks can go on.
+/// Narrows a number. If the number is too large, it is reported, and replaced so that the other checks can go on.
 fn narrow<T>(check: &mut Validator, path: String, number: u32, range: RangeInclusive<T>) -> T
 where
     T: TryFrom<u32> + std::fmt::Display,
@@ -77,6 +77,7 @@ fn listed_group(check: &mut Validator, i: usize, group: &GroupInit) -> GroupConf
 
 fn listed_pool(check: &mut Validator, i: usize, pool: &PoolInit) -> PoolConfig {
     let at = |field: &str| format!("pools[{i}].{field}");
+    // An unknown service is reported, and replaced so that the other checks can go on.
     let service = service(check, at("service"), &pool.service).unwrap_or(ServiceName::Pppoe);
     let prefix_len = narrow(check, at("prefix_len"), pool.prefix_len, 8..=32);
     let rate = pool.rate.map(|rate| checked_rate(check, &at("rate"), rate));

@@ -45,14 +45,17 @@ impl InitRequest {
         let mut check = Validator::default();
         check.name("cluster_name", &self.cluster_name);
         admin(&mut check, &self.admin);
+
         let config = self.config.clone().map(|tree| typed(&[], tree));
         let (groups, pools) = match &config {
             Some(tree) => configuration(&mut check, self, tree),
             None => lists(&mut check, &self.groups, &self.pools),
         };
+
         check.count("subscribers", self.subscribers.len(), 0..=SUBSCRIBERS_MAX);
         // If two pools share a name, use the first: the second is reported as the duplicate.
         let by_name = pools.iter().rev().map(|p| (p.name.as_str(), p)).collect();
+        // The names include those of invalid pools, so that a user of such a pool gets no further error.
         let names = self.pools.iter().map(|p| p.name.as_str());
         let names: BTreeSet<_> = names.chain(pools.iter().map(|p| p.name.as_str())).collect();
         let subscribers = (self.subscribers.iter().take(SUBSCRIBERS_MAX).enumerate())
@@ -64,6 +67,7 @@ impl InitRequest {
         check.distinct("subscribers", "username", users);
         let fixed = self.subscribers.iter().map(|s| s.address.as_deref());
         check.distinct("subscribers", "address", fixed);
+
         check.finish()?;
         Ok(InitPlan {
             cluster_name: self.cluster_name.clone(),
@@ -93,6 +97,7 @@ pub(in crate::types) fn plan_subscriber<'a>(
     planned.ok_or_else(Vec::new)
 }
 
+/// Validates the first API user.
 fn admin(check: &mut Validator, admin: &AdminInit) {
     check.text("admin.username", &admin.username, NAME_BYTES_MAX);
     let chars = admin.password.expose().chars().count();
@@ -130,6 +135,8 @@ fn configuration(
     }
 }
 
+/// Validates a user and converts it. `prefix` begins each error path. `names` has the names of all pools, and `pools`
+/// only the valid pools. Returns `None` if the user's fixed address is malformed.
 fn subscriber(
     check: &mut Validator,
     prefix: &str,
@@ -144,15 +151,20 @@ fn subscriber(
         check.reject(at("password"), format!("must be 1 to {SECRET_BYTES_MAX} bytes long"));
     }
     let rate = s.rate.map(|rate| checked_rate(check, &at("rate"), rate));
-    let unknown = s.pool.as_deref().filter(|name| !names.contains(name));
-    if let Some(name) = unknown {
+
+    let unknown_pool = s.pool.as_deref().filter(|name| !names.contains(name));
+    if let Some(name) = unknown_pool {
         check.reject(at("pool"), format!("there is no pool {name:?}"));
     }
     let address = match &s.address {
         None => None,
         Some(text) => Some(check.host(&at("address"), &text.as_str().into())?),
     };
-    if let (Some(address), None) = (address, unknown) {
+    // A fixed address must be in the user's pool, or in any pool if the user names none. An unknown pool has been
+    // reported above.
+    if let Some(address) = address
+        && unknown_pool.is_none()
+    {
         let inside = match &s.pool {
             // An invalid pool has already been reported; do not report its users too.
             Some(name) => pools.get(name.as_str()).is_none_or(|p| p.contains(address)),
@@ -165,6 +177,7 @@ fn subscriber(
             );
         }
     }
+
     Some(Subscriber {
         username: s.username.clone(),
         password: s.password.clone(),
