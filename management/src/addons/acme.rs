@@ -86,7 +86,8 @@ pub(crate) fn start(context: &NodeContext) {
 /// Returns the state of a certificate at `now`, in Unix seconds.
 #[must_use]
 pub fn status(state: &State, name: &str, now: u64) -> AcmeStatus {
-    let (progress, issued) = (Progress::of(state, name), Issued::of(state, name));
+    let progress = Progress::of(state, name);
+    let issued = Issued::of(state, name);
     let summary = match &issued {
         _ if progress.is_open => AcmeState::Renewing,
         Some(issued) if issued.not_after <= now => AcmeState::Expired,
@@ -108,19 +109,21 @@ pub fn status(state: &State, name: &str, now: u64) -> AcmeStatus {
 pub(crate) fn problems(state: &State, now: u64) -> Vec<Problem> {
     let settings = running(state);
     let config = &settings.config.acme;
-    let alert = |(name, certificate): (&String, &AcmeCertificateConfig)| {
+    let mut problems = Vec::new();
+    for (name, certificate) in &config.certificates {
         if Progress::of(state, name).failures > 0 {
             let cause = format!("The certificate {name} cannot be ordered");
-            return Some(HealthCheck::Certificates.warning(cause, "See `bngctl acme list`."));
-        }
-        let is_due =
-            Issued::of(state, name).is_some_and(|issued| renewal_time(&issued, certificate) <= now);
-        (is_due && !is_automatic(config, certificate)).then(|| {
+            problems.push(HealthCheck::Certificates.warning(cause, "See `bngctl acme list`."));
+        } else if let Some(issued) = Issued::of(state, name)
+            && renewal_time(&issued, certificate) <= now
+            && !is_automatic(config, certificate)
+        {
             let cause = format!("The certificate {name} is due for renewal");
-            HealthCheck::Certificates.warning(cause, format!("Run `bngctl acme renew {name}`."))
-        })
-    };
-    config.certificates.iter().filter_map(alert).collect()
+            let advice = format!("Run `bngctl acme renew {name}`.");
+            problems.push(HealthCheck::Certificates.warning(cause, advice));
+        }
+    }
+    problems
 }
 
 /// Has the leader order a certificate now, and waits at most `patience` for the outcome.
@@ -133,20 +136,29 @@ pub async fn renew(
     actor: &Actor,
     patience: Duration,
 ) -> Result<(), ApiError> {
-    let (state, deadline) = (context.store.state(), clock::now() + patience);
-    let (progress, mut since) = (Progress::of(&state, name), state.applied());
+    let state = context.store.state();
+    let deadline = clock::now() + patience;
+    let progress = Progress::of(&state, name);
+    let mut since = state.applied();
+    // An order that is already open serves this request too.
     if !progress.is_open {
         let op = Progress { is_open: true, ..progress }.put(name, Progress::revision(&state, name));
         let audit = AuditEvent::new("acme.renew", format!("certificate/{name}"));
         since = Journal::new(context).commit(actor, vec![op], audit).await?.revision;
     }
-    let has_ended = |state: &State| state.applied() >= since && !Progress::of(state, name).is_open;
-    while clock::now() < deadline && !has_ended(&context.store.state()) {
+
+    while clock::now() < deadline && !has_ended(&context.store.state(), name, since) {
         clock::until(Some(clock::now() + POLL_INTERVAL)).await;
     }
     Ok(())
 }
 
+/// Whether the order that was open at revision `since` has ended. An older state does not show that order yet.
+fn has_ended(state: &State, name: &str, since: Revision) -> bool {
+    state.applied() >= since && !Progress::of(state, name).is_open
+}
+
+/// Whether a certificate is renewed without an operator, who would have to create a manual provider's DNS records.
 fn is_automatic(config: &AcmeConfig, certificate: &AcmeCertificateConfig) -> bool {
     let provider =
         certificate.dns_provider.as_ref().and_then(|name| config.dns_providers.get(name));
@@ -154,6 +166,7 @@ fn is_automatic(config: &AcmeConfig, certificate: &AcmeCertificateConfig) -> boo
     certificate.auto_renew && !(is_manual && certificate.challenge_type == AcmeChallenge::Dns01)
 }
 
+/// Returns the configured time before expiry, but no time in the first half of the certificate's lifetime.
 fn renewal_time(issued: &Issued, certificate: &AcmeCertificateConfig) -> u64 {
     let early =
         issued.not_after.saturating_sub(u64::from(certificate.renew_days_before_expiry) * 86_400);
@@ -174,6 +187,7 @@ fn settings_digest(config: &AcmeConfig, certificate: &AcmeCertificateConfig) -> 
     hex::encode(Sha256::digest(serde_json::to_vec(&used).unwrap_or_default()))
 }
 
+/// Whether the leader should order a certificate now.
 fn is_due(
     config: &AcmeConfig,
     certificate: &AcmeCertificateConfig,
@@ -186,53 +200,68 @@ fn is_due(
             && issued.names == certificate.names()
             && now < renewal_time(issued, certificate)
     });
+
     // After a success, the delay guards against a CA whose certificates are due at once.
     let delay = if progress.failures == 0 {
         10
     } else {
         (RETRY_S << (progress.failures - 1).min(10)).min(RETRY_MAX_S)
     };
-    let waits = progress.attempted_at.is_some_and(|at| now < at + delay)
+    // Changed settings end the delay, since they may correct the cause of the failure.
+    let is_backing_off = progress.attempted_at.is_some_and(|at| now < at + delay)
         && progress.settings == settings_digest(config, certificate);
-    progress.is_open || (is_automatic(config, certificate) && !is_current && !waits)
+
+    // An open order was requested by an operator, or left unfinished by the previous leader.
+    progress.is_open || (is_automatic(config, certificate) && !is_current && !is_backing_off)
 }
 
 /// Returns the deletions of what is stored about certificates and targets that are no longer configured.
 fn stale_documents(state: &State, config: &AcmeConfig) -> Vec<DocumentOp> {
-    let stale = |collection, prefix: &'static str, is_used: &dyn Fn(&str) -> bool| {
-        let keys = state.documents(collection).map(|(key, _)| key);
-        let stale = keys.filter(|key| key.strip_prefix(prefix).is_some_and(|name| !is_used(name)));
-        stale.map(|key| document::delete(collection, key, Expect::Any)).collect::<Vec<_>>()
-    };
     let is_certificate = |name: &str| config.certificates.contains_key(name);
+    let is_target = |name: &str| config.targets.contains_key(name);
     [
-        stale(Collection::Setting, Issued::PREFIX, &is_certificate),
-        stale(Collection::Config, PROGRESS, &is_certificate),
-        stale(Collection::Config, targets::DELIVERY, &|name| config.targets.contains_key(name)),
+        delete_unused(state, Collection::Setting, Issued::PREFIX, &is_certificate),
+        delete_unused(state, Collection::Config, PROGRESS, &is_certificate),
+        delete_unused(state, Collection::Config, targets::DELIVERY, &is_target),
     ]
     .concat()
 }
 
+/// Returns the deletions of the documents whose key is `prefix` followed by a name that is not in use.
+fn delete_unused(
+    state: &State,
+    collection: Collection,
+    prefix: &str,
+    is_used: &dyn Fn(&str) -> bool,
+) -> Vec<DocumentOp> {
+    let keys = state.documents(collection).map(|(key, _)| key);
+    let stale = keys.filter(|key| key.strip_prefix(prefix).is_some_and(|name| !is_used(name)));
+    stale.map(|key| document::delete(collection, key, Expect::Any)).collect()
+}
+
+/// Whether certificates are configured, or the documents of removed certificates are left.
+fn has_work(state: &State) -> bool {
+    let config = &running(state).config.acme;
+    !config.certificates.is_empty() || !stale_documents(state, config).is_empty()
+}
+
+/// Orders and delivers certificates while this node is the leader. Each turn runs at most one order.
 async fn run(context: NodeContext) {
-    let has_work = |state: &State| {
-        let config = &running(state).config.acme;
-        !config.certificates.is_empty() || !stale_documents(state, config).is_empty()
-    };
     while let Some(state) = leader_turn(&context, &has_work).await {
-        let (config, now) = (running(&state).config.acme.clone(), context.store.now().as_secs());
+        let config = running(&state).config.acme.clone();
+        let now = context.store.now().as_secs();
         let stale = stale_documents(&state, &config);
-        let due = config.certificates.iter().find(|(name, certificate)| {
-            is_due(
-                &config,
-                certificate,
-                Issued::of(&state, name).as_ref(),
-                &Progress::of(&state, name),
-                now,
-            )
-        });
-        let due = due
-            .map(|(name, _)| (name, Progress::of(&state, name), Progress::revision(&state, name)));
+        let mut due = None;
+        for (name, certificate) in &config.certificates {
+            let issued = Issued::of(&state, name);
+            let progress = Progress::of(&state, name);
+            if is_due(&config, certificate, issued.as_ref(), &progress, now) {
+                due = Some((name, progress, Progress::revision(&state, name)));
+                break;
+            }
+        }
         drop(state);
+
         // A failed write is retried at the next poll.
         if !stale.is_empty() {
             let _ = Journal::new(&context).write(stale).await;
@@ -258,9 +287,11 @@ async fn attempt(
     before: Progress,
     seen: Option<Revision>,
 ) -> Result<(), ApiError> {
-    let (journal, certificate) = (Journal::new(context), &config.certificates[name]);
+    let journal = Journal::new(context);
+    let certificate = &config.certificates[name];
     let settings = settings_digest(config, certificate);
-    let manual_order = before.manual_order.filter(|_| before.settings == settings);
+    // An order that waits for an operator's DNS records is resumed only with the settings that it began with.
+    let manual_order = if before.settings == settings { before.manual_order } else { None };
     let open = Progress {
         is_open: true,
         attempted_at: Some(context.store.now().as_secs()),
@@ -272,11 +303,14 @@ async fn attempt(
         .propose(Command::Documents(vec![open.put(name, seen)].into()), None)
         .await?
         .revision;
+
     let order = Order { context, config, name, certificate, revision };
     let outcome = tokio::select! {
         outcome = Box::pin(order.run(open.manual_order.clone(), ORDER_TIMEOUT)) => outcome,
+        // The order stays open, so the next leader repeats it.
         () = leadership_lost(context) => return Ok(()),
     };
+
     let ended =
         Progress { is_open: false, failures: 0, error: None, manual_order: None, ..open.clone() };
     let ops = match outcome.map_err(|why| why.to_string()) {

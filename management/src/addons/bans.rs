@@ -8,14 +8,15 @@ use crate::cluster::job::leader_turn;
 use api::types::Configuration;
 use api::types::config::{IdsAction, IdsConfig, Network};
 use api::types::ids::IdsAlert;
-use context::NodeContext;
 use context::settings::{document, running};
+use context::{NodeContext, clock};
 use model::{BanScope, Collection, Ipv4Net};
 use raft_store::{Command, Expect, State};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::time::Duration;
 use tracing::warn;
 
 const KEY: &str = "automatic-bans";
@@ -25,6 +26,8 @@ const CHANGES_MAX: usize = 100;
 const OFFENDERS_MAX: usize = 1000;
 /// Maximum number of alerts that one turn reads.
 const ALERTS_MAX: usize = 500;
+/// Pause after a failed write.
+const RETRY_DELAY: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -44,13 +47,19 @@ fn stored(state: &State) -> Bans {
 /// Returns the address that an alert bans.
 fn offender(alert: &IdsAlert) -> Option<Ipv4Net> {
     let IpAddr::V4(source) = alert.src_ip else { return None };
-    (alert.is_source_verified && matches!(alert.action, IdsAction::Drop | IdsAction::Reject))
-        .then(|| Ipv4Net::host(source))
+    let is_blocking = matches!(alert.action, IdsAction::Drop | IdsAction::Reject);
+    // An unverified source address may be forged, and a ban would then hit its real owner.
+    if alert.is_source_verified && is_blocking { Some(Ipv4Net::host(source)) } else { None }
 }
 
 fn may_ban(config: &IdsConfig, source: Ipv4Net) -> bool {
     let mut exempt = config.never_ban.iter().filter_map(Network::get);
     config.enabled && config.block && !exempt.any(|net| net.contains(&IpAddr::V4(source.address())))
+}
+
+/// Whether a ban of `net` would cut off a cluster member.
+fn covers_member(net: Ipv4Net, members: &[IpAddr]) -> bool {
+    members.iter().any(|member| matches!(member, IpAddr::V4(address) if net.contains(*address)))
 }
 
 impl Bans {
@@ -63,51 +72,62 @@ impl Bans {
         members: &[IpAddr],
         now: u64,
     ) -> Vec<(Ipv4Net, bool)> {
-        // An operator has lifted these.
+        // An operator has lifted these bans. Forget their offenders, or they would be banned again at once.
         for lifted in self.made.extract_if(.., |net| !banned.contains(net)) {
             self.offenders.remove(&lifted);
         }
         for alert in alerts {
-            if let Some(source) = offender(alert).filter(|_| self.offenders.len() < OFFENDERS_MAX) {
+            if let Some(source) = offender(alert)
+                && self.offenders.len() < OFFENDERS_MAX
+            {
                 self.offenders.insert(source, alert.at + u64::from(config.ids.ban_s));
             }
             self.last_alert = Some(alert.id.clone());
         }
         self.offenders.retain(|source, until| now < *until && may_ban(&config.ids, *source));
+
+        let mut wanted: BTreeSet<Ipv4Net> = self.offenders.keys().copied().collect();
         let plugin = &config.plugins.ip_reputation;
-        let listed =
-            plugin.blocklist.iter().filter(|_| plugin.enabled).filter_map(|text| text.parse().ok());
-        let is_harmless = |net: &Ipv4Net| {
-            !members
-                .iter()
-                .any(|member| matches!(member, IpAddr::V4(address) if net.contains(*address)))
-        };
-        let wanted: BTreeSet<_> =
-            listed.chain(self.offenders.keys().copied()).filter(is_harmless).collect();
-        let (lifted, added) = (
-            self.made.difference(&wanted).map(|net| (*net, false)),
-            wanted.difference(banned).map(|net| (*net, true)),
-        );
+        if plugin.enabled {
+            wanted.extend(plugin.blocklist.iter().filter_map(|text| text.parse::<Ipv4Net>().ok()));
+        }
+        wanted.retain(|net| !covers_member(*net, members));
+
+        // A network that an operator has banned already is not added to `made`, so that ban is never lifted here.
+        let lifted = self.made.difference(&wanted).map(|net| (*net, false));
+        let added = wanted.difference(banned).map(|net| (*net, true));
         let changes: Vec<_> = lifted.chain(added).take(CHANGES_MAX).collect();
         for (net, is_added) in &changes {
             if *is_added {
-                self.made.insert(*net)
+                self.made.insert(*net);
             } else {
-                self.made.remove(net)
-            };
+                self.made.remove(net);
+            }
         }
         changes
     }
 }
 
+/// Whether a source of bans is enabled, or earlier bans are still to be lifted.
+fn has_work(state: &State) -> bool {
+    let config = &running(state).config;
+    (config.ids.enabled && config.ids.block)
+        || config.plugins.ip_reputation.enabled
+        || !stored(state).made.is_empty()
+}
+
+/// Returns the command that adds or lifts a ban.
+fn ban_command(network: Ipv4Net, is_added: bool) -> Command {
+    let scope = BanScope::All;
+    if is_added {
+        Command::PutBan { network, scope }
+    } else {
+        Command::RemoveBan { network, scope }
+    }
+}
+
 /// Keeps the automatic bans current while this node is the leader.
 pub(crate) async fn run(context: NodeContext) {
-    let has_work = |state: &State| {
-        let config = &running(state).config;
-        (config.ids.enabled && config.ids.block)
-            || config.plugins.ip_reputation.enabled
-            || !stored(state).made.is_empty()
-    };
     let mut has_failed = false;
     while let Some(state) = leader_turn(&context, &has_work).await {
         let before = stored(&state);
@@ -122,6 +142,7 @@ pub(crate) async fn run(context: NodeContext) {
             .flat_map(|node| [node.raft_addr, node.lease_addr, node.api_addr])
             .map(|address| address.ip())
             .collect();
+
         let mut after = before.clone();
         let changes = after.update(
             &running(&state).config,
@@ -133,36 +154,34 @@ pub(crate) async fn run(context: NodeContext) {
         if after == before && changes.is_empty() {
             continue;
         }
+
         let expect = state
             .document(Collection::Config, KEY)
             .map_or(Expect::Absent, |stored| Expect::Revision(stored.modified));
-        let (journal, ops) =
-            (Journal::new(&context), vec![document::put(Collection::Config, KEY, &after, expect)]);
-        let scope = BanScope::All;
-        let command = |&(network, is_added)| {
-            if is_added {
-                Command::PutBan { network, scope }
-            } else {
-                Command::RemoveBan { network, scope }
-            }
-        };
-        let write = Write { ops, also: changes.iter().map(command).collect(), ..Write::default() };
+        let journal = Journal::new(&context);
+        let ops = vec![document::put(Collection::Config, KEY, &after, expect)];
         let written = if changes.is_empty() {
-            journal.write(write.ops).await
+            // No ban changes, so the write needs no audit record.
+            journal.write(ops).await
         } else {
+            let also =
+                changes.iter().map(|&(network, is_added)| ban_command(network, is_added)).collect();
+            let write = Write { ops, also, ..Write::default() };
             let audit = AuditEvent::new("policy.ban", "ban/automatic")
                 .after(json!({ "banned": BTreeMap::from_iter(changes) }));
             journal.commit(&Actor::system(), write, audit).await.map(drop).map_err(Into::into)
         };
-        if let (Err(error), false) =
-            (&written, std::mem::replace(&mut has_failed, written.is_err()))
+
+        // Only the first of consecutive failures is logged.
+        if let Err(error) = &written
+            && !has_failed
         {
             warn!(event = "TANDEM-BAN-FAILED", %error, "cannot change the automatic bans; retrying");
         }
+        has_failed = written.is_err();
         if has_failed {
-            // Each refusal is audited.
-            context::clock::until(Some(context::clock::now() + std::time::Duration::from_secs(10)))
-                .await;
+            // Each refusal is audited, so rapid retries would flood the audit log.
+            clock::until(Some(clock::now() + RETRY_DELAY)).await;
         }
     }
 }

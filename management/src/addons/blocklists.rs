@@ -63,12 +63,11 @@ pub fn state_of(state: &State, id: &str) -> ListState {
 /// or else the leader.
 fn is_downloader(context: &NodeContext, state: &State) -> bool {
     let has_no_active = state.groups().all(|group| group.owner.is_none());
-    context.store.has_leader()
-        && if has_no_active {
-            crate::cluster::job::leads(context)
-        } else {
-            context.is_first_owner(state)
-        }
+    // Without a leader, a download could not be replicated.
+    if !context.store.has_leader() {
+        return false;
+    }
+    if has_no_active { crate::cluster::job::leads(context) } else { context.is_first_owner(state) }
 }
 
 /// Refreshes blocklists until the store stops. Runs on every node.
@@ -142,7 +141,8 @@ pub async fn refresh(
                 error: None,
                 ..status
             };
-            (new, Some(names).filter(|_| is_new))
+            // The names may take megabytes, so they are replicated only if they have changed.
+            (new, if is_new { Some(names) } else { None })
         }
         Err(why) => {
             let why: String = why.to_string().chars().take(ERROR_CHARS_MAX).collect();
@@ -155,14 +155,17 @@ pub async fn refresh(
             (ListState { looked_at: now, error: Some(why), ..status }, None)
         }
     };
-    let state = document::put(Collection::Config, &state_key(id), &new, Expect::Any);
-    let names = names.map(|names| DocumentOp::Put {
-        collection: Collection::Config,
-        key: DocKey::Named(names_key(id)),
-        value: names.into_bytes(),
-        expect: Expect::Any,
-    });
-    Journal::new(context).write(std::iter::once(state).chain(names).collect()).await?;
+
+    let mut ops = vec![document::put(Collection::Config, &state_key(id), &new, Expect::Any)];
+    if let Some(names) = names {
+        ops.push(DocumentOp::Put {
+            collection: Collection::Config,
+            key: DocKey::Named(names_key(id)),
+            value: names.into_bytes(),
+            expect: Expect::Any,
+        });
+    }
+    Journal::new(context).write(ops).await?;
     Ok(new)
 }
 
@@ -185,9 +188,9 @@ enum DownloadError {
 async fn fetch(list: &BlocklistConfig) -> Result<(String, usize), DownloadError> {
     let client = web_client(FETCH_TIMEOUT, CONNECT_TIMEOUT).map_err(DownloadError::Client)?;
     let file = outbound::fetch(client.get(&list.url), FILE_BYTES_MAX).await?;
-    let (octets, format) = (file.len(), list.format);
-    let names = move || names_of(&String::from_utf8_lossy(&file), format);
-    let names = scan(names).await?;
+    let octets = file.len();
+    let format = list.format;
+    let names = scan(move || names_of(&String::from_utf8_lossy(&file), format)).await?;
     let names = Vec::from_iter(names).join("\n");
     if names.is_empty() {
         return Err(DownloadError::NoNames);

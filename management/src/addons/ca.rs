@@ -45,7 +45,7 @@ struct CertificateRecord {
     sans: Vec<String>,
     created_at: u64,
     revoked_at: Option<u64>,
-    /// Only the revocation list still needs it.
+    /// Whether the certificate is deleted, and its record is kept only for the revocation list.
     is_deleted: bool,
     signed: Signed,
 }
@@ -77,6 +77,7 @@ impl CertificateRecord {
         AuditEvent::new(action, format!("certificate/{}", self.signed.serial)).after(after)
     }
 
+    /// Whether the record can go: its CA has been replaced, or it was deleted and the revocation list no longer needs it.
     fn is_obsolete(&self, root: &RootRecord, now: u64) -> bool {
         self.issuer != root.signed.serial || (self.is_deleted && now > self.signed.not_after)
     }
@@ -109,7 +110,8 @@ pub struct LocalCa {
 impl LocalCa {
     fn of(api: &Api, state: Arc<State>) -> Option<Self> {
         let stored = state.document(COLLECTION, ROOT)?;
-        let (root, version) = (document::read(stored)?, stored.modified);
+        let root = document::read(stored)?;
+        let version = stored.modified;
         Some(Self { state, now: api.now(), root, version })
     }
 
@@ -125,7 +127,8 @@ impl LocalCa {
     /// Creates the CA, or replaces it if the request says so.
     pub async fn create(api: &Api, caller: &Caller, request: &CaRequest) -> Result<Self, ApiError> {
         ApiError::check(request.errors())?;
-        let (state, now) = (api.read(ReadLevel::Linearizable).await?, api.now().as_secs());
+        let state = api.read(ReadLevel::Linearizable).await?;
+        let now = api.now().as_secs();
         let serial = x509::serial(api.secret_for(caller, "local ca")?);
         let expect = match Self::of(api, Arc::clone(&state)) {
             // A retry with the same idempotency key.
@@ -138,6 +141,7 @@ impl LocalCa {
             }
             None => Expect::Absent,
         };
+
         let organization = request.organization.as_ref().map(|name| format!("O={name}, "));
         let root = RootRecord {
             subject: format!("{}CN={}", organization.unwrap_or_default(), request.common_name),
@@ -162,13 +166,15 @@ impl LocalCa {
     }
 
     fn record(&self, id: &str) -> Result<(CertificateRecord, Revision), ApiError> {
-        let stored = self.state.document(COLLECTION, &key(id));
-        let found = stored.and_then(|stored| {
-            Some((document::read::<CertificateRecord>(stored)?, stored.modified))
-        });
-        found
-            .filter(|(record, _)| !record.is_deleted && record.issuer == self.root.signed.serial)
-            .ok_or_else(|| ApiError::not_found(format!("certificate {id}")))
+        // The records of a replaced CA remain until they are purged.
+        if let Some(stored) = self.state.document(COLLECTION, &key(id))
+            && let Some(record) = document::read::<CertificateRecord>(stored)
+            && !record.is_deleted
+            && record.issuer == self.root.signed.serial
+        {
+            return Ok((record, stored.modified));
+        }
+        Err(ApiError::not_found(format!("certificate {id}")))
     }
 
     /// Returns the CA's own certificate.
@@ -239,6 +245,7 @@ impl LocalCa {
                 "the local CA holds {CERTIFICATES_MAX} certificates, its limit: delete expired ones"
             )));
         }
+
         let serial = x509::serial(api.secret_for(caller, "certificate")?);
         let record = CertificateRecord {
             issuer: self.root.signed.serial.clone(),
@@ -252,7 +259,8 @@ impl LocalCa {
         };
         let revision =
             self.store(api, caller, &record, Expect::Absent, "certificate.create").await?;
-        // After a retry, the stored key is that of the first request.
+
+        // Read the record back: after a retry, the stored key is that of the first request.
         let (record, _) = Self::read(api, ReadLevel::Linearizable).await?.record(&serial)?;
         let ca_certificate_pem = self.certificate_pem();
         let issued = IssuedCertificate {
@@ -281,7 +289,8 @@ impl LocalCa {
         id: &str,
     ) -> Result<(Certificate, Revision), ApiError> {
         let erase = |record: &mut CertificateRecord| {
-            (record.is_deleted, record.signed.key_pem) = (true, Secret::new(""))
+            record.is_deleted = true;
+            record.signed.key_pem = Secret::new("");
         };
         self.revoke_with(api, caller, id, "certificate.delete", erase).await
     }

@@ -41,14 +41,17 @@ async fn run(context: NodeContext) {
     let mut names = Names::default();
     while context.store.status().has_changed().is_ok() {
         let state = context.store.state();
-        let (config, seen) = (running(&state).config.ddns.clone(), version(&state));
+        let config = running(&state).config.ddns.clone();
+        let seen = version(&state);
         drop(state);
-        if let Some(server) = Server::of(&config, &context.store).filter(|_| config.leases) {
+        if config.leases
+            && let Some(server) = Server::of(&config, &context.store)
+        {
             follow(&context, &config, server, &mut names).await;
             clock::until(Some(clock::now() + POLL_INTERVAL)).await;
         } else {
             names = Names::default();
-            // The loop ends when the store stops.
+            // Wait for another configuration. If the store stops instead, the loop ends.
             let _ = replaced(&context.store, seen).await;
         }
     }
@@ -63,10 +66,11 @@ async fn follow(
     names: &mut Names,
 ) -> Option<()> {
     let state = context.store.state();
-    let (writes, mut feed) =
-        (context.is_first_owner(&state), context.store.changes(state.applied()).ok()?);
+    let is_writer = context.is_first_owner(&state);
+    let mut feed = context.store.changes(state.applied()).ok()?;
     let all = scan(move || state.sessions().filter_map(|s| Some((s.id, Entry::of(s)?))).collect());
     names.set_all(all.await.ok()?, clock::now());
+
     let mut has_failed = false;
     loop {
         while let Some(batch) = feed.next().now_or_never() {
@@ -78,19 +82,23 @@ async fn follow(
                 }
             }
         }
+
         let state = context.store.state();
-        if context.is_first_owner(&state) != writes || running(&state).config.ddns != *config {
+        if context.is_first_owner(&state) != is_writer || running(&state).config.ddns != *config {
             return Some(());
         }
-        let sent = if writes {
+
+        let sent = if is_writer {
             names.send(BATCH_MAX, &mut server, config).await
         } else {
+            // A standby keeps only the recent updates, which it sends if it takes over.
             names.forget_before(Tick::from_ms(
                 clock::now().as_ms().saturating_sub(STANDBY_RETENTION_MS),
             ));
             Ok(false)
         };
-        match (&sent, std::mem::replace(&mut has_failed, sent.is_err())) {
+        // Only the start and the end of a series of failures are logged.
+        match (&sent, has_failed) {
             (Err(why), false) => {
                 warn!(
                     event = "TANDEM-DDNS-FAILED",
@@ -101,11 +109,14 @@ async fn follow(
             (Ok(_), true) => info!("the DNS server accepts updates again"),
             (Err(_), true) | (Ok(_), false) => {}
         }
-        if !matches!(sent, Ok(true)) {
+        has_failed = sent.is_err();
+
+        let has_backlog = matches!(sent, Ok(true));
+        if !has_backlog {
             // Servers close idle connections.
             server.disconnect();
-            clock::until(Some(clock::now() + if has_failed { RETRY_DELAY } else { POLL_INTERVAL }))
-                .await;
+            let pause = if has_failed { RETRY_DELAY } else { POLL_INTERVAL };
+            clock::until(Some(clock::now() + pause)).await;
         }
     }
 }

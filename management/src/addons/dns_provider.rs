@@ -57,15 +57,17 @@ impl RecordSet {
                 (kind, vec![data])
             }
             Self::Text(texts) => {
-                let data = |text: &String| {
-                    Some([&[u8::try_from(text.len()).ok()?], text.as_bytes()].concat())
-                };
-                (wire::TXT, texts.iter().filter_map(data).collect())
+                (wire::TXT, texts.iter().filter_map(|text| txt_data(text)).collect())
             }
         };
         let added = data.iter().map(|data| Record::add(name, kind, ttl, data));
         std::iter::once(Record::clear(name, kind)).chain(added).collect()
     }
+}
+
+/// Returns the RDATA of a TXT record: the text after a length octet. `None` if the text is too long for that.
+fn txt_data(text: &str) -> Option<Vec<u8>> {
+    Some([&[u8::try_from(text.len()).ok()?], text.as_bytes()].concat())
 }
 
 /// A change at a provider with an HTTP API. Names are in lower case, without the final dot.
@@ -85,8 +87,8 @@ impl<'a> Change<'a> {
         ttl: u32,
         records: &'a RecordSet,
     ) -> Result<Self, HttpError> {
-        let [zone, name] =
-            [&provider.zone, name].map(|name| name.trim_end_matches('.').to_ascii_lowercase());
+        let zone = provider.zone.trim_end_matches('.').to_ascii_lowercase();
+        let name = name.trim_end_matches('.').to_ascii_lowercase();
         Ok(Self {
             client: trusting_client(REQUEST_TIMEOUT, "")?,
             provider,
@@ -150,7 +152,8 @@ pub(crate) async fn wait_until_published(
     pending: &[String],
     now: impl Fn() -> UnixMs,
 ) -> Result<(), DnsError> {
-    let (deadline, none) = (clock::now() + PUBLISH_TIMEOUT, RecordSet::Text(Vec::new()));
+    let deadline = clock::now() + PUBLISH_TIMEOUT;
+    let none = RecordSet::Text(Vec::new());
     for id in pending {
         let query = Change::new(provider, "", 0, &none)?;
         while let Err(why) = route53::check_in_sync(&query, now(), id).await {

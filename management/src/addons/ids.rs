@@ -66,9 +66,12 @@ fn paged<T>(
     offset: Option<usize>,
     limit: Option<u32>,
 ) -> (usize, Vec<T>) {
-    let (mut total, mut page) = (0, Vec::new());
+    let offset = offset.unwrap_or(0);
+    let limit = limit.unwrap_or(PAGE) as usize;
+    let mut total = 0;
+    let mut page = Vec::new();
     for item in items {
-        if total >= offset.unwrap_or(0) && page.len() < limit.unwrap_or(PAGE) as usize {
+        if total >= offset && page.len() < limit {
             page.push(item);
         }
         total += 1;
@@ -79,27 +82,35 @@ fn paged<T>(
 /// Returns the statistics of the stored alerts.
 #[must_use]
 pub fn statistics(state: &State) -> IdsStats {
-    let mut counts: [BTreeMap<String, u64>; 3] = Default::default();
+    let mut by_severity = BTreeMap::<String, u64>::new();
+    let mut by_signature = BTreeMap::<String, u64>::new();
+    let mut by_source = BTreeMap::<String, u64>::new();
     for alert in alerts(state) {
-        let severity = ["critical", "high", "medium"]
-            .get(usize::from(alert.severity).wrapping_sub(1))
-            .unwrap_or(&"info");
-        for (counts, key) in counts.iter_mut().zip([
-            (*severity).to_owned(),
-            alert.signature_msg,
-            alert.src_ip.to_string(),
-        ]) {
-            *counts.entry(key).or_default() += 1;
-        }
+        let severity = match alert.severity {
+            1 => "critical",
+            2 => "high",
+            3 => "medium",
+            _ => "info",
+        };
+        *by_severity.entry(severity.to_owned()).or_default() += 1;
+        *by_signature.entry(alert.signature_msg).or_default() += 1;
+        *by_source.entry(alert.src_ip.to_string()).or_default() += 1;
     }
-    let [severity_counts, top_signatures, top_sources] = counts.map(|counts| {
-        let mut top = Vec::from_iter(counts);
-        top.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
-        top.truncate(10);
-        top
-    });
-    let alerts_total = state.document_count(Collection::IdsAlert);
-    IdsStats { nodes: BTreeMap::new(), alerts_total, severity_counts, top_signatures, top_sources }
+    IdsStats {
+        nodes: BTreeMap::new(),
+        alerts_total: state.document_count(Collection::IdsAlert),
+        severity_counts: top_ten(by_severity),
+        top_signatures: top_ten(by_signature),
+        top_sources: top_ten(by_source),
+    }
+}
+
+/// Returns the ten largest counts, largest first.
+fn top_ten(counts: BTreeMap<String, u64>) -> Vec<(String, u64)> {
+    let mut top = Vec::from_iter(counts);
+    top.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
+    top.truncate(10);
+    top
 }
 
 /// Returns the deletions of the oldest alerts while `is_deleted` holds, in batches that fit a Raft log entry.
@@ -126,13 +137,14 @@ async fn expire(context: NodeContext) {
             .document_bytes(Collection::IdsAlert)
             .saturating_sub(u64::from(config.alerts_max_mb) << 20);
         let batches = deletions(&state, |id, stored| {
+            // The oldest alerts go until the rest fit the size limit. An unreadable alert counts as too old.
             let is_expired =
                 excess > 0 || alert_of(id, stored).is_none_or(|alert| alert.at < oldest);
             excess = excess.saturating_sub(stored.value.len() as u64);
             is_expired
         });
         if let Some(batch) = batches.into_iter().next() {
-            // Repeated at the next turn.
+            // The next turn repeats a failed write, and deletes the next batch.
             let _ = Journal::new(&context).write(batch).await;
         }
     }

@@ -20,7 +20,7 @@ use error::{FileError, ObjectError};
 use ipnet::IpNet;
 use model::Pool;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::net::IpAddr;
 use xml::Element;
@@ -47,11 +47,11 @@ struct Importer<'a> {
     root: &'a Element,
     config: &'a Configuration,
     pools: &'a [Pool],
-    /// Their interfaces by name.
+    /// The file's interfaces by name.
     interfaces: BTreeMap<&'a str, &'a Element>,
-    /// The members of their interface groups.
+    /// The members of the file's interface groups.
     groups: BTreeMap<&'a str, Vec<&'a str>>,
-    /// The aliases that are taken, by their name in the file, each with its name here.
+    /// The imported aliases by their name in the file, each with its name in Tandem.
     aliases: BTreeMap<&'a str, (String, AliasConfig)>,
     result: OpnsenseImport,
 }
@@ -65,6 +65,11 @@ fn label(object: &Element) -> String {
 /// Whether an object is in use. Older formats have `disabled`, newer ones `enabled`.
 fn is_enabled(object: &Element) -> bool {
     !object.flag("disabled") && object.text("enabled") != "0"
+}
+
+/// Returns the first 64 members of an interface group.
+fn group_members(group: &Element) -> Vec<&str> {
+    group.text("members").split([' ', ',']).filter(|name| !name.is_empty()).take(64).collect()
 }
 
 impl<'a> Importer<'a> {
@@ -92,49 +97,61 @@ impl<'a> Importer<'a> {
         self.skip(&format!("{kind} {}{name}", index + 1), why);
     }
 
-    /// Returns our interfaces for a list of their interfaces and groups.
+    /// Returns Tandem's interfaces for a list of the file's interfaces and groups.
     fn our_interfaces(&self, list: &str) -> Result<Vec<String>, ObjectError> {
         let names = list
             .split(',')
             .map(str::trim)
             .flat_map(|name| self.groups.get(name).cloned().unwrap_or_else(|| vec![name]));
-        let ours = |name| self.result.interfaces.get(name).filter(|ours| !ours.is_empty()).cloned();
-        let all: Result<std::collections::BTreeSet<_>, _> = names
-            .map(|name| ours(name).ok_or_else(|| ObjectError::UnmappedInterface(name.to_owned())))
-            .collect();
-        Ok(Vec::from_iter(all?))
+        let mut all = BTreeSet::new();
+        for name in names {
+            let ours = self.result.interfaces.get(name).filter(|ours| !ours.is_empty());
+            let Some(ours) = ours else {
+                return Err(ObjectError::UnmappedInterface(name.to_owned()));
+            };
+            all.insert(ours.clone());
+        }
+        Ok(Vec::from_iter(all))
     }
 
-    /// Returns the static addresses of one of their interfaces, with their prefix lengths.
+    /// Returns the static addresses of one of the file's interfaces, with their prefix lengths.
     fn interface_addresses(
         interface: &Element,
         version: IpVersion,
     ) -> Result<Vec<IpNet>, ObjectError> {
         let families =
-            [(IpVersion::Inet6, "ipaddr", "subnet"), (IpVersion::Inet, "ipaddrv6", "subnetv6")];
-        let used = families
-            .into_iter()
-            .filter(|(other, address, _)| version != *other && !interface.text(address).is_empty());
-        let all: Option<Vec<_>> = used
-            .map(|(_, address, length)| {
-                format!("{}/{}", interface.text(address), interface.text(length)).parse().ok()
-            })
-            .collect();
-        all.filter(|all| !all.is_empty())
-            .ok_or_else(|| ObjectError::NoInterfaceAddress(interface.name.clone()))
+            [(IpVersion::Inet, "ipaddr", "subnet"), (IpVersion::Inet6, "ipaddrv6", "subnetv6")];
+        let mut all = Vec::new();
+        for (family, address, length) in families {
+            let is_wanted = version == family || version == IpVersion::Both;
+            if !is_wanted || interface.text(address).is_empty() {
+                continue;
+            }
+            // An interface without a static address has a keyword such as `dhcp` in its place.
+            let text = format!("{}/{}", interface.text(address), interface.text(length));
+            let Ok(net) = text.parse::<IpNet>() else {
+                return Err(ObjectError::NoInterfaceAddress(interface.name.clone()));
+            };
+            all.push(net);
+        }
+        if all.is_empty() {
+            return Err(ObjectError::NoInterfaceAddress(interface.name.clone()));
+        }
+        Ok(all)
     }
 
     /// Converts one address: `any`, a network, an alias, an interface's network such as `lan`, or its address `lanip`.
     fn addresses(&self, text: &str, version: IpVersion) -> Result<Vec<String>, ObjectError> {
-        let interface = |name| {
-            self.interfaces.get(name).map(|interface| Self::interface_addresses(interface, version))
-        };
         if let Some((name, _)) = self.aliases.get(text) {
             Ok(vec![name.clone()])
-        } else if let Some(all) = interface(text) {
-            Ok(all?.iter().map(|net| net.trunc().to_string()).collect())
-        } else if let Some(all) = text.strip_suffix("ip").and_then(interface) {
-            Ok(all?.iter().map(|net| net.addr().to_string()).collect())
+        } else if let Some(interface) = self.interfaces.get(text) {
+            let all = Self::interface_addresses(interface, version)?;
+            Ok(all.iter().map(|net| net.trunc().to_string()).collect())
+        } else if let Some(name) = text.strip_suffix("ip")
+            && let Some(interface) = self.interfaces.get(name)
+        {
+            let all = Self::interface_addresses(interface, version)?;
+            Ok(all.iter().map(|net| net.addr().to_string()).collect())
         } else {
             Ok(vec![match text {
                 "" | "any" => "any".to_owned(),
@@ -177,11 +194,10 @@ impl<'a> Importer<'a> {
                 },
             );
         }
-        firewall
-            .check(self.pools)
-            .into_iter()
-            .next()
-            .map_or(Ok(()), |error| Err(ObjectError::Invalid(error)))
+        match firewall.check(self.pools).into_iter().next() {
+            Some(error) => Err(ObjectError::Invalid(error)),
+            None => Ok(()),
+        }
     }
 
     /// Replaces the earlier imported entries of `firewall.rules` or `firewall.nat`. The new ones follow all `existing` ones.
@@ -209,26 +225,28 @@ impl<'a> Importer<'a> {
         Ok(())
     }
 
+    /// Converts a static route, and returns it with its key. `gateways` has the address of each named gateway.
     fn route(
         &self,
         route: &Element,
         gateways: &BTreeMap<&str, &str>,
     ) -> Result<(String, RouteConfig), ObjectError> {
-        let (network, name) = (route.text("network"), route.text("gateway"));
+        let network = route.text("network");
         let network =
             network.parse::<IpNet>().map_err(|_| ObjectError::Network(network.to_owned()))?.trunc();
+        let name = route.text("gateway");
         let gateway = gateways.get(name).and_then(|address| address.parse::<IpAddr>().ok());
         let gateway = gateway.filter(|gateway| gateway.is_ipv4() == network.addr().is_ipv4());
         let gateway =
             gateway.ok_or_else(|| ObjectError::NoGatewayAddress(name.to_owned()))?.to_string();
+
+        // Every data node routes a pool's networks to subscribers.
         if self.pools.iter().flat_map(Pool::ip_networks).any(|pool| pool.contains(&network)) {
             return Err(ObjectError::RouteInsidePool);
         }
-        if self
-            .config
-            .routes
-            .get(&network.to_string())
-            .is_some_and(|ours| ours.gateway.as_str() != gateway)
+        // A route through the same gateway, such as that of an earlier import, may be replaced.
+        if let Some(ours) = self.config.routes.get(&network.to_string())
+            && ours.gateway.as_str() != gateway
         {
             return Err(ObjectError::DuplicateRoute(network));
         }
@@ -263,36 +281,33 @@ impl<'a> Importer<'a> {
         Ok(())
     }
 
+    /// Reads the file's interfaces and groups, and maps each interface to one of Tandem's. `map` overrides the defaults.
     fn map_interfaces(&mut self, map: &BTreeMap<String, String>) -> Result<(), FileError> {
         self.interfaces = self
             .objects(&["interfaces/*"])?
             .into_iter()
             .map(|interface| (interface.name.as_str(), interface))
             .collect();
-        let members = |group: &'a Element| {
-            group
-                .text("members")
-                .split([' ', ','])
-                .filter(|name| !name.is_empty())
-                .take(64)
-                .collect()
-        };
         self.groups = self
             .objects(&["ifgroups/ifgroupentry"])?
             .into_iter()
-            .map(|group| (group.text("ifname"), members(group)))
+            .map(|group| (group.text("ifname"), group_members(group)))
             .collect();
-        for name in self
-            .interfaces
-            .keys()
-            .filter(|name| **name != "lo0" && !self.groups.contains_key(*name))
-        {
-            let usual =
-                [("wan", "core"), ("lan", "access")].into_iter().find(|(theirs, _)| theirs == name);
-            self.result
-                .interfaces
-                .insert((*name).to_owned(), usual.map_or("", |(_, ours)| ours).to_owned());
+
+        for &name in self.interfaces.keys() {
+            // The file may list the loopback and the groups among its interfaces.
+            if name == "lo0" || self.groups.contains_key(name) {
+                continue;
+            }
+            // An empty name leaves the interface unmapped, so that its rules are skipped.
+            let ours = match name {
+                "wan" => "core",
+                "lan" => "access",
+                _ => "",
+            };
+            self.result.interfaces.insert(name.to_owned(), ours.to_owned());
         }
+
         if let Some(unknown) = map.keys().find(|name| !self.result.interfaces.contains_key(*name)) {
             return Err(FileError::UnknownInterface(unknown.clone()));
         }

@@ -9,7 +9,7 @@ use context::NodeContext;
 use context::settings::running;
 use futures::FutureExt as _;
 use model::{Collection, Revision, Session};
-use raft_store::{Change, ChangeBatch, State};
+use raft_store::{Change, ChangeBatch, ChangeFeed, State};
 use serde::Serialize;
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
@@ -45,21 +45,25 @@ impl Event {
         batch.changes.iter().filter_map(|change| Self::of(change, batch.revision, state))
     }
 
-    /// `state` may be newer than the change. A ban's event then tells how the network stands now.
+    /// Returns the event for a session that has started or ended.
+    fn of_session(kind: Kind, session: &Session, verb: &str) -> Self {
+        let address = session.address.to_string();
+        let name = session.account();
+        Self {
+            kind,
+            message: format!("session of {name} at {address} {verb}"),
+            address,
+            subscriber: Some(name.to_owned()),
+        }
+    }
+
+    /// Returns the event for a change, if it has one. `state` may be newer than the change, so a ban's event reports
+    /// whether the network is banned now.
     fn of(change: &Change, revision: Revision, state: &State) -> Option<Self> {
-        let of_session = |kind, session: &Session, verb| {
-            let (address, name) = (session.address.to_string(), session.account());
-            Self {
-                kind,
-                message: format!("session of {name} at {address} {verb}"),
-                address,
-                subscriber: Some(name.to_owned()),
-            }
-        };
         if let Change::SessionUp(session) = change {
-            Some(of_session(Kind::SessionUp, session, "started"))
+            Some(Self::of_session(Kind::SessionUp, session, "started"))
         } else if let Change::SessionDown { session, .. } = change {
-            Some(of_session(Kind::SessionDown, session, "ended"))
+            Some(Self::of_session(Kind::SessionDown, session, "ended"))
         } else if let Change::BanChanged(network) = change {
             let (kind, verb) = if state.bans().any(|ban| ban.network == *network) {
                 (Kind::Ban, "banned")
@@ -73,12 +77,12 @@ impl Event {
                 message: format!("{network} is {verb}"),
             })
         } else if let Change::DocumentPut { collection: Collection::IdsAlert, key } = change {
-            let alert = alert_of(
-                key,
-                state
-                    .document(Collection::IdsAlert, key)
-                    .filter(|stored| stored.created == revision)?,
-            )?;
+            let stored = state.document(Collection::IdsAlert, key)?;
+            // Only a new alert is an event. Later writes acknowledge or classify it.
+            if stored.created != revision {
+                return None;
+            }
+            let alert = alert_of(key, stored)?;
             let message =
                 format!("alert from {} to {}: {}", alert.src_ip, alert.dst_ip, alert.signature_msg);
             Some(Self {
@@ -127,27 +131,31 @@ impl Plugins {
     }
 
     async fn log_events(&self, context: &NodeContext) {
-        let mut feed = None;
+        let mut feed: Option<ChangeFeed> = None;
         loop {
+            // After the plugin is disabled, one more turn drops the feed and empties the log.
             let was_active = feed.is_some();
             let has_work =
                 |state: &State| was_active || running(state).config.plugins.logging.enabled;
             let Some(state) = next_turn(context, &has_work).await else { return };
             let config = running(&state).config.plugins.logging.clone();
+
             let mut events = Vec::new();
-            while let Some(batch) = feed
-                .as_mut()
-                .and_then(|feed: &mut raft_store::ChangeFeed| feed.next().now_or_never())
-            {
+            while let Some(changes) = &mut feed {
+                let Some(batch) = changes.next().now_or_never() else { break };
                 let Ok(batch) = batch else {
+                    // The feed has a gap. A new feed continues at the current state.
                     feed = None;
                     break;
                 };
                 events.extend(Event::all_of(&batch, &context.store.state()));
             }
-            feed = feed
-                .or_else(|| context.store.changes(state.applied()).ok())
-                .filter(|_| config.enabled);
+            if !config.enabled {
+                feed = None;
+            } else if feed.is_none() {
+                feed = context.store.changes(state.applied()).ok();
+            }
+
             let kept = if config.enabled { config.max_entries as usize } else { 0 };
             let messages = events.into_iter().map(|event| event.message);
             self.logging.add(context.store.now().as_secs(), messages, kept);

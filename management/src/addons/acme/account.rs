@@ -70,12 +70,15 @@ pub(super) async fn open(
         REQUEST_TIMEOUT,
         &config.ca_certificate,
     )?)));
-    let stored = stored(&context.store.state(), config).filter(|_| !is_lost);
-    if let Some(credentials) =
-        stored.and_then(|stored| serde_json::from_str(stored.credentials.expose()).ok())
+    let stored = stored(&context.store.state(), config);
+    // `is_lost` means that the CA no longer knows the stored account.
+    if !is_lost
+        && let Some(stored) = stored
+        && let Ok(credentials) = serde_json::from_str(stored.credentials.expose())
     {
         return Ok(builder.from_credentials(credentials).await?);
     }
+
     let contact = format!("mailto:{}", config.contact_email);
     let new = NewAccount {
         contact: &[&contact],

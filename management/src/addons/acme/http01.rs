@@ -35,13 +35,15 @@ async fn bind(port: u16) -> io::Result<TcpListener> {
 async fn respond(mut stream: TcpStream, tokens: &BTreeMap<String, String>) -> io::Result<()> {
     let mut lines = BufReader::new((&mut stream).take(REQUEST_BYTES_MAX)).lines();
     let request = lines.next_line().await?.unwrap_or_default();
+    // Skip the headers, which end at an empty line.
     while lines.next_line().await?.is_some_and(|header| !header.is_empty()) {}
     let token = request
         .strip_prefix("GET /.well-known/acme-challenge/")
         .and_then(|rest| rest.split(' ').next());
-    let (status, body) = token
-        .and_then(|token| tokens.get(token))
-        .map_or(("404 Not Found", ""), |proof| ("200 OK", proof));
+    let (status, body) = match token.and_then(|token| tokens.get(token)) {
+        Some(proof) => ("200 OK", proof.as_str()),
+        None => ("404 Not Found", ""),
+    };
     let response = format!(
         "HTTP/1.1 {status}\r\ncontent-type: text/plain\r\ncontent-length: {}\r\nconnection: close\r\n\r\n{body}",
         body.len()
@@ -51,8 +53,8 @@ async fn respond(mut stream: TcpStream, tokens: &BTreeMap<String, String>) -> io
 
 /// Opens the port, and answers in the background until the order ends or times out.
 pub(crate) async fn answer(context: &NodeContext, request: AcmeChallenges) -> Result<(), String> {
-    let (store, port) =
-        (context.store.clone(), running(&context.store.state()).config.acme.http_port);
+    let store = context.store.clone();
+    let port = running(&context.store.state()).config.acme.http_port;
     let listener =
         bind(port).await.map_err(|error| format!("cannot listen on port {port}: {error}"))?;
     tokio::spawn(async move {
@@ -62,6 +64,7 @@ pub(crate) async fn answer(context: &NodeContext, request: AcmeChallenges) -> Re
             // The CA reports what it could not fetch.
             let _ = tokio::time::timeout(REQUEST_TIMEOUT, respond(stream, &request.tokens)).await;
         });
+        // The order has ended when its progress is written again.
         let ends = async {
             while Progress::revision(&store.state(), &request.certificate) == Some(request.revision)
             {

@@ -50,13 +50,12 @@ struct Proofs {
 }
 
 impl Order<'_> {
+    /// Returns the DNS provider of a certificate that uses the DNS-01 challenge.
     fn provider(&self) -> Option<&DnsProviderConfig> {
-        let name = self
-            .certificate
-            .dns_provider
-            .as_ref()
-            .filter(|_| self.certificate.challenge_type == AcmeChallenge::Dns01);
-        self.config.dns_providers.get(name?)
+        if self.certificate.challenge_type != AcmeChallenge::Dns01 {
+            return None;
+        }
+        self.config.dns_providers.get(self.certificate.dns_provider.as_ref()?)
     }
 
     fn challenge_type(&self) -> ChallengeType {
@@ -70,22 +69,29 @@ impl Order<'_> {
         timeout: Duration,
     ) -> Result<Outcome, AcmeError> {
         let automatic = self.provider().filter(|provider| provider.kind != DnsProviderKind::Manual);
-        let propagation = Duration::from_secs(
-            automatic.map_or(0, |provider| provider.propagation_s.unwrap_or(PROPAGATION_S)).into(),
-        );
+        let propagation_s = match automatic {
+            Some(provider) => provider.propagation_s.unwrap_or(PROPAGATION_S),
+            None => 0,
+        };
+        let propagation = Duration::from_secs(propagation_s.into());
+
         let mut proofs = Proofs::default();
         let work = async {
             let mut order = self.open(resumed.as_deref()).await?;
             proofs = self.proofs(&mut order).await?;
             let mut remark = String::new();
             match automatic {
+                // No authorization is pending, so there is nothing to prove.
                 _ if proofs.tokens.is_empty() => {}
                 Some(provider) => {
                     remark = self.publish(provider, &proofs).await?;
                     clock::until(Some(clock::now() + propagation)).await;
                 }
+                // Without a DNS provider, the challenge is HTTP-01.
                 None if self.provider().is_none() => remark = self.listen(&proofs).await?,
+                // The provider is manual. The operator resumes the order after creating its records.
                 None if resumed.is_some() => {}
+                // The provider is manual, and the operator has yet to see the records.
                 None => {
                     let records = proofs.records.iter().flat_map(|(name, texts)| {
                         texts.iter().map(move |text| format!("{name} TXT {text}"))
@@ -105,20 +111,15 @@ impl Order<'_> {
                 .map(Outcome::Issued)
         };
         let outcome = tokio::time::timeout(timeout + propagation, work).await;
-        for (provider, name) in automatic
-            .into_iter()
-            .flat_map(|provider| proofs.records.keys().map(move |name| (provider, name)))
-            .collect::<Vec<_>>()
-        {
-            // A record that stays is harmless, and the next order replaces it.
-            let _ = dns_provider::replace(
-                self.context,
-                provider,
-                name,
-                TTL_MIN,
-                &RecordSet::Text(Vec::new()),
-            )
-            .await;
+
+        // Delete the challenge records, whatever the outcome.
+        if let Some(provider) = automatic {
+            let no_records = RecordSet::Text(Vec::new());
+            for name in proofs.records.keys() {
+                // A record that stays is harmless, and the next order replaces it.
+                let _ =
+                    dns_provider::replace(self.context, provider, name, TTL_MIN, &no_records).await;
+            }
         }
         outcome.unwrap_or(Err(AcmeError::Timeout { timeout }))
     }
@@ -129,15 +130,22 @@ impl Order<'_> {
         provider: &DnsProviderConfig,
         proofs: &Proofs,
     ) -> Result<String, AcmeError> {
-        let (context, mut pending) = (self.context, Vec::new());
+        let context = self.context;
+        let mut pending = Vec::new();
         for (name, texts) in &proofs.records {
             let records = RecordSet::Text(texts.clone());
-            pending
-                .extend(dns_provider::replace(context, provider, name, TTL_MIN, &records).await?);
+            let change = dns_provider::replace(context, provider, name, TTL_MIN, &records).await?;
+            if let Some(id) = change {
+                pending.push(id);
+            }
         }
         let published =
             dns_provider::wait_until_published(provider, &pending, || context.store.now());
-        Ok(published.await.err().map(|why| format!("; {why}")).unwrap_or_default())
+        // An unconfirmed change may be published all the same, so the order continues.
+        match published.await {
+            Ok(()) => Ok(String::new()),
+            Err(why) => Ok(format!("; {why}")),
+        }
     }
 
     async fn open(&self, resumed: Option<&str>) -> Result<instant_acme::Order, AcmeError> {
@@ -147,6 +155,7 @@ impl Order<'_> {
         }
         let names: Vec<_> = self.certificate.names().into_iter().map(Identifier::Dns).collect();
         match account.new_order(&NewOrder::new(&names)).await {
+            // The CA no longer knows the stored account, so the order is repeated with a new account.
             Err(Error::Api(problem))
                 if problem
                     .r#type
@@ -164,10 +173,12 @@ impl Order<'_> {
     }
 
     async fn proofs(&self, order: &mut instant_acme::Order) -> Result<Proofs, AcmeError> {
-        let (mut proofs, mut authorizations, names) =
-            (Proofs::default(), order.authorizations(), self.certificate.names());
+        let mut proofs = Proofs::default();
+        let mut authorizations = order.authorizations();
+        let names = self.certificate.names();
         while let Some(authorization) = authorizations.next().await {
             let mut authorization = authorization?;
+            // Only a pending authorization needs a proof. The CA may reuse a valid one from an earlier order.
             if authorization.status != AuthorizationStatus::Pending {
                 continue;
             }
@@ -226,6 +237,8 @@ impl Order<'_> {
         if order.poll_ready(&POLLING).await? == OrderStatus::Ready {
             return Ok(());
         }
+
+        // The order has failed. The CA gives its reason in the challenge that failed.
         let mut authorizations = order.authorizations();
         while let Some(Ok(mut authorization)) = authorizations.next().await {
             let state = authorization.refresh().await?;
@@ -258,8 +271,9 @@ fn checked(
         .flatten()
         .map(|names| names.value.general_names.clone())
         .unwrap_or_default();
-    let [not_before, not_after] = [leaf.validity.not_before, leaf.validity.not_after]
-        .map(|time| time.timestamp().try_into().unwrap_or(0));
+    let not_before = leaf.validity.not_before.timestamp().try_into().unwrap_or(0);
+    let not_after = leaf.validity.not_after.timestamp().try_into().unwrap_or(0);
+
     if let Some(name) = names.iter().find(|name| !present.contains(&GeneralName::DNSName(name))) {
         return Err(AcmeError::MissingName(name.clone()));
     }

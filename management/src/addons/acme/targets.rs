@@ -112,9 +112,11 @@ async fn deliver_all(
     let config = running(&state).config.acme.clone();
     let mut requests = Vec::new();
     for (name, target) in config.targets_of(AcmeTargetKind::Webhook) {
-        let issued = Issued::of(&state, &target.certificate)
-            .filter(|issued| is_due(target, issued, sent(&state, name)));
-        requests.extend(issued.map(|issued| deliver(context, &config, name, issued)));
+        if let Some(issued) = Issued::of(&state, &target.certificate)
+            && is_due(target, &issued, sent(&state, name))
+        {
+            requests.push(deliver(context, &config, name, issued));
+        }
     }
     drop(state);
     join_all(requests).await.into_iter().collect()
@@ -124,10 +126,10 @@ async fn deliver_all(
 pub(super) async fn deliver_due(context: &NodeContext) {
     let now = context.store.now().as_secs();
     let is_due = |target: &_, issued: &_, sent: Option<Sent>| {
-        sent.is_none_or(|sent| {
-            sent.digest != digest(target, issued)
-                || (sent.delivery.error.is_some() && now >= sent.delivery.at + RETRY_S)
-        })
+        let Some(sent) = sent else { return true };
+        let has_changed = sent.digest != digest(target, issued);
+        let has_failed = sent.delivery.error.is_some();
+        has_changed || (has_failed && now >= sent.delivery.at + RETRY_S)
     };
     // If the outcome cannot be stored, the next turn sends it again.
     let _ = deliver_all(context, is_due).await;
@@ -150,9 +152,12 @@ fn sync_files(dir: &Path, files: &BTreeMap<String, String>) -> io::Result<()> {
             std::fs::remove_file(entry.path())?;
         }
     }
-    for (name, text) in files.iter().filter(|(name, text)| {
-        std::fs::read(dir.join(name)).ok().as_deref() != Some(text.as_bytes())
-    }) {
+
+    for (name, text) in files {
+        let is_current = std::fs::read(dir.join(name)).is_ok_and(|old| old == text.as_bytes());
+        if is_current {
+            continue;
+        }
         let new = dir.join(".new");
         let mut file =
             std::fs::File::options().write(true).create_new(true).mode(0o600).open(&new)?;
@@ -166,16 +171,20 @@ fn sync_files(dir: &Path, files: &BTreeMap<String, String>) -> io::Result<()> {
 /// Keeps the files of the `file` targets current on this node, until the store stops.
 pub(super) async fn write_files(context: NodeContext) {
     let dir = context.config.data_dir.join("certificates");
-    let (mut written, mut has_failed) = (None, false);
+    let mut written: Option<BTreeMap<String, String>> = None;
+    let mut has_failed = false;
     loop {
-        let has_files = written
-            .as_ref()
-            .map_or_else(|| dir.exists(), |files: &BTreeMap<_, _>| !files.is_empty());
+        // Files must be deleted after their last target is removed, even if an earlier process wrote them.
+        let has_files = match &written {
+            Some(files) => !files.is_empty(),
+            None => dir.exists(),
+        };
         let has_work = |state: &State| {
             has_files
                 || running(state).config.acme.targets_of(AcmeTargetKind::File).next().is_some()
         };
         let Some(state) = next_turn(&context, &has_work).await else { return };
+
         let mut files = BTreeMap::new();
         for (name, target) in running(&state).config.acme.targets_of(AcmeTargetKind::File) {
             if let Some(issued) = Issued::of(&state, &target.certificate) {
@@ -186,15 +195,22 @@ pub(super) async fn write_files(context: NodeContext) {
         if written.as_ref() == Some(&files) {
             continue;
         }
+
         let dir = dir.clone();
-        match tokio::task::spawn_blocking(move || sync_files(&dir, &files).map(|()| files))
+        let synced = tokio::task::spawn_blocking(move || sync_files(&dir, &files).map(|()| files))
             .await
-            .unwrap_or_else(|error| Err(error.into()))
-        {
-            Ok(files) => (written, has_failed) = (Some(files), false),
-            Err(_) if std::mem::replace(&mut has_failed, true) => {}
+            .unwrap_or_else(|error| Err(error.into()));
+        match synced {
+            Ok(files) => {
+                written = Some(files);
+                has_failed = false;
+            }
             Err(why) => {
-                warn!(event = "TANDEM-ACME-FAILED", %why, "cannot write the certificate files; retrying")
+                // Only the first of consecutive failures is logged.
+                if !has_failed {
+                    warn!(event = "TANDEM-ACME-FAILED", %why, "cannot write the certificate files; retrying");
+                }
+                has_failed = true;
             }
         }
     }

@@ -50,15 +50,22 @@ fn sign(
     ca: Option<&Signed>,
 ) -> Result<Signed, Error> {
     let not_before = now.saturating_sub(CLOCK_SKEW_S);
-    let not_after = (now + u64::from(days) * DAY_S).min(ca.map_or(u64::MAX, |ca| ca.not_after));
-    (params.not_before, params.not_after) = (time(not_before)?, time(not_after)?);
+    let mut not_after = now + u64::from(days) * DAY_S;
+    // A certificate cannot be verified after its CA has expired.
+    if let Some(ca) = ca {
+        not_after = not_after.min(ca.not_after);
+    }
+    params.not_before = time(not_before)?;
+    params.not_after = time(not_after)?;
     params.serial_number = Some(serial_number(serial)?);
+
     let key = KeyPair::generate()?;
     let certificate = match ca {
         Some(ca) => params.signed_by(&key, &ca.issuer()?)?,
         None => params.self_signed(&key)?,
     };
-    let (certificate_pem, key_pem) = (certificate.pem(), Secret::new(key.serialize_pem()));
+    let certificate_pem = certificate.pem();
+    let key_pem = Secret::new(key.serialize_pem());
     Ok(Signed { serial: serial.to_owned(), not_before, not_after, certificate_pem, key_pem })
 }
 
@@ -70,6 +77,16 @@ fn named(common_name: &str, organization: Option<&str>) -> CertificateParams {
     }
     params.distinguished_name.push(DnType::CommonName, common_name);
     params
+}
+
+/// Returns a revocation list's entry for a certificate that was revoked at `at`, in Unix seconds.
+fn crl_entry(serial: &str, at: u64) -> Result<RevokedCertParams, Error> {
+    Ok(RevokedCertParams {
+        serial_number: serial_number(serial)?,
+        revocation_time: time(at)?,
+        reason_code: None,
+        invalidity_date: None,
+    })
 }
 
 impl Signed {
@@ -115,20 +132,15 @@ impl Signed {
     /// Signs a list of serial numbers with their times of revocation. Its number is the cluster time, so that it grows
     /// whichever node signs.
     pub(super) fn crl(&self, revoked: &[(String, u64)], now: UnixMs) -> Result<String, Error> {
-        let entry = |(serial, at): &(String, u64)| {
-            Ok(RevokedCertParams {
-                serial_number: serial_number(serial)?,
-                revocation_time: time(*at)?,
-                reason_code: None,
-                invalidity_date: None,
-            })
-        };
         let params = CertificateRevocationListParams {
             this_update: time(now.as_secs())?,
             next_update: time(now.as_secs() + CRL_VALIDITY_S)?,
             crl_number: now.0.into(),
             issuing_distribution_point: None,
-            revoked_certs: revoked.iter().map(entry).collect::<Result<_, Error>>()?,
+            revoked_certs: revoked
+                .iter()
+                .map(|(serial, at)| crl_entry(serial, *at))
+                .collect::<Result<_, Error>>()?,
             key_identifier_method: KeyIdMethod::Sha256,
         };
         params.signed_by(&self.issuer()?)?.pem()

@@ -42,7 +42,11 @@ fn dhcid(mac: MacAddr, name: &str) -> Vec<u8> {
 impl Entry {
     pub(super) fn of(session: &Session) -> Option<Self> {
         let SessionKind::Dhcp(lease) = &session.kind else { return None };
-        let label = label(&lease.hostname).filter(|_| !session.waits_for_dhcp())?;
+        // The client has no DHCPv4 lease yet: its IPv4 address is only reserved.
+        if session.waits_for_dhcp() {
+            return None;
+        }
+        let label = label(&lease.hostname)?;
         Some(Self { label, address: session.address, mac: session.attachment.mac })
     }
 
@@ -56,12 +60,15 @@ impl Entry {
 
     /// Adds the A, DHCID and PTR records. RFC 4703 §5.3, §5.4.
     async fn add(&self, server: &mut Server, config: &DdnsConfig) -> Result<(), UpdateError> {
-        let (zone, ttl) = (&config.forward_zone, config.ttl);
+        let zone = &config.forward_zone;
+        let ttl = config.ttl;
         let name = format!("{}.{zone}", self.label);
-        let (id, address) =
-            (dhcid(self.mac, &name), Record::add(&name, A, ttl, &self.address.octets()));
+        let id = dhcid(self.mac, &name);
+        let address = Record::add(&name, A, ttl, &self.address.octets());
         let new = [address.clone(), Record::add(&name, DHCID, ttl, &id)];
         let replace = [Record::clear(&name, A), address];
+
+        // Take the name if it is unused. Otherwise replace its address, but only if its DHCID is this client's.
         let is_ours = server.update_or_skip(zone, &[Record::lacks(&name, ALL)], &new).await?
             || server.update_or_skip(zone, &[Record::has(&name, DHCID, &id)], &replace).await?;
         if !is_ours {
@@ -83,6 +90,7 @@ impl Entry {
         let ours = Record::has(&name, DHCID, &dhcid(self.mac, &name));
         let address = Record::remove(&name, A, &self.address.octets());
         if server.update_or_skip(zone, std::slice::from_ref(&ours), &[address]).await? {
+            // Delete the name with its DHCID, unless it still has another address.
             let is_bare = [ours, Record::lacks(&name, A), Record::lacks(&name, AAAA)];
             server.update_or_skip(zone, &is_bare, &[Record::clear(&name, ALL)]).await?;
         }
@@ -139,7 +147,9 @@ impl Names {
                 self.push(Job::Remove(old), now);
             }
         }
-        all.into_iter().for_each(|(id, entry)| self.set(id, Some(entry), now));
+        for (id, entry) in all {
+            self.set(id, Some(entry), now);
+        }
     }
 
     /// Drops updates queued before `time`, which the active node has sent by now.

@@ -91,12 +91,12 @@ async fn write(
     config: &DdnsConfig,
     record: &DdnsRecordConfig,
 ) -> Result<Vec<IpAddr>, RecordError> {
-    let named = |name| running(&context.store.state()).config.acme.dns_providers.get(name).cloned();
-    let provider = record
-        .provider
-        .as_ref()
-        .and_then(named)
-        .unwrap_or_else(|| DnsProviderConfig::of_ddns(config));
+    let named = match &record.provider {
+        Some(name) => running(&context.store.state()).config.acme.dns_providers.get(name).cloned(),
+        None => None,
+    };
+    let provider = named.unwrap_or_else(|| DnsProviderConfig::of_ddns(config));
+
     let mut addresses = Vec::new();
     for is_v4 in record.record_type.versions() {
         addresses.push(address(config, record, *is_v4).await?);
@@ -114,21 +114,23 @@ async fn write(
     Ok(addresses)
 }
 
+/// Updates a record, and replicates the outcome if it has changed.
 async fn refresh(context: &NodeContext, config: &DdnsConfig, id: &str, record: &DdnsRecordConfig) {
     let written = write(context, config, record).await;
     let stored = outcome_of(&context.store.state(), id);
     let before = stored.clone().unwrap_or_default();
-    let now = match written {
+    let outcome = match written {
         Ok(addresses) if addresses == before.addresses => DdnsOutcome { error: None, ..before },
         Ok(addresses) => {
             DdnsOutcome { addresses, updated_at: Some(context.store.now().as_secs()), error: None }
         }
         Err(why) => DdnsOutcome { error: Some(why.to_string()), ..before },
     };
-    if stored.as_ref() == Some(&now) {
+    if stored.as_ref() == Some(&outcome) {
         return;
     }
-    if let Some(why) = &now.error {
+
+    if let Some(why) = &outcome.error {
         warn!(
             event = "TANDEM-DDNS-FAILED",
             name = record.hostname,
@@ -136,7 +138,7 @@ async fn refresh(context: &NodeContext, config: &DdnsConfig, id: &str, record: &
             "dynamic DNS update failed"
         );
     }
-    let op = document::put(Collection::Config, &format!("{KEY}{id}"), &now, Expect::Any);
+    let op = document::put(Collection::Config, &format!("{KEY}{id}"), &outcome, Expect::Any);
     // Retried at the next poll.
     let _ = Journal::new(context).write(vec![op]).await;
 }
@@ -144,24 +146,31 @@ async fn refresh(context: &NodeContext, config: &DdnsConfig, id: &str, record: &
 /// Updates the records while this node is the writer. Runs on every data node until the store stops.
 pub(super) async fn run(context: NodeContext) {
     // The configuration of the last full update, and the time of the next.
-    let mut last = None;
+    let mut last: Option<(DdnsConfig, Tick)> = None;
     while context.store.status().has_changed().is_ok() {
         clock::until(Some(clock::now() + POLL_INTERVAL)).await;
         let state = context.store.state();
         if !context.is_first_owner(&state) {
+            // If this node becomes the writer again, it begins with a full update.
             last = None;
             continue;
         }
+
         let running = running(&state);
         let config = &running.config.ddns;
-        let is_current = |(seen, due): &(DdnsConfig, Tick)| seen == config && clock::now() < *due;
-        let all_are_due = !last.as_ref().is_some_and(is_current);
+        let all_are_due = match &last {
+            Some((seen, due)) => seen != config || clock::now() >= *due,
+            None => true,
+        };
         for (id, record) in config.records.iter().filter(|(_, record)| record.enabled) {
+            // A record without an outcome is new, or `forget` has requested its update.
             if all_are_due || outcome_of(&state, id).is_none() {
                 refresh(&context, config, id, record).await;
             }
         }
+
         if all_are_due {
+            // Delete the outcomes of records that are no longer configured.
             let ids =
                 state.documents(Collection::Config).filter_map(|(key, _)| key.strip_prefix(KEY));
             for id in ids.filter(|id| !config.records.contains_key(*id)).collect::<Vec<_>>() {

@@ -47,8 +47,11 @@ pub(crate) struct Server {
 impl Server {
     /// Returns `None` if no server or key is configured.
     pub(crate) fn of(config: &DdnsConfig, store: &Store) -> Option<Self> {
-        let (name, algorithm) = (config.tsig_key.clone(), config.tsig_algorithm);
-        let key = Key { name, algorithm, secret: config.key()? };
+        let key = Key {
+            name: config.tsig_key.clone(),
+            algorithm: config.tsig_algorithm,
+            secret: config.key()?,
+        };
         Some(Self {
             address: config.server()?,
             key,
@@ -98,8 +101,10 @@ impl Server {
             Err(why) if self.stream.is_some() => why,
             other => return other,
         };
+        // If the server accepts an empty update, it has refused the name, and not the key or the zone.
         self.update(zone, &[], &[]).await?;
         self.skipped += 1;
+        // Log ever more rarely, since many clients may be affected.
         if self.skipped.is_power_of_two() {
             let skipped = self.skipped;
             tracing::warn!(

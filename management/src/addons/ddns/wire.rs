@@ -136,6 +136,7 @@ impl<'a> Reader<'a> {
         loop {
             match self.take(1)?[0] {
                 0 => return Some(()),
+                // A compression pointer has two octets and ends the name. RFC 1035 §4.1.4.
                 0xc0.. => return self.take(1).map(drop),
                 len => self.take(len.into())?,
             };
@@ -146,6 +147,7 @@ impl<'a> Reader<'a> {
     fn record(&mut self) -> Option<(u16, &'a [u8])> {
         self.skip_name()?;
         let kind = self.number()?;
+        // Skip the class and the TTL.
         self.take(6)?;
         Some((kind, self.length_prefixed()?))
     }
@@ -165,21 +167,31 @@ struct Signed<'a> {
 /// Parses a response. Returns `None` if it is malformed and `Some(None)` if it is unsigned.
 fn signed(response: &[u8]) -> Option<Option<Signed<'_>>> {
     let mut reader = Reader(response.get(4..)?);
-    let [zones, required, changed, additional] = [(); 4].map(|()| reader.number());
+    let zones = reader.number();
+    let required = reader.number();
+    let changed = reader.number();
+    let additional = reader.number();
     for _ in 0..zones? {
         reader.skip_name()?;
         reader.take(4)?;
     }
+
+    // The TSIG record is the last of the additional records.
     let Some(others) = additional?.checked_sub(1) else { return Some(None) };
     for _ in 0..u32::from(required?) + u32::from(changed?) + u32::from(others) {
         reader.record()?;
     }
+
+    // The MAC covers the message as it was before signing: without the TSIG record, and with a count that omits it.
     let mut message = response[..response.len() - reader.0.len()].to_vec();
     message[HEADER_OCTETS - 2..HEADER_OCTETS].copy_from_slice(&others.to_be_bytes());
+
     let (TSIG, data) = reader.record()? else { return Some(None) };
     let mut data = Reader(data);
     data.skip_name()?;
-    let (times, mac, _id) = (data.take(8)?, data.length_prefixed()?, data.number()?);
+    let times = data.take(8)?;
+    let mac = data.length_prefixed()?;
+    let _original_id = data.number()?;
     Some(Some(Signed { message, times, mac, rest: data.0 }))
 }
 
@@ -219,12 +231,15 @@ impl Key {
         message.extend(name(zone));
         message.extend([SOA, IN].map(u16::to_be_bytes).concat());
         message.extend(requires.iter().chain(*changes).flat_map(|record| &record.0));
+
+        // The time of a signature has 48 bits.
         let times = [&now_s.to_be_bytes()[2..], &FUDGE_S.to_be_bytes()].concat();
         let no_error = [0; 4];
         let mac = self.mac(&message, &times, &no_error);
         let data =
             [&self.algorithm()[..], &times, &length_prefixed(&mac), &id.to_be_bytes(), &no_error];
         message.extend(Record::new(&self.name, TSIG, ANY, 0, &data.concat()).0);
+        // The header counts the TSIG record only now, after the MAC has been computed.
         message[HEADER_OCTETS - 1] = 1;
         (length_prefixed(&message), mac)
     }
@@ -244,7 +259,7 @@ impl Key {
         // Each MAC is compared only once, so the timing leaks nothing useful.
         let is_valid =
             self.mac(&[length_prefixed(request_mac), message].concat(), times, rest) == mac;
-        is_valid.then_some(code).ok_or(WireError::Malformed)
+        if is_valid { Ok(code) } else { Err(WireError::Malformed) }
     }
 }
 

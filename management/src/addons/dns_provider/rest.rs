@@ -5,7 +5,8 @@ use super::error::ProviderApiError;
 use crate::outbound::{call, call_json};
 use serde_json::{Value, json};
 
-/// Cloudflare's fields that a record takes from the one that it replaces. Without `proxied`, the address would be published.
+/// Cloudflare's fields that a new record inherits from the record that it replaces. Without `proxied`, the address
+/// would be published.
 const KEPT_FIELDS: [&str; 4] = ["proxied", "comment", "tags", "settings"];
 
 /// The records of a zone.
@@ -19,6 +20,13 @@ struct Records {
     name: String,
 }
 
+impl Records {
+    /// Whether a listed record has this value. The text of a TXT record may be listed in quotes.
+    fn has_value(&self, record: &Value, value: &str) -> bool {
+        record[self.value_field].as_str().is_some_and(|text| text.trim_matches('"') == value)
+    }
+}
+
 /// Returns an ID from a response, if it can be part of a URL.
 fn id_of(object: &Value) -> Option<String> {
     let id = object["id"]
@@ -30,27 +38,38 @@ fn id_of(object: &Value) -> Option<String> {
 
 /// Adds the missing records before it deletes the others, so that the name always resolves.
 async fn replace(change: &Change<'_>, records: &Records) -> Result<(), ProviderApiError> {
-    let (client, token, kind) = (&change.client, change.secret(), change.records.type_name());
+    let client = &change.client;
+    let token = change.secret();
+    let kind = change.records.type_name();
     let query = [("type", kind), ("name", &change.name), ("per_page", "100")];
     let listing: Value =
         call_json(client.get(&records.url).query(&query).bearer_auth(token)).await?;
     let listed = listing[records.list_field].as_array().ok_or(ProviderApiError::NoRecordList)?;
-    let is_ours = |record: &&Value| record["type"] == kind && record["name"] == records.name;
-    let (present, wanted): (Vec<_>, _) =
-        (listed.iter().filter(is_ours).collect(), change.records.values());
-    let has = |record: &Value, value: &str| {
-        record[records.value_field].as_str().is_some_and(|text| text.trim_matches('"') == value)
-    };
-    for value in wanted.iter().filter(|value| !present.iter().any(|record| has(record, value))) {
+    let present: Vec<&Value> = listed
+        .iter()
+        .filter(|record| record["type"] == kind && record["name"] == records.name)
+        .collect();
+    let wanted = change.records.values();
+
+    for value in &wanted {
+        if present.iter().any(|record| records.has_value(record, value)) {
+            continue;
+        }
         let mut record = json!({ "type": kind, "name": records.name, records.value_field: value, "ttl": change.ttl });
-        for (key, value) in present.first().and_then(|old| old.as_object()).into_iter().flatten() {
-            if KEPT_FIELDS.contains(&&**key) && !value.is_null() {
-                record[key] = value.clone();
+        if let Some(old) = present.first().and_then(|old| old.as_object()) {
+            for (key, value) in old {
+                if KEPT_FIELDS.contains(&key.as_str()) && !value.is_null() {
+                    record[key] = value.clone();
+                }
             }
         }
         call(client.post(&records.url).bearer_auth(token).json(&record)).await?;
     }
-    for record in present.iter().filter(|record| !wanted.iter().any(|value| has(record, value))) {
+
+    for record in present {
+        if wanted.iter().any(|value| records.has_value(record, value)) {
+            continue;
+        }
         let id = id_of(record).ok_or(ProviderApiError::NoRecordId)?;
         call(client.delete(format!("{}/{id}", records.url)).bearer_auth(token)).await?;
     }

@@ -25,7 +25,9 @@ impl Signer<'_> {
         const HEADERS: &str = "host;x-amz-date";
         let Self { key_id, secret, service, time } = self;
         let digest = |text: &str| hex::encode(Sha256::digest(text));
-        let (path, query, host) = (url.path(), url.query().unwrap_or_default(), url.authority());
+        let path = url.path();
+        let query = url.query().unwrap_or_default();
+        let host = url.authority();
         let request = format!(
             "{method}\n{path}\n{query}\nhost:{host}\nx-amz-date:{time}\n\n{HEADERS}\n{}",
             digest(body)
@@ -33,14 +35,14 @@ impl Signer<'_> {
         let scope =
             format!("{}/{REGION}/{service}/aws4_request", time.get(..8).unwrap_or_default());
         let signed = format!("AWS4-HMAC-SHA256\n{time}\n{scope}\n{}", digest(&request));
-        let signature = scope.split('/').chain([signed.as_str()]).fold(
-            format!("AWS4{secret}").into_bytes(),
-            |key, text| {
-                let mac =
-                    Hmac::<Sha256>::new_from_slice(&key).expect("HMAC takes keys of any length");
-                mac.chain_update(text).finalize().into_bytes().to_vec()
-            },
-        );
+
+        // The key is derived by one HMAC for each part of the scope. A last HMAC with that key gives the signature.
+        let mut signature = format!("AWS4{secret}").into_bytes();
+        for text in scope.split('/').chain([signed.as_str()]) {
+            let mac =
+                Hmac::<Sha256>::new_from_slice(&signature).expect("HMAC takes keys of any length");
+            signature = mac.chain_update(text).finalize().into_bytes().to_vec();
+        }
         format!(
             "AWS4-HMAC-SHA256 Credential={key_id}/{scope}, SignedHeaders={HEADERS}, Signature={}",
             hex::encode(signature)
@@ -73,11 +75,11 @@ async fn send(
         .request(method, url)
         .header("x-amz-date", time)
         .header("authorization", authorization);
-    Ok(String::from_utf8_lossy(&call(request.header("content-type", "text/xml").body(body)).await?)
-        .into_owned())
+    let response = call(request.header("content-type", "text/xml").body(body)).await?;
+    Ok(String::from_utf8_lossy(&response).into_owned())
 }
 
-/// A listing starts at the given name, and continues with other names.
+/// Whether an entry of a listing has this name. A listing starts at the requested name, and continues with other names.
 fn is_named(xml: &str, name: &str) -> bool {
     element(xml, "Name").is_some_and(|found| found.trim_end_matches('.') == name)
 }
@@ -107,7 +109,7 @@ pub(super) async fn check_in_sync(
     if element(&info, "Status") == Some("INSYNC") { Ok(()) } else { Err(ProviderApiError::Pending) }
 }
 
-/// Returns the change's ID while it is pending.
+/// Replaces or deletes a record set. Returns the change's ID while it is pending.
 pub(super) async fn replace(
     change: &Change<'_>,
     now: UnixMs,
@@ -119,16 +121,19 @@ pub(super) async fn replace(
         let zones = get(format!("hostedzonesbyname?dnsname={zone}&maxitems=100")).await?;
         public_zone(&zones, zone)?.clone_into(&mut zone_id);
     }
-    let (path, kind, values) =
-        (format!("hostedzone/{zone_id}/rrset"), records.type_name(), records.values());
+
+    let path = format!("hostedzone/{zone_id}/rrset");
+    let kind = records.type_name();
+    let values = records.values();
     let (action, set) = if values.is_empty() {
-        // A deletion must repeat the records.
+        // A deletion must repeat the existing records. If there are none, nothing is left to do.
         let sets = get(format!("{path}?maxitems=1&name={name}&type={kind}")).await?;
         let set = element(&sets, "ResourceRecordSet")
             .filter(|xml| is_named(xml, name) && element(xml, "Type") == Some(kind));
         let Some(set) = set else { return Ok(None) };
         ("DELETE", set.to_owned())
     } else {
+        // Route 53 takes the value of a TXT record in quotes.
         let quote = if matches!(records, RecordSet::Text(_)) { "\"" } else { "" };
         let values: Vec<_> = values
             .iter()
@@ -144,12 +149,14 @@ pub(super) async fn replace(
             ),
         )
     };
+
     let body = format!(
         "<ChangeResourceRecordSetsRequest xmlns=\"https://route53.amazonaws.com/doc/2013-04-01/\"><ChangeBatch><Changes><Change>\
          <Action>{action}</Action><ResourceRecordSet>{set}</ResourceRecordSet></Change></Changes></ChangeBatch></ChangeResourceRecordSetsRequest>"
     );
     let info = send(change, now, Method::POST, &format!("{path}/"), body).await?;
-    Ok(id_of(&info).filter(|_| element(&info, "Status") == Some("PENDING")).map(str::to_owned))
+    let is_pending = element(&info, "Status") == Some("PENDING");
+    if is_pending { Ok(id_of(&info).map(str::to_owned)) } else { Ok(None) }
 }
 
 #[cfg(test)]

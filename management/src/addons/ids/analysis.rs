@@ -87,7 +87,10 @@ fn request(
 ) -> Result<RequestBuilder, HttpError> {
     let request = trusting_client(timeout, "")?
         .request(method, format!("{}/{path}", provider.endpoint.trim_end_matches('/')));
-    Ok(provider.api_key.iter().fold(request, |request, key| request.bearer_auth(key.expose())))
+    match &provider.api_key {
+        Some(key) => Ok(request.bearer_auth(key.expose())),
+        None => Ok(request),
+    }
 }
 
 /// Returns the schema of a [`Verdict`]. Small models reply with prose unless the server enforces it.
@@ -158,8 +161,10 @@ fn next_alert(state: &State) -> Option<IdsAlert> {
     let unreviewed = super::alerts(state)
         .filter(|alert| alert.severity <= 2 && alert.classification == Classification::Unreviewed);
     let waiting = unreviewed.filter_map(|alert| {
+        // The log is newest first, so an entry's position is its age. An alert that was never sent counts as oldest.
         match asked.iter().enumerate().find(|(_, entry)| entry.alert_id == alert.id) {
-            Some((age, entry)) => entry.error.is_some().then_some((age, alert)),
+            Some((age, entry)) if entry.error.is_some() => Some((age, alert)),
+            Some(_) => None,
             None => Some((LOG_MAX, alert)),
         }
     });
@@ -173,25 +178,25 @@ async fn record(
     verdict: Option<Verdict>,
 ) -> Result<bool, ApiError> {
     let state = context.store.state();
-    let change = verdict.zip(state.document(Collection::IdsAlert, &entry.alert_id)).and_then(
-        |(verdict, stored)| {
-            let alert = alert_of(&entry.alert_id, stored)
-                .filter(|alert| alert.classification == Classification::Unreviewed)?;
-            let analyst_notes =
-                Some(one_line(&format!("Model {}: {}", entry.model, verdict.reason)));
-            Some(replace(
-                stored,
-                IdsAlert { classification: verdict.classification, analyst_notes, ..alert },
-            ))
-        },
-    );
-    let is_classified = change.is_some();
+    let mut ops = Vec::new();
+    if let Some(verdict) = verdict
+        && let Some(stored) = state.document(Collection::IdsAlert, &entry.alert_id)
+        && let Some(alert) = alert_of(&entry.alert_id, stored)
+        && alert.classification == Classification::Unreviewed
+    {
+        let analyst_notes = Some(one_line(&format!("Model {}: {}", entry.model, verdict.reason)));
+        let classified =
+            IdsAlert { classification: verdict.classification, analyst_notes, ..alert };
+        ops.push(replace(stored, classified));
+    }
+    let is_classified = !ops.is_empty();
+
     let log = AiLog {
         entries: std::iter::once(entry).chain(log(&state).entries).take(LOG_MAX).collect(),
     };
-    let ops =
-        change.into_iter().chain([document::put(Collection::Config, LOG_KEY, &log, Expect::Any)]);
-    Journal::new(context).write(ops.collect()).await?;
+    ops.push(document::put(Collection::Config, LOG_KEY, &log, Expect::Any));
+    Journal::new(context).write(ops).await?;
+    // Wait until this node's state has the write, or the next round would choose the same alert.
     context.store.read_index().await.map_err(|error| crate::errors::propose_error(&error))?;
     Ok(is_classified)
 }
@@ -203,16 +208,20 @@ async fn record(
 pub async fn analyze(context: &NodeContext, duration: Duration) -> Result<usize, ApiError> {
     let config = running(&context.store.state()).config.ai.clone();
     let provider = config.active().ok_or_else(|| ApiError::conflict("ai.enabled is false"))?;
-    let (start, mut classified) = (clock::now(), 0);
+    let start = clock::now();
+    let mut classified = 0;
     for round in 0..BATCH_MAX {
         let state = context.store.state();
         let Some(alert) = crate::scan(move || next_alert(&state)).await? else { break };
-        let (prompt, asked_at) = (prompt(&alert), clock::now());
+
+        let prompt = prompt(&alert);
+        let asked_at = clock::now();
         let left = duration.saturating_sub(asked_at.since(start));
         let (response, error) = match complete(provider, &prompt, left).await {
             Ok(response) => (response, None),
             Err(why) => (String::new(), Some(one_line(&why.to_string()))),
         };
+
         let verdict = verdict_in(&response);
         let entry = AiLogEntry {
             alert_id: alert.id,
@@ -227,7 +236,12 @@ pub async fn analyze(context: &NodeContext, duration: Duration) -> Result<usize,
             duration_ms: clock::now().since(asked_at).as_millis().try_into().unwrap_or(u64::MAX),
             at: context.store.now().as_secs(),
         };
-        classified += usize::from(record(context, entry, verdict).await?);
+        if record(context, entry, verdict).await? {
+            classified += 1;
+        }
+
+        // A failure ends the run. It is an error only at the first alert, since a later request may just have run out
+        // of time.
         match error {
             Some(why) if round == 0 => return Err(failure(&provider.endpoint, &why)),
             Some(_) => break,

@@ -23,6 +23,8 @@ const RETRY_S: u64 = 15 * 60;
 /// Maximum size of a file, before and after unpacking.
 const BYTES_MAX: usize = 128 << 20;
 
+const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
+
 type Downloads = BTreeMap<String, RulesetDownload>;
 
 fn downloads_of(state: &State, node: &str) -> Downloads {
@@ -39,7 +41,7 @@ pub fn status(state: &State, ruleset: &str) -> BTreeMap<String, RulesetDownload>
         .nodes()
         .filter_map(|node| {
             let download = downloads_of(state, &node.name).remove(ruleset)?;
-            // The rest may contain a key.
+            // Only the URL's origin is shown, since its path and query may contain a key.
             let url =
                 reqwest::Url::parse(&download.url).map(|url| url.origin().ascii_serialization());
             Some((node.name.clone(), RulesetDownload { url: url.unwrap_or_default(), ..download }))
@@ -49,7 +51,8 @@ pub fn status(state: &State, ruleset: &str) -> BTreeMap<String, RulesetDownload>
 
 /// Returns the rules in a text file or a tar archive of `*.rules` files, either of which may be compressed with gzip.
 fn rules_in(mut file: Vec<u8>, bytes_max: usize) -> io::Result<String> {
-    if file.starts_with(&[0x1f, 0x8b]) {
+    if file.starts_with(&GZIP_MAGIC) {
+        // One byte beyond the limit is enough to detect a file that is too large.
         let packed = std::mem::take(&mut file);
         flate2::read::MultiGzDecoder::new(&*packed)
             .take(bytes_max as u64 + 1)
@@ -58,29 +61,37 @@ fn rules_in(mut file: Vec<u8>, bytes_max: usize) -> io::Result<String> {
     if file.len() > bytes_max {
         return Err(io::Error::other(format!("it unpacks to more than {} MiB", bytes_max >> 20)));
     }
+
     let mut rules = String::new();
-    let mut add = |text: &[u8]| {
-        let text = String::from_utf8_lossy(text).replace("\\\r\n", "").replace("\\\n", "");
-        let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
-        rules.extend(
-            lines.filter(|line| RuleHeader::parse(line).is_some()).flat_map(|line| [line, "\n"]),
-        );
-    };
-    if file.get(257..262) == Some(b"ustar") {
+    let is_tar = file.get(257..262) == Some(b"ustar");
+    if is_tar {
         for entry in tar::Archive::new(&*file).entries()? {
-            let (entry, mut text) = (entry?, Vec::new());
+            let entry = entry?;
             if entry.header().entry_type().is_file() && entry.path_bytes().ends_with(b".rules") {
+                let mut text = Vec::new();
                 entry.take(bytes_max as u64).read_to_end(&mut text)?;
-                add(&text);
+                append_rules(&mut rules, &text);
             }
         }
     } else {
-        add(&file);
+        append_rules(&mut rules, &file);
     }
     if rules.is_empty() {
         Err(io::Error::other("it has no rules in Suricata's syntax"))
     } else {
         Ok(rules)
+    }
+}
+
+/// Appends the rules in a file, one per line, and drops everything else.
+fn append_rules(rules: &mut String, text: &[u8]) {
+    // A backslash at the end of a line continues the rule.
+    let text = String::from_utf8_lossy(text).replace("\\\r\n", "").replace("\\\n", "");
+    for line in text.trim_start_matches('\u{feff}').lines().map(str::trim) {
+        if RuleHeader::parse(line).is_some() {
+            rules.push_str(line);
+            rules.push('\n');
+        }
     }
 }
 
@@ -96,7 +107,8 @@ enum DownloadError {
 /// Replaces this node's copy of a rule set, and returns its number of rules.
 async fn download(node: &str, name: &str, url: &str) -> Result<usize, DownloadError> {
     let file = fetch(trusting_client(TIMEOUT, "")?.get(url), BYTES_MAX).await?;
-    let (node, name) = (node.to_owned(), name.to_owned());
+    let node = node.to_owned();
+    let name = name.to_owned();
     let store = move || {
         let rules = rules_in(file, BYTES_MAX)?;
         if std::fs::read(rules_file(&node, &name)).ok().as_deref() != Some(rules.as_bytes()) {
@@ -111,30 +123,35 @@ async fn download(node: &str, name: &str, url: &str) -> Result<usize, DownloadEr
 }
 
 fn is_due(set: &IdsRulesetConfig, last: &RulesetDownload, has_file: bool, now: u64) -> bool {
+    if last.url != set.source_url {
+        return true;
+    }
     let age = now.saturating_sub(last.attempted_at);
-    let is_old =
-        !has_file || (set.auto_update && age >= u64::from(set.update_interval_hours) * 3600);
-    last.url != set.source_url || if last.error.is_some() { age >= RETRY_S } else { is_old }
+    if last.error.is_some() {
+        return age >= RETRY_S;
+    }
+    !has_file || (set.auto_update && age >= u64::from(set.update_interval_hours) * 3600)
 }
 
 /// Downloads the rule sets that are due, or all if `is_forced`, and replicates the outcome.
 async fn refresh(context: &NodeContext, stored: Downloads, is_forced: bool) -> Downloads {
-    let (node, config) = (&context.config.name, running(&context.store.state()).config.ids.clone());
+    let node = &context.config.name;
+    let config = running(&context.store.state()).config.ids.clone();
     let now = context.store.now().as_secs();
-    for name in stored
-        .keys()
-        .filter(|name| config.rulesets.get(*name).is_none_or(|set| set.source_url.is_empty()))
-    {
-        // It may never have been downloaded.
-        let _ = std::fs::remove_file(rules_file(node, name));
+
+    for name in stored.keys() {
+        let has_source = config.rulesets.get(name).is_some_and(|set| !set.source_url.is_empty());
+        if !has_source {
+            // The file is missing if no download has succeeded.
+            let _ = std::fs::remove_file(rules_file(node, name));
+        }
     }
+
     let sets = config.rulesets.iter().filter(|(_, set)| !set.source_url.is_empty());
     let outcomes = sets.map(async |(name, set)| {
         let mut last = stored.get(name).cloned().unwrap_or_default();
-        if config.enabled
-            && set.enabled
-            && (is_forced || is_due(set, &last, rules_file(node, name).exists(), now))
-        {
+        let is_enabled = config.enabled && set.enabled;
+        if is_enabled && (is_forced || is_due(set, &last, rules_file(node, name).exists(), now)) {
             last = RulesetDownload {
                 url: set.source_url.clone(),
                 attempted_at: now,
@@ -142,7 +159,10 @@ async fn refresh(context: &NodeContext, stored: Downloads, is_forced: bool) -> D
                 ..last
             };
             match download(node, name, &set.source_url).await {
-                Ok(rules) => (last.rules, last.updated_at) = (rules, Some(now)),
+                Ok(rules) => {
+                    last.rules = rules;
+                    last.updated_at = Some(now);
+                }
                 Err(why) => {
                     let why = why.to_string();
                     warn!(
@@ -158,16 +178,11 @@ async fn refresh(context: &NodeContext, stored: Downloads, is_forced: bool) -> D
         (name.clone(), last)
     });
     let outcomes: Downloads = join_all(outcomes.collect::<Vec<_>>()).await.into_iter().collect();
+
     if outcomes != downloads_of(&context.store.state(), node) {
-        // Repeated at the next turn.
-        let _ = Journal::new(context)
-            .write(vec![document::put(
-                Collection::Config,
-                &format!("{KEY}{node}"),
-                &outcomes,
-                Expect::Any,
-            )])
-            .await;
+        let op = document::put(Collection::Config, &format!("{KEY}{node}"), &outcomes, Expect::Any);
+        // A failed write is repeated at the next turn.
+        let _ = Journal::new(context).write(vec![op]).await;
     }
     outcomes
 }
@@ -186,10 +201,11 @@ pub(super) async fn run(context: NodeContext) {
     let node = &context.config.name;
     let has_work =
         |state: &State| running(state).config.ids.enabled || !downloads_of(state, node).is_empty();
-    // Kept here too, so that a node without a quorum does not download in a loop.
+    // The outcomes are kept in memory too, so that a node without a quorum does not download in a loop.
     let mut known = Downloads::new();
     while has_managed_services(&context) && next_turn(&context, &has_work).await.is_some() {
         for (name, stored) in downloads_of(&context.store.state(), node) {
+            // The stored outcome is newer after a restart of this task, or after a download through `all`.
             if known.get(&name).is_none_or(|own| own.attempted_at < stored.attempted_at) {
                 known.insert(name, stored);
             }

@@ -9,29 +9,46 @@ use raft_store::State;
 use services::rules_file;
 use std::io::{BufRead as _, BufReader};
 
+/// Returns a page of the rules that match, each with the number of its stored alerts.
 fn find(state: &State, node: &str, query: &RuleQuery) -> IdsRuleList {
     let settings = running(state);
-    let (config, needle) = (&settings.config.ids, query.q.as_ref().map(|text| text.to_lowercase()));
+    let config = &settings.config.ids;
+    let needle = query.q.as_ref().map(|text| text.to_lowercase());
+
     let sets = config
         .rulesets
         .iter()
         .filter(|(name, _)| query.ruleset_id.as_ref().is_none_or(|wanted| wanted == *name));
     let lines = sets.flat_map(|(name, set)| {
-        let file =
-            std::fs::File::open(rules_file(node, name)).ok().filter(|_| !set.source_url.is_empty());
+        // A set without a URL has only the operator's own rules, even if an earlier download is still on disk.
+        let file = if set.source_url.is_empty() {
+            None
+        } else {
+            std::fs::File::open(rules_file(node, name)).ok()
+        };
         let downloaded =
             file.into_iter().flat_map(|file| BufReader::new(file).lines().map_while(Result::ok));
         set.rules.iter().cloned().chain(downloaded).map(move |line| (name, set.enabled, line))
     });
+
     let matching = lines.filter_map(|(name, is_loaded, line)| {
-        let header = RuleHeader::parse(&line)
-            .filter(|header| query.sid.is_none_or(|sid| sid == header.sid))?;
+        let header = RuleHeader::parse(&line)?;
+        if query.sid.is_some_and(|sid| sid != header.sid) {
+            return None;
+        }
         let change = config.override_of(header.sid);
         let enabled = is_loaded && change.enabled;
-        let matches = (enabled || query.enabled != Some(true))
-            && needle.as_ref().is_none_or(|text| line.to_lowercase().contains(text));
-        let (sid, msg) = (header.sid, header.msg.to_owned());
-        matches.then(|| IdsRule {
+        if query.enabled == Some(true) && !enabled {
+            return None;
+        }
+        if let Some(text) = &needle
+            && !line.to_lowercase().contains(text)
+        {
+            return None;
+        }
+        let sid = header.sid;
+        let msg = header.msg.to_owned();
+        Some(IdsRule {
             sid,
             ruleset_id: name.clone(),
             msg,
@@ -42,10 +59,11 @@ fn find(state: &State, node: &str, query: &RuleQuery) -> IdsRuleList {
         })
     });
     let (total, mut rules) = paged(matching, query.offset, query.limit);
+
     for alert in alerts(state) {
         for rule in rules.iter_mut().filter(|rule| rule.sid == alert.signature_id) {
-            (rule.hit_count, rule.last_hit) =
-                (rule.hit_count + 1, rule.last_hit.max(Some(alert.at)));
+            rule.hit_count += 1;
+            rule.last_hit = rule.last_hit.max(Some(alert.at));
         }
     }
     IdsRuleList { total, rules }

@@ -28,13 +28,19 @@ const PORT_NAMES: [(&str, u16); 14] = [
     ("pop3s", 995),
 ];
 
+/// Parses a port's number or a service's name.
+fn port_number(text: &str) -> Option<u16> {
+    if let Ok(number) = text.parse() {
+        return Some(number);
+    }
+    PORT_NAMES.iter().find(|(name, _)| *name == text).map(|(_, number)| *number)
+}
+
 /// Converts a port, a range with `:` or `-`, or a service's name.
 pub(super) fn port_range(text: &str) -> Option<String> {
-    let port = |text: &str| {
-        text.parse().ok().or_else(|| Some(PORT_NAMES.iter().find(|(name, _)| *name == text)?.1))
-    };
     let (first, last) = text.split_once([':', '-']).unwrap_or((text, text));
-    let (first, last) = (port(first)?, port(last)?);
+    let first = port_number(first)?;
+    let last = port_number(last)?;
     Some(if first == last { first.to_string() } else { format!("{first}-{last}") })
 }
 
@@ -65,8 +71,9 @@ fn expand(
     work: &mut usize,
 ) -> Result<AliasConfig, ObjectError> {
     let is_ports = all[name].text("type") == "port";
-    let (mut entries, mut seen, mut pending) =
-        (BTreeSet::new(), BTreeSet::from([name]), vec![all[name]]);
+    let mut entries = BTreeSet::new();
+    let mut seen = BTreeSet::from([name]);
+    let mut pending = vec![all[name]];
     while let Some(alias) = pending.pop() {
         if !["host", "network", "networkgroup", "port"].contains(&alias.text("type")) {
             return Err(ObjectError::AliasType(alias.text("type").to_owned()));
@@ -79,18 +86,26 @@ fn expand(
             *work += 1;
             check_work(*work)?;
             if let Some((name, nested)) = all.get_key_value(entry) {
-                pending.extend((seen.insert(name) && is_enabled(nested)).then_some(nested));
+                // Each alias is expanded only once, since aliases may contain each other in a cycle.
+                if seen.insert(name) && is_enabled(nested) {
+                    pending.push(nested);
+                }
                 continue;
             }
             let converted =
                 if is_ports { port_range(entry).map(|range| vec![range]) } else { networks(entry) };
-            *work += converted.as_ref().map_or(0, |all| all.len().saturating_sub(1));
-            entries.extend(converted.ok_or_else(|| ObjectError::AliasEntry(entry.to_owned()))?);
+            let Some(converted) = converted else {
+                return Err(ObjectError::AliasEntry(entry.to_owned()));
+            };
+            // The entry itself is counted already, but a range may give several networks.
+            *work += converted.len().saturating_sub(1);
+            entries.extend(converted);
             if entries.len() > ENTRIES_MAX {
                 return Err(ObjectError::AliasTooLarge);
             }
         }
     }
+
     let alias_type = if is_ports { AliasType::Port } else { AliasType::Network };
     Ok(AliasConfig {
         alias_type,
@@ -101,27 +116,31 @@ fn expand(
 }
 
 impl Importer<'_> {
+    /// Returns the name that an alias gets in Tandem, if the alias is valid there.
+    fn alias_name(&self, name: &str, alias: &AliasConfig) -> Result<String, ObjectError> {
+        // A different alias of the same name is not replaced, since existing rules must keep their meaning.
+        let is_taken = self.config.firewall.aliases.get(name).is_some_and(|ours| ours != alias);
+        let ours = if is_taken { format!("{}{name}", super::ID_PREFIX) } else { name.to_owned() };
+        let mut firewall = FirewallConfig::default();
+        firewall.aliases.insert(ours.clone(), alias.clone());
+        self.check(firewall, &[])?;
+        Ok(ours)
+    }
+
+    /// Imports the aliases, and reports those that are skipped.
     pub(super) fn take_aliases(&mut self) -> Result<(), FileError> {
         let all = self.objects(&["aliases/alias", "OPNsense/Firewall/Alias/aliases/alias"])?;
-        let (all, mut work): (BTreeMap<_, _>, _) =
-            (all.into_iter().map(|alias| (alias.text("name"), alias)).collect(), 0);
+        let all: BTreeMap<_, _> =
+            all.into_iter().map(|alias| (alias.text("name"), alias)).collect();
         if all.len() > FirewallConfig::ITEMS_MAX {
             return Err(FileError::TooManyAliases);
         }
+
+        let mut work = 0;
         for name in all.keys() {
-            let taken = expand(&all, name, &mut work).and_then(|alias| {
-                // Existing rules must keep their meaning.
-                let is_taken =
-                    self.config.firewall.aliases.get(*name).is_some_and(|ours| *ours != alias);
-                let ours = if is_taken {
-                    format!("{}{name}", super::ID_PREFIX)
-                } else {
-                    (*name).to_owned()
-                };
-                let mut firewall = FirewallConfig::default();
-                firewall.aliases.insert(ours.clone(), alias.clone());
-                self.check(firewall, &[]).map(|()| (ours, alias))
-            });
+            let taken = expand(&all, name, &mut work)
+                .and_then(|alias| Ok((self.alias_name(name, &alias)?, alias)));
+            // Any other error skips one alias, but too much work fails the whole import.
             check_work(work)?;
             match taken {
                 Ok((ours, alias)) => {

@@ -50,40 +50,48 @@ impl Importer<'_> {
         let port = self.port(rule.first_text(&["local-port", "natport", "target_port"]))?;
         match (kind, rule.first_text(&["target", "external"])) {
             (NatType::Dnat, target) => {
-                // The local port is the first of a range of the same size.
+                // The local port is the first of a range of the same size, so an equal first port translates nothing.
                 let first = dst_port.as_str().and_then(|ports| ports.split('-').next());
                 let port = port.filter(|port| first != Some(port) && dst_port != port);
-                if port.is_some()
-                    && dst_port.as_str().is_some_and(|ports| ports.parse::<u16>().is_err())
-                {
+                let has_several_ports =
+                    dst_port.as_str().is_some_and(|ports| ports.parse::<u16>().is_err());
+                if port.is_some() && has_several_ports {
                     return Err(ObjectError::PortRangeShift);
                 }
                 Ok((kind, Some(self.target(target, rule)?), port))
             }
+            // With this keyword, the address is in fields of its own.
             (NatType::Snat, "other-subnet") => {
                 let target = format!("{}/{}", rule.text("targetip"), rule.text("targetip_subnet"));
                 Ok((kind, Some(self.target(&target, rule)?), port))
             }
+            // No target, or one such as `wanip` on `wan`, means the address of the outgoing interface.
             (NatType::Snat, target)
                 if target.is_empty()
                     || target.strip_suffix("ip") == Some(rule.text("interface")) =>
             {
                 Ok((NatType::Masquerade, None, port))
             }
+            // Only the bidirectional type of a one-to-one rule has a counterpart.
             (NatType::Binat, _) if rule.text("type") == "nat" => Err(ObjectError::OneToOneType),
             (_, target) => Ok((kind, Some(self.target(target, rule)?), port)),
         }
     }
 
+    /// Converts one of the file's NAT rules into a rule for each of its interfaces and addresses.
     fn nat_rules(&self, kind: NatType, rule: &Element) -> Result<Vec<Value>, ObjectError> {
+        // Outbound rules of the older format, which have no `sequence`, apply only in these modes.
         let is_manual = ["advanced", "hybrid"].contains(&self.root.text("nat/outbound/mode"));
         if kind == NatType::Snat && !is_manual && rule.text("sequence").is_empty() {
             return Err(ObjectError::OutboundNatMode);
         }
-        let convert = |mut value: Value| {
-            let (kind, address, port) = self.translation(kind, rule, &value["dst_port"])?;
-            (value["nat_type"], value["redirect_addr"], value["redirect_port"]) =
-                (json!(kind), json!(address), json!(port));
+
+        let mut converted = Vec::new();
+        for mut value in self.variants(rule, ip_version(rule))? {
+            let (nat_type, address, port) = self.translation(kind, rule, &value["dst_port"])?;
+            value["nat_type"] = json!(nat_type);
+            value["redirect_addr"] = json!(address);
+            value["redirect_port"] = json!(port);
             let ours: NatRuleConfig =
                 serde_json::from_value(value).map_err(|_| ObjectError::NoInterface)?;
             let mut firewall = FirewallConfig::default();
@@ -97,13 +105,15 @@ impl Importer<'_> {
                     ours.dst_port.as_ref(),
                 ],
             )?;
-            Ok(json!(ours))
-        };
-        self.variants(rule, ip_version(rule))?.into_iter().map(convert).collect()
+            converted.push(json!(ours));
+        }
+        Ok(converted)
     }
 
+    /// Imports the NAT rules of all kinds, and reports those that are skipped.
     pub(super) fn take_nat(&mut self) -> Result<(), FileError> {
-        let (mut taken, mut counts) = (Vec::new(), [0; 3]);
+        let mut taken = Vec::new();
+        let mut counts = [0; 3];
         for ((kind, name, paths), count) in KINDS.into_iter().zip(&mut counts) {
             for (index, rule) in in_sequence(self.objects(paths)?) {
                 match self.nat_rules(kind, rule) {
@@ -113,16 +123,18 @@ impl Importer<'_> {
                     }
                     Err(why) => self.skip_object(name, index, rule, &why),
                 }
+                // `set_rules` refuses this many, so further conversions would be wasted.
                 if taken.len() > FirewallConfig::ITEMS_MAX {
                     break;
                 }
             }
         }
-        [
-            self.result.counts.nat_port_forwards,
-            self.result.counts.nat_one_to_one,
-            self.result.counts.nat_outbound,
-        ] = counts;
+        let [port_forwards, one_to_one, outbound] = counts;
+        self.result.counts.nat_port_forwards = port_forwards;
+        self.result.counts.nat_one_to_one = one_to_one;
+        self.result.counts.nat_outbound = outbound;
+
+        // These modes generate rules that are not in the file.
         if ["automatic", "hybrid"].contains(&self.root.text("nat/outbound/mode")) {
             self.skip("automatic outbound NAT", "use a pool's CGNAT, or add a masquerade rule");
         }

@@ -34,7 +34,7 @@ const UNSUPPORTED: [&str; 24] = [
 ];
 const NEGATIONS: [&str; 5] =
     ["source/not", "destination/not", "source_not", "destination_not", "interfacenot"];
-/// Maximum number of our rules for one of theirs, which may have several interfaces and addresses.
+/// Maximum number of Tandem's rules for one rule of the file, which may have several interfaces and addresses.
 pub(super) const VARIANTS_MAX: usize = 64;
 
 fn is_new_format(rule: &Element) -> bool {
@@ -56,13 +56,38 @@ pub(super) fn ip_version(rule: &Element) -> IpVersion {
     }
 }
 
+/// Returns Tandem's name for a rule's protocol.
+fn protocol(rule: &Element, version: IpVersion) -> Result<String, ObjectError> {
+    match rule.text("protocol").to_ascii_lowercase().as_str() {
+        "" => Ok("any".to_owned()),
+        "ipv6-icmp" => Ok("icmp6".to_owned()),
+        // The file's `icmp` stands for the ICMP of the rule's IP version. Tandem names the two protocols separately.
+        "icmp" if version == IpVersion::Inet6 => Ok("icmp6".to_owned()),
+        "icmp" if version == IpVersion::Both => Err(ObjectError::DualStackIcmp),
+        known @ ("any" | "tcp" | "udp" | "tcp/udp" | "icmp" | "esp" | "ah" | "gre") => {
+            Ok(known.to_owned())
+        }
+        other => Err(ObjectError::Protocol(other.to_owned())),
+    }
+}
+
 impl Importer<'_> {
+    /// Converts a comma-separated list of addresses. It reads only enough of them to exceed [`VARIANTS_MAX`].
+    fn address_list(&self, list: &str, version: IpVersion) -> Result<Vec<String>, ObjectError> {
+        let mut all = Vec::new();
+        for text in list.split(',').take(VARIANTS_MAX + 1) {
+            all.extend(self.addresses(text.trim(), version)?);
+        }
+        Ok(all)
+    }
+
     /// Returns the fields that select traffic, once for each combination of interface, source and destination.
     pub(super) fn variants(
         &self,
         rule: &Element,
         version: IpVersion,
     ) -> Result<Vec<Value>, ObjectError> {
+        // Without one of its options, the rule would match or do something else, so it is skipped whole.
         if let Some(option) =
             UNSUPPORTED.iter().find(|option| !["", "0", "any"].contains(&rule.text(option)))
         {
@@ -71,57 +96,41 @@ impl Importer<'_> {
         if NEGATIONS.iter().any(|path| rule.flag(path)) {
             return Err(ObjectError::InvertedMatch);
         }
-        let protocol = match rule.text("protocol").to_ascii_lowercase().as_str() {
-            "" => "any".to_owned(),
-            "ipv6-icmp" => "icmp6".to_owned(),
-            "icmp" if version == IpVersion::Inet6 => "icmp6".to_owned(),
-            "icmp" if version == IpVersion::Both => {
-                return Err(ObjectError::DualStackIcmp);
-            }
-            known @ ("any" | "tcp" | "udp" | "tcp/udp" | "icmp" | "esp" | "ah" | "gre") => {
-                known.to_owned()
-            }
-            other => return Err(ObjectError::Protocol(other.to_owned())),
-        };
+
+        let protocol = protocol(rule, version)?;
         let src_port = self.port(rule.first_text(&["source/port", "source_port", "sourceport"]))?;
         let dst_port =
             self.port(rule.first_text(&["destination/port", "destination_port", "dstport"]))?;
-        let addresses = |paths: &[&str]| {
-            let all: Result<Vec<_>, _> = rule
-                .first_text(paths)
-                .split(',')
-                .take(VARIANTS_MAX + 1)
-                .map(|text| self.addresses(text.trim(), version))
-                .collect();
-            all.map(|all| all.concat())
-        };
-        let sources = addresses(&["source/address", "source/network", "source_net"])?;
+        let sources = rule.first_text(&["source/address", "source/network", "source_net"]);
+        let sources = self.address_list(sources, version)?;
         let destinations =
-            addresses(&["destination/address", "destination/network", "destination_net"])?;
+            rule.first_text(&["destination/address", "destination/network", "destination_net"]);
+        let destinations = self.address_list(destinations, version)?;
         let interfaces = match rule.text("interface") {
             "" | "any" => vec![None],
             list => self.our_interfaces(list)?.into_iter().map(Some).collect(),
         };
-        if interfaces.len().saturating_mul(sources.len()).saturating_mul(destinations.len())
-            > VARIANTS_MAX
-        {
+        let combinations =
+            interfaces.len().saturating_mul(sources.len()).saturating_mul(destinations.len());
+        if combinations > VARIANTS_MAX {
             return Err(ObjectError::TooManyCombinations);
         }
+
         let mut all = Vec::new();
-        for (interface, source) in interfaces
-            .iter()
-            .flat_map(|interface| sources.iter().map(move |source| (interface, source)))
-        {
-            all.extend(destinations.iter().map(|destination| {
-                json!({
-                    "interface": interface, "protocol": protocol, "src_addr": source, "src_port": src_port, "dst_addr": destination,
-                    "dst_port": dst_port, "label": label(rule), "enabled": is_enabled(rule),
-                })
-            }));
+        for interface in &interfaces {
+            for source in &sources {
+                for destination in &destinations {
+                    all.push(json!({
+                        "interface": interface, "protocol": protocol, "src_addr": source, "src_port": src_port,
+                        "dst_addr": destination, "dst_port": dst_port, "label": label(rule), "enabled": is_enabled(rule),
+                    }));
+                }
+            }
         }
         Ok(all)
     }
 
+    /// Converts one of the file's filter rules into a rule for each of its interfaces and addresses.
     fn filter_rules(&self, rule: &Element, version: IpVersion) -> Result<Vec<Value>, ObjectError> {
         let action = match rule.first_text(&["type", "action"]) {
             // The rule of a port forward has no type.
@@ -130,15 +139,22 @@ impl Importer<'_> {
             "reject" => "blockreturn",
             other => return Err(ObjectError::Action(other.to_owned())),
         };
+        // A floating rule is not tied to one interface, and has other defaults: both directions, and not quick.
         let is_floating = rule.flag("floating");
-        let direction = Some(rule.text("direction"))
-            .filter(|text| !text.is_empty())
-            .unwrap_or(if is_floating { "any" } else { "in" });
+        let direction = match rule.text("direction") {
+            "" if is_floating => "any",
+            "" => "in",
+            given => given,
+        };
         let quick = if is_floating { rule.flag("quick") } else { rule.text("quick") != "0" };
-        let convert = |mut value: Value| {
-            (value["action"], value["direction"], value["ip_version"]) =
-                (json!(action), json!(direction), json!(version));
-            (value["quick"], value["log"]) = (json!(quick), json!(rule.flag("log")));
+
+        let mut converted = Vec::new();
+        for mut value in self.variants(rule, version)? {
+            value["action"] = json!(action);
+            value["direction"] = json!(direction);
+            value["ip_version"] = json!(version);
+            value["quick"] = json!(quick);
+            value["log"] = json!(rule.flag("log"));
             let ours: RuleConfig = serde_json::from_value(value)?;
             let mut firewall = FirewallConfig::default();
             firewall.rules.insert("new".to_owned(), ours.clone());
@@ -151,45 +167,60 @@ impl Importer<'_> {
                     ours.dst_port.as_ref(),
                 ],
             )?;
-            Ok(json!(ours))
-        };
-        self.variants(rule, version)?.into_iter().map(convert).collect()
+            converted.push(json!(ours));
+        }
+        Ok(converted)
     }
 
+    /// Imports the filter rules in the order in which they apply, and reports those that are skipped.
     pub(super) fn take_rules(&mut self) -> Result<(), FileError> {
         let mut rules =
             in_sequence(self.objects(&["filter/rule", "OPNsense/Firewall/Filter/rules/rule"])?);
         // Floating rules come first, then those of interface groups.
         rules.sort_by_cached_key(|(_, rule)| {
             let interface = rule.text("interface");
+            // In the newer format, a rule floats unless it has exactly one interface.
             let is_floating = rule.flag("floating")
                 || (is_new_format(rule) && (interface.is_empty() || interface.contains(',')));
-            (!is_floating, !is_floating && !self.groups.contains_key(interface))
+            if is_floating {
+                0
+            } else if self.groups.contains_key(interface) {
+                1
+            } else {
+                2
+            }
         });
+
         let mut taken = Vec::new();
         for (index, rule) in rules {
-            let (version, before) = (ip_version(rule), taken.len());
+            let version = ip_version(rule);
+            let before = taken.len();
             match self.filter_rules(rule, version) {
                 Ok(all) => taken.extend(all),
-                // One IP version may be possible alone.
+                // A rule for both IP versions may still be possible for each version alone, or for one of them.
                 Err(why) if version == IpVersion::Both => {
-                    let [v4, v6] = [IpVersion::Inet, IpVersion::Inet6]
-                        .map(|version| self.filter_rules(rule, version));
+                    let v4 = self.filter_rules(rule, IpVersion::Inet);
+                    let v6 = self.filter_rules(rule, IpVersion::Inet6);
                     match (&v4, &v6) {
                         (Err(_), Err(_)) => self.skip_object("rule", index, rule, &why),
                         (Err(why), Ok(_)) => self.skip_object("IPv4 of rule", index, rule, why),
                         (Ok(_), Err(why)) => self.skip_object("IPv6 of rule", index, rule, why),
                         (Ok(_), Ok(_)) => {}
                     }
-                    taken.extend([v4, v6].into_iter().flatten().flatten());
+                    taken.extend(v4.unwrap_or_default());
+                    taken.extend(v6.unwrap_or_default());
                 }
                 Err(why) => self.skip_object("rule", index, rule, &why),
             }
-            self.result.counts.rules += usize::from(taken.len() > before);
+            if taken.len() > before {
+                self.result.counts.rules += 1;
+            }
+            // `set_rules` refuses this many, so further conversions would be wasted.
             if taken.len() > FirewallConfig::ITEMS_MAX {
                 break;
             }
         }
+
         self.skip("the implicit rules", "Tandem accepts traffic that no rule matches; for a default deny, add a last rule that blocks");
         self.set_rules(
             "rules",

@@ -72,7 +72,10 @@ pub(super) fn parse(xml: &str) -> Result<Element, XmlError> {
     }
     let mut reader = quick_xml::Reader::from_str(xml.trim_start_matches('\u{feff}'));
     reader.config_mut().expand_empty_elements = true;
-    let (mut open, mut count) = (Vec::<Element>::new(), 0);
+
+    // The elements whose closing tag is still to come, outermost first.
+    let mut open = Vec::<Element>::new();
+    let mut count = 0;
     loop {
         let event = reader
             .read_event()
@@ -98,6 +101,7 @@ pub(super) fn parse(xml: &str) -> Result<Element, XmlError> {
             Event::Text(text) => text.to_string(),
             Event::CData(text) => text.to_string(),
             Event::GeneralRef(name) => {
+                // A reference to an unknown entity is kept as text.
                 let reference = format!("&{};", &*name);
                 quick_xml::escape::unescape(&reference)
                     .map_or_else(|_| reference.clone(), Into::into)
@@ -109,7 +113,10 @@ pub(super) fn parse(xml: &str) -> Result<Element, XmlError> {
             }
             Event::Empty(_) | Event::Comment(_) | Event::Decl(_) | Event::PI(_) => continue,
         };
-        if let Some(element) = open.last_mut().filter(|element| element.children.is_empty()) {
+        // Only the text of leaves is needed. Text between child elements is indentation.
+        if let Some(element) = open.last_mut()
+            && element.children.is_empty()
+        {
             element.text.push_str(&text);
         }
     }

@@ -44,11 +44,15 @@ struct Batches<'a> {
 
 impl Source for Batches<'_> {
     async fn next(&mut self) -> Result<Vec<Delivery>, Resync> {
-        self.missing.take().map_or(Ok(()), Err)?;
+        if let Some(gap) = self.missing.take() {
+            return Err(gap);
+        }
         clock::until(Some(self.not_before)).await;
-        let (before, mut events) = (self.position(), Vec::new());
+
+        let before = self.position();
+        let mut events = Vec::new();
         while events.len() < EVENTS_MAX {
-            // Waits only while nothing is collected, which a cancellation would lose.
+            // Wait only while no event is collected: a cancellation during the wait would lose collected events.
             let next = if events.is_empty() {
                 Some(self.feed.next().await)
             } else {
@@ -62,23 +66,30 @@ impl Source for Batches<'_> {
                         Event::all_of(&batch, &state).filter(|event| is_posted(event, &config)),
                     );
                 }
+                // The feed has a gap. Report it, and continue at the current state.
                 Some(Err(_)) if events.is_empty() => {
                     self.feed = follow(self.store, state.applied()).0;
                     return Err(resync(self.position()));
                 }
+                // Deliver what has been collected. The next call reports a gap.
                 Some(Err(_)) | None => break,
             }
         }
+        // After a full request, more events may be waiting, so the next request follows at once.
         if events.len() < EVENTS_MAX {
             self.not_before = clock::now() + INTERVAL;
         }
-        let (at, count) = (self.store.now().as_secs(), events.len().div_ceil(EVENTS_MAX));
-        let delivery = |(n, events): (usize, &[Event])| Delivery {
-            id: if n == count { self.position() } else { before },
-            body: json!({ "at": at, "events": events, "skipped": 0 }).to_string().into_bytes(),
-            event: None,
-        };
-        Ok((1..).zip(events.chunks(EVENTS_MAX)).map(delivery).collect())
+
+        let at = self.store.now().as_secs();
+        let count = events.len().div_ceil(EVENTS_MAX);
+        let mut deliveries = Vec::new();
+        for (number, events) in (1..).zip(events.chunks(EVENTS_MAX)) {
+            // A request may end within a revision, so only the last request advances the position.
+            let id = if number == count { self.position() } else { before };
+            let body = json!({ "at": at, "events": events, "skipped": 0 }).to_string().into_bytes();
+            deliveries.push(Delivery { id, body, event: None });
+        }
+        Ok(deliveries)
     }
 
     fn position(&self) -> EventId {
@@ -106,10 +117,14 @@ impl Source for Batches<'_> {
 /// Returns the worker that continues at the stored cursor, or else at the latest commit, which has enabled the plugin.
 fn worker<'a>(context: &'a NodeContext, log: &'a Log, state: &State) -> Worker<Batches<'a>> {
     let stored = cursor(state, PLUGIN_ID).filter(|cursor| cursor.at.revision <= state.applied());
-    let wanted =
-        stored.as_ref().map_or(Revision(config_version(state)), |cursor| cursor.at.revision);
+    let wanted = match &stored {
+        Some(cursor) => cursor.at.revision,
+        None => Revision(config_version(state)),
+    };
     let (feed, at) = follow(&context.store, wanted);
-    let missing = (stored.is_some() && at > wanted).then(|| resync(EventId::all_of(at)));
+    // If the feed no longer reaches back to the cursor, the events in between are lost.
+    let has_gap = stored.is_some() && at > wanted;
+    let missing = if has_gap { Some(resync(EventId::all_of(at))) } else { None };
     let source = Batches { store: &context.store, log, feed, missing, not_before: clock::now() };
     let cursor = stored.unwrap_or(Cursor { at: EventId::all_of(at), failing: None });
     Worker::new(context, source, PLUGIN_ID.to_owned(), cursor)
@@ -124,14 +139,19 @@ pub(super) async fn run(context: &NodeContext, log: &Log) {
             continue;
         }
         if !config(&context.store.state()).enabled {
-            // Enabling it again must not post what happened meanwhile. A failure is retried at the next turn.
+            // Delete the cursor, so that enabling the plugin again does not post what happened meanwhile. A failure is
+            // retried at the next turn.
             let forget = document::delete(Collection::WebhookCursor, PLUGIN_ID, Expect::Any);
             let _ = Journal::new(context).write(vec![forget]).await;
             continue;
         }
-        let ends = |state: &State| !leads(context) || !config(state).enabled;
+
         let until_it_ends = async {
-            while next_turn(context, &|_| true).await.is_some_and(|state| !ends(&state)) {}
+            while let Some(state) = next_turn(context, &|_| true).await {
+                if !leads(context) || !config(&state).enabled {
+                    break;
+                }
+            }
         };
         let worker = worker(context, log, &context.store.state());
         tokio::select! {
