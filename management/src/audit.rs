@@ -107,8 +107,12 @@ impl Actor {
 
     /// Returns the actor for a node's own request. Retries with the same key are applied once.
     pub fn node(name: &str, idempotency_key: Option<String>) -> Self {
-        let (username, permissions) = (format!("node {name}"), PermissionSet::NONE);
-        Self { username, permissions, idempotency_key, ..Self::system() }
+        Self {
+            username: format!("node {name}"),
+            permissions: PermissionSet::NONE,
+            idempotency_key,
+            ..Self::system()
+        }
     }
 
     /// Scopes the `Idempotency-Key` to `operation`, for different operations that write the same document.
@@ -144,9 +148,10 @@ fn frozen_scope(comment: &str) -> String {
     match comment {
         "GeoIP rule created" => "rule about a country made".to_owned(),
         "conntrack table size changed" => "table of connections changed".to_owned(),
-        _ => comment
-            .strip_suffix(" created")
-            .map_or_else(|| comment.to_owned(), |item| format!("{item} made")),
+        _ => match comment.strip_suffix(" created") {
+            Some(item) => format!("{item} made"),
+            None => comment.to_owned(),
+        },
     }
 }
 
@@ -316,10 +321,7 @@ impl Journal {
         client: Option<RequestId>,
     ) -> Result<Committed, WriteError> {
         let client = client.unwrap_or_else(new_client);
-        let is_bulk = |command: &Command| matches!(command, Command::PutSubscribers(_));
-        let is_bulk =
-            matches!(&command, Command::Documents(batch) if batch.also.iter().any(is_bulk));
-        let timeout = if is_bulk { BULK_WRITE_TIMEOUT } else { WRITE_TIMEOUT };
+        let timeout = if is_bulk(&command) { BULK_WRITE_TIMEOUT } else { WRITE_TIMEOUT };
         let committed = self
             .store
             .propose_as(command, client, None, timeout)
@@ -351,11 +353,15 @@ impl Journal {
         let client = actor.client(&audit, attempt);
         ops.push(self.append(actor, audit.clone(), "done"));
         let result = self.propose(Command::Documents(DocumentBatch { ops, also }), client).await;
+
+        // A conflict that the caller's `If-Match` has caused is reported as a failed precondition.
         if let Err(WriteError::Refused(refusal)) = &result
             && let Some(error) = actor.outdated(&subject, refusal, &audit.object)
         {
             return Err(WriteError::Failed(error));
         }
+        // A refused entry has stored no audit record, so the refusal gets its own. Two refusals are not recorded: a
+        // concurrent change, and a command that the cluster's feature level does not allow yet.
         if let Err(error @ WriteError::Refused(refusal)) = &result
             && !error.is_conflict()
             && !matches!(refusal, Refusal::LevelTooLow)
@@ -400,6 +406,12 @@ impl Journal {
             })
             .ok()
     }
+}
+
+/// Whether a command writes many customers at once.
+fn is_bulk(command: &Command) -> bool {
+    let Command::Documents(batch) = command else { return false };
+    batch.also.iter().any(|command| matches!(command, Command::PutSubscribers(_)))
 }
 
 /// Returns the keys of the documents that an entry wrote.

@@ -88,7 +88,9 @@ impl AuditDoc {
     pub(super) fn new(actor: &Actor, node: &str, audit: AuditEvent, outcome: &str) -> Self {
         // The permissions distinguish the API keys of one user.
         let Actor { username, credential, permissions, .. } = actor;
-        let (bits, action) = (permissions.bits(), audit.action);
+        let bits = permissions.bits();
+        let action = audit.action;
+        // The reason after "refused:" is not part of the source.
         let result = outcome.split(':').next().unwrap_or_default();
         let digest =
             Sha256::digest(format!("{username}\0{credential}\0{bits}\0{action}\0{result}"));
@@ -162,24 +164,27 @@ pub fn page(
     limit: usize,
 ) -> Vec<AuditEntry> {
     let wanted = AuditKind::ALL.into_iter().filter(|kind| kinds.contains(kind)).map(collection);
+    // `Collection::Audit` holds records of all kinds, from before the cluster supported a collection for each kind.
     let mut collections: Vec<_> = wanted
         .chain([Collection::Audit])
         .map(|of| (of, state.documents_rev(of, before, usize::MAX).peekable()))
         .collect();
-    let newest = || {
+
+    // Merge the collections. IDs grow with the revision, so the largest ID is that of the newest record.
+    let mut entries = Vec::new();
+    while entries.len() < limit {
         let heads = collections.iter_mut().filter_map(|(of, rest)| {
             let id = rest.peek()?.0;
             Some((id, *of, rest))
         });
-        let (_, of, rest) = heads.max_by_key(|(id, ..)| *id)?;
-        Some((of, rest.next()?))
-    };
-    let entries = std::iter::from_fn(newest).filter_map(|(of, (id, document))| {
-        let record = document::read::<AuditDoc>(document)?;
-        let is_wanted = of != Collection::Audit || kinds.contains(&record.kind());
-        is_wanted.then(|| record.entry(id, document))
-    });
-    entries.take(limit).collect()
+        let Some((_, of, rest)) = heads.max_by_key(|(id, ..)| *id) else { break };
+        let Some((id, document)) = rest.next() else { break };
+        let Some(record) = document::read::<AuditDoc>(document) else { continue };
+        if of != Collection::Audit || kinds.contains(&record.kind()) {
+            entries.push(record.entry(id, document));
+        }
+    }
+    entries
 }
 
 /// Returns the number of stored records of each kind.

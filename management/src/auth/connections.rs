@@ -89,6 +89,16 @@ impl Connections {
         counts.by_address.insert(address, from_address + 1);
         Some(Permit { connections: self.clone(), address })
     }
+
+    /// Counts a new connection and starts its idle timeout. Fails if a limit is reached.
+    fn admit(&self, stream: TcpStream) -> io::Result<Connection> {
+        // Responses are written in one piece, so Nagle's algorithm would only delay them.
+        stream.set_nodelay(true)?;
+        let permit = self.acquire(stream.peer_addr()?.ip());
+        let permit = permit.ok_or_else(|| io::Error::other("too many connections"))?;
+        let idle_timer = Box::pin(sleep(IDLE_TIMEOUT));
+        Ok(Connection { stream, last_active: Instant::now(), idle_timer, _permit: permit })
+    }
 }
 
 /// Permit for one connection, released on drop.
@@ -117,18 +127,7 @@ impl<S> Accept<TcpStream, S> for Connections {
     type Future = Ready<io::Result<(Connection, S)>>;
 
     fn accept(&self, stream: TcpStream, service: S) -> Self::Future {
-        let accepted = || {
-            // Responses are written in one piece, so Nagle's algorithm would only delay them.
-            stream.set_nodelay(true)?;
-            let permit = self.acquire(stream.peer_addr()?.ip());
-            let permit = permit.ok_or_else(|| io::Error::other("too many connections"))?;
-            let idle_timer = Box::pin(sleep(IDLE_TIMEOUT));
-            Ok((
-                Connection { stream, last_active: Instant::now(), idle_timer, _permit: permit },
-                service,
-            ))
-        };
-        ready(accepted())
+        ready(self.admit(stream).map(|connection| (connection, service)))
     }
 }
 

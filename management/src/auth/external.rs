@@ -31,11 +31,11 @@ pub fn role_exists(state: &State, role: &str) -> bool {
 /// A user as an identity provider or a RADIUS server knows it.
 #[derive(Clone, Debug)]
 pub struct Identity {
-    /// Its name.
+    /// Login name.
     pub username: String,
-    /// Its role.
+    /// Name of the user's role.
     pub role: String,
-    /// Takes the place of its password hash.
+    /// The marker that is stored in place of a password hash.
     pub marker: Secret,
 }
 
@@ -51,7 +51,7 @@ pub enum Authority<'a> {
 }
 
 impl<'a> Authority<'a> {
-    /// Returns that of a user.
+    /// Returns the system that authenticates `user`.
     #[must_use]
     pub fn of(user: &'a ApiUser) -> Self {
         let hash = user.password_hash.expose();
@@ -85,7 +85,8 @@ impl<'a> Authority<'a> {
     }
 }
 
-/// Whether an identity with this marker is that of the user.
+/// Whether an identity with this marker belongs to `user`. A RADIUS user has either of two markers, depending on
+/// whether the last login was challenged.
 #[must_use]
 pub fn is_same_account(user: &ApiUser, marker: &Secret) -> bool {
     user.password_hash == *marker

@@ -106,6 +106,11 @@ impl<'a> Provider<'a> {
         failure(&format!("identity provider {}", self.name), cause)
     }
 
+    /// Returns the error for a login that the provider has refused with the code `error`.
+    fn refusal(&self, error: &str) -> ApiError {
+        ApiError::denied(format!("{} has refused the login: {}", self.name, one_line(error)))
+    }
+
     fn signed(&self, login: &str, binding: Option<&str>) -> String {
         let signature =
             derive(self.state, "oauth-state", &[&self.name, login, binding.unwrap_or_default()]);
@@ -154,19 +159,18 @@ impl<'a> Provider<'a> {
         let state =
             self.signed(&BASE64.encode(serde_json::to_vec(&login).unwrap_or_default()), binding);
         let (client, _) = self.client(login.redirect_uri).await.map_err(|why| self.failure(why))?;
-        let is_known = |scope: &&str| {
-            self.config.provider_type != OauthProviderType::Github
-                || !["openid", "email", "profile"].contains(scope)
-        };
+
+        // GitHub is no OpenID Connect provider, and does not know the scopes of that standard.
+        let is_github = self.config.provider_type == OauthProviderType::Github;
+        let scopes = self
+            .config
+            .scopes
+            .split_whitespace()
+            .filter(|scope| !(is_github && ["openid", "email", "profile"].contains(scope)))
+            .map(|scope| Scope::new(scope.to_owned()));
         let (url, _) = client
             .authorize_url(|| CsrfToken::new(state.clone()))
-            .add_scopes(
-                self.config
-                    .scopes
-                    .split_whitespace()
-                    .filter(is_known)
-                    .map(|scope| Scope::new(scope.to_owned())),
-            )
+            .add_scopes(scopes)
             .set_pkce_challenge(PkceCodeChallenge::from_code_verifier_sha256(
                 &self.verifier(&state),
             ))
@@ -174,13 +178,14 @@ impl<'a> Provider<'a> {
         Ok(AuthorizeAnswer { authorize_url: url.into(), state })
     }
 
+    /// Returns the login in `state`, if this cluster has signed it for this `binding` and it has not expired.
     fn login_of(&self, state: &str, binding: Option<&str>, now: u64) -> Option<Login> {
-        let (login, _) = state
-            .split_once('.')
-            .filter(|(login, _)| same_secret(state, &self.signed(login, binding)))?;
-        serde_json::from_slice(&BASE64.decode(login).ok()?)
-            .ok()
-            .filter(|login: &Login| now < login.expires_at)
+        let (encoded, _signature) = state.split_once('.')?;
+        if !same_secret(state, &self.signed(encoded, binding)) {
+            return None;
+        }
+        let login: Login = serde_json::from_slice(&BASE64.decode(encoded).ok()?).ok()?;
+        if now < login.expires_at { Some(login) } else { None }
     }
 
     /// Exchanges the code for the user's identity.
@@ -189,21 +194,18 @@ impl<'a> Provider<'a> {
     /// The `state` is not ours, the provider refuses the code or fails, or the user has no role.
     pub async fn identify(&self, query: &CallbackQuery, now: u64) -> Result<Identity, ApiError> {
         if let Some(error) = &query.error {
-            return Err(ApiError::denied(format!(
-                "{} has refused the login: {}",
-                self.name,
-                one_line(error)
-            )));
+            return Err(self.refusal(error));
         }
-        let [Some(code), Some(state)] =
-            [&query.code, &query.state].map(|text| text.as_deref().filter(|text| !text.is_empty()))
-        else {
+        let code = query.code.as_deref().unwrap_or_default();
+        let state = query.state.as_deref().unwrap_or_default();
+        if code.is_empty() || state.is_empty() {
             return Err(ApiError::BadRequest { message: "code and state are required".to_owned() });
-        };
+        }
         let login = self.login_of(state, query.binding.as_deref(), now);
         let login = login.ok_or_else(|| {
             ApiError::denied("This login has expired or began in another browser; start again")
         })?;
+
         let http = trusting_client(REQUEST_TIMEOUT, &self.config.ca_certificate)
             .map_err(|why| self.failure(why))?;
         let (client, userinfo) =
@@ -214,17 +216,16 @@ impl<'a> Provider<'a> {
         let tokens =
             request.request_async(&Transport(http.clone())).boxed().await.map_err(|error| {
                 match error {
-                    RequestTokenError::ServerResponse(error) => ApiError::denied(format!(
-                        "{} has refused the login: {}",
-                        self.name,
-                        one_line(error.error().as_ref())
-                    )),
+                    RequestTokenError::ServerResponse(error) => {
+                        self.refusal(error.error().as_ref())
+                    }
                     RequestTokenError::Request(error) => self.failure(error),
                     RequestTokenError::Parse(..) | RequestTokenError::Other(_) => {
                         self.failure("its token endpoint has sent no token")
                     }
                 }
             })?;
+
         let claims =
             call_json(http.get(userinfo).bearer_auth(tokens.access_token().secret())).await;
         let claims = claims.map_err(ProviderError::Http).and_then(|mut claims| {

@@ -47,20 +47,22 @@ fn verify(hash: &str, password: &str) -> bool {
         .is_ok_and(|h| Argon2::default().verify_password(password.as_bytes(), &h).is_ok())
 }
 
+/// Validates a bcrypt hash: `$VERSION$COST$`, then 53 characters of salt and digest.
+fn check_bcrypt(hash: &str) -> Result<(), &'static str> {
+    let wrong = "is not a bcrypt hash with a cost of 4 to 14";
+    let parts: Vec<&str> = hash.split('$').collect();
+    let [_, version, cost, digest] = parts[..] else { return Err(wrong) };
+    let is_known_version = matches!(version, "2a" | "2b" | "2x" | "2y");
+    let is_allowed_cost = matches!(cost.parse::<u32>(), Ok(4..=BCRYPT_COST_MAX));
+    let is_well_formed = digest.len() == 53
+        && digest.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'.' || b == b'/');
+    if is_known_version && is_allowed_cost && is_well_formed { Ok(()) } else { Err(wrong) }
+}
+
 /// Validates the format and cost of an imported hash.
 pub fn check_hash(hash: &str) -> Result<(), &'static str> {
     if is_bcrypt(hash) {
-        let mut parts = hash.split('$').skip(1);
-        let version = parts.next().is_some_and(|v| matches!(v, "2a" | "2b" | "2x" | "2y"));
-        let cost = parts.next().and_then(|cost| cost.parse::<u32>().ok());
-        let rest = parts.next().is_some_and(|rest| {
-            rest.len() == 53
-                && rest.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'.' || b == b'/')
-        });
-        return match cost {
-            Some(4..=BCRYPT_COST_MAX) if version && rest && parts.next().is_none() => Ok(()),
-            Some(_) | None => Err("is not a bcrypt hash with a cost of 4 to 14"),
-        };
+        return check_bcrypt(hash);
     }
     let wrong = "is not a bcrypt or argon2id hash";
     let parsed = PasswordHash::new(hash).map_err(|_| wrong)?;
@@ -123,9 +125,16 @@ impl Hasher {
     /// Returns whether the password matches the hash. Without a hash, returns `false` after the same time.
     pub async fn verify(&self, hash: Option<Secret>, password: Secret) -> Result<bool, ApiError> {
         self.run(move || {
-            let known = hash.is_some() && password.expose().len() <= PASSWORD_BYTES_MAX;
-            let hash = hash.filter(|_| known).unwrap_or_else(|| DUMMY_HASH.clone());
-            verify(hash.expose(), password.expose()) && known
+            match hash {
+                Some(hash) if password.expose().len() <= PASSWORD_BYTES_MAX => {
+                    verify(hash.expose(), password.expose())
+                }
+                // An unknown user or an overlong password is refused, but only after the same work.
+                Some(_) | None => {
+                    std::hint::black_box(verify(DUMMY_HASH.expose(), password.expose()));
+                    false
+                }
+            }
         })
         .await
     }

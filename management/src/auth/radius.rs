@@ -92,18 +92,20 @@ pub enum Step {
 /// that user's 2FA and lockout.
 #[must_use]
 pub fn is_responsible(state: &State, name: &str) -> bool {
-    running(state).config.operator_login.is_enabled()
-        && is_valid_name(name)
-        && state.api_user(name).map_or_else(
-            || users_named(state, name).next().is_none(),
-            |user| user.enabled && Authority::of(user) == Authority::Radius,
-        )
+    if !running(state).config.operator_login.is_enabled() || !is_valid_name(name) {
+        return false;
+    }
+    match state.api_user(name) {
+        Some(user) => user.enabled && Authority::of(user) == Authority::Radius,
+        None => users_named(state, name).next().is_none(),
+    }
 }
 
 /// Returns an error for each role whose attribute is unknown, or cannot have that value.
 pub(crate) fn config_errors(config: &OperatorLoginConfig) -> impl Iterator<Item = FieldError> {
     config.roles.iter().filter_map(|rule| {
-        let (attribute, value) = (&rule.attribute, &rule.value);
+        let attribute = &rule.attribute;
+        let value = &rule.value;
         let why = match AttributeId::parse(attribute) {
             None => format!("{attribute:?} is not in the dictionary: give its number, or 26.VENDOR.NUMBER for a vendor's attribute"),
             Some(id) if is_possible_value(id, value) => return None,
@@ -121,6 +123,7 @@ pub(crate) fn config_warnings(state: &State, config: &OperatorLoginConfig) -> Ve
     whys.map(|why| FieldError::new("operator_login.roles", why)).collect()
 }
 
+/// Returns the role that an Access-Accept gives. The server may also accept subscribers, who must get no role.
 fn role_of<'a>(
     state: &State,
     config: &'a OperatorLoginConfig,
@@ -140,6 +143,7 @@ fn role_of<'a>(
     if role_exists(state, role) { Ok(role) } else { Err(NoRole::Unknown(role.clone())) }
 }
 
+/// Sends an Access-Request, and retransmits it until a valid response arrives or `timeout` has passed.
 async fn ask(
     server: &RadiusServerConfig,
     login: &Login,
@@ -150,7 +154,9 @@ async fn ask(
         .socket(OperatorLoginConfig::PORT)
         .ok_or(io::Error::from(io::ErrorKind::InvalidInput))?;
     let socket = crate::outbound::udp_to(to).await?;
-    let (mut buffer, mut error) = (vec![0; PACKET_OCTETS_MAX], ServerError::Timeout);
+    let mut buffer = vec![0; PACKET_OCTETS_MAX];
+    // An invalid response does not end the wait, but it explains a timeout.
+    let mut error = ServerError::Timeout;
     let mut transmissions = tokio::time::interval(RETRANSMIT_INTERVAL);
     let response = async {
         loop {
@@ -208,7 +214,9 @@ pub async fn log_in(
         calling_station: from.map(|from| from.to_canonical().to_string()).unwrap_or_default(),
         ..login_of(context, username, password)
     };
+
     for (name, server) in in_order(&config) {
+        // Only the server that sent a challenge can check its answer.
         if challenge.is_some_and(|challenge| challenge.server != *name) {
             continue;
         }
@@ -222,8 +230,11 @@ pub async fn log_in(
                     }
                 };
                 let marker = if challenge.is_some() { CHALLENGED_MARKER } else { RADIUS_MARKER };
-                let (role, marker) = (role.to_owned(), Secret::new(marker));
-                return Ok(Step::Accepted(Identity { username: login.username, role, marker }));
+                return Ok(Step::Accepted(Identity {
+                    username: login.username,
+                    role: role.to_owned(),
+                    marker: Secret::new(marker),
+                }));
             }
             Ok(Response::Challenge { prompt, state }) => {
                 return Ok(Step::Challenged(
@@ -231,6 +242,7 @@ pub async fn log_in(
                     one_line(&prompt),
                 ));
             }
+            // A login that cannot be encoded would fail at every server, and is no fault of this server.
             Ok(Response::Reject) | Err(ServerError::Request(_)) => {
                 return Err(ApiError::BadCredentials);
             }
@@ -242,6 +254,7 @@ pub async fn log_in(
             }
         }
     }
+
     let message =
         "No RADIUS server responds. Log in as a local user, and run `bngctl doctor`".to_owned();
     Err(ApiError::Upstream { message })
@@ -264,7 +277,8 @@ pub fn server<'a>(
     })
 }
 
-/// Sends a login to the named server, or to the first that responds, and describes the result. Only an account that could log in counts as accepted.
+/// Sends a login to the named server, or to the first that responds, and describes the result. Only an account that
+/// could log in counts as accepted.
 ///
 /// # Errors
 /// There is no such server.
@@ -277,14 +291,19 @@ pub async fn test(
     let config = running(&context.store.state()).config.operator_login.clone();
     let (mut name, first) = server(&config, request.server.as_deref())?;
     let login = login_of(context, &request.username, &request.password);
-    let (timeout, mut remarks) =
-        (timeout_max.min(Duration::from_secs(config.timeout_s.into())), Vec::new());
+    let timeout = timeout_max.min(Duration::from_secs(config.timeout_s.into()));
+
+    let mut remarks = Vec::new();
     let mut response = ask(first, &login, timeout).await;
-    for (next, server) in config.servers.iter().skip(1).filter(|_| request.server.is_none()) {
-        let Err(error) = response else { break };
-        remarks.push(format!("Server {name}: {error}."));
-        (name, response) = (next, ask(server, &login, timeout).await);
+    if request.server.is_none() {
+        for (next, server) in config.servers.iter().skip(1) {
+            let Err(error) = response else { break };
+            remarks.push(format!("Server {name}: {error}."));
+            name = next;
+            response = ask(server, &login, timeout).await;
+        }
     }
+
     let (mut outcome, result) = match response {
         Ok(Response::Accept(accept)) => {
             let shown = accept.iter().filter(|(id, _)| *id != attr::MESSAGE_AUTHENTICATOR);
@@ -303,10 +322,13 @@ pub async fn test(
         Err(error) => (NoResponse, error.to_string()),
     };
     remarks.push(format!("Server {name}: {result}."));
+
+    // A real login with this name would never be sent to the servers.
     if outcome == Accepted && !is_responsible(&context.store.state(), &request.username) {
-        let why = match is_valid_name(&request.username) {
-            true => "belongs to a user here that is disabled, spelled otherwise or not of RADIUS",
-            false => NAME_RULE,
+        let why = if is_valid_name(&request.username) {
+            "belongs to a user here that is disabled, spelled otherwise or not of RADIUS"
+        } else {
+            NAME_RULE
         };
         remarks.push(format!("The login would fail, since the name {why}."));
         outcome = Rejected;

@@ -19,20 +19,25 @@ type Claims = Map<String, Value>;
 
 /// Returns a claim's values. A name that is not a claim itself is a path with dots.
 fn values(claims: &Claims, name: &str) -> Vec<String> {
-    let nested = || {
-        let mut keys = name.split('.');
-        let first = claims.get(keys.next()?)?;
-        keys.try_fold(first, |value, key| value.get(key))
-    };
-    let text = |value: &Value| {
-        value
-            .as_str()
-            .map(str::to_owned)
-            .or_else(|| (value.is_number() || value.is_boolean()).then(|| value.to_string()))
-    };
-    match claims.get(name).or_else(nested) {
-        Some(Value::Array(items)) => items.iter().filter_map(text).collect(),
-        other => other.and_then(text).into_iter().collect(),
+    match claims.get(name).or_else(|| nested(claims, name)) {
+        Some(Value::Array(items)) => items.iter().filter_map(scalar_text).collect(),
+        other => other.and_then(scalar_text).into_iter().collect(),
+    }
+}
+
+/// Returns the value at a path such as `realm_access.roles`.
+fn nested<'a>(claims: &'a Claims, path: &str) -> Option<&'a Value> {
+    let mut keys = path.split('.');
+    let first = claims.get(keys.next()?)?;
+    keys.try_fold(first, |value, key| value.get(key))
+}
+
+/// Returns a string, a number or a boolean as text.
+fn scalar_text(value: &Value) -> Option<String> {
+    match value {
+        Value::String(text) => Some(text.clone()),
+        Value::Number(_) | Value::Bool(_) => Some(value.to_string()),
+        Value::Null | Value::Array(_) | Value::Object(_) => None,
     }
 }
 
@@ -55,10 +60,13 @@ fn has_verified_email(claims: &Claims) -> bool {
 
 /// Returns whether a claim has the value that a role needs.
 fn has_value(claims: &Claims, claim: &str, value: &str) -> bool {
+    // Anybody could have entered an address that the provider has not verified.
+    if claim == "email" && !has_verified_email(claims) {
+        return false;
+    }
     // Keycloak's group mapper sends paths by default.
     let is_path = |found: &str| claim == "groups" && found.strip_prefix('/') == Some(value);
-    (claim != "email" || has_verified_email(claims))
-        && values(claims, claim).iter().any(|found| found == value || is_path(found))
+    values(claims, claim).iter().any(|found| found == value || is_path(found))
 }
 
 /// Describes what the provider has sent in a claim, for a user without a role.
@@ -75,8 +83,36 @@ fn describe(claims: &Claims, claim: &str) -> String {
     }
 }
 
-/// Adds the ID token's claims to those from UserInfo. It came from the token endpoint over TLS, so its signature is not
-/// checked (OpenID Connect Core §3.1.3.7).
+/// Checks that an ID token is from the provider, for this client, unexpired, and about the user of `userinfo`.
+fn check_id_token(
+    token: &Claims,
+    userinfo: &Claims,
+    config: &OauthProviderConfig,
+    now: u64,
+) -> Result<(), ProviderError> {
+    // A provider whose endpoints are all configured needs no issuer.
+    let issuer = config.issuer.trim_end_matches('/');
+    let has_issuer = values(token, "iss").iter().any(|found| found.trim_end_matches('/') == issuer);
+    if !config.issuer.is_empty() && !has_issuer {
+        return Err(ProviderError::WrongClaim("iss"));
+    }
+    if !values(token, "aud").contains(&config.client_id) {
+        return Err(ProviderError::WrongClaim("aud"));
+    }
+    let expiry = token.get("exp").and_then(Value::as_u64);
+    let is_current = expiry.is_some_and(|exp| now < exp.saturating_add(SKEW_S));
+    if !is_current {
+        return Err(ProviderError::WrongClaim("exp"));
+    }
+    // UserInfo must describe the same user as the token (OpenID Connect Core §5.3.2).
+    if token.get("sub") != userinfo.get("sub") {
+        return Err(ProviderError::WrongClaim("sub"));
+    }
+    Ok(())
+}
+
+/// Adds the ID token's claims to those from UserInfo. The token came from the token endpoint over TLS, so its signature
+/// is not checked (OpenID Connect Core §3.1.3.7).
 pub(super) fn merged(
     mut claims: Claims,
     id_token: Option<&str>,
@@ -85,58 +121,51 @@ pub(super) fn merged(
 ) -> Result<Claims, ProviderError> {
     if let Some(token) = id_token {
         let mut all = payload(token).ok_or(ProviderError::MalformedIdToken)?;
-        let is_issuer =
-            |found: &String| found.trim_end_matches('/') == config.issuer.trim_end_matches('/');
-        for (is_valid, claim) in [
-            (config.issuer.is_empty() || values(&all, "iss").iter().any(is_issuer), "iss"),
-            (values(&all, "aud").contains(&config.client_id), "aud"),
-            (
-                all.get("exp")
-                    .and_then(Value::as_u64)
-                    .is_some_and(|exp| now < exp.saturating_add(SKEW_S)),
-                "exp",
-            ),
-            (all.get("sub") == claims.get("sub"), "sub"),
-        ] {
-            if !is_valid {
-                return Err(ProviderError::WrongClaim(claim));
-            }
-        }
-        // The token's mark does not cover another address.
-        if all.get("email").zip(claims.get("email")).is_some_and(|(one, other)| one != other) {
+        check_id_token(&all, &claims, config, now)?;
+        // The address from UserInfo replaces the token's, and the token's `email_verified` does not vouch for it.
+        if let Some(in_token) = all.get("email")
+            && let Some(in_userinfo) = claims.get("email")
+            && in_token != in_userinfo
+        {
             all.remove("email_verified");
         }
         all.append(&mut claims);
         claims = all;
     }
+    // An address that is marked as unverified must not become the user's name.
     if values(&claims, "email_verified") == ["false"] {
         claims.remove("email");
     }
     Ok(claims)
 }
 
+/// Returns the first value that is not empty among the claims `names`, or an error that names the `provider`.
+fn first_value(provider: &str, claims: &Claims, names: &[&str]) -> Result<String, ApiError> {
+    let found = names
+        .iter()
+        .find_map(|name| values(claims, name).into_iter().find(|value| !value.is_empty()));
+    found.ok_or_else(|| {
+        ApiError::denied(format!(
+            "{provider} has sent no claim {}; check its scopes",
+            names.join(" or ")
+        ))
+    })
+}
+
 impl Identity {
+    /// Returns the user that a provider's claims describe. The first matching entry of `roles` gives the role.
     pub(super) fn of(
         provider: &str,
         config: &OauthProviderConfig,
         claims: &Claims,
     ) -> Result<Self, ApiError> {
-        let first = |names: &[&str]| {
-            let found = names
-                .iter()
-                .find_map(|name| values(claims, name).into_iter().find(|value| !value.is_empty()));
-            found.ok_or_else(|| {
-                ApiError::denied(format!(
-                    "{provider} has sent no claim {}; check its scopes",
-                    names.join(" or ")
-                ))
-            })
-        };
-        let subject = first(&["sub", "id"])?;
+        // Providers without OpenID Connect, such as GitHub, send `id` and `login`.
+        let subject = first_value(provider, claims, &["sub", "id"])?;
         let username = match config.username_claim.as_str() {
-            "" => first(&["preferred_username", "login", "email"])?,
-            claim => first(&[claim])?,
+            "" => first_value(provider, claims, &["preferred_username", "login", "email"])?,
+            claim => first_value(provider, claims, &[claim])?,
         };
+
         let rule = config.roles.iter().find(|rule| has_value(claims, &rule.claim, &rule.value));
         let rule = rule.ok_or_else(|| {
             let used: BTreeSet<_> = config.roles.iter().map(|rule| &rule.claim).collect();
@@ -146,6 +175,8 @@ impl Identity {
                 "You have no role here: no entry of oauth.providers.{provider}.roles matches. {used}The claims are {sent}"
             ))
         })?;
+
+        // The marker ties the account to the subject, which never changes, whereas a name may pass to another user.
         let marker = Secret::new(format!(
             "{OAUTH_MARKER}{provider}:{}",
             hex::encode(Sha256::digest(subject))

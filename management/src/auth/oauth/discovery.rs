@@ -38,7 +38,9 @@ pub(super) async fn endpoints(
         cache.entry(name.to_owned()).or_default().clone()
     };
     let mut entry = entry.lock().await;
-    if let Some(cached) = entry.as_ref().filter(|c| c.config == *config && clock::now() < c.expires)
+    if let Some(cached) = entry.as_ref()
+        && cached.config == *config
+        && clock::now() < cached.expires
     {
         return cached.result.clone();
     }
@@ -49,14 +51,17 @@ pub(super) async fn endpoints(
 }
 
 async fn discover(config: &OauthProviderConfig) -> Result<Endpoints, ProviderError> {
-    let (issuer, mut urls) =
-        (config.issuer.trim_end_matches('/'), config.endpoints().map(str::to_owned));
+    let issuer = config.issuer.trim_end_matches('/');
+    let mut urls = config.endpoints().map(str::to_owned);
+    // An endpoint that is not configured is empty.
     if !urls.contains(&String::new()) {
         return Ok(urls);
     }
+
     let http = trusting_client(REQUEST_TIMEOUT, &config.ca_certificate)?;
     let found: Value =
         call_json(http.get(format!("{issuer}/.well-known/openid-configuration"))).await?;
+    // The document must name the issuer that it was requested from (OpenID Connect Discovery §4.3).
     if found["issuer"].as_str().map(|found| found.trim_end_matches('/')) != Some(issuer) {
         return Err(ProviderError::WrongIssuer);
     }
