@@ -9,7 +9,7 @@ use api::types::address::AssignmentArchive;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use context::NodeContext;
-use model::Secret;
+use model::{Revision, Secret};
 use raft_store::BackupError;
 use std::path::Path;
 
@@ -35,6 +35,16 @@ pub(super) fn encrypt(
     Ok(AssignmentArchive { name, content: BASE64.encode(sealed.map_err(|e| key_error(&e))?) })
 }
 
+/// Whether a compressed file of this node cannot be read, or fails its checksum. Blocks.
+fn is_damaged(directory: &Path, part: &Part) -> bool {
+    // Only gzip has a checksum.
+    if part.form == parts::FileForm::Plain {
+        return false;
+    }
+    let content = std::fs::read(parts::path(directory, part));
+    content.and_then(|content| parts::verify(part, &content)).is_err()
+}
+
 /// Stores a file unless the log covers its time, and returns whether it did. Blocks.
 pub(super) fn store(
     directory: &Path,
@@ -46,14 +56,13 @@ pub(super) fn store(
     let mut sealed = BASE64.decode(&file.content).map_err(|_| malformed())?;
     let content = raft_store::decrypt_backup_file(key.expose(), &file.name, &mut sealed);
     let content = content.map_err(|e| key_error(&e))?;
-    let is_damaged = |own: &Part| {
-        let is_checked =
-            own.form != parts::FileForm::Plain && own.start < part.until && part.start < own.until;
-        let verify = || parts::verify(own, &std::fs::read(parts::path(directory, own))?);
-        is_checked && verify().is_err()
-    };
+
+    // A damaged file does not count as covering its time, so that the backup can stand in for it.
     let mut held = parts::list(directory).map_err(disk_error)?;
-    held.retain(|own| !is_damaged(own));
+    held.retain(|own| {
+        let overlaps = own.start < part.until && part.start < own.until;
+        !(overlaps && is_damaged(directory, own))
+    });
     if parts::needed(&held, &[part], u64::MAX).is_empty() {
         return Ok(false);
     }
@@ -65,6 +74,11 @@ async fn list(context: &NodeContext) -> Result<Vec<Part>, ApiError> {
     blocking(move || parts::list(&directory)).await.map_err(disk_error)
 }
 
+/// Returns a file's position in the log. All copies of a file have the same position.
+fn place(part: &Part) -> (u64, Revision) {
+    (part.start, part.revision)
+}
+
 /// Encrypts the oldest file after the one named `after`; `None` if there is none.
 ///
 /// # Errors
@@ -74,12 +88,16 @@ pub async fn next(
     key: Secret,
     after: Option<&str>,
 ) -> Result<Option<AssignmentArchive>, ApiError> {
-    let parse = |name| {
-        parts::parse_name(name, 0).ok_or_else(|| ApiError::invalid("after", "names no file"))
+    let after = match after {
+        Some(name) => {
+            let part = parts::parse_name(name, 0)
+                .ok_or_else(|| ApiError::invalid("after", "names no file"))?;
+            Some(place(&part))
+        }
+        None => None,
     };
-    let place = |part: &Part| (part.start, part.revision);
-    let after = after.map(parse).transpose()?.as_ref().map(place);
     let later = list(context).await?.into_iter().filter(|part| Some(place(part)) > after);
+    // Among the copies of one file, the longest is taken.
     match later.min_by_key(|part| (place(part), std::cmp::Reverse(part.until))) {
         Some(part) => read(context, part, key).await.map(Some),
         None => Ok(None),

@@ -39,7 +39,8 @@ pub(crate) async fn serve(
 ) -> Result<String, String> {
     let path = parts::path(&super::directory(context), &request.file);
     let read = move || {
-        let (mut file, mut chunk) = (File::open(path)?, Vec::new());
+        let mut file = File::open(path)?;
+        let mut chunk = Vec::new();
         file.seek(SeekFrom::Start(request.offset))?;
         file.take(CHUNK_BYTES).read_to_end(&mut chunk)?;
         Ok(BASE64.encode(chunk))
@@ -59,7 +60,8 @@ pub(super) fn wanted(held: &[Part], offered: &[Part], limits: Limits) -> Vec<Par
 }
 
 async fn fetch(context: &NodeContext, node: NodeId, file: Part) -> io::Result<()> {
-    let (mut content, mut offset) = (Vec::new(), 0);
+    let mut content = Vec::new();
+    let mut offset = 0;
     while offset < file.bytes.min(FILE_BYTES_MAX) {
         let request = AssignmentBytes { file, offset };
         let text = context.request(node, &request, PEER_TIMEOUT).await.map_err(io::Error::other)?;
@@ -89,6 +91,7 @@ async fn fill_holes(context: &NodeContext, limits: Limits) -> io::Result<usize> 
         let offered = context.request(node, &AssignmentFiles, PEER_TIMEOUT).await;
         sources.extend(offered.unwrap_or_default().into_iter().map(|part| (part, node)));
     }
+
     let wanted = wanted(&held, &Vec::from_iter(sources.keys().copied()), limits);
     let mut result = Ok(wanted.len());
     for (done, part) in wanted.iter().enumerate() {
@@ -107,16 +110,23 @@ async fn fill_holes(context: &NodeContext, limits: Limits) -> io::Result<usize> 
 
 /// Fills this node's holes until the store stops.
 pub(super) async fn run(context: NodeContext) {
-    let (mut newest, mut interval, mut due) = (None, POLL_INTERVAL, clock::now());
+    let mut newest = None;
+    let mut interval = POLL_INTERVAL;
+    let mut due = clock::now();
     while context.store.status().has_changed().is_ok() {
         tokio::time::sleep(POLL_INTERVAL).await;
         let directory = super::directory(&context);
         let current = blocking(move || files::list(&directory)).await.unwrap_or_default().pop();
+        // A gap ends a file, so a new file may mean that there is a new hole.
         if current != newest {
-            (newest, interval, due) = (current, POLL_INTERVAL, clock::now());
+            newest = current;
+            interval = POLL_INTERVAL;
+            due = clock::now();
         }
-        let limits = Limits::in_effect(&context.store.state());
-        let Some(limits) = limits.filter(|_| clock::now() >= due) else { continue };
+        let Some(limits) = Limits::in_effect(&context.store.state()) else { continue };
+        if clock::now() < due {
+            continue;
+        }
         let result = fill_holes(&context, limits).await;
         interval = INTERVAL_MAX.min(interval * 2);
         due = clock::now() + interval;

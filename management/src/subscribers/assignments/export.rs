@@ -102,12 +102,15 @@ impl Exporter {
         records: &[Record],
         state: &State,
     ) -> io::Result<()> {
-        let (running, offsets) = (running(state), Offsets::of(state));
+        let running = running(state);
+        // Records keep the cluster time. Collectors get it corrected by its offset from the nodes' clocks.
+        let offsets = Offsets::of(state);
         let corrected = |at: UnixMs| UnixMs(at.0.saturating_add_signed(offsets.at(at)));
         let records: Vec<_> = records
             .iter()
             .map(|record| Record { at: corrected(record.at), ..record.clone() })
             .collect();
+
         let host = running.config.radius.nas_identifier(state.cluster_id());
         let messages = match self.format {
             Format::Syslog => {
@@ -126,13 +129,14 @@ impl Exporter {
     }
 
     /// Returns whether to continue after a gap, or to wait for a copy of another node's records.
-    fn gives_up(&mut self, gap: Gap, state: &State) -> bool {
+    fn may_pass(&mut self, gap: Gap, state: &State) -> bool {
         // The first file begins with a gap. It hides nothing unless a session has ended.
         if state.past_sessions(None).next().is_none() {
             return true;
         }
         let now = clock::now();
-        let is_over = now.since(*self.waits_since.get_or_insert(now)) >= GAP_WAIT;
+        let waits_since = *self.waits_since.get_or_insert(now);
+        let is_over = now.since(waits_since) >= GAP_WAIT;
         if is_over {
             warn!(
                 event = "TANDEM-COLLECTOR-GAP",
@@ -147,43 +151,47 @@ impl Exporter {
 
     /// Sends a batch if there is one. Returns whether it did.
     async fn step(&mut self) -> io::Result<bool> {
-        let (state, key) = (self.context.store.state(), self.format.key());
+        let state = self.context.store.state();
+        let key = self.format.key();
         let stored: Option<Revision> =
             state.document(Collection::Config, key).and_then(document::read);
         let tail = self.tail.take();
-        let (collector, position) = match (self.format.collector(&state), stored) {
-            _ if !self.context.is_first_owner(&state) => return Ok(false),
+        let collector = self.format.collector(&state);
+        // Only one data node exports.
+        if !self.context.is_first_owner(&state) {
+            return Ok(false);
+        }
+
+        let (collector, position) = match (collector, stored) {
             (None, None) => return Ok(false),
+            // The collector has been removed from the configuration.
             (None, Some(_)) => {
-                return self
-                    .commit(document::delete(Collection::Config, key, Expect::Any))
-                    .await
-                    .map(|()| false);
+                self.commit(document::delete(Collection::Config, key, Expect::Any)).await?;
+                return Ok(false);
             }
             // A new collector gets the records since the commit that added it.
             (Some(_), None) => {
-                return self
-                    .commit(document::put(
-                        Collection::Config,
-                        key,
-                        &version(&state),
-                        Expect::Absent,
-                    ))
-                    .await
-                    .map(|()| false);
+                let op = document::put(Collection::Config, key, &version(&state), Expect::Absent);
+                self.commit(op).await?;
+                return Ok(false);
             }
             (Some(collector), Some(position)) => (collector, position),
         };
-        let tail = tail.filter(|(_, from)| *from >= position);
-        let (mut tail, mut from) = tail
-            .unwrap_or_else(|| (Tail::new(super::directory(&self.context), position), position));
+
+        // A reader that is behind the replicated position is replaced: another node has exported meanwhile.
+        let (mut tail, mut from) = match tail {
+            Some((tail, from)) if from >= position => (tail, from),
+            Some(_) | None => (Tail::new(super::directory(&self.context), position), position),
+        };
         let gap;
         (gap, tail) = blocking(move || tail.read().map(|gap| (gap, tail))).await?;
         match gap {
-            Some(gap) if self.gives_up(gap, &state) => tail.pass(gap),
+            Some(gap) if self.may_pass(gap, &state) => tail.pass(gap),
             Some(_) => {}
             None => self.waits_since = None,
         }
+
+        // Records that cannot be sent stay in the reader for the next step.
         let mut result = Ok(false);
         if !tail.ready.is_empty() {
             result = self.send(collector, &tail.ready, &state).await.map(|()| true);
@@ -204,16 +212,21 @@ impl Exporter {
 /// Exports until the store stops.
 pub(super) async fn run(context: NodeContext, format: Format) {
     let status = context.store.status();
-    let (mut exporter, mut is_down) =
-        (Exporter { context, format, tail: None, waits_since: None }, false);
+    let mut exporter = Exporter { context, format, tail: None, waits_since: None };
+    // An outage of the collector is logged only at its start and at its end.
+    let mut is_down = false;
     while status.has_changed().is_ok() {
         match exporter.step().await {
-            Ok(true) if std::mem::take(&mut is_down) => info!(
-                event = "TANDEM-COLLECTOR-UP",
-                ?format,
-                "the collector receives assignment records again"
-            ),
-            Err(error) if !std::mem::replace(&mut is_down, true) => {
+            Ok(true) if is_down => {
+                is_down = false;
+                info!(
+                    event = "TANDEM-COLLECTOR-UP",
+                    ?format,
+                    "the collector receives assignment records again"
+                );
+            }
+            Err(error) if !is_down => {
+                is_down = true;
                 warn!(event = "TANDEM-COLLECTOR-DOWN", ?format, %error, "cannot send assignment records; they wait on the disk");
             }
             Ok(_) | Err(_) => {}

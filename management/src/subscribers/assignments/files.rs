@@ -29,19 +29,23 @@ pub(super) fn names(directory: &Path) -> io::Result<Vec<String>> {
     }
 }
 
+/// Reads the name of a file, compressed or not. Returns `None` for any other name.
+fn parse_name(directory: &Path, name: &str) -> Option<Segment> {
+    let name = name.trim_end_matches(".gz");
+    let (start, revision) = name.strip_suffix(".tsv")?.split_once('_')?;
+    Some(Segment {
+        start: parse_timestamp(start)?,
+        revision: Revision(revision.parse().ok()?),
+        path: directory.join(name),
+    })
+}
+
 /// Lists the files, oldest first.
 pub(super) fn list(directory: &Path) -> io::Result<Vec<Segment>> {
-    let segment = |name: &str| {
-        let name = name.trim_end_matches(".gz");
-        let (start, revision) = name.strip_suffix(".tsv")?.split_once('_')?;
-        Some(Segment {
-            start: parse_timestamp(start)?,
-            revision: Revision(revision.parse().ok()?),
-            path: directory.join(name),
-        })
-    };
-    let mut all: Vec<_> = names(directory)?.iter().filter_map(|name| segment(name)).collect();
+    let mut all: Vec<_> =
+        names(directory)?.iter().filter_map(|name| parse_name(directory, name)).collect();
     all.sort();
+    // While a file is being compressed, it exists under both names.
     all.dedup();
     Ok(all)
 }

@@ -65,10 +65,16 @@ pub(super) fn messages(records: &[Record], now: UnixMs) -> Vec<Vec<u8>> {
     let sets = records
         .iter()
         .flat_map(|record| record.resources.iter().map(|resource| data_set(record, *resource)));
-    let (mut sets, mut all, mut sequence) = (sets.peekable(), Vec::new(), 0_u32);
+    let mut sets = sets.peekable();
+    let mut all = Vec::new();
+    let mut sequence = 0_u32;
     while sets.peek().is_some() {
-        let (mut body, first) = (template_set(), sequence);
-        while let Some(set) = sets.next_if(|_| body.len() < MESSAGE_BYTES) {
+        let mut body = template_set();
+        // A message's sequence number counts the data records before it.
+        let first = sequence;
+        while body.len() < MESSAGE_BYTES
+            && let Some(set) = sets.next()
+        {
             body.extend(set);
             sequence = sequence.wrapping_add(1);
         }

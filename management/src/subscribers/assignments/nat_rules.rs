@@ -35,17 +35,14 @@ pub(super) fn of(state: &State) -> Vec<Rule> {
 
 /// Returns what the rules did with an address and port. `None` matches any port, of the rules that name their addresses.
 pub(super) fn uses(rules: &[Rule], address: IpAddr, port: Option<u16>) -> Vec<NatRuleUse> {
-    let covers = |rule: &&Rule| {
-        rule.inside != Some(address)
-            && rule.networks.iter().any(|network| {
-                network.contains(&address) && (port.is_some() || network.prefix_len() > 0)
-            })
-            && port.is_none_or(|port| rule.ports.iter().any(|r| (r.first..=r.last).contains(&port)))
-    };
-    let used = |rule: &Rule| NatRuleUse { rule: rule.id.clone(), inside: rule.inside };
-    rules.iter().filter(covers).map(used).collect()
+    rules
+        .iter()
+        .filter(|rule| rule.covers(address, port))
+        .map(|rule| NatRuleUse { rule: rule.id.clone(), inside: rule.inside })
+        .collect()
 }
 
+/// Returns the outside addresses and ports that a port forward to `inside` matches.
 fn destination(
     endpoint: &Endpoint,
     inside: IpAddr,
@@ -73,9 +70,28 @@ fn destination(
 }
 
 impl Rule {
+    /// Whether the rule puts another host behind this outside address and port.
+    fn covers(&self, address: IpAddr, port: Option<u16>) -> bool {
+        if self.inside == Some(address) {
+            return false;
+        }
+        let mut networks = self.networks.iter().filter(|network| network.contains(&address));
+        match port {
+            Some(port) => {
+                networks.next().is_some()
+                    && self.ports.iter().any(|range| (range.first..=range.last).contains(&port))
+            }
+            // Without a port, a rule for any address would be part of every result.
+            None => networks.any(|network| network.prefix_len() > 0),
+        }
+    }
+
+    /// Returns the outside of a rule, if it has one. `cores` are the groups' core networks.
     fn of(rule: &NatRule, firewall: &Firewall, cores: &BTreeSet<IpNet>) -> Option<Self> {
+        if matches!(rule.interface, Interface::Access | Interface::Port(_)) {
+            return None;
+        }
         let ((networks, ports), inside) = match rule.translation {
-            _ if matches!(rule.interface, Interface::Access | Interface::Port(_)) => return None,
             // The state does not have the nodes' own addresses.
             Translation::Masquerade => ((cores.iter().copied().collect(), vec![ALL_PORTS]), None),
             Translation::Source(outside, ports) => {
@@ -88,8 +104,10 @@ impl Rule {
                 ((vec![outside.into()], vec![ALL_PORTS]), Some(inside))
             }
         };
-        let is_empty = networks.is_empty() || ports.is_empty();
-        (!is_empty).then(|| Self { id: rule.id.clone(), networks, ports, inside })
+        if networks.is_empty() || ports.is_empty() {
+            return None;
+        }
+        Some(Self { id: rule.id.clone(), networks, ports, inside })
     }
 
     pub(super) fn parse(text: &str) -> Option<Self> {

@@ -79,16 +79,17 @@ fn marked_at(segment: &Segment) -> io::Result<UnixMs> {
 
 /// Lists the node's own files and the copies, oldest first.
 pub(super) fn list(directory: &Path) -> io::Result<Vec<Part>> {
-    let (own, mut all) = (files::list(directory)?, copies(directory)?);
+    let own = files::list(directory)?;
+    let mut all = copies(directory)?;
     for (i, segment) in own.iter().enumerate() {
-        let until = own.get(i + 1).map_or_else(
-            || marked_at(segment).unwrap_or(segment.start),
-            // A file that follows a gap begins with it.
-            |next| match next.read().and_then(|mut reader| reader.next_line()) {
+        let until = match own.get(i + 1) {
+            // A file that follows a gap begins with that gap.
+            Some(next) => match next.read().and_then(|mut reader| reader.next_line()) {
                 Ok(Some(Line::Gap(from, _))) => from,
                 Ok(_) | Err(_) => next.start,
             },
-        );
+            None => marked_at(segment).unwrap_or(segment.start),
+        };
         all.push(Part {
             start: segment.start.as_secs(),
             revision: segment.revision,
@@ -106,16 +107,19 @@ pub(super) fn holes(parts: &[Part]) -> Vec<(u64, u64)> {
     let mut sorted = parts.to_vec();
     sorted.sort();
     let mut covered = 0;
-    let hole = |part: &Part| {
-        let from = covered;
-        covered = part.until.max(from);
-        (from < part.start).then_some((from, part.start))
-    };
-    sorted.iter().filter_map(hole).collect()
+    let mut holes = Vec::new();
+    for part in &sorted {
+        if covered < part.start {
+            holes.push((covered, part.start));
+        }
+        covered = part.until.max(covered);
+    }
+    holes
 }
 
 /// Returns those of `offered` that cover a time before `end` that `held` lacks, newest first.
 pub(super) fn needed(held: &[Part], offered: &[Part], end: u64) -> Vec<Part> {
+    // An imaginary file covers all time from `end` on, so that no hole reaches beyond it.
     let limit = Part {
         start: end,
         until: u64::MAX,
@@ -123,7 +127,8 @@ pub(super) fn needed(held: &[Part], offered: &[Part], end: u64) -> Vec<Part> {
         bytes: 0,
         form: FileForm::Plain,
     };
-    let (mut all, mut offered) = ([held, &[limit]].concat(), offered.to_vec());
+    let mut all = [held, &[limit]].concat();
+    let mut offered = offered.to_vec();
     offered.sort_by_key(|part| (std::cmp::Reverse(part.until), part.start));
     let mut open = holes(&all);
     offered.retain(|part| {
@@ -175,6 +180,10 @@ pub(super) fn store(directory: &Path, copy: &Part, content: &[u8]) -> io::Result
     let _only_writer = WRITING.lock().unwrap_or_else(PoisonError::into_inner);
     fs::create_dir_all(directory.join(COPIES))?;
     files::write_whole(&path(directory, copy), |file| file.write_all(content))?;
-    let older = copies(directory)?.into_iter().filter(|old| supersedes(copy, old));
-    older.into_iter().try_for_each(|old| segment(directory, &old).remove())
+    for old in copies(directory)? {
+        if supersedes(copy, &old) {
+            segment(directory, &old).remove()?;
+        }
+    }
+    Ok(())
 }

@@ -110,9 +110,13 @@ pub(super) struct Record {
 /// Escapes control characters, so that a subscriber's text stays in its field.
 fn printable(text: &str) -> String {
     let mut clean = String::with_capacity(text.len());
-    text.chars().for_each(|c| {
-        if c.is_control() { clean.extend(c.escape_default()) } else { clean.push(c) }
-    });
+    for c in text.chars() {
+        if c.is_control() {
+            clean.extend(c.escape_default());
+        } else {
+            clean.push(c);
+        }
+    }
     clean
 }
 
@@ -125,8 +129,10 @@ impl Record {
         revision: Revision,
     ) -> Self {
         let mut agent = session.agent_ids();
-        // Tunnel and session IDs are reused, so they do not identify a line.
-        if let Some(call) = agent.tunnel.as_ref().filter(|_| agent.circuit_id.is_empty()) {
+        // L2TP's tunnel and session IDs are reused, so they do not identify a line. The calling number does.
+        if agent.circuit_id.is_empty()
+            && let Some(call) = &agent.tunnel
+        {
             (agent.circuit_id, _) = call.info.numbers();
         }
         Self {
@@ -183,14 +189,20 @@ impl Line {
     /// Parses a line without its line feed.
     pub(super) fn parse(text: &str) -> Option<Self> {
         let mut fields = text.split('\t');
-        let (label, at) = (fields.next()?, UnixMs(fields.next()?.parse().ok()?));
+        let label = fields.next()?;
+        let at = UnixMs(fields.next()?.parse().ok()?);
         if label == "nat" {
             return Some(Self::Nat(at, fields.map(Rule::parse).collect::<Option<_>>()?));
         }
+        // The third field is a revision, or the end of a gap.
         let number = fields.next()?.parse().ok()?;
         let kind = match label {
             "mark" => {
-                let offset_ms = fields.next().map_or(Some(0), |text| text.parse().ok())?;
+                // An offset of 0 is not written.
+                let offset_ms = match fields.next() {
+                    Some(text) => text.parse().ok()?,
+                    None => 0,
+                };
                 return Some(Self::Mark { at, revision: Revision(number), offset_ms });
             }
             "gap" => return Some(Self::Gap(at, UnixMs(number))),
@@ -198,6 +210,7 @@ impl Line {
                 .into_iter()
                 .find(|kind| kind.label() == label)?,
         };
+
         let session = fields.next()?;
         Some(Self::Record(Record {
             kind,
@@ -211,6 +224,7 @@ impl Line {
             remote_id: fields.next()?.to_owned(),
             address: fields.next()?.parse().ok()?,
             resources: fields.next()?.split(' ').map(Resource::parse).collect::<Option<_>>()?,
+            // The session ID has its own field only if the Acct-Session-Id does not contain it.
             id: (fields.next().and_then(|id| id.parse().ok().map(SessionId)))
                 .or_else(|| SessionId::of_accounting_id(session))
                 .unwrap_or(SessionId(0)),
@@ -254,9 +268,11 @@ impl fmt::Display for Line {
                     revision.0
                 )?;
                 write!(f, "\t{circuit_id}\t{remote_id}\t{address}")?;
-                resources.iter().enumerate().try_for_each(|(i, one)| {
-                    write!(f, "{}{one}", if i == 0 { '\t' } else { ' ' })
-                })?;
+                for (i, resource) in resources.iter().enumerate() {
+                    let separator = if i == 0 { '\t' } else { ' ' };
+                    write!(f, "{separator}{resource}")?;
+                }
+                // Usually the reader can take the session ID from the Acct-Session-Id.
                 if SessionId::of_accounting_id(session).is_none() {
                     write!(f, "\t{id}")?;
                 }

@@ -58,10 +58,16 @@ impl Limits {
     pub(super) fn excess(self, parts: &[Part]) -> (Vec<Part>, Vec<Part>) {
         let mut sorted = parts.to_vec();
         sorted.sort_by_key(|part| std::cmp::Reverse((part.until, part.start)));
-        let (mut old, mut too_many) = (Vec::new(), Vec::new());
-        let (mut age_s, mut bytes, mut later) = (0, RESERVE_BYTES, None::<u64>);
+        let mut old = Vec::new();
+        let mut too_many = Vec::new();
+        let mut age_s = 0;
+        let mut bytes = RESERVE_BYTES;
+        // The end of the next newer file. The newest file has none, and is kept whatever its size.
+        let mut later = None::<u64>;
         for part in sorted {
-            age_s += later.map_or(0, |later| (later - part.until).min(FILE_S_MAX));
+            if let Some(later) = later {
+                age_s += (later - part.until).min(FILE_S_MAX);
+            }
             bytes += part.bytes;
             if age_s >= u64::from(self.days) * DAY_S {
                 old.push(part);
@@ -92,7 +98,7 @@ impl Retention {
         Self { applied: limits, configured: limits, hours_left: 0 }
     }
 
-    /// Returns it after `hours` with these limits in the configuration.
+    /// Returns the progress after `hours` with these limits in the configuration.
     pub(super) fn after(self, configured: Limits, hours: u32) -> Self {
         let is_lowered = self.configured.widen(configured) != configured;
         let hours_left =
@@ -110,11 +116,14 @@ pub(crate) fn deletion_warning(
     old: &AssignmentLogConfig,
     new: &AssignmentLogConfig,
 ) -> Option<FieldError> {
+    let is_lowered = Limits::of(old).widen(Limits::of(new)) != Limits::of(new);
+    if !is_lowered {
+        return None;
+    }
     let text = format!(
         "records beyond the new limit are deleted on all nodes in {GRACE_DAYS} days, unless it is raised again"
     );
-    (Limits::of(old).widen(Limits::of(new)) != Limits::of(new))
-        .then(|| FieldError::new("assignment_log", text))
+    Some(FieldError::new("assignment_log", text))
 }
 
 /// Deletes what is beyond the limits. Blocks.
@@ -131,24 +140,31 @@ pub(super) fn delete(directory: &Path, limits: Limits) -> io::Result<()> {
     }
     // The writer's file stays, even if a copy from a node with a wrong clock is much later.
     let current = all.iter().rfind(|part| part.form != parts::FileForm::Copied);
-    let mut excess =
-        old.iter().chain(&too_many).filter(|part| limits.days == 0 || Some(*part) != current);
-    excess.try_for_each(|part| parts::segment(directory, part).remove())
+    let is_turned_off = limits.days == 0;
+    for part in old.iter().chain(&too_many) {
+        if is_turned_off || Some(part) != current {
+            parts::segment(directory, part).remove()?;
+        }
+    }
+    Ok(())
 }
 
 /// On the leader, stores the limits and counts the grace period.
 async fn count(context: &NodeContext, state: &State, hours: u32) {
     let configured = Limits::of(&running(state).config.assignment_log);
     let stored = Retention::of(state);
-    let next =
-        stored.map_or_else(|| Retention::new(configured), |old| old.after(configured, hours));
+    let next = match stored {
+        Some(old) => old.after(configured, hours),
+        None => Retention::new(configured),
+    };
     if Some(next) != stored {
         let op = document::put(Collection::Config, KEY, &next, Expect::Any);
         // A failure is retried, or makes the grace period longer.
         let _ = context.store.propose(Command::Documents(vec![op].into())).await;
     }
-    let problem = (next.hours_left > 0).then(|| {
-        HealthCheck::AssignmentLog.warning(
+    let mut problem = None;
+    if next.hours_left > 0 {
+        problem = Some(HealthCheck::AssignmentLog.warning(
             format!(
                 "Assignment records beyond the lowered limits are deleted in {} hours",
                 next.hours_left
@@ -157,14 +173,15 @@ async fn count(context: &NodeContext, state: &State, hours: u32) {
                 "To keep them, set assignment_log.days to {} and size_mb to {} again.",
                 next.applied.days, next.applied.size_mb
             ),
-        )
-    });
+        ));
+    }
     context.health.report(HEALTH_SOURCE, problem);
 }
 
 /// Applies the limits until the store stops.
 pub(super) async fn run(context: NodeContext) {
-    let (mut counted_at, mut delete_at) = (clock::now(), clock::now());
+    let mut counted_at = clock::now();
+    let mut delete_at = clock::now();
     while context.store.status().has_changed().is_ok() {
         tokio::time::sleep(POLL_INTERVAL).await;
         let now = clock::now();

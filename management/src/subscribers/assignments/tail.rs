@@ -41,8 +41,15 @@ pub(super) struct Tail {
 
 impl Tail {
     pub(super) fn new(directory: PathBuf, revision: Revision) -> Self {
-        let (ready, unmarked) = Default::default();
-        Self { directory, file: None, revision, ready, unmarked, gap: None, passable: revision }
+        Self {
+            directory,
+            file: None,
+            revision,
+            ready: Vec::new(),
+            unmarked: Vec::new(),
+            gap: None,
+            passable: revision,
+        }
     }
 
     /// Reads until a batch is ready, the log ends, or no copy bridges a gap, which is returned. Blocks.
@@ -51,7 +58,9 @@ impl Tail {
             let Some(gap) = self.read_own()? else { return Ok(None) };
             let before = self.revision;
             self.bridge(gap)?;
-            (self.file, self.gap, self.unmarked) = (None, None, Vec::new());
+            self.file = None;
+            self.gap = None;
+            self.unmarked = Vec::new();
             if self.revision == before {
                 return Ok(Some(gap));
             }
@@ -63,26 +72,33 @@ impl Tail {
         self.passable = gap.revision;
     }
 
+    /// Reads this node's own files until a batch is ready, they end, or they have a gap, which is returned.
     fn read_own(&mut self) -> io::Result<Option<Gap>> {
         while self.ready.len() < BATCH_RECORDS {
             // List first: a file that has a successor is finished.
             let all = files::list(&self.directory)?;
-            let next =
-                match self.file.take() {
-                    None => all.iter().rfind(|segment| segment.revision <= self.revision).or_else(
-                        || all.first().inspect(|first| self.gap = Some((UnixMs(0), first.start))),
-                    ),
-                    Some((segment, mut reader)) => {
-                        let stop = self.scan(&mut reader, Revision(u64::MAX))?;
-                        let next = all.iter().find(|other| **other > segment);
-                        self.file = Some((segment, reader));
-                        match stop {
-                            Stop::End => next,
-                            Stop::BatchFull => None,
-                            Stop::Gap(gap) => return Ok(Some(gap)),
-                        }
+            let next = match self.file.take() {
+                None => {
+                    let start = all.iter().rfind(|segment| segment.revision <= self.revision);
+                    // If all files start after the position, the time before the first file is a gap.
+                    if start.is_none()
+                        && let Some(first) = all.first()
+                    {
+                        self.gap = Some((UnixMs(0), first.start));
                     }
-                };
+                    start.or(all.first())
+                }
+                Some((segment, mut reader)) => {
+                    let stop = self.scan(&mut reader, Revision(u64::MAX))?;
+                    let next = all.iter().find(|other| **other > segment);
+                    self.file = Some((segment, reader));
+                    match stop {
+                        Stop::End => next,
+                        Stop::BatchFull => None,
+                        Stop::Gap(gap) => return Ok(Some(gap)),
+                    }
+                }
+            };
             let Some(next) = next else { break };
             self.file = Some((next.clone(), next.read()?));
         }
@@ -98,7 +114,8 @@ impl Tail {
             copies.iter().rfind(|copy| copy.revision <= self.revision).map_or(0, |copy| copy.start);
         for copy in copies.iter().filter(|copy| copy.until >= newest) {
             if copy.revision <= self.revision && self.ready.len() < BATCH_RECORDS {
-                (self.gap, self.unmarked) = (None, Vec::new());
+                self.gap = None;
+                self.unmarked = Vec::new();
                 self.scan(&mut parts::segment(&self.directory, copy).read()?, gap.revision)?;
             }
         }
@@ -111,13 +128,17 @@ impl Tail {
             match line {
                 Line::Record(record) => {
                     let is_new = self.revision < record.revision && record.revision <= last;
-                    self.unmarked.extend((is_new && record.kind != Kind::Hold).then_some(record));
+                    // A hold only repeats an earlier assignment at the start of a file.
+                    if is_new && record.kind != Kind::Hold {
+                        self.unmarked.push(record);
+                    }
                 }
                 Line::Gap(from, until) => self.gap = Some((from, until)),
                 Line::Mark { revision, .. } => {
-                    let gap =
-                        self.gap.take().filter(|_| revision > self.revision.max(self.passable));
-                    if let Some((from, until)) = gap {
+                    // A gap does not matter if the reader is beyond it, or has been allowed to pass it.
+                    if let Some((from, until)) = self.gap.take()
+                        && revision > self.revision.max(self.passable)
+                    {
                         return Ok(Stop::Gap(Gap { from, until, revision }));
                     }
                     self.ready.append(&mut self.unmarked);

@@ -61,15 +61,19 @@ impl Ledger {
     fn apply(&mut self, line: Line) {
         let record = match line {
             Line::Record(record) => record,
-            Line::Nat(_, rules) => return self.nat_rules = rules,
+            Line::Nat(_, rules) => {
+                self.nat_rules = rules;
+                return;
+            }
             Line::Mark { .. } | Line::Gap(..) => return,
         };
         let id = record.id;
         // Most sessions have one record, and a `Vec` would make room for four.
         let open = self.open.entry(id).or_insert_with(|| Vec::with_capacity(1));
         if record.kind == Kind::Release {
-            open.iter_mut()
-                .for_each(|held| held.resources.retain(|one| !record.resources.contains(one)));
+            for held in open.iter_mut() {
+                held.resources.retain(|one| !record.resources.contains(one));
+            }
             open.retain(|held| !held.resources.is_empty());
         } else {
             open.push(record);
@@ -94,7 +98,9 @@ impl Ledger {
             .filter(|one| !kept.contains(one))
             .copied()
             .collect();
-        if let Some(held) = open.last().filter(|_| !resources.is_empty()) {
+        if !resources.is_empty()
+            && let Some(held) = open.last()
+        {
             self.push(Line::Record(Record {
                 kind: Kind::Release,
                 at,
@@ -120,7 +126,8 @@ impl Ledger {
     }
 
     pub(super) fn follow(&mut self, batch: &ChangeBatch) {
-        (self.at, self.revision) = (self.at.max(batch.at), batch.revision);
+        self.at = self.at.max(batch.at);
+        self.revision = batch.revision;
         for change in &batch.changes {
             if let Change::SessionUp(session) | Change::SessionChanged(session) = change {
                 self.update(session, batch.at);
@@ -139,6 +146,7 @@ impl Ledger {
         if version > Some(self.revision) || self.version == version {
             return;
         }
+        // Rules date from their commit. At the first call, the ledger may not have seen that commit.
         let at = if self.version.is_some() { self.committed_at } else { self.at };
         self.version = version;
         let rules = nat_rules::of(state);
@@ -152,26 +160,31 @@ impl Ledger {
     /// The gap lasts until `now`, because the state of a forced recovery or a backup may be much older.
     pub(super) fn skip_to(&mut self, state: &State, now: UnixMs) {
         let from = self.at;
-        (self.at, self.revision) = (from.max(now), state.applied());
+        self.at = from.max(now);
+        self.revision = state.applied();
         self.push(Line::Gap(from, self.at));
-        (self.gap, self.committed_at) = (Some(Line::Gap(from, self.at)), self.at);
-        let is_running = |held: &Record| {
-            state.session(held.id).is_some_and(|s| s.accounting_id() == held.session)
-        };
-        let ended =
-            self.open.values().filter_map(|open| open.last()).filter(|held| !is_running(held));
-        let end = |held: &Record| {
-            let past = state.past_sessions_of(&held.username).find(|past| past.id == held.id);
-            (held.id, past.map_or(self.at, |past| past.ended_at))
-        };
-        for (id, at) in ended.map(end).collect::<Vec<_>>() {
+        self.gap = Some(Line::Gap(from, self.at));
+        self.committed_at = self.at;
+
+        // Release what the sessions that ended during the gap had.
+        let mut ended = Vec::new();
+        for held in self.open.values().filter_map(|open| open.last()) {
+            let is_running = state
+                .session(held.id)
+                .is_some_and(|session| session.accounting_id() == held.session);
+            if !is_running {
+                let past = state.past_sessions_of(&held.username).find(|past| past.id == held.id);
+                ended.push((held.id, past.map_or(self.at, |past| past.ended_at)));
+            }
+        }
+        for (id, at) in ended {
             self.release(id, &[], at);
         }
+
+        // A session that is on record may have changed at any time in the gap.
         for session in state.sessions() {
-            self.update(
-                session,
-                if self.open.contains_key(&session.id) { from } else { session.started_at },
-            );
+            let at = if self.open.contains_key(&session.id) { from } else { session.started_at };
+            self.update(session, at);
         }
     }
 }
@@ -198,13 +211,22 @@ impl Writer {
             marked_at: UnixMs(0),
         };
         let Some(segment) = files::list(directory)?.pop() else { return Ok(this) };
-        let (mut reader, mut unmarked, mut marks) = (segment.read()?, Vec::new(), None);
+
+        let mut reader = segment.read()?;
+        let mut unmarked = Vec::new();
+        // The offsets at which the first and the last mark end.
+        let mut marks = None;
         loop {
             match reader.next_line() {
                 Ok(Some(Line::Mark { at, revision, .. })) => {
-                    unmarked.drain(..).for_each(|line| this.ledger.apply(line));
-                    (this.ledger.at, this.ledger.revision, this.marked_at) = (at, revision, at);
-                    marks = Some((marks.map_or(reader.bytes, |(first, _)| first), reader.bytes));
+                    for line in unmarked.drain(..) {
+                        this.ledger.apply(line);
+                    }
+                    this.ledger.at = at;
+                    this.ledger.revision = revision;
+                    this.marked_at = at;
+                    let first = marks.map_or(reader.bytes, |(first, _)| first);
+                    marks = Some((first, reader.bytes));
                 }
                 Ok(Some(line)) => unmarked.push(line),
                 Err(error) if error.kind() != io::ErrorKind::InvalidData => return Err(error),
@@ -213,8 +235,10 @@ impl Writer {
                 Ok(None) => break,
             }
         }
-        if let (Some((first, last)), Ok(file)) =
-            (marks, File::options().append(true).open(&segment.path))
+
+        // What follows the last mark is an unfinished write. A file that is compressed or has no mark is not continued.
+        if let Ok(file) = File::options().append(true).open(&segment.path)
+            && let Some((first, last)) = marks
         {
             file.set_len(last)?;
             this.current = Some((segment, file, last - first));
@@ -241,12 +265,15 @@ impl Writer {
         self.write_with_mark()
     }
 
+    /// Writes the ledger's lines and a mark, and starts a new file if one is due. Blocks.
     fn write_with_mark(&mut self) -> io::Result<()> {
         let Ledger { at, revision, .. } = self.ledger;
-        let (has_events, gap) = (!self.ledger.unwritten.is_empty(), self.ledger.gap.take());
+        let has_events = !self.ledger.unwritten.is_empty();
+        let gap = self.ledger.gap.take();
         self.ledger.push(self.ledger.mark());
         let text = std::mem::take(&mut self.ledger.unwritten);
         self.marked_at = at;
+
         let Some((segment, file, bytes)) = &mut self.current else {
             let (segment, file) = Segment::create(&self.directory, at, revision, &text)?;
             self.current = Some((segment, file, 0));
@@ -257,19 +284,23 @@ impl Writer {
         if has_events {
             file.sync_data()?;
         }
-        let is_due = *bytes > EVENT_BYTES_MAX || at.0 / DAY_MS > segment.start.0 / DAY_MS;
-        if gap.is_some() || (is_due && at.as_secs() > segment.start.as_secs()) {
-            // A file of the same second and revision would have the same name.
-            if (at.as_secs(), revision) > (segment.start.as_secs(), segment.revision) {
-                return self.rotate(gap);
-            }
+
+        let is_full = *bytes > EVENT_BYTES_MAX;
+        let is_new_day = at.0 / DAY_MS > segment.start.0 / DAY_MS;
+        let is_due = (is_full || is_new_day) && at.as_secs() > segment.start.as_secs();
+        // A file of the same second and revision would have the same name.
+        let has_new_name = (at.as_secs(), revision) > (segment.start.as_secs(), segment.revision);
+        if (gap.is_some() || is_due) && has_new_name {
+            return self.rotate(gap);
         }
         Ok(())
     }
 
+    /// Starts a file with the gap, the NAT rules and the assignments that exist, and compresses the older files.
     fn rotate(&mut self, gap: Option<Line>) -> io::Result<()> {
         let Ledger { at, revision, open, nat_rules, .. } = &self.ledger;
-        let rules = (!nat_rules.is_empty()).then(|| Line::Nat(*at, nat_rules.clone()));
+        let rules =
+            if nat_rules.is_empty() { None } else { Some(Line::Nat(*at, nat_rules.clone())) };
         let holds = open
             .values()
             .flatten()
@@ -278,11 +309,10 @@ impl Writer {
         let text: String = lines.map(|line| line.to_string() + "\n").collect();
         let (segment, file) = Segment::create(&self.directory, *at, *revision, &text)?;
         self.current = Some((segment, file, 0));
-        let all = files::list(&self.directory)?;
-        all.split_last()
-            .map_or(&[][..], |(_, finished)| finished)
-            .iter()
-            .try_for_each(Segment::compress)
+        let mut finished = files::list(&self.directory)?;
+        // The last file is the new one.
+        finished.pop();
+        finished.iter().try_for_each(Segment::compress)
     }
 }
 
@@ -303,13 +333,13 @@ pub(super) async fn run(context: NodeContext) {
             continue;
         }
         let error = follow(&context).await.err();
-        let cause = || format!("{} cannot write the assignment log", context.config.name);
         let problem = error.as_ref().map(|error| {
+            let cause = format!("{} cannot write the assignment log", context.config.name);
             HealthCheck::AssignmentLog
-                .warning(cause(), format!("Cause: {error}. Check its data directory."))
+                .warning(cause, format!("Cause: {error}. Check its data directory."))
         });
         let had_failed = context.health.report(HEALTH_SOURCE, problem);
-        if let Some(error) = error.filter(|_| !had_failed) {
+        if !had_failed && let Some(error) = error {
             let directory = super::directory(&context);
             error!(event = "TANDEM-ASSIGNMENT-LOG-FAILED", %error, directory = %directory.display(), "cannot write the assignment log; retrying");
         }
@@ -317,45 +347,63 @@ pub(super) async fn run(context: NodeContext) {
     }
 }
 
-/// Returns when the log is turned off, or the store stops.
+/// Whether the configuration has the log turned on.
+fn is_on(state: &State) -> bool {
+    running(state).config.assignment_log.days > 0
+}
+
+/// Writes the log from the change feed. Returns when the log is turned off, or the store stops.
 async fn follow(context: &NodeContext) -> io::Result<()> {
-    let (store, directory) = (&context.store, super::directory(context));
-    let is_on = || running(&store.state()).config.assignment_log.days > 0;
-    if !is_on() {
+    let store = &context.store;
+    let directory = super::directory(context);
+    if !is_on(&store.state()) {
         return Ok(());
     }
     let mut writer = blocking(move || Writer::open(&directory)).await?;
     // A node's ID is the revision at which it joined. What it wrote before a rejoin may belong to another history.
     let since_join = Revision(context.me.0)..=store.state().applied();
     let is_usable = writer.current.is_some() && since_join.contains(&writer.ledger.revision);
-    let mut feed = store.changes(writer.ledger.revision).ok().filter(|_| is_usable);
+    // Without a feed, the first round records a gap.
+    let mut feed = if is_usable { store.changes(writer.ledger.revision).ok() } else { None };
+
     let mut idle_rounds = 0;
-    while is_on() && store.status().has_changed().is_ok() {
+    while is_on(&store.state()) && store.status().has_changed().is_ok() {
         // The feed is read after the state, so that it reaches the state's last commit.
-        let (current, mut batches) = (store.state(), Vec::new());
+        let current = store.state();
+        let mut batches = Vec::new();
         while let Some(next) = feed.as_mut().and_then(|feed| feed.next().now_or_never()) {
             match next {
                 Ok(batch) => batches.push(batch),
                 Err(_) => feed = None,
             }
         }
-        let state = feed.is_none().then(|| store.state());
-        if let Some(state) = &state {
+
+        // The feed lacks the next revision. The log skips to the state, and follows the feed from there.
+        let mut skipped_to = None;
+        if feed.is_none() {
+            let state = store.state();
             feed = store.changes(state.applied()).ok();
+            skipped_to = Some(state);
         }
-        idle_rounds = if state.is_some() || !batches.is_empty() {
+
+        idle_rounds = if skipped_to.is_some() || !batches.is_empty() {
             0
         } else {
             u32::saturating_add(idle_rounds, 1)
         };
         if idle_rounds == IDLE_ROUNDS && writer.marked_at < writer.ledger.at {
+            // `write` delays the mark for entries without assignments, and no further entry has come.
             writer = blocking(move || writer.write_with_mark().map(|()| writer)).await?;
         } else if idle_rounds == 0 {
             let now = store.now();
             let work = move || {
-                batches.iter().for_each(|batch| writer.follow(batch));
-                state.iter().for_each(|state| writer.ledger.skip_to(state, now));
-                writer.write(state.as_ref().unwrap_or(&current)).map(|()| writer)
+                for batch in &batches {
+                    writer.follow(batch);
+                }
+                if let Some(state) = &skipped_to {
+                    writer.ledger.skip_to(state, now);
+                }
+                writer.write(skipped_to.as_ref().unwrap_or(&current)).map(|()| writer)
             };
             writer = blocking(work).await?;
             context.health.report(HEALTH_SOURCE, None);
