@@ -30,23 +30,31 @@ pub fn exists(state: &State, name: &str) -> bool {
 
 /// Returns the stored name for `text`, which may be a customer's MAC address in any notation.
 pub fn stored_name(state: &State, text: &str) -> String {
-    Some(name_to_store(state, text, false))
-        .filter(|name| exists(state, name))
-        .unwrap_or_else(|| customer_name(text))
+    let name = name_to_store(state, text, false);
+    if exists(state, &name) { name } else { customer_name(text) }
 }
 
 /// Like [`stored_name`], and also finds the customer whose logins may have this spelling. A second record would separate the two.
 pub fn name_for_state(state: &State, text: &str) -> String {
     let name = stored_name(state, text);
-    let other = state.customer(&name).filter(|_| !exists(state, &name));
-    other.map_or(name.clone(), |customer| customer.username.clone())
+    if let Some(customer) = state.customer(&name)
+        && !exists(state, &name)
+    {
+        return customer.username.clone();
+    }
+    name
 }
 
 /// Returns the name to write a customer under. Without a password, a new name that parses as a MAC address is one.
 pub fn name_to_store(state: &State, text: &str, has_password: bool) -> String {
     let name = customer_name(text);
-    let mac = host_mac(text).filter(|_| !has_password && !exists(state, &name));
-    mac.map_or(name, |mac| mac.to_string())
+    if !has_password
+        && let Some(mac) = host_mac(text)
+        && !exists(state, &name)
+    {
+        return mac.to_string();
+    }
+    name
 }
 
 /// Returns a record with nothing but a name.
@@ -109,6 +117,14 @@ fn merged<'a>(
     })
 }
 
+/// Whether one of a customer's searchable fields has the search text.
+fn matches_search(user: &LocalUser, needle: &Needle) -> bool {
+    let address = user.address.map(|address| address.to_string()).unwrap_or_default();
+    [&user.username, &address, &user.plan, &user.note].iter().any(|text| needle.is_in(text))
+        || needle.is_in_contact(&user.full_name, &user.phone)
+        || user.username.parse().is_ok_and(|mac| needle.is_in_mac(mac))
+}
+
 /// Returns a page of the customers that match `query`. With an order, also returns the number on all pages.
 pub fn list(
     state: &State,
@@ -116,18 +132,14 @@ pub fn list(
     limit: usize,
 ) -> (Vec<LocalUser>, Option<usize>) {
     let search = query.search.as_deref().map(Needle::new);
-    let has = |user: &LocalUser, needle: &Needle| {
-        let address = user.address.map(|address| address.to_string()).unwrap_or_default();
-        [&user.username, &address, &user.plan, &user.note].iter().any(|text| needle.is_in(text))
-            || needle.is_in_contact(&user.full_name, &user.phone)
-            || user.username.parse().is_ok_and(|mac| needle.is_in_mac(mac))
-    };
     let found = names(state, query.after.as_deref())
         .filter_map(|name| find(state, name))
         .filter(|user| query.state.is_none_or(|state| state == user.state))
         .filter(|user| query.plan.as_ref().is_none_or(|plan| *plan == user.plan))
-        .filter(|user| search.as_ref().is_none_or(|needle| has(user, needle)));
+        .filter(|user| search.as_ref().is_none_or(|needle| matches_search(user, needle)));
+    // The names come sorted, so without another order only one page needs to be read.
     let Some(order) = query.order else { return (found.take(limit).collect(), None) };
+
     let mut all: Vec<LocalUser> = found.collect();
     match order {
         LocalUserOrder::Username => {}

@@ -107,9 +107,13 @@ impl Reader {
     /// Starts after `seen`. If that position is not retained, starts at the oldest one that is and reports the gap.
     pub(crate) fn new(store: &Store, seen: EventId) -> (Self, Option<Resync>) {
         let (feed, at) = follow(store, seen.last_complete_revision());
-        let missing = (at > seen.last_complete_revision()).then(|| resync(EventId::all_of(at)));
-        let seen = missing.as_ref().map_or(seen, |resync| resync.from);
-        (Self { store: store.clone(), feed, held: None, seen }, missing)
+        let mut reader = Self { store: store.clone(), feed, held: None, seen };
+        if at > seen.last_complete_revision() {
+            let missing = resync(EventId::all_of(at));
+            reader.seen = missing.from;
+            return (reader, Some(missing));
+        }
+        (reader, None)
     }
 
     /// Starts at the current revision; the state reflects all earlier events.
@@ -120,8 +124,10 @@ impl Reader {
 
     /// Returns the position up to which [`Reader::next`] has returned all events.
     pub(crate) fn position(&self) -> EventId {
-        let before = |held: &Arc<ChangeBatch>| Revision(held.revision.0.saturating_sub(1));
-        let read = self.held.as_ref().map_or_else(|| self.feed.position(), before);
+        let read = match &self.held {
+            Some(held) => Revision(held.revision.0.saturating_sub(1)),
+            None => self.feed.position(),
+        };
         self.seen.max(EventId::all_of(read))
     }
 
@@ -140,6 +146,7 @@ impl Reader {
                     }
                 },
             };
+            // The batch must not be lost if this future is cancelled during the wait.
             self.held = Some(Arc::clone(&batch));
             wait_for_final_counters(&self.store, &batch).await;
             self.held = None;
@@ -152,20 +159,24 @@ impl Reader {
     }
 }
 
+/// Whether a change ends a session that has an accounting record without final counters.
+fn lacks_counters(state: &State, batch: &ChangeBatch, change: &Change) -> bool {
+    let Change::SessionDown { session, .. } = change else { return false };
+    state.has_accounting(&AccountingKey::end(batch.at, session.id))
+        && state.usage_at_end(batch.at, session.id).is_none()
+}
+
 /// Waits up to [`FINAL_COUNTERS_WAIT_MS`] for the final counters of the sessions that ended in `batch`.
 async fn wait_for_final_counters(store: &Store, batch: &ChangeBatch) {
-    let lacks_counters = |state: &State, change: &Change| {
-        let Change::SessionDown { session, .. } = change else { return false };
-        state.has_accounting(&AccountingKey::end(batch.at, session.id))
-            && state.usage_at_end(batch.at, session.id).is_none()
-    };
     let mut applied = store.applied();
     loop {
         applied.borrow_and_update();
         let state = store.state();
         let passed_ms = store.now().0.saturating_sub(batch.at.0);
         let left = Duration::from_millis(FINAL_COUNTERS_WAIT_MS.saturating_sub(passed_ms));
-        if left.is_zero() || !batch.changes.iter().any(|change| lacks_counters(&state, change)) {
+        if left.is_zero()
+            || !batch.changes.iter().any(|change| lacks_counters(&state, batch, change))
+        {
             return;
         }
         tokio::select! {
@@ -212,7 +223,9 @@ pub async fn stream(
     filter: EventFilter,
 ) -> Result<EventStream, ApiError> {
     let at = store.read_index().await.map_err(|e| propose_error(&e))?;
-    if let Some(id) = after.filter(|id| id.revision > at) {
+    if let Some(id) = after
+        && id.revision > at
+    {
         let message = format!("the cluster has not reached revision {} yet", id.revision);
         return Err(ApiError::BadRequest { message });
     }
@@ -225,8 +238,13 @@ pub async fn stream(
     // Send a position first, so that the client can resume even if this node fails before the first event.
     let from = reader.seen;
     let first = if missing { StreamItem::Resync(resync(from)) } else { StreamItem::Position(from) };
-    let (ready, last_sent, raft) = (VecDeque::from([first]), clock::now(), store.status());
-    let follow = Subscription { reader, filter, ready, last_sent, raft };
+    let follow = Subscription {
+        reader,
+        filter,
+        ready: VecDeque::from([first]),
+        last_sent: clock::now(),
+        raft: store.status(),
+    };
     let items = futures::stream::unfold(follow, async |mut follow| {
         let item = follow.next().await?;
         Some((item, follow))
@@ -246,6 +264,7 @@ impl Subscription {
                 next = self.reader.next() => Some(next),
                 // Also fires while the filter drops all events.
                 () = clock::until(Some(self.last_sent + KEEPALIVE_INTERVAL)) => None,
+                // This completes only when the store stops.
                 _ = self.raft.wait_for(|_| false) => return None,
             };
             match next {

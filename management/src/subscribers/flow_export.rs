@@ -46,7 +46,8 @@ struct Exporter {
 impl Exporter {
     /// Reads the samples. Returns the flows if an export is due. Blocks.
     fn poll(&mut self, is_last: bool) -> Option<Arc<Flows>> {
-        let ((samples, lost), now) = (self.plane.take_samples(), clock::wall());
+        let (samples, lost) = self.plane.take_samples();
+        let now = clock::wall();
         table::add(&mut self.flows, &samples, &self.plane, &self.context.store.state(), now);
         self.counters.add_many(NAME, "samples", samples.len() as u64);
         self.counters.add_many(NAME, "samples_lost", lost);
@@ -54,8 +55,12 @@ impl Exporter {
             status.samples += samples.len() as u64;
             status.samples_lost += lost;
         });
-        self.lost_at = self.lost_at.max((lost > 0).then(clock::now));
-        if !is_last && clock::now() < self.due && self.flows.len() < FLOWS_MAX {
+        if lost > 0 {
+            self.lost_at = Some(clock::now());
+        }
+
+        let is_due = is_last || clock::now() >= self.due || self.flows.len() >= FLOWS_MAX;
+        if !is_due {
             return None;
         }
         self.due = clock::now() + self.interval;
@@ -64,23 +69,31 @@ impl Exporter {
         Some(Arc::new(flows))
     }
 
+    /// Whether a fault at this time is still reported.
+    fn is_recent(&self, at: Option<Tick>) -> bool {
+        at.is_some_and(|at| clock::now().since(at) < self.interval + REPORT_TIME)
+    }
+
     fn problems(&self, collectors: &[Progress]) -> Vec<Problem> {
-        let (node, check) = (&self.context.config.name, HealthCheck::FlowExport);
-        let is_recent = |at: &Tick| clock::now().since(*at) < self.interval + REPORT_TIME;
-        let failed = collectors.iter().filter_map(|Progress { status, failed_at }| {
-            let error = failed_at.filter(is_recent).and(status.last_error.as_ref())?;
-            Some(check.warning(
-                format!("{node} cannot send flows to {}", status.name),
-                format!("Cause: {error}. Check the collector, its port and source addresses, and the route to it."),
-            ))
-        });
-        let lost = self.lost_at.filter(is_recent).map(|_| {
-            check.warning(
+        let node = &self.context.config.name;
+        let mut problems = Vec::new();
+        for Progress { status, failed_at } in collectors {
+            if self.is_recent(*failed_at)
+                && let Some(error) = &status.last_error
+            {
+                problems.push(HealthCheck::FlowExport.warning(
+                    format!("{node} cannot send flows to {}", status.name),
+                    format!("Cause: {error}. Check the collector, its port and source addresses, and the route to it."),
+                ));
+            }
+        }
+        if self.is_recent(self.lost_at) {
+            problems.push(HealthCheck::FlowExport.warning(
                 format!("{node} loses packet samples, so collectors show too little traffic"),
                 "Raise flow_export.sampling.",
-            )
-        });
-        failed.chain(lost).collect()
+            ));
+        }
+        problems
     }
 
     /// Publishes the collectors' counters and the problems.
@@ -98,7 +111,9 @@ impl Exporter {
                 Encoder::new(collector, config.sampling.into(), self.context.me, clock::wall());
             Sender::start(name, collector.clone(), encoder, self.counters.clone())
         }));
-        let (mut ticks, mut is_last) = (tokio::time::interval(POLL_INTERVAL), false);
+
+        let mut is_last = false;
+        let mut ticks = tokio::time::interval(POLL_INTERVAL);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         while !is_last {
             ticks.tick().await;
@@ -126,7 +141,8 @@ impl Exporter {
 
 /// Starts the export, if the member is a data node.
 pub(crate) fn start(member: &Member) {
-    let (counters, status) = (member.counters.clone(), member.flow_export.clone());
+    let counters = member.counters.clone();
+    let status = member.flow_export.clone();
     member
         .context
         .supervise("flow export", move |context| run(context, counters.clone(), status.clone()));
@@ -143,7 +159,8 @@ async fn run(
     };
     loop {
         let state = context.store.state();
-        let (config, seen) = (running(&state).config.flow_export.clone(), version(&state));
+        let config = running(&state).config.flow_export.clone();
+        let seen = version(&state);
         drop(state);
         let now = clock::wall();
         status.send_replace(FlowExporter { since: now.as_secs(), ..FlowExporter::default() });
@@ -157,6 +174,7 @@ async fn run(
             due: Tick::ZERO,
             lost_at: None,
         };
+
         let error =
             if config.collectors.is_empty() { None } else { exporter.run(&config).await.err() };
         status.send_modify(|status| status.failure = error.as_ref().map(ToString::to_string));
@@ -169,6 +187,7 @@ async fn run(
                 )
             }),
         );
+        // Start again with the next commit. After a change of the settings, that commit is already there.
         if replaced(&context.store, seen).await.is_err() {
             return;
         }

@@ -54,23 +54,30 @@ impl Report {
         state: Arc<State>,
         read: impl FnOnce(Self) -> T + Send + 'static,
     ) -> Result<T, ApiError> {
-        let (context, settings) = (&member.context, running(&state));
-        let has_limits = !settings.config.limits.is_empty();
-        let nodes =
-            Vec::from_iter(state.nodes().filter(|n| has_limits && n.role == NodeRole::Data));
+        let context = &member.context;
+        let settings = running(&state);
+        let nodes = if settings.config.limits.is_empty() {
+            Vec::new()
+        } else {
+            Vec::from_iter(state.nodes().filter(|node| node.role == NodeRole::Data))
+        };
         let query = &request::LimitLoads;
         let responses = join_all(nodes.iter().map(|n| context.request(n.id, query, LOADS_TIMEOUT)));
         let responses = responses.await;
-        let (mut loads, mut unreachable) = (BTreeMap::new(), Vec::new());
+        let mut loads = BTreeMap::new();
+        let mut unreachable = Vec::new();
         for (node, response) in nodes.into_iter().zip(responses) {
             match response {
-                Ok(own) => _ = loads.insert(node.id, own),
+                Ok(own) => {
+                    loads.insert(node.id, own);
+                }
                 Err(_) => unreachable.push(node.name.clone()),
             }
         }
         let now = context.store.now();
         scan(move || {
-            let (tree, history) = (limit_tree(&state), History::read(&state, now));
+            let tree = limit_tree(&state);
+            let history = History::read(&state, now);
             let survey = Survey::of(&state, &tree);
             read(Self { state, settings, tree, survey, history, loads, unreachable })
         })
@@ -102,7 +109,8 @@ impl Report {
     }
 
     fn status(&self, limit: &LimitNode) -> LimitStatus {
-        let (members, config) = (self.survey.members(limit), &self.settings.config);
+        let members = self.survey.members(limit);
+        let config = &self.settings.config;
         let warnings = [
             members.split(limit, &self.state),
             members.excess_guarantee(limit).or_else(|| members.exhausted(limit)),
@@ -168,7 +176,8 @@ pub(crate) fn of_session(
     session: &Session,
     limited_by: [Option<LimitedBy>; 2],
 ) -> Option<SessionLimit> {
-    let (tree, [up_limited_by, down_limited_by]) = (limit_tree(state), limited_by);
+    let tree = limit_tree(state);
+    let [up_limited_by, down_limited_by] = limited_by;
     let (limit, matched_by) = tree.of_session(session)?;
     let guaranteed = session.policy.guaranteed.unwrap_or_default();
     Some(SessionLimit {

@@ -15,7 +15,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs until the store stops.
 pub(crate) async fn run(context: NodeContext) {
-    let (store, status) = (&context.store, context.store.status());
+    let store = &context.store;
+    let status = store.status();
     while status.has_changed().is_ok() {
         tokio::time::sleep(CHECK_INTERVAL).await;
         if !leads(&context) {

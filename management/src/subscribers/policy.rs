@@ -39,7 +39,8 @@ pub fn lease_binding(state: &State, address: Ipv4Addr) -> Option<(Option<MacAddr
     match state.running_or_kept_session(address) {
         Some(session) => DhcpClient::of(session)
             .map(|client| (Some(client.attachment.mac), Some(client.attachment.line()))),
-        None => state.is_leased(address).then(|| (reserved_mac(state, address), None)),
+        None if state.is_leased(address) => Some((reserved_mac(state, address), None)),
+        None => None,
     }
 }
 
@@ -148,8 +149,8 @@ pub fn subscribers(
                 all || !session.kind.is_allowed() || state.lease_policy(session.address).is_some()
             }
         };
-        if is_listed {
-            rows.extend(view(state, session, traffic(session.id)).map(|row| (row.ip_address, row)));
+        if is_listed && let Some(row) = view(state, session, traffic(session.id)) {
+            rows.insert(row.ip_address, row);
         }
     }
     rows.into_values().collect()

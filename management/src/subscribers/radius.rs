@@ -59,7 +59,12 @@ pub fn users(state: &State, query: &RadiusUserQuery) -> RadiusUserList {
         })
         .take(limit)
         .collect();
-    let next = users.last().filter(|_| users.len() == limit).map(|last| last.user.username.clone());
+    // Only a full page may be followed by another.
+    let next = if users.len() == limit {
+        users.last().map(|last| last.user.username.clone())
+    } else {
+        None
+    };
     RadiusUserList { count: users.len(), users, next }
 }
 
@@ -89,7 +94,9 @@ pub fn post_auths(state: &State, query: &PostAuthQuery) -> PostAuthList {
         Some(PostAuthEntry { id: id.to_owned(), at: document.at.as_secs(), outcome })
     };
     let outcomes: Vec<_> = page.filter_map(read).collect();
-    let next = outcomes.last().filter(|_| outcomes.len() == limit).map(|last| last.id.clone());
+    // Only a full page may be followed by another.
+    let next =
+        if outcomes.len() == limit { outcomes.last().map(|last| last.id.clone()) } else { None };
     PostAuthList { count: outcomes.len(), outcomes, next }
 }
 

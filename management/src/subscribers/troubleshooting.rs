@@ -63,7 +63,9 @@ impl Poller {
         let responses = join_all(polls).await;
         let mut results = Vec::new();
         for (index, (source, response)) in self.sources.iter_mut().zip(responses).enumerate() {
-            if std::mem::replace(&mut source.is_up, response.is_ok()) || response.is_ok() {
+            let was_up = source.is_up;
+            source.is_up = response.is_ok();
+            if was_up || source.is_up {
                 results
                     .push((index, response.map_err(|error| format!("{}: {error}", source.name))));
             }
@@ -93,13 +95,12 @@ impl Poller {
 }
 
 fn remark(message: String) -> TraceEvent {
-    let (node, peer) = Default::default();
     TraceEvent {
         at_ms: clock::wall().0,
-        node,
+        node: String::new(),
         direction: None,
         protocol: "trace".to_owned(),
-        peer,
+        peer: String::new(),
         message,
     }
 }
@@ -122,6 +123,7 @@ pub async fn trace(
     let started = format!("tracing {:?} for {seconds} s", request.name);
     let first = [started].into_iter().chain(errors.iter().map(|error| missing(error)));
     let first: Vec<_> = first.map(remark).collect();
+
     let rounds = stream::unfold((poller, request, 0), async |(mut poller, request, count)| {
         if poller.is_done {
             return None;
@@ -139,7 +141,9 @@ pub async fn trace(
         if count >= TraceRequest::EVENTS_MAX {
             poller.stop();
         }
-        events.extend(poller.is_done.then(|| remark(format!("ended after {count} events"))));
+        if poller.is_done {
+            events.push(remark(format!("ended after {count} events")));
+        }
         Some((stream::iter(events), (poller, request, count)))
     });
     Ok(stream::iter(first).chain(rounds.flatten()))
@@ -157,7 +161,7 @@ struct Capture {
 impl Capture {
     /// Returns the blocks of the next round.
     async fn next(&mut self) -> Vec<u8> {
-        let (mut packets, mut blocks) = (Vec::new(), Vec::new());
+        let mut packets = Vec::new();
         let request = |is_last| request::Capture { is_last, ..self.request.clone() };
         for (index, result) in self.poller.round(request).await {
             match result {
@@ -168,21 +172,25 @@ impl Capture {
                 Err(error) => self.gaps[index].1 = missing(&error),
             }
         }
+
+        let mut blocks = Vec::new();
         packets.sort_by_key(|(_, packet)| packet.at_us);
         for (index, packet) in packets {
             let block = pcapng::packet(index, &packet);
-            let left = self.bytes_left.checked_sub(block.len());
-            self.bytes_left = left.unwrap_or(0);
-            if left.is_none() {
+            if block.len() > self.bytes_left {
+                // The capture has reached its size. Not even a smaller packet of the last round may follow.
+                self.bytes_left = 0;
                 self.poller.stop();
                 break;
             }
+            self.bytes_left -= block.len();
             blocks.extend(block);
         }
-        for (index, (missed, comment)) in
-            self.gaps.iter().enumerate().filter(|_| self.poller.is_done)
-        {
-            blocks.extend(pcapng::statistics(index, clock::wall().0 * 1000, *missed, comment));
+
+        if self.poller.is_done {
+            for (index, (missed, comment)) in self.gaps.iter().enumerate() {
+                blocks.extend(pcapng::statistics(index, clock::wall().0 * 1000, *missed, comment));
+            }
         }
         blocks
     }

@@ -59,8 +59,10 @@ pub fn tunnel(state: &State, tunnel: &Tunnel) -> L2tpTunnel {
 }
 
 pub(crate) fn call(state: &State, session: &Session) -> Option<L2tpCall> {
-    let (id, line) = (session.attachment.l2tp_call()?, session.agent_ids().tunnel?);
-    let (peer_address, (calling, called)) = (IpAddr::V4(*line.lac.ip()), line.info.numbers());
+    let id = session.attachment.l2tp_call()?;
+    let line = session.agent_ids().tunnel?;
+    let peer_address = IpAddr::V4(*line.lac.ip());
+    let (calling, called) = line.info.numbers();
     let speed = |bps: u32| (bps > 0).then_some(u64::from(bps));
     Some(L2tpCall {
         tunnel_id: id.tunnel,

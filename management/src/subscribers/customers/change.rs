@@ -26,32 +26,44 @@ impl Change {
         wanted: Option<UserState>,
     ) -> Self {
         let stored = state.subscriber(&record.username);
-        (record.is_suspended, record.is_restricted) = match wanted {
-            Some(wanted) => (wanted == UserState::Suspended, wanted == UserState::Restricted),
-            None => stored.map(|old| (old.is_suspended, old.is_restricted)).unwrap_or_default(),
+        match wanted {
+            Some(wanted) => {
+                record.is_suspended = wanted == UserState::Suspended;
+                record.is_restricted = wanted == UserState::Restricted;
+            }
+            None => {
+                record.is_suspended = stored.is_some_and(|old| old.is_suspended);
+                record.is_restricted = stored.is_some_and(|old| old.is_restricted);
+            }
+        }
+
+        let Some((old, revision)) = users::find(state, &record.username) else {
+            record.password = password.cloned().unwrap_or_default();
+            return Self { record, login: None };
         };
-        let login = users::find(state, &record.username);
-        record.password = password.filter(|_| login.is_none()).cloned().unwrap_or_default();
-        let login = login.and_then(|(old, revision)| {
-            let password = password.unwrap_or(&old.password).clone();
-            let is_active = wanted.map_or(old.is_active, |wanted| wanted != UserState::Suspended);
-            (password != old.password || is_active != old.is_active).then(|| {
-                let new = users::UserDoc { password, is_active, ..old };
-                let expect = Expect::Revision(revision);
-                document::put(Collection::RadiusUser, &record.username, &new, expect)
-            })
-        });
-        Self { record, login }
+
+        // A batch user's password is only in its login document, which must also agree with the state.
+        record.password = Secret::default();
+        let password = password.unwrap_or(&old.password).clone();
+        let is_active = wanted.map_or(old.is_active, |wanted| wanted != UserState::Suspended);
+        if password == old.password && is_active == old.is_active {
+            return Self { record, login: None };
+        }
+        let new = users::UserDoc { password, is_active, ..old };
+        let expect = Expect::Revision(revision);
+        let login = document::put(Collection::RadiusUser, &record.username, &new, expect);
+        Self { record, login: Some(login) }
     }
 
     /// Returns the record as it will be stored.
     fn result(&self, state: &State) -> Subscriber {
-        let stored = state.subscriber(&self.record.username);
-        let source = stored.filter(|_| self.record.password.expose().is_empty());
-        Subscriber {
-            password: source.unwrap_or(&self.record).password.clone(),
-            ..self.record.clone()
+        let mut record = self.record.clone();
+        if record.password.expose().is_empty()
+            && let Some(stored) = state.subscriber(&record.username)
+        {
+            record.password = stored.password.clone();
         }
+        record
     }
 
     /// Whether storing it would alter anything about an existing customer.
@@ -72,17 +84,21 @@ impl Change {
         Write { ops: Vec::from_iter(self.login), ..Command::PutSubscriber(self.record).into() }
     }
 
-    /// Like [`Self::write`], but leaves no empty record. That existed only to suspend a customer who logs in elsewhere,
-    /// unless it admits a DHCP client.
+    /// Like [`Self::write`], but leaves no empty record. Such a record existed only to suspend a customer who logs in
+    /// elsewhere, unless it admits a DHCP client.
     pub fn write_state(self, state: &State) -> Write {
-        let (name, new) = (self.record.username.clone(), self.result(state));
+        let name = self.record.username.clone();
+        let new = self.result(state);
         let stored = state.subscriber(&name);
         let admits = context::settings::running(state).config.dhcp.customers_only
             && api::types::local_user::host_mac(&name).is_some();
         let is_needed = new != super::empty_record(&name) || (stored.is_some() && admits);
-        let command = match is_needed {
-            true => (stored != Some(&new)).then_some(Command::PutSubscriber(self.record)),
-            false => stored.map(|_| Command::RemoveSubscriber(name)),
+        let command = if is_needed && stored != Some(&new) {
+            Some(Command::PutSubscriber(self.record))
+        } else if !is_needed && stored.is_some() {
+            Some(Command::RemoveSubscriber(name))
+        } else {
+            None
         };
         Write { also: Vec::from_iter(command), ..Vec::from_iter(self.login).into() }
     }
@@ -98,21 +114,33 @@ pub fn write_all<'a>(
     removed: impl IntoIterator<Item = &'a String>,
     field: &str,
 ) -> Result<Write, ApiError> {
-    let (mut write, mut records) = (Write::default(), Vec::with_capacity(changes.len()));
+    let mut write = Write::default();
+    let mut records = Vec::with_capacity(changes.len());
     for Change { record, login } in changes {
         records.push(record);
-        write.ops.extend(login);
+        if let Some(login) = login {
+            write.ops.push(login);
+        }
     }
-    write.also.extend((!records.is_empty()).then_some(Command::PutSubscribers(records)));
+    if !records.is_empty() {
+        write.also.push(Command::PutSubscribers(records));
+    }
+
     for name in removed {
         let login = users::find(state, name).map(|(_, revision)| revision);
         // For an unknown name, the state machine refuses the command or repeats its earlier result.
         if login.is_none() || state.subscriber(name).is_some() {
             write.also.push(Command::RemoveSubscriber(name.clone()));
         }
-        let delete = |at| document::delete(Collection::RadiusUser, name, Expect::Revision(at));
-        write.ops.extend(login.map(delete));
+        if let Some(revision) = login {
+            write.ops.push(document::delete(
+                Collection::RadiusUser,
+                name,
+                Expect::Revision(revision),
+            ));
+        }
     }
+
     if write.ops.len() > LOGINS_MAX {
         let message = format!(
             "at most {LOGINS_MAX} users of RADIUS batches can change at once: split the list"

@@ -117,9 +117,12 @@ impl ImportPlan {
             errors,
             ..Default::default()
         };
-        let planned = (!limit_tree(state).limits().is_empty()).then(BTreeMap::new);
-        let (mut plan, total) =
-            (Self { report, plans: plan_spellings(state), planned, ..Self::default() }, rows.len());
+        // Only shared limits need the check of the guarantees.
+        let planned =
+            if limit_tree(state).limits().is_empty() { None } else { Some(BTreeMap::new()) };
+        let mut plan = Self { report, plans: plan_spellings(state), planned, ..Self::default() };
+
+        let total = rows.len();
         for (done, row) in rows.into_iter().enumerate() {
             if plan.report.errors.len() >= ERRORS_MAX {
                 break;
@@ -128,9 +131,13 @@ impl ImportPlan {
                 on_progress(done, total);
             }
             let line = row.line;
-            let errors = plan.add(state, row, present_columns).err().into_iter().flatten();
-            plan.report.errors.extend(errors.map(|e| line_error(line, &e.path, e.message)));
+            if let Err(errors) = plan.add(state, row, present_columns) {
+                plan.report
+                    .errors
+                    .extend(errors.into_iter().map(|e| line_error(line, &e.path, e.message)));
+            }
         }
+
         plan.check_addresses();
         plan.report.errors.truncate(ERRORS_MAX);
         plan.check_guarantees(state);
@@ -152,12 +159,14 @@ impl ImportPlan {
     /// Reports the addresses that belong to customers outside the file.
     fn check_addresses(&mut self) {
         for (line, address, holder) in &self.taken {
+            // The file itself decides the address of a holder that it lists.
+            if self.lines.contains_key(holder) {
+                continue;
+            }
             let why = format!(
                 "{address} belongs to the customer {holder}: remove or change that one first"
             );
-            self.report.errors.extend(
-                (!self.lines.contains_key(holder)).then(|| line_error(*line, "address", why)),
-            );
+            self.report.errors.push(line_error(*line, "address", why));
         }
     }
 
@@ -174,6 +183,7 @@ impl ImportPlan {
         }
     }
 
+    /// Plans the change for one row, unless the customer is already as the row says.
     fn add(
         &mut self,
         state: &State,
@@ -189,44 +199,60 @@ impl ImportPlan {
             return refuse(format!("is already on line {first}"));
         }
         // A second record would take the first one's state and plan from its sessions.
-        if let Some(other) = state.customer(&username).filter(|_| !exists(state, &username)) {
+        if let Some(other) = state.customer(&username)
+            && !exists(state, &username)
+        {
             return refuse(format!(
                 "is another spelling of the customer {}: write it the same way",
                 other.username
             ));
         }
-        request.plan = request
-            .plan
-            .map(|plan| self.plans.get(&plan_key(&plan)).cloned().flatten().unwrap_or(plan));
-        let unknown_plan = request
-            .plan
-            .clone()
-            .filter(|plan| !plan.is_empty() && state.plans().get(plan).is_none());
+
+        // A plan gets the configuration's spelling, if only one configured plan is written like it.
+        if let Some(plan) = &mut request.plan
+            && let Some(Some(spelling)) = self.plans.get(&plan_key(plan))
+        {
+            plan.clone_from(spelling);
+        }
+
+        // Some systems block a customer only by a plan, whose name then suggests debt. The import must not let such a
+        // customer in, unless the customer is already active with that plan.
         let existing = record(state, &username);
-        let has_that_already = existing.as_ref().is_some_and(|old| {
+        let is_already_let_in = existing.as_ref().is_some_and(|old| {
             Some(&old.plan) == request.plan.as_ref()
                 && LocalUser::from(old).state == UserState::Active
         });
         let is_let_in =
-            request.state.is_none_or(|state| state == UserState::Active) && !has_that_already;
-        let lets_in = |plan: &&String| has_debtors_plan && is_let_in && !restricts(state, plan);
-        if let Some(plan) = request.plan.as_ref().filter(lets_in) {
+            request.state.is_none_or(|state| state == UserState::Active) && !is_already_let_in;
+        if has_debtors_plan
+            && is_let_in
+            && let Some(plan) = &request.plan
+            && !restricts(state, plan)
+        {
             let why = format!(
                 "{plan:?} may be for blocked customers, and is not configured to restrict them: set its `restricted`, or use \
                  --state VALUE=STATE with restricted, suspended or active"
             );
             return Err(vec![FieldError::new("plan", why)]);
         }
-        if let Some(plan) = unknown_plan.filter(|_| request.rate_down.is_none()) {
+
+        // If the plan is not configured, the rates that the file defines for it become the customer's own.
+        if let Some(plan) = &request.plan
+            && !plan.is_empty()
+            && state.plans().get(plan).is_none()
+            && request.rate_down.is_none()
+        {
             if let Some(rate) = plan_rate {
-                (request.rate_down, request.rate_up) = (Some(rate.down_bps), Some(rate.up_bps));
+                request.rate_down = Some(rate.down_bps);
+                request.rate_up = Some(rate.up_bps);
             } else if self.unknown_plans.insert(plan.clone()) {
-                self.report.unknown_plans.push(|| plan);
+                self.report.unknown_plans.push(|| plan.clone());
             }
         }
         if let Some(guarantee) = guarantee {
             self.choose_guarantee_plan(state, guarantee, &mut request, existing.as_ref());
         }
+
         fill_missing(&mut request, columns, existing.as_ref());
         let new = request.plan(&username, existing.as_ref(), state.pools()).map_err(|mut errors| {
             for error in errors.iter_mut().filter(|e| e.path == "password" && request.password.is_none()) {
@@ -238,14 +264,16 @@ impl ImportPlan {
             self.report.unchanged += 1;
             return Ok(());
         }
+
         self.count(state, existing.as_ref(), &new);
         self.keep_for_checks(state, line, &new);
         // A disabled batch user is exported as suspended, and enabling it must remain enough to let it in.
-        let wanted = request
-            .state
-            .filter(|wanted| existing.is_none_or(|old| LocalUser::from(&old).state != *wanted));
+        let existing_state = existing.map(|old| LocalUser::from(&old).state);
+        let wanted = if request.state == existing_state { None } else { request.state };
         let change = Change::new(state, new, request.password.as_ref(), wanted);
-        self.suspended.extend(change.suspends(state).then_some(username));
+        if change.suspends(state) {
+            self.suspended.insert(username);
+        }
         self.changes.push(change);
         Ok(())
     }
@@ -260,7 +288,8 @@ impl ImportPlan {
     ) {
         let own = request.plan.as_ref().or(existing.map(|old| &old.plan));
         let is_free = own.is_none_or(|plan| plan.is_empty() || is_guarantee_plan(plan));
-        let wanted = (guarantee != Rate::default()).then(|| guarantee_plan(guarantee));
+        let wanted =
+            if guarantee == Rate::default() { None } else { Some(guarantee_plan(guarantee)) };
         let ignored = match wanted {
             None if !is_free => return,
             Some(_) if !is_free => "the minimum rates of customers who have another plan",
@@ -277,8 +306,10 @@ impl ImportPlan {
         }
     }
 
+    /// Adds a new or changed customer to the report.
     fn count(&mut self, state: &State, old: Option<&Subscriber>, new: &Subscriber) {
-        let (report, name) = (&mut self.report, &new.username);
+        let report = &mut self.report;
+        let name = &new.username;
         match old {
             Some(old) => {
                 report.changed += 1;

@@ -110,14 +110,14 @@ impl Encoder {
     /// Returns a datagram with one set of `count` records.
     fn datagram(&mut self, set: u16, mut body: Vec<u8>, count: usize, now: UnixMs) -> Vec<u8> {
         body.resize(body.len().next_multiple_of(4), 0);
-        let (sets, sequence) = (ipfix::set(set, &body), self.sequence);
+        let sets = ipfix::set(set, &body);
+        let sequence = self.sequence;
         match self.protocol {
             FlowProtocol::Ipfix => {
-                self.sequence = sequence.wrapping_add(if set < OPTIONS_TEMPLATE {
-                    0
-                } else {
-                    length(count).into()
-                });
+                // Sets with lower IDs hold templates, which IPFIX does not count.
+                if set >= OPTIONS_TEMPLATE {
+                    self.sequence = sequence.wrapping_add(length(count).into());
+                }
                 ipfix::message(now, sequence, self.domain, &sets)
             }
             FlowProtocol::NetflowV9 => {
@@ -147,11 +147,11 @@ impl Encoder {
                 (0, [(22, 4), (21, 4)], [OPTIONS_TEMPLATE, 4, 4, 1, 4, 34, 4])
             }
         };
-        let username = self.has_usernames.then_some(USERNAME);
+        let username: &[Element] = if self.has_usernames { &[USERNAME] } else { &[] };
         let templates = Template::ALL.map(|template| {
             ipfix::template(
                 self.id(template),
-                &[template.addresses(), &COMMON, &times, username.as_slice()].concat(),
+                &[template.addresses(), &COMMON, &times, username].concat(),
             )
         });
         vec![
@@ -170,6 +170,7 @@ impl Encoder {
         let ends = [flow.source, flow.destination];
         put_addresses(ends, out);
         if let Some(public) = record.public {
+            // CGNAT translates the subscriber's end: the source of an upload, or the destination of a download.
             let mut outside = ends;
             outside[usize::from(flow.is_down)] = public.into();
             put_addresses(outside, out);
@@ -200,8 +201,11 @@ impl Encoder {
                 .filter(|(flow, record)| Template::of(flow, record) == template)
                 .peekable();
             while flows.peek().is_some() {
-                let (mut body, mut count) = (Vec::new(), 0);
-                while let Some((flow, record)) = flows.next_if(|_| body.len() < MESSAGE_BYTES) {
+                let mut body = Vec::new();
+                let mut count = 0;
+                while body.len() < MESSAGE_BYTES
+                    && let Some((flow, record)) = flows.next()
+                {
                     self.put_record(flow, record, &mut body);
                     count += 1;
                 }

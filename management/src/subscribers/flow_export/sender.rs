@@ -41,8 +41,11 @@ impl Sender {
         encoder: Encoder,
         counters: Arc<EventCounters>,
     ) -> Self {
-        let (name, address) = (name.to_owned(), config.socket());
-        let status = FlowCollectorStatus { name, address, ..FlowCollectorStatus::default() };
+        let status = FlowCollectorStatus {
+            name: name.to_owned(),
+            address: config.socket(),
+            ..FlowCollectorStatus::default()
+        };
         let (report, progress) = watch::channel(Progress { status, failed_at: None });
         let (queue, exports) = mpsc::channel(QUEUED_MAX);
         tokio::spawn(Task { config, socket: None, counters, report }.run(encoder, exports));
@@ -102,10 +105,15 @@ impl Task {
         let earlier = socket.take_error()?;
         let sent = socket.try_send(datagram);
         // After other errors, the source address may be gone.
-        let is_usable = |error: &io::Error| {
-            [io::ErrorKind::WouldBlock, io::ErrorKind::ConnectionRefused].contains(&error.kind())
+        let is_usable = match &sent {
+            Ok(_) => true,
+            Err(error) => {
+                matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::ConnectionRefused)
+            }
         };
-        self.socket = sent.as_ref().err().is_none_or(is_usable).then_some(socket);
+        if is_usable {
+            self.socket = Some(socket);
+        }
         sent.map(|_| earlier)
     }
 
@@ -117,7 +125,7 @@ impl Task {
                 status.datagrams += 1;
                 status.records += datagram.flows as u64;
             }
-            if let Some(error) = sent.unwrap_or_else(Some) {
+            if let Ok(Some(error)) | Err(error) = sent {
                 self.counters.add(NAME, "send_failed");
                 status.errors += 1;
                 status.last_error = Some(error.to_string());

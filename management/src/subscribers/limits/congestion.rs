@@ -89,14 +89,17 @@ impl Ledger {
             return;
         }
         let stored = state.document(Collection::Congestion, &key(day, self.node));
-        let stored = || stored.and_then(document::read).unwrap_or_default();
-        let totals = self.days.entry(day).or_insert_with(stored);
+        let totals = self
+            .days
+            .entry(day)
+            .or_insert_with(|| stored.and_then(document::read).unwrap_or_default());
         add(totals, congestion);
-        // These two bound a document, and the memory of a node that cannot write. A rollback may restore a deleted limit.
+        // Deleted limits are dropped only to bound the document, since a rollback may restore them.
         if totals.len() > LIMITS_MAX {
             let limits = &running(state).config.limits;
             totals.retain(|name, _| limits.contains_key(name));
         }
+        // This bounds the memory of a node that cannot write.
         self.days.retain(|other, _| other.abs_diff(day) <= 1);
         self.has_changes = true;
     }
@@ -129,8 +132,10 @@ pub(crate) async fn record(context: NodeContext, loads: Arc<LimitLoads>) {
         ledger.add(&state, local_day(&state, context.store.now()), congestion);
         drop(state);
         // Without a leader the write would only keep the next readings waiting.
-        let ops = context.store.has_leader().then(|| ledger.due(clock::now()));
-        let Some(ops) = ops.flatten() else { continue };
+        if !context.store.has_leader() {
+            continue;
+        }
+        let Some(ops) = ledger.due(clock::now()) else { continue };
         match Journal::new(&context).write(ops).await {
             Ok(()) => ledger.on_written(),
             Err(error) => warn!(

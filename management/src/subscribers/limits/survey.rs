@@ -30,10 +30,11 @@ impl Members {
 
     /// Returns a warning if several nodes enforce the limit, each for its own members.
     pub(super) fn split(&self, limit: &LimitNode, state: &State) -> Option<String> {
-        (self.nodes.len() > 1 && limit.rate != Rate::default()).then(|| {
-            let nodes = self.node_names(state).join(" and ");
-            format!("its members are active on {nodes}, and each node allows the whole rate")
-        })
+        if self.nodes.len() <= 1 || limit.rate == Rate::default() {
+            return None;
+        }
+        let nodes = self.node_names(state).join(" and ");
+        Some(format!("its members are active on {nodes}, and each node allows the whole rate"))
     }
 
     /// Returns by how much the guarantees exceed the limit's rates.
@@ -49,12 +50,14 @@ impl Members {
         &self,
         limit: &LimitNode,
     ) -> impl Iterator<Item = (usize, &'static str, String)> + use<> {
-        let (rates, guaranteed) = (directions(limit.rate), self.guaranteed_bps);
+        let rates = directions(limit.rate);
+        let guaranteed = self.guaranteed_bps;
         let shortfall = self.shortfall_bps(limit);
         let all = [(1, "rate_down", "download"), (0, "rate_up", "upload")].into_iter();
         all.filter(move |(direction, ..)| shortfall[*direction] > 0).map(
             move |(direction, key, word)| {
-                let (rate, sum) = (rate_text(rates[direction]), rate_text(guaranteed[direction]));
+                let rate = rate_text(rates[direction]);
+                let sum = rate_text(guaranteed[direction]);
                 (
                     direction,
                     key,
@@ -67,9 +70,12 @@ impl Members {
     /// Returns a warning if the guarantees are exactly the limit's rate.
     pub(super) fn exhausted(&self, limit: &LimitNode) -> Option<String> {
         let mut rates = directions(limit.rate).into_iter().zip(self.guaranteed_bps);
-        rates.any(|(rate, guaranteed)| rate > 0 && rate == guaranteed).then(|| {
-            "its members' guarantees take its whole rate, and can leave the others almost nothing".to_owned()
-        })
+        if !rates.any(|(rate, guaranteed)| rate > 0 && rate == guaranteed) {
+            return None;
+        }
+        let why =
+            "its members' guarantees take its whole rate, and can leave the others almost nothing";
+        Some(why.to_owned())
     }
 
     /// Returns a warning if the limit cannot keep its members' guarantees.
@@ -145,8 +151,25 @@ impl Survey {
             members.count += 1;
             add(&mut members.subscribed_bps, rate);
             add(&mut members.guaranteed_bps, guaranteed);
-            members.nodes.extend(node);
+            if let Some(node) = node {
+                members.nodes.insert(node);
+            }
         }
+    }
+
+    /// Returns the warning of each limit that has one, with the limit's name.
+    fn warnings(
+        &self,
+        tree: &LimitTree,
+        warning: impl Fn(&Members, &LimitNode) -> Option<String>,
+    ) -> Vec<String> {
+        let mut all = Vec::new();
+        for limit in tree.limits() {
+            if let Some(why) = warning(self.members(limit), limit) {
+                all.push(format!("Limit {}: {why}", limit.name));
+            }
+        }
+        all
     }
 
     /// Returns the members of a limit of the surveyed tree.
@@ -158,24 +181,21 @@ impl Survey {
 /// Returns one problem for all `findings`, if there are any.
 fn problem(cause: &str, findings: impl Iterator<Item = String>, advice: &str) -> Option<Problem> {
     let all = Vec::from_iter(findings);
+    if all.is_empty() {
+        return None;
+    }
     let more = all.len().saturating_sub(EXAMPLES_MAX);
     let examples = all[..all.len() - more].join("; ");
     let more =
         if more > 0 { format!("; {more} more in `bngctl limit list`") } else { String::new() };
     let next_step = format!("{examples}{more}. {advice}");
-    (!all.is_empty()).then(|| HealthCheck::Limits.warning(cause, next_step))
+    Some(HealthCheck::Limits.warning(cause, next_step))
 }
 
 /// Runs the health check `limits`, which looks at all sessions. Returns a note and the problems.
 pub(crate) fn check(state: &State) -> (String, Vec<Problem>) {
     let tree = limit_tree(state);
     let survey = Survey::of(state, &tree);
-    let each = |warning: &dyn Fn(&Members, &LimitNode) -> Option<String>| {
-        let named = |limit: &LimitNode| {
-            warning(survey.members(limit), limit).map(|why| format!("Limit {}: {why}", limit.name))
-        };
-        Vec::from_iter(tree.limits().iter().filter_map(named)).into_iter()
-    };
     let unknown = survey.unknown.iter().map(|(name, n)| format!("Sessions with {name:?}: {n}"));
     let problems = [
         problem(
@@ -185,12 +205,12 @@ pub(crate) fn check(state: &State) -> (String, Vec<Problem>) {
         ),
         problem(
             "A shared limit has members on several active nodes",
-            each(&|members, limit| members.split(limit, state)),
+            survey.warnings(&tree, |members, limit| members.split(limit, state)).into_iter(),
             "Make one node active for all their groups, or give each group a limit of its own.",
         ),
         problem(
             "A shared limit cannot keep its members' guaranteed rates",
-            each(&Members::excess_guarantee),
+            survey.warnings(&tree, Members::excess_guarantee).into_iter(),
             "Raise its rate, or lower the guarantees in the plans or in RADIUS.",
         ),
     ];

@@ -57,6 +57,8 @@ impl Record {
             usage: Usage::default(),
             attributes: AccountingAttributes::default(),
         });
+
+        // Only the session time tells the order in which the reports were sent.
         let is_last = report.status == AccountingStatus::Stop;
         let is_later = duration_s >= record.usage.session_time.unwrap_or(0)
             && (record.stop.is_none() || is_last);
@@ -68,8 +70,11 @@ impl Record {
                 *stored = reported.take();
             }
         }
-        let (usage, reported) = (&mut record.usage, &report.usage);
-        let zero = (report.status == AccountingStatus::Start).then_some(0);
+
+        let usage = &mut record.usage;
+        let reported = &report.usage;
+        // A Start sets the counters to 0, even if it has none.
+        let zero = if report.status == AccountingStatus::Start { Some(0) } else { None };
         usage.session_time = usage.session_time.max(reported.session_time).max(zero);
         usage.input_octets = usage.input_octets.max(reported.input_octets).max(zero);
         usage.output_octets = usage.output_octets.max(reported.output_octets).max(zero);

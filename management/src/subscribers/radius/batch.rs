@@ -122,13 +122,16 @@ impl BatchWriter {
             users: requests.len(),
             is_complete: false,
         };
+
         let begun = self.begin(&name, &batch, actor).await?;
         let mut names = Names::default();
-        let (mut users, mut user_credentials) = (Vec::new(), Vec::new());
+        let mut users = Vec::new();
+        let mut user_credentials = Vec::new();
         for chunk in requests.chunks(CHUNK_MAX) {
             let written = self.write(&name, begun, chunk, batch.prefix.is_some(), &mut names).await;
             let written = match written {
                 Err(WriteError::Refused(Refusal::CollectionFull { .. })) => {
+                    // The batch can never be complete, so the users that are already written must go.
                     self.remove(&name, actor).await?;
                     return Err(ApiError::invalid(
                         "",
@@ -138,12 +141,15 @@ impl BatchWriter {
                 written => written?,
             };
             for ((user, password), requested) in written.into_iter().zip(chunk) {
+                // Only this response ever has a generated password.
                 if requested.password.is_none() {
                     user_credentials.push((user.username.clone(), password.expose().to_owned()));
                 }
                 users.push(user);
             }
         }
+
+        // The users can log in from this entry on.
         batch.is_complete = true;
         let op = document::put(Collection::RadiusBatch, &name, &batch, Expect::Revision(begun));
         let done = self.journal.propose(Command::Documents(vec![op].into()), None).await;
@@ -176,6 +182,7 @@ impl BatchWriter {
         let state = self.fresh().await?;
         let mut ops = Vec::new();
         if let Some(old) = state.document(Collection::RadiusBatch, name) {
+            // Only an incomplete batch may be restarted.
             if document::read::<BatchDoc>(old).is_none_or(|old| old.is_complete) {
                 return Err(taken_name());
             }
@@ -221,18 +228,22 @@ impl BatchWriter {
                     batch: batch.to_owned(),
                     begun,
                 };
+                // A free name may still have the document of a user whose batch is gone.
                 let orphaned = state.document(Collection::RadiusUser, &username);
                 let expect =
                     orphaned.map_or(Expect::Absent, |user| Expect::Revision(user.modified));
                 ops.push(document::put(Collection::RadiusUser, &username, &user, expect));
                 users.push((to_api(&username, user), password));
             }
+
             match self.journal.propose(Command::Documents(ops.into()), None).await {
                 Ok(_) => return Ok(users),
+                // A concurrent write has taken one of the names. The next attempt chooses them again.
                 Err(WriteError::Refused(Refusal::DocumentConflict {
                     collection: Collection::RadiusUser,
                     ..
                 })) => names.release(&users),
+                // Any other conflict is that of the batch's revision.
                 Err(error) if error.is_conflict() => return Err(WriteError::Failed(restarted())),
                 Err(error) => return Err(error),
             }
@@ -252,6 +263,7 @@ impl BatchWriter {
         let unknown = || ApiError::not_found(format!("batch {name}"));
         let state = self.fresh().await?;
         let stored = state.document(Collection::RadiusBatch, name);
+        // An idempotent request may be a retry of the request that removed the batch.
         if stored.is_none() && !actor.is_idempotent() {
             return Err(unknown());
         }
@@ -263,6 +275,7 @@ impl BatchWriter {
         let removed = self.journal.commit(actor, write, audit).await;
         let removed =
             removed.map_err(|error| if error.is_unknown() { unknown() } else { error.into() })?;
+
         let state = self.fresh().await?;
         let orphaned = scan(move || users_without_batch(&state)).await?;
         for chunk in orphaned.chunks(DocumentBatch::OPS_MAX) {

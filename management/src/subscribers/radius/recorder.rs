@@ -81,6 +81,7 @@ async fn write(store: &Store, client: &LogClient, items: Vec<Item>) {
     let deadline = clock::now() + RETRY_TIMEOUT;
     let failure = loop {
         let Plan { ops, results } = plan(&store.state(), &items, store.now());
+        // Reports that change nothing, such as duplicates, need no entry.
         let committed = if ops.is_empty() {
             Ok(Ok(None))
         } else {
@@ -175,16 +176,20 @@ fn plan(state: &State, items: &[Item], now: UnixMs) -> Plan {
                 session.add(report, now)
             }
             Entry::PostAuth(outcome) => {
-                let (collection, key) = (Collection::RadiusPostAuth, DocKey::FromRevision);
-                ops.push(document::put_at(collection, key, outcome, Expect::Any));
+                ops.push(document::put_at(
+                    Collection::RadiusPostAuth,
+                    DocKey::FromRevision,
+                    outcome,
+                    Expect::Any,
+                ));
                 Ok(true)
             }
         });
     }
     for (unique_id, Session { value, expect, .. }) in sessions {
         if let Some(value) = value {
-            let (collection, key) =
-                (Collection::RadiusAccounting, DocKey::Named(unique_id.to_owned()));
+            let collection = Collection::RadiusAccounting;
+            let key = DocKey::Named(unique_id.to_owned());
             ops.push(DocumentOp::Put { collection, key, value, expect });
         }
     }

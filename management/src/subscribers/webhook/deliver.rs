@@ -69,6 +69,7 @@ async fn lead(context: &NodeContext, poster: &Poster) {
             }
             stays
         });
+
         for (id, (hook, cursor)) in wanted {
             workers.entry(id.clone()).or_insert_with(|| {
                 let source = SubscriberEvents::new(
@@ -125,7 +126,8 @@ struct Stopped;
 impl<S: Source> Worker<S> {
     /// `source` must start at the cursor.
     pub(crate) fn new(context: &NodeContext, source: S, id: String, saved: Cursor) -> Self {
-        let (webhooks, at) = (Webhooks::new(context.clone()), saved.at);
+        let webhooks = Webhooks::new(context.clone());
+        let at = saved.at;
         Self { webhooks, source, id, saved, at, last_save: clock::now() }
     }
 
@@ -182,6 +184,7 @@ impl<S: Source> Worker<S> {
                 let failing = self.saved.failing.clone();
                 return self.save(failing, Some(letter)).await;
             }
+            // Only the first failure is logged and stored, until a delivery succeeds.
             if self.saved.failing.is_none() {
                 warn!(
                     event = "TANDEM-WEBHOOK-FAILING",
@@ -194,6 +197,7 @@ impl<S: Source> Worker<S> {
             }
             clock::until(Some(clock::now() + backoff(failed))).await;
         }
+
         self.at = delivery.id;
         if self.saved.failing.is_some() {
             info!(

@@ -51,7 +51,9 @@ impl SubscriberEvents {
 
 impl Source for SubscriberEvents {
     async fn next(&mut self) -> Result<Vec<Delivery>, Resync> {
-        self.missing.take().map_or(Ok(()), Err)?;
+        if let Some(gap) = self.missing.take() {
+            return Err(gap);
+        }
         let events = self.reader.next().await?.into_iter();
         let delivery = |event: SubscriberEvent| Delivery {
             id: event.id,

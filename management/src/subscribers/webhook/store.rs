@@ -163,6 +163,7 @@ impl Webhooks {
                     let created = WebhookCreated { id, url, events, secret };
                     return Ok((created, Meta::at(revision)));
                 }
+                // Another webhook has this ID, so the next ID is tried.
                 Err(ApiError::Conflict { .. })
                     if self.context.store.state().document(Collection::Webhook, &id).is_some() => {}
                 Err(other) => return Err(other),
@@ -208,8 +209,12 @@ impl Webhooks {
             Ok(DeadLetter { id: id.to_owned(), webhook, at, attempts, error, event })
         };
         let dead_letters = page.map(to_api).collect::<Result<Vec<_>, ApiError>>()?;
-        let next = dead_letters.last().filter(|_| dead_letters.len() == limit);
-        let next = next.map(|letter| letter.id.clone());
+        // Only a full page may be followed by another.
+        let next = if dead_letters.len() == limit {
+            dead_letters.last().map(|letter| letter.id.clone())
+        } else {
+            None
+        };
         let list = DeadLetterList { count: dead_letters.len(), dead_letters, next };
         Ok((list, Meta::at(state.applied())))
     }
@@ -240,12 +245,15 @@ impl Webhooks {
         letter: Option<&StoredDeadLetter>,
         client: RequestId,
     ) -> Result<(), ApiError> {
-        let check = DocumentOp::Check {
-            collection: Collection::Webhook,
-            key: id.to_owned(),
-            expect: Expect::Present,
-        };
-        let mut ops = Vec::from_iter((id != PLUGIN_ID).then_some(check));
+        let mut ops = Vec::new();
+        // A deleted webhook must get no cursor. The plugin is in the configuration, and has no document to check.
+        if id != PLUGIN_ID {
+            ops.push(DocumentOp::Check {
+                collection: Collection::Webhook,
+                key: id.to_owned(),
+                expect: Expect::Present,
+            });
+        }
         ops.push(document::put(Collection::WebhookCursor, id, cursor, Expect::Any));
         if let Some(letter) = letter {
             let collection = Collection::WebhookDeadLetter;
