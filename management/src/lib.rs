@@ -44,7 +44,8 @@ pub async fn scan<T: Send + 'static>(
 
 /// Starts a member's background management tasks.
 pub fn start(member: &Arc<Member>) {
-    let (context, weak) = (&member.context, Arc::downgrade(member));
+    let context = &member.context;
+    let weak = Arc::downgrade(member);
     context.supervise("configuration", config::watch);
     context.supervise("webhooks", webhook::run);
     context.supervise("health checks", move |context| health::run(weak.clone(), context));
@@ -111,6 +112,7 @@ async fn handle_request(
             request::AssignmentBytes::encode_response(&assignments::serve(context, request).await?)
         }
         Request::AcmeChallenges(request) => {
+            // Wait until this node has the order, or the listener would take it for ended.
             member.state_at(request.revision).await?;
             request::AcmeChallenges::encode_response(
                 &acme::answer_challenges(context, request).await?,

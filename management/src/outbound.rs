@@ -118,7 +118,8 @@ pub(crate) async fn exchange(
     let exchange = async {
         let response = client.execute(request.try_into()?).await?;
         let mut head = http::Response::new(());
-        (*head.status_mut(), *head.headers_mut()) = (response.status(), response.headers().clone());
+        *head.status_mut() = response.status();
+        *head.headers_mut() = response.headers().clone();
         body(response, API_BYTES_MAX).await.map(|body| head.map(|()| body))
     };
     exchange.await.map_err(std::io::Error::other)

@@ -121,8 +121,10 @@ impl Api {
         let journal = self.journal()?;
         let record = journal.begin(actor, audit).await;
         let done = work.await;
-        let outcome =
-            done.as_ref().err().map_or_else(|| "done".to_owned(), |e| format!("refused: {e}"));
+        let outcome = match &done {
+            Ok(_) => "done".to_owned(),
+            Err(error) => format!("refused: {error}"),
+        };
         journal.end(record, &outcome, after).await;
         done
     }

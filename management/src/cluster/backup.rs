@@ -21,7 +21,8 @@ use tracing::{info, warn};
 const JOB: Job<S3BackupStatus> = Job::new("s3-backup-progress", |config| config.s3_backup.enabled);
 const RETRY_DELAY: Duration = Duration::from_secs(300);
 /// An object's name is this prefix, the cluster's ID, a dash, the time and this suffix.
-const NAME: (&str, &str) = ("tandem-", ".backup");
+const NAME_PREFIX: &str = "tandem-";
+const NAME_SUFFIX: &str = ".backup";
 const ASSIGNMENTS_SUFFIX: &str = ".assignments";
 const TIME_EXAMPLE: &str = "20261124T030000.000Z";
 
@@ -38,14 +39,14 @@ fn key_of(config: &S3BackupConfig) -> Result<Secret, ApiError> {
 
 /// Returns the time in a backup's key, in a form that sorts; `None` for other objects.
 fn time_of(key: &str) -> Option<&str> {
-    let (_, time) = key.strip_suffix(NAME.1)?.rsplit_once('-')?;
+    let (_, time) = key.strip_suffix(NAME_SUFFIX)?.rsplit_once('-')?;
     let shape = |text: &str| text.replace(|c: char| c.is_ascii_digit(), "0");
     (shape(time) == shape(TIME_EXAMPLE)).then_some(time)
 }
 
 /// Returns the backups whose names continue with `start`, newest first.
 async fn backups(folder: &Folder, start: &str) -> Result<Vec<S3Object>, ApiError> {
-    let mut all = folder.list(&format!("{}{}{start}", folder.prefix, NAME.0)).await?;
+    let mut all = folder.list(&format!("{}{NAME_PREFIX}{start}", folder.prefix)).await?;
     all.retain(|object| time_of(&object.key).is_some());
     all.sort_by(|a, b| time_of(&b.key).cmp(&time_of(&a.key)));
     Ok(all)
@@ -76,7 +77,8 @@ pub async fn fetch(
     config: &S3BackupConfig,
     key: &str,
 ) -> Result<State, ApiError> {
-    let (folder, secret) = (Folder::of(config)?, key_of(config)?);
+    let folder = Folder::of(config)?;
+    let secret = key_of(config)?;
     if !backups(&folder, "").await?.iter().any(|object| object.key == key) {
         return Err(ApiError::not_found(format!("backup {key:?}")));
     }
@@ -90,26 +92,31 @@ async fn store(
     status: &mut S3BackupStatus,
 ) -> Result<S3Object, ApiError> {
     let config = running(state).config.s3_backup.clone();
-    let (folder, now) = (Folder::of(&config)?, context.store.now());
+    let folder = Folder::of(&config)?;
+    let now = context.store.now();
     let backup = file::write(&context.config.data_dir, state.clone(), key_of(&config)?).await?;
     let cluster_id = backup.info.cluster_id.clone();
     let cluster = format!("{cluster_id}-");
-    let key = |time: &str| format!("{}{}{cluster}{time}{}", folder.prefix, NAME.0, NAME.1);
+    let key = |time: &str| format!("{}{NAME_PREFIX}{cluster}{time}{NAME_SUFFIX}", folder.prefix);
     let object = S3Object {
         key: key(&compact_time(now)),
         size: backup.bytes,
         last_modified: Some(timestamp(now)),
     };
     folder.upload(&object.key, backup).await?;
-    (status.stored, status.stored_at) = (Some(object.clone()), Some(now.as_secs()));
+    status.stored = Some(object.clone());
+    status.stored_at = Some(now.as_secs());
+
     let mut older = backups(&folder, &cluster).await?;
-    // Another cluster's ID may begin with this one's.
+    // Another cluster's ID may begin with this cluster's ID, so the whole key is compared.
     older.retain(|old| {
         old.key != object.key && time_of(&old.key).map(key).as_ref() == Some(&old.key)
     });
+    // The new backup counts towards `keep`.
     for old in older.iter().skip((config.keep as usize).saturating_sub(1)) {
         folder.delete(&old.key).await?;
     }
+
     store_assignments(context, &folder, &cluster_id, key_of(&config)?).await?;
     Ok(object)
 }
@@ -170,6 +177,7 @@ pub(crate) async fn run(context: NodeContext) {
         let S3BackupStatus { stored_at, error, .. } = status(&state);
         let interval_s = u64::from(running(&state).config.s3_backup.interval_hours) * 3600;
         let now = context.store.now().as_secs();
+        // A failed backup is repeated as soon as the job's pause has passed.
         let is_due = error.is_some() || stored_at.is_none_or(|at| now.abs_diff(at) >= interval_s);
         if is_due && JOB.claim(&context, &state, 2 * s3::TRANSFER_TIMEOUT).await {
             let _recorded = run_once(&context, &state).await;

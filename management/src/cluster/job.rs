@@ -102,9 +102,10 @@ impl<T: Default + Serialize + DeserializeOwned> Job<T> {
             let state =
                 leader_turn(context, &|state| (self.is_enabled)(&running(state).config)).await?;
             let Stored { wait_until, wait_version, .. } = self.stored(&state);
-            let waits = context.store.now().as_secs() < wait_until
+            // A commit ends the pause after a run, but not the claim of a run in progress, which has no version.
+            let must_wait = context.store.now().as_secs() < wait_until
                 && wait_version.is_none_or(|version| version == config_version(&state));
-            if !waits {
+            if !must_wait {
                 return Some(state);
             }
         }

@@ -92,7 +92,8 @@ pub(crate) async fn rejoin_token(member: &Member, node: NodeId) -> Result<String
         .cloned()
         .ok_or("this node is not a cluster member")?;
     let secret = hex::encode(rand::random::<[u8; 32]>());
-    let (actor, scope) = (Actor::node(&known.name, None), TokenScope::Replace(&known.name));
+    let actor = Actor::node(&known.name, None);
+    let scope = TokenScope::Replace(&known.name);
     let issued = make_token(member, &actor, secret, scope, known.role, REJOIN_TTL_S).await;
     let (token, _) = issued.map_err(|e| ApiError::from(e).to_string())?;
     Ok(token.token.expose().to_owned())
@@ -115,15 +116,18 @@ pub(crate) async fn change_addresses(
     {
         return Err(format!("{} is the address of {}", to.raft, other.name));
     }
+    // Every data node routes a pool's networks to subscribers, so a member there would be unreachable.
     if let Some(pool) = state.pools().find(|pool| pool.leads_to(to.raft.ip())) {
         return Err(format!("{} is in the network of pool {}", to.raft.ip(), pool.name));
     }
     if new == *old {
         return Ok(());
     }
+
     let audit = AuditEvent::new("member.address", format!("member/{}", old.name))
         .after(json!({ "address": to.raft, "instead_of": old.raft_addr }));
-    let (journal, actor) = (Journal::new(&member.context), Actor::node(&old.name, None));
+    let journal = Journal::new(&member.context);
+    let actor = Actor::node(&old.name, None);
     let committed = journal.commit(&actor, Command::PutNode(new), audit).await;
     committed.map(drop).map_err(|e| ApiError::from(e).to_string())
 }
@@ -133,7 +137,9 @@ fn scope_of<'a>(state: &State, request: &'a AdmitRequest) -> Option<(TokenScope<
     let scopes =
         [TokenScope::Replace(&request.name), TokenScope::Named(&request.name), TokenScope::Any];
     let secret = request.token.expose();
-    scopes.into_iter().find_map(|p| Some((p, state.join_token(&digest(secret, p))?.role)))
+    scopes
+        .into_iter()
+        .find_map(|scope| Some((scope, state.join_token(&digest(secret, scope))?.role)))
 }
 
 /// Adds a node to the cluster and removes the member that it replaces; returns the new node ID.
@@ -145,6 +151,7 @@ pub async fn admit(member: &Member, request: &AdmitRequest) -> Result<NodeId, Ap
     member.context.store.read_index().await.map_err(|e| propose_error(&e))?;
     let state = member.context.store.state();
     let journal = Journal::new(&member.context);
+
     let same_name = state.nodes().find(|n| n.name == request.name);
     // A node that lost the response retries with a token that is already redeemed.
     let is_retry = same_name.is_some_and(|n| n.raft_addr == request.raft_addr);
@@ -159,12 +166,14 @@ pub async fn admit(member: &Member, request: &AdmitRequest) -> Result<NodeId, Ap
     }
     let scope = known.map_or(TokenScope::Any, |(scope, _)| scope);
     let address = request.raft_addr.ip();
+    // Every data node routes a pool's networks to subscribers, so a member there would be unreachable.
     if let Some(pool) = state.pools().find(|pool| pool.leads_to(address)) {
         return Err(ApiError::conflict(format!(
             "the node's address {address} is in the network of pool {:?}: use a different address",
             pool.name
         )));
     }
+
     let node = Node {
         id: NodeId(0),
         name: request.name.clone(),
@@ -174,12 +183,19 @@ pub async fn admit(member: &Member, request: &AdmitRequest) -> Result<NodeId, Ap
         api_addr: request.api_addr,
     };
     let join = Command::UseJoinToken { hash: digest(request.token.expose(), scope), node };
-    let replaced = same_name.filter(|_| matches!(scope, TokenScope::Replace(_))).map(|n| n.id);
+    // Only a token that was issued for a replacement may remove the member of the same name.
+    let replaced = match scope {
+        TokenScope::Replace(_) => same_name.map(|node| node.id),
+        TokenScope::Any | TokenScope::Named(_) => None,
+    };
+    let mut also = Vec::new();
     if let Some(replaced) = replaced {
         evacuate(member, replaced).await?;
+        also.push(Command::RemoveNode(replaced));
     }
-    let mut also: Vec<Command> = replaced.map(Command::RemoveNode).into_iter().collect();
     also.push(join);
+
+    // The signing request is the idempotency key, so that a retry gets the node ID of the first attempt.
     let key = hex::encode(Sha256::digest(&request.csr_pem));
     let actor = Actor::node(&request.name, Some(key));
     let audit = AuditEvent::new("member.join", format!("member/{}", request.name))

@@ -30,7 +30,9 @@ async fn is_running(member: &Member, node: NodeId, daemon: &Daemon) -> bool {
 
 /// Restarts the service on one node, and waits until it works as well as before.
 async fn restart_on(member: &Member, node: NodeId, daemon: &Daemon) -> Result<(), String> {
-    let (was_running, mut neighbors) = (is_running(member, node, daemon).await, 0);
+    let was_running = is_running(member, node, daemon).await;
+    let mut neighbors = 0;
+    // A routing daemon's restart interrupts the node's routes, so its groups move to another node first.
     if was_running && daemon.is_routing() {
         neighbors = neighbors_up(member, node).await;
         let state = member.context.store.state();
@@ -39,10 +41,14 @@ async fn restart_on(member: &Member, node: NodeId, daemon: &Daemon) -> Result<()
             drop(switchover::switch(member, group.id, None).await);
         }
     }
+
     let request = request::RestartService { name: daemon.name.to_owned() };
-    if member.context.request(node, &request, REQUEST_TIMEOUT).await.is_err() || !was_running {
+    let is_requested = member.context.request(node, &request, REQUEST_TIMEOUT).await.is_ok();
+    // There is nothing to wait for if the request has failed, or if the service was not running before.
+    if !is_requested || !was_running {
         return Ok(());
     }
+
     let deadline = clock::now() + RETURN_TIMEOUT;
     while clock::now() < deadline {
         clock::until(Some(clock::now() + POLL_INTERVAL)).await;
@@ -62,6 +68,7 @@ pub async fn restart_in_turn(member: Arc<Member>, daemon: &'static Daemon) {
     let mut nodes: Vec<_> =
         data.map(|node| (is_active(node.id), node.id, node.name.clone())).collect();
     drop(state);
+    // `false` sorts first, so the standbys come before the active nodes.
     nodes.sort();
     for (_, id, node) in nodes {
         if let Err(why) = restart_on(&member, id, daemon).await {

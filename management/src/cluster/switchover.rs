@@ -38,12 +38,16 @@ pub async fn fail_over(
         .await
 }
 
+/// Has the Raft leader, which decides all moves, perform a switchover.
 async fn perform(member: &Member, request: request::Failover) -> Result<peer::Failover, ApiError> {
     let store = &member.context.store;
     // Release the status before `has_leader` reads it too: a writer that waits between the two would block both.
     let leader = store.status().borrow().leader;
-    let leader =
-        leader.filter(|_| store.has_leader()).ok_or(ApiError::NoLeader { retry_after_s: 1 })?;
+    // The status may still name a leader that has gone silent or lost its quorum.
+    let leader = match leader {
+        Some(leader) if store.has_leader() => leader,
+        Some(_) | None => return Err(ApiError::NoLeader { retry_after_s: 1 }),
+    };
     if leader == member.context.me {
         return member.manager.perform(request).await.map_err(|e| match e {
             SwitchError::NotLeader => ApiError::NoLeader { retry_after_s: 1 },
@@ -75,9 +79,9 @@ pub async fn wait_open(
     let deadline = clock::now() + SWITCH_TIMEOUT;
     loop {
         let statuses = ownership::statuses(&member.context, vec![moved.to], STATUS_TIMEOUT).await;
-        if statuses
-            .get(&moved.to)
-            .is_some_and(|s| s.open.get(&group).is_some_and(|e| *e >= moved.epoch))
+        if let Some(status) = statuses.get(&moved.to)
+            && let Some(epoch) = status.open.get(&group)
+            && *epoch >= moved.epoch
         {
             return Ok(());
         }
@@ -88,8 +92,8 @@ pub async fn wait_open(
     }
 }
 
-/// Moves all groups off a member that is being removed. A group that cannot move is an error, unless the member is
-/// unreachable. So is a quorum that depends on the member.
+/// Moves all groups off a member that is being removed. While the member responds, it is an error if a group cannot
+/// move, or if the quorum depends on the member.
 pub async fn evacuate(member: &Member, id: NodeId) -> Result<(), ApiError> {
     if !ownership::statuses(&member.context, vec![id], STATUS_TIMEOUT).await.is_empty() {
         check_dispensable(member, id, "remove it first").await?;
@@ -122,6 +126,7 @@ pub async fn check_dispensable(
     while clock::now() < deadline {
         let next = clock::now() + STATUS_TIMEOUT;
         let up = ownership::statuses(context, down.clone(), STATUS_TIMEOUT).await;
+        // A member whose store has failed still responds, but cannot replicate.
         down.retain(|node| up.get(node).is_none_or(|status| status.store_failure.is_some()));
         if down.is_empty() || membership.has_quorum(|node| node != id && !down.contains(&node)) {
             return Ok(());

@@ -67,6 +67,7 @@ impl Write {
     pub(crate) fn expect(&mut self, actor: &Actor, object: &str) -> Result<(), ApiError> {
         let revision = match actor.if_match() {
             IfMatch::Any => return Ok(()),
+            // `If-Match: *` requires only that the resource exists.
             IfMatch::Present if self.subject == Subject::New => {
                 return Err(self.subject.outdated(object, None));
             }
@@ -74,19 +75,21 @@ impl Write {
             IfMatch::Revision(revision) => revision,
         };
         let expect = match revision {
+            // Version 0 is that of a resource that was never modified, and so has no document.
             Revision(0) => Expect::Absent,
             revision => Expect::Revision(revision),
         };
         match &self.subject {
             Subject::New => return Err(self.subject.outdated(object, None)),
             Subject::Document(collection, key) => {
-                let (collection, key) = (*collection, key.clone());
-                self.ops.insert(0, DocumentOp::Check { collection, key, expect });
+                let check = DocumentOp::Check { collection: *collection, key: key.clone(), expect };
+                self.ops.insert(0, check);
             }
             Subject::Session(session) => {
                 self.also.insert(0, Command::CheckSession { session: *session, revision });
             }
             Subject::User => {
+                // The command that changes a user carries its own precondition.
                 for command in &mut self.also {
                     if let Command::ChangeApiUser { expect, .. } = command {
                         *expect = Expect::Revision(revision);

@@ -12,15 +12,23 @@ use std::collections::BTreeSet;
 
 const KIB: u64 = 1024;
 
+/// Returns a file's text; empty if it cannot be read.
+fn read(path: &str) -> String {
+    std::fs::read_to_string(path).unwrap_or_default()
+}
+
+/// Returns the text of a file of one line, without the line break.
+fn read_line(path: &str) -> String {
+    read(path).trim().to_owned()
+}
+
 /// Returns information about the host. Unavailable values are empty or 0.
 #[must_use]
 pub fn info() -> HostInfo {
-    let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
-    let line = |path: &str| read(path).trim().to_owned();
     let cpu = cpu(&read("/proc/cpuinfo"));
     HostInfo {
-        os: line("/proc/sys/kernel/ostype"),
-        os_release: line("/proc/sys/kernel/osrelease"),
+        os: read_line("/proc/sys/kernel/ostype"),
+        os_release: read_line("/proc/sys/kernel/osrelease"),
         os_full_release: distribution(&read("/etc/os-release")),
         hostname: hostname(),
         machine_arch: std::env::consts::ARCH.to_owned(),
@@ -35,9 +43,8 @@ pub fn info() -> HostInfo {
 /// Returns the static hostname; see hostname(5). The kernel's would be stale, because the systemd unit gives the daemon
 /// a copy made at its start.
 pub fn hostname() -> String {
-    let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default().trim().to_owned();
-    let configured = Some(read("/etc/hostname")).filter(|name| !name.is_empty());
-    configured.unwrap_or_else(|| read("/proc/sys/kernel/hostname"))
+    let configured = read_line("/etc/hostname");
+    if configured.is_empty() { read_line("/proc/sys/kernel/hostname") } else { configured }
 }
 
 /// Returns the host's memory usage.
@@ -84,6 +91,7 @@ fn ticks(stat: &str) -> (u64, u64) {
     // The guest columns after the eighth are already included in the user time.
     let ticks: Vec<u64> = line.split_whitespace().take(8).filter_map(|n| n.parse().ok()).collect();
     let all = ticks.iter().sum();
+    // The fourth and fifth columns are the idle time and the wait for I/O.
     let idle: u64 = ticks.iter().skip(3).take(2).sum();
     (all - idle, all)
 }
@@ -97,11 +105,13 @@ pub fn process_memory() -> (u64, u64) {
 /// Returns the temperature of each thermal zone in degrees Celsius.
 pub fn temperatures() -> Vec<f64> {
     let zones = std::fs::read_dir("/sys/class/thermal").into_iter().flatten().flatten();
-    let read = |zone: std::fs::DirEntry| -> Option<f64> {
-        let text = std::fs::read_to_string(zone.path().join("temp")).ok()?;
-        Some(text.trim().parse::<f64>().ok()? / 1000.0)
-    };
-    zones.filter_map(read).collect()
+    zones.filter_map(|zone| temperature(&zone.path())).collect()
+}
+
+/// Reads the temperature of a thermal zone, which the kernel gives in thousandths of a degree.
+fn temperature(zone: &std::path::Path) -> Option<f64> {
+    let text = std::fs::read_to_string(zone.join("temp")).ok()?;
+    Some(text.trim().parse::<f64>().ok()? / 1000.0)
 }
 
 /// Returns the domain part of `hostname`, or else the search domain; see resolv.conf(5).
@@ -130,17 +140,19 @@ pub fn timezones() -> Vec<String> {
     zones(&std::fs::read_to_string("/usr/share/zoneinfo/tzdata.zi").unwrap_or_default())
 }
 
+/// Returns the name that a line of `tzdata.zi` defines: a zone (`Z NAME ...`) or an alias (`L TARGET NAME`).
+fn zone_name(line: &str) -> Option<String> {
+    let mut words = line.split(' ');
+    match words.next()? {
+        "Z" => words.next().map(str::to_owned),
+        "L" => words.nth(1).map(str::to_owned),
+        _ => None,
+    }
+}
+
 fn zones(tzdata: &str) -> Vec<String> {
-    let name = |line: &str| -> Option<String> {
-        let mut words = line.split(' ');
-        match words.next()? {
-            "Z" => words.next().map(str::to_owned),
-            "L" => words.nth(1).map(str::to_owned),
-            _ => None,
-        }
-    };
     let names: BTreeSet<String> =
-        tzdata.lines().filter_map(name).chain(["UTC".to_owned()]).collect();
+        tzdata.lines().filter_map(zone_name).chain(["UTC".to_owned()]).collect();
     names.into_iter().collect()
 }
 
@@ -151,13 +163,13 @@ fn distribution(os_release: &str) -> String {
 }
 
 fn cpu(cpuinfo: &str) -> CpuInfo {
-    let field = |name: &str| {
-        let mut fields = cpuinfo.lines().filter_map(|line| line.split_once(':'));
-        fields.find(|(key, _)| key.trim() == name).map(|(_, value)| value.trim().to_owned())
-    };
-    let of = |line: &&str| line.split(':').next().is_some_and(|key| key.trim() == "processor");
-    let cores = u32::try_from(cpuinfo.lines().filter(of).count()).unwrap_or(u32::MAX);
-    CpuInfo { name: field("model name").unwrap_or_default(), cores }
+    let mut fields = cpuinfo.lines().filter_map(|line| line.split_once(':'));
+    let model = fields.find(|(key, _)| key.trim() == "model name");
+    let name = model.map(|(_, value)| value.trim().to_owned()).unwrap_or_default();
+
+    let keys = cpuinfo.lines().filter_map(|line| line.split(':').next());
+    let processors = keys.filter(|key| key.trim() == "processor").count();
+    CpuInfo { name, cores: u32::try_from(processors).unwrap_or(u32::MAX) }
 }
 
 /// Parses a line such as `MemTotal: 4000 kB` into bytes.
@@ -198,8 +210,9 @@ fn uptime(uptime: &str) -> UptimeInfo {
 
 fn load(loadavg: &str, cores: u32) -> LoadInfo {
     let mut averages = loadavg.split_whitespace().map(|v| v.parse::<f64>().unwrap_or(0.0));
-    let mut next = || averages.next().unwrap_or(0.0);
-    let (la1, la5, la15) = (next(), next(), next());
+    let la1 = averages.next().unwrap_or(0.0);
+    let la5 = averages.next().unwrap_or(0.0);
+    let la15 = averages.next().unwrap_or(0.0);
     let round = |value: f64| (value * 100.0).round() / 100.0;
     let percent = |average: f64| round(average * 100.0 / f64::from(cores.max(1)));
     LoadInfo {

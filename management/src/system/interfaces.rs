@@ -19,8 +19,12 @@ pub fn to_info(link: HostLink, own: &Config, settings: &NodeConfig) -> Interface
     let access: Vec<&AccessConfig> = access.collect();
     let is_core = own.core().has(&link.name);
     let label = settings.interfaces.get(&link.name).map(|config| config.role).unwrap_or_default();
-    let first = |colon: bool| link.addresses.iter().find(|a| a.contains(':') == colon).cloned();
+    let ipv4 = link.addresses.iter().find(|address| !address.contains(':')).cloned();
+    let ipv6 = link.addresses.iter().find(|address| address.contains(':')).cloned();
+    let groups: Vec<&str> = access.iter().map(|a| &*a.group).collect();
+
     Interface {
+        // The use of the interface in `bngd.toml` takes precedence over its label in the cluster configuration.
         role: match (access.first(), is_core) {
             (Some(_), _) => "access",
             (None, true) => "core",
@@ -28,16 +32,15 @@ pub fn to_info(link: HostLink, own: &Config, settings: &NodeConfig) -> Interface
         }
         .to_owned(),
         port: access.first().map(|a| a.port),
-        group: (!access.is_empty())
-            .then(|| access.iter().map(|a| &*a.group).collect::<Vec<_>>().join(", ")),
+        group: if groups.is_empty() { None } else { Some(groups.join(", ")) },
         status: match (link.enabled, link.carrier) {
             (true, true) => "up",
             (true, false) => "down",
             (false, _) => "disabled",
         }
         .to_owned(),
-        ipv4: first(false),
-        ipv6: first(true),
+        ipv4,
+        ipv6,
         index: link.index,
         name: link.name,
         mac: link.mac,
@@ -60,9 +63,10 @@ fn netmask(address: &str) -> Option<String> {
 fn xdp_status(context: &NodeContext, interface: &Interface) -> Option<XdpStatus> {
     let plane = context.dataplane.as_ref()?;
     let attachment = plane.xdp_attachment(&interface.name)?;
-    let cpus = plane.steered_cpus().filter(|_| interface.role != "core");
-    let (mut reason, stuck) =
-        (attachment.reason().to_owned(), plane.stuck_offloads(&interface.name));
+    // The number of CPUs across which sessions are spread is not reported for the core interface.
+    let cpus = if interface.role == "core" { None } else { plane.steered_cpus() };
+    let mut reason = attachment.reason().to_owned();
+    let stuck = plane.stuck_offloads(&interface.name);
     if !stuck.is_empty() {
         reason += &format!("; the driver keeps {} on", stuck.join(", "));
     }
@@ -78,19 +82,23 @@ pub async fn interface_details(
     state: &raft_store::State,
 ) -> Result<InterfaceDetailList, ApiError> {
     let own: &Config = &context.config;
-    let (links, routes) = (host::links().await, host::routes().await);
-    let (links, routes) = (links.map_err(internal)?, routes.map_err(internal)?);
+    let links = host::links().await;
+    let routes = host::routes().await;
+    let links = links.map_err(internal)?;
+    let routes = routes.map_err(internal)?;
     let settings = context::settings::settings(state).nodes.remove(&own.name).unwrap_or_default();
-    let detail = |link: HostLink| {
+
+    let mut interfaces = Vec::new();
+    for link in links {
         let default = routes.iter().find(|route| {
             route.destination == "default" && route.interface.as_ref() == Some(&link.name)
         });
-        let (gateway, vlan) =
-            (default.and_then(|r| r.gateway.map(|gateway| gateway.to_string())), link.vlan.clone());
+        let gateway = default.and_then(|route| route.gateway).map(|gateway| gateway.to_string());
+        let vlan = link.vlan.clone();
         let dynamic = link.dynamic;
         let interface = to_info(link, own, &settings);
         let config = settings.interfaces.get(&interface.name);
-        InterfaceDetail {
+        interfaces.push(InterfaceDetail {
             netmask: interface.ipv4.as_deref().and_then(netmask),
             ipv4_mode: match (&interface.ipv4, dynamic) {
                 (None, _) => "none",
@@ -105,8 +113,7 @@ pub async fn interface_details(
             description: config.map(|config| config.description.clone()).unwrap_or_default(),
             xdp: xdp_status(context, &interface),
             interface,
-        }
-    };
-    let interfaces: Vec<_> = links.into_iter().map(detail).collect();
+        });
+    }
     Ok(InterfaceDetailList { node: own.name.clone(), count: interfaces.len(), interfaces })
 }

@@ -42,26 +42,33 @@ fn missing(needed: &[Prerequisite]) -> Vec<&'static str> {
     absent.map(|(_, message)| *message).collect()
 }
 
+/// Whether a name is a single DNS label.
+fn is_host_name(name: &str) -> bool {
+    (1..=HOSTNAME_BYTES_MAX).contains(&name.len())
+        && name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-')
+        && !name.starts_with('-')
+        && !name.ends_with('-')
+}
+
 /// Validates a change.
 fn check(change: &MachineChange) -> Result<(), ApiError> {
-    let is_host_name = |name: &String| {
-        let plain = |b: u8| b.is_ascii_alphanumeric() || b == b'-';
-        (1..=HOSTNAME_BYTES_MAX).contains(&name.len())
-            && name.bytes().all(plain)
-            && !(name.starts_with('-') || name.ends_with('-'))
-    };
-    if !change.hostname.as_ref().is_none_or(is_host_name) {
+    if let Some(name) = &change.hostname
+        && !is_host_name(name)
+    {
         let why = "must be 1 to 63 letters, digits or '-', without the domain";
         return Err(ApiError::invalid("hostname", why));
     }
-    if change.timezone.as_ref().is_some_and(|zone| !crate::system::host::timezones().contains(zone))
+    if let Some(zone) = &change.timezone
+        && !crate::system::host::timezones().contains(zone)
     {
         let why = "is not a time zone known to this host: see /api/v1/system/timezones";
         return Err(ApiError::invalid("timezone", why));
     }
     // Other control characters would reach the terminals of users who log in.
     let is_text = |c: char| !c.is_control() || matches!(c, '\n' | '\t');
-    if change.motd.as_ref().is_some_and(|m| m.len() > MOTD_BYTES_MAX || !m.chars().all(is_text)) {
+    if let Some(motd) = &change.motd
+        && (motd.len() > MOTD_BYTES_MAX || !motd.chars().all(is_text))
+    {
         let why = format!("must be plain text of at most {MOTD_BYTES_MAX} bytes");
         return Err(ApiError::invalid("motd", why));
     }
@@ -86,6 +93,8 @@ pub async fn change(node: &str, change: &MachineChange) -> Result<(), ApiError> 
             ))
         })?;
     }
+
+    // Only the hostname and the time zone need the host's services.
     if change.hostname.is_none() && change.timezone.is_none() {
         return Ok(());
     }
@@ -94,6 +103,7 @@ pub async fn change(node: &str, change: &MachineChange) -> Result<(), ApiError> 
         let why = lacks.join(", ");
         return Err(ApiError::conflict(format!("cannot change the host of node {node}: {why}")));
     }
+
     let zone_before = crate::system::host::timezone();
     if let Some(zone) = &change.timezone {
         host::set_timezone(zone).await.map_err(|error| refused(node, &error))?;
@@ -123,8 +133,8 @@ fn write_motd(path: &Path, text: &str) -> std::io::Result<()> {
 
 /// Returns our message of the day, or `/etc/motd` if ours is empty.
 pub fn motd() -> String {
-    let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
-    Some(read(MOTD)).filter(|ours| !ours.is_empty()).unwrap_or_else(|| read("/etc/motd"))
+    let ours = std::fs::read_to_string(MOTD).unwrap_or_default();
+    if ours.is_empty() { std::fs::read_to_string("/etc/motd").unwrap_or_default() } else { ours }
 }
 
 #[cfg(test)]

@@ -25,12 +25,12 @@ pub struct Phase(watch::Sender<State>);
 impl Phase {
     /// Returns the phase of a process that has just started.
     pub fn new(is_member: bool) -> Self {
-        let step = "process started".to_owned();
-        Self(watch::Sender::new(if is_member {
-            State::Starting { step }
+        let state = if is_member {
+            State::Starting { step: "process started".to_owned() }
         } else {
             State::NotInitialised
-        }))
+        };
+        Self(watch::Sender::new(state))
     }
 
     /// Marks the node as starting, currently at `step`.

@@ -94,6 +94,7 @@ pub async fn read(
     let info = receive(content, &file.0).await?;
     let cluster = info.cluster_id.clone();
     let read = move || {
+        // Move the whole guard into the task, so that the file is deleted only after it has been read.
         let file = file;
         raft_store::read_backup(&file.0, key.expose(), &cluster)
     };
@@ -136,10 +137,13 @@ fn write_file(
 async fn receive(mut backup: ByteStream, path: &Path) -> Result<BackupInfo, ApiError> {
     let failed = |error| internal(format!("{}: {error}", path.display()));
     let mut file = std::fs::File::create(path).map_err(failed)?;
-    let (mut line, mut info, mut bytes) = (Vec::new(), None, 0_u64);
+    let mut line = Vec::new();
+    let mut info = None;
+    let mut bytes = 0_u64;
     while let Some(chunk) = backup.next().await {
         let chunk = chunk.map_err(|e| ApiError::BadRequest { message: e.to_string() })?;
         let mut rest: &[u8] = &chunk;
+        // The header line may span several chunks.
         if info.is_none() {
             let end = rest.iter().position(|byte| *byte == b'\n');
             line.extend_from_slice(&rest[..end.unwrap_or(rest.len())]);

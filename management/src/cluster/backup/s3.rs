@@ -36,10 +36,11 @@ pub(super) struct Folder {
 
 impl Folder {
     pub(super) fn of(config: &S3BackupConfig) -> Result<Self, ApiError> {
-        let (errors, url) = (config.errors(true), config.url());
-        let Some((url, secret)) =
-            url.zip(config.secret_access_key.as_ref()).filter(|_| errors.is_empty())
-        else {
+        let errors = config.errors(true);
+        if !errors.is_empty() {
+            return Err(ApiError::Invalid { errors });
+        }
+        let (Some(url), Some(secret)) = (config.url(), &config.secret_access_key) else {
             return Err(ApiError::Invalid { errors });
         };
         let style = if config.path_style { UrlStyle::Path } else { UrlStyle::VirtualHost };
@@ -122,11 +123,14 @@ impl Folder {
 
     /// Returns the objects whose keys begin with `start`.
     pub(super) async fn list(&self, start: &str) -> Result<Vec<S3Object>, ApiError> {
-        let (mut all, mut token) = (Vec::new(), None::<String>);
+        let mut all = Vec::new();
+        let mut token: Option<String> = None;
         for _ in 0..PAGES_MAX {
             let mut action = self.bucket.list_objects_v2(Some(&self.credentials));
             action.with_prefix(start);
-            token.into_iter().for_each(|token| action.with_continuation_token(token));
+            if let Some(token) = token {
+                action.with_continuation_token(token);
+            }
             let response = self.send(self.client.get(action.sign(SIGNATURE_LIFETIME))).await?;
             let page = ListObjectsV2::parse_response(&self.text(response).await?);
             let page =
@@ -161,12 +165,13 @@ impl Folder {
                 Err(self.failure("it does not return what was written"))
             }
         };
-        let (read, deleted) = (read.await, self.delete(&key).await);
-        let (read_ok, delete) = (read.is_ok(), deleted.is_ok());
+        let read = read.await;
+        // The object is deleted even if it could not be read.
+        let deleted = self.delete(&key).await;
         S3Test {
             write: true,
-            read: read_ok,
-            delete,
+            read: read.is_ok(),
+            delete: deleted.is_ok(),
             error: read.and(deleted).err().map(|e| e.to_string()),
         }
     }

@@ -36,7 +36,10 @@ pub(super) fn interfaces(net_dev: &str) -> impl Iterator<Item = (String, Interfa
             packets_out: count(9),
         };
         let name = name.trim();
-        (name != "lo" && !counts.is_empty()).then(|| (name.to_owned(), counters))
+        if name == "lo" || counts.is_empty() {
+            return None;
+        }
+        Some((name.to_owned(), counters))
     })
 }
 

@@ -24,24 +24,33 @@ pub async fn ssh(context: &NodeContext) -> Result<SshSettings, ApiError> {
 
 /// Returns the console for the next boot: the configured one, or else the current one.
 pub fn console() -> ConsoleSettings {
-    let read = |path| std::fs::read_to_string(path);
-    parse_console(&read(GRUB).or_else(|_| read("/proc/cmdline")).unwrap_or_default())
+    let line = std::fs::read_to_string(GRUB).or_else(|_| std::fs::read_to_string("/proc/cmdline"));
+    parse_console(&line.unwrap_or_default())
+}
+
+/// Returns the speed of a serial console such as `ttyS0,115200n8`.
+fn baud_of(device: &str) -> Option<u32> {
+    let (_, options) = device.split_once(',')?;
+    options.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()
 }
 
 /// Parses the `console=` parameters of a kernel command line.
 fn parse_console(line: &str) -> ConsoleSettings {
-    let named = || line.split([' ', '"', '\n']).filter_map(|word| word.strip_prefix("console="));
-    let serial = named().find(|device| device.starts_with("ttyS"));
-    let speed = serial.and_then(|device| {
-        device.split_once(',')?.1.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()
-    });
-    let kind = match (serial, named().any(|device| device == "tty0" || device == "tty1")) {
+    let words = line.split([' ', '"', '\n']);
+    let devices: Vec<&str> = words.filter_map(|word| word.strip_prefix("console=")).collect();
+    let serial = devices.iter().find(|device| device.starts_with("ttyS"));
+    let has_video = devices.contains(&"tty0") || devices.contains(&"tty1");
+    let kind = match (serial, has_video) {
         (None, _) => ConsoleKind::Video,
         (Some(_), true) => ConsoleKind::Dual,
         (Some(_), false) => ConsoleKind::Serial,
     };
-    // A serial port without a speed uses the kernel's default.
-    ConsoleSettings { kind, baud: speed.unwrap_or(if serial.is_some() { 9600 } else { 115_200 }) }
+    let baud = match serial {
+        // A serial port without a speed uses the kernel's default.
+        Some(device) => baud_of(device).unwrap_or(9600),
+        None => 115_200,
+    };
+    ConsoleSettings { kind, baud }
 }
 
 #[cfg(test)]

@@ -23,17 +23,17 @@ pub fn output(name: &str) -> String {
 
 /// Returns the recent jobs, newest first.
 pub fn history() -> Vec<MachineJob> {
-    let job = |line: &str| {
-        let mut fields = line.splitn(4, '\t');
-        let (at, action) = (fields.next()?.parse().ok()?, fields.next()?.to_owned());
-        Some(MachineJob {
-            at,
-            action,
-            is_done: fields.next()? == "done",
-            details: fields.next()?.to_owned(),
-        })
-    };
-    output("history").lines().rev().filter_map(job).collect()
+    output("history").lines().rev().filter_map(parse_job).collect()
+}
+
+/// Parses a line of the history: time, action, outcome and details, separated by tabs.
+fn parse_job(line: &str) -> Option<MachineJob> {
+    let mut fields = line.splitn(4, '\t');
+    let at = fields.next()?.parse().ok()?;
+    let action = fields.next()?.to_owned();
+    let is_done = fields.next()? == "done";
+    let details = fields.next()?.to_owned();
+    Some(MachineJob { at, action, is_done, details })
 }
 
 /// Fails unless this node runs as the packaged service, which provides the job unit.
@@ -64,7 +64,8 @@ pub async fn run(
 ) -> Result<Option<String>, ApiError> {
     check_available(context)?;
     let command: Vec<_> = [action].into_iter().chain(args.iter().map(String::as_str)).collect();
-    let (unit, start_s) = (unit(&command.join("_")), clock::wall().as_secs());
+    let unit = unit(&command.join("_"));
+    let start_s = clock::wall().as_secs();
     let Ok(started) = tokio::time::timeout(WAIT_MAX, systemctl(&["start", &unit])).await else {
         return Ok(None);
     };
@@ -72,7 +73,11 @@ pub async fn run(
     match started {
         Ok(_) => Ok(Some(job.map(|job| job.details).unwrap_or_default())),
         Err(why) => {
-            let why = job.filter(|job| !job.is_done).map_or(why.to_string(), |job| job.details);
+            // A job that has recorded its failure explains it better than systemctl does.
+            let why = match job {
+                Some(job) if !job.is_done => job.details,
+                Some(_) | None => why.to_string(),
+            };
             Err(ApiError::conflict(format!(
                 "host job failed on node {}: {why}",
                 context.config.name

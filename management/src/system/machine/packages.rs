@@ -24,8 +24,10 @@ pub(crate) type Upgrade = [String; 3];
 /// Parses `Inst NAME [OLD] (NEW SOURCE…)`. Returns `None` for a newly installed package, which has no old version.
 fn parse_upgrade(line: &str) -> Option<Upgrade> {
     let mut words = line.strip_prefix("Inst ")?.split(' ');
-    let (name, old) = (words.next()?, words.next()?.strip_prefix('[')?.strip_suffix(']')?);
-    Some([name, old, words.next()?.strip_prefix('(')?].map(str::to_owned))
+    let name = words.next()?;
+    let old = words.next()?.strip_prefix('[')?.strip_suffix(']')?;
+    let new = words.next()?.strip_prefix('(')?;
+    Some([name, old, new].map(str::to_owned))
 }
 
 /// Returns the packages that an upgrade would replace.
@@ -77,17 +79,22 @@ pub fn needs_reboot() -> bool {
 /// the reboot are retried until it is this node's turn.
 async fn step(context: &NodeContext) -> Result<(), ApiError> {
     let running = running(&context.store.state());
-    let (set, now) = (&running.config.updates, clock::wall());
-    let Some(open_s) = set.open_for(local_time(&running.config.system.timezone, now)) else {
+    let updates = &running.config.updates;
+    let now = clock::wall();
+    let Some(open_s) = updates.open_for(local_time(&running.config.system.timezone, now)) else {
         return Ok(());
     };
+
     let history = jobs::history();
-    let last = |action: &str| {
+    let job_in_window = |action: &str| {
         history.iter().find(|job| job.action == action && job.at + open_s >= now.as_secs())
     };
-    for (action, is_wanted) in [("check", set.auto_check), (power::INSTALL, set.auto_install)] {
-        match last(action) {
+    for (action, is_wanted) in
+        [("check", updates.auto_check), (power::INSTALL, updates.auto_install)]
+    {
+        match job_in_window(action) {
             None if is_wanted => {
+                // The node is drained only if there is a package to upgrade besides Tandem's own.
                 if action == power::INSTALL
                     && pending().await?.iter().any(|[name, ..]| name != PRODUCT)
                 {
@@ -95,11 +102,13 @@ async fn step(context: &NodeContext) -> Result<(), ApiError> {
                 }
                 return jobs::run(context, action, &[]).await.map(drop);
             }
+            // After a failed step, the remaining steps wait for the next window.
             Some(job) if !job.is_done => return Ok(()),
             Some(_) | None => {}
         }
     }
-    if set.auto_reboot && last("reboot").is_none() && needs_reboot() {
+
+    if updates.auto_reboot && job_in_window("reboot").is_none() && needs_reboot() {
         power::take_down(context.clone(), Actor::system(), "reboot", false).await?;
     }
     Ok(())
@@ -111,7 +120,10 @@ pub(crate) async fn watch(context: NodeContext) {
     while jobs::check_available(&context).is_ok() && context.store.status().has_changed().is_ok() {
         clock::until(Some(clock::now() + POLL_INTERVAL)).await;
         let problem = step(&context).await.err().map(|error| error.to_string());
-        if let Some(why) = problem.as_ref().filter(|_| problem != last_logged) {
+        // A step may be retried at every poll, so the same problem is logged only once.
+        if let Some(why) = &problem
+            && problem != last_logged
+        {
             warn!(
                 event = "TANDEM-UPDATES-WAIT",
                 why, "a step of the weekly update did not complete"

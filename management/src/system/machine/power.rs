@@ -52,6 +52,7 @@ async fn blocker(context: &NodeContext, state: &State) -> Option<String> {
     if let Some(other) = held_lock(context, state).and_then(|(lock, ..)| state.node(lock.node)) {
         return Some(format!("node {} is restarting; wait until it is back", other.name));
     }
+
     let others: Vec<_> = state.nodes().filter(|node| node.id != context.me).collect();
     let responses =
         statuses(context, others.iter().map(|node| node.id).collect(), CANDIDATE_TIMEOUT).await;
@@ -63,7 +64,11 @@ async fn blocker(context: &NodeContext, state: &State) -> Option<String> {
         return Some(format!("the store of node {} has failed; repair it first", failed.name));
     }
     // A single-node cluster needs no further checks.
-    others.first()?;
+    if others.is_empty() {
+        return None;
+    }
+
+    // A set of one or two voters has no majority without this node. During a membership change there are two sets.
     let voters = context.store.status().borrow().membership.voters.clone();
     if voters.iter().any(|set| set.contains(&context.me) && set.len() < 3) {
         return Some("the other nodes would lose quorum".to_owned());
@@ -90,15 +95,19 @@ async fn wait_for_candidate(
             state.nodes().filter(|node| node.id != context.me && node.role == NodeRole::Data)
         {
             let response = context.query_candidate(node.id, group, state.applied()).await;
-            match response.map_or_else(|error| Some(error.to_string()), |response| response.refusal)
-            {
+            let refusal = match response {
+                Ok(candidate) => candidate.refusal,
+                Err(error) => Some(error.to_string()),
+            };
+            match refusal {
                 Some(why) => reasons.push(format!("{}: {why}", node.name)),
                 None => return Ok(()),
             }
         }
         if reasons.is_empty() {
             return Err("there is no other data node".to_owned());
-        } else if clock::now() >= deadline {
+        }
+        if clock::now() >= deadline {
             return Err(reasons.join("; "));
         }
         clock::until(Some(clock::now() + STATUS_TIMEOUT)).await;
@@ -147,16 +156,22 @@ async fn drain_and_run(
 ) -> Result<(PowerLock, Revision), ApiError> {
     jobs::check_available(context)?;
     context.store.read_index().await.map_err(|e| propose_error(&e))?;
-    let (state, name) = (context.store.state(), &context.config.name);
+    let state = context.store.state();
+    let name = &context.config.name;
     let refusal = |why: &str| {
         ApiError::conflict(format!("node {name} stays up: {why}; set `force` to override"))
     };
     if !force && let Some(why) = blocker(context, &state).await {
         return Err(refusal(&why));
     }
+
+    // With `force`, the lock may be held already.
     let before = held_lock(context, &state);
-    let own = before.filter(|(lock, ..)| lock.node == context.me);
-    let was_drained = own.map_or(state.is_drained(context.me), |(lock, ..)| lock.was_drained);
+    let was_drained = match before {
+        // This node has drained itself for that lock, so only the lock knows whether an operator had drained it before.
+        Some((lock, ..)) if lock.node == context.me => lock.was_drained,
+        Some(_) | None => state.is_drained(context.me),
+    };
     let lock = PowerLock { node: context.me, process: *PROCESS, was_drained };
     let expect = before.map_or(Expect::Absent, |(_, at, _)| Expect::Revision(at));
     let ops = vec![document::put(Collection::Config, KEY, &lock, expect)];
@@ -172,10 +187,13 @@ async fn drain_and_run(
         }
         committed => committed?.revision,
     };
+
+    // Wait until the groups have moved. A single node has nowhere to move them.
     let is_alone = state.nodes().count() == 1;
     drop(state);
-    let owns = || context.store.state().groups().any(|group| group.owner == Some(context.me));
-    let drained = async { context.store.applied().wait_for(|_| is_alone || !owns()).await.is_ok() };
+    let is_active = || context.store.state().groups().any(|group| group.owner == Some(context.me));
+    let drained =
+        async { context.store.applied().wait_for(|_| is_alone || !is_active()).await.is_ok() };
     let done = match tokio::time::timeout(DRAIN_TIMEOUT, drained).await {
         Err(_) if !force => Err(refusal("its groups have not moved")),
         Ok(_) | Err(_) => jobs::run(context, action, &[]).await.map(drop),
@@ -192,6 +210,8 @@ pub(crate) async fn watch(context: NodeContext) {
     while context.store.status().has_changed().is_ok() {
         let own = held_lock(&context, &context.store.state())
             .filter(|(lock, ..)| lock.node == context.me);
+        // A lock of an earlier process means that the restart has happened, and an old lock that it never will. A package
+        // upgrade keeps the lock for as long as it runs.
         if let Some((lock, at, age_s)) = own
             && (lock.process != *PROCESS || age_s > LOCK_TIMEOUT_S)
             && !jobs::is_running(INSTALL).await
