@@ -169,8 +169,9 @@ pub(crate) async fn totp_verify(
 ) -> Result<Message, ApiError> {
     let attempt = Attempt::begin(&app, &caller.username, &origin).await?;
     let verified = change_own(&app.api, &caller, "totp.enable", |user| {
-        let pending = user.totp.as_ref().filter(|totp| !totp.active);
-        let pending = pending.ok_or_else(|| ApiError::conflict("No 2FA setup is pending"))?;
+        let Some(pending) = user.totp.as_ref().filter(|totp| !totp.active) else {
+            return Err(ApiError::conflict("No 2FA setup is pending"));
+        };
         let mut totp = totp::accept(pending, request.code.expose(), &totp::clocks(&app.api))?;
         totp.active = true;
         Ok((ApiUser { totp: Some(totp), ..user.clone() }, ()))
@@ -197,8 +198,9 @@ pub(crate) async fn totp_disable(
 ) -> Result<Message, ApiError> {
     let attempt = Attempt::begin(&app, &caller.username, &origin).await?;
     let disabled = change_own(&app.api, &caller, "totp.disable", |user| {
-        let active = user.totp.as_ref().filter(|totp| totp.active);
-        let active = active.ok_or_else(|| ApiError::conflict("2FA is not enabled"))?;
+        let Some(active) = user.totp.as_ref().filter(|totp| totp.active) else {
+            return Err(ApiError::conflict("2FA is not enabled"));
+        };
         totp::accept(active, request.code.expose(), &totp::clocks(&app.api))?;
         Ok((ApiUser { totp: None, ..user.clone() }, ()))
     });

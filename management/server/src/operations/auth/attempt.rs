@@ -16,10 +16,10 @@ const WAIT_MAX: Duration = Duration::from_secs(20);
 
 /// Returns the lockout settings from this node's state.
 fn limits(api: &Api) -> Limits {
-    let settings = api.member().map_or_else(
-        |_| AuthSettings::default(),
-        |member| records::settings(&member.context.store.state()).0,
-    );
+    let settings = match api.member() {
+        Ok(member) => records::settings(&member.context.store.state()).0,
+        Err(_) => AuthSettings::default(),
+    };
     Limits {
         failures_max: settings.max_login_attempts,
         lock: Duration::from_secs(settings.lockout_duration_secs.into()),
@@ -51,6 +51,7 @@ impl<'a> Attempt<'a> {
                 if let Some(attempt) = Self::try_begin(shared, name, origin)? {
                     return Ok(attempt);
                 }
+                // The number of waiting attempts is bounded. Each keeps its slot until it stops waiting.
                 if slot.is_none() {
                     slot = Some(shared.waiting.try_acquire().map_err(|_| overloaded.clone())?);
                 }
@@ -90,7 +91,8 @@ impl<'a> Attempt<'a> {
             }
         }
         lockout.attempt(name, origin.address, now, limits);
-        let (name, origin) = (truncate(name).to_owned(), origin.clone());
+        let name = truncate(name).to_owned();
+        let origin = origin.clone();
         Ok(Some(Self { shared, name, origin, outcome: Outcome::Failed }))
     }
 

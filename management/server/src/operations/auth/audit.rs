@@ -25,11 +25,13 @@ pub async fn list_audit(
     let kinds = query.kinds()?;
     let limit = usize::try_from(query.limit()).unwrap_or(usize::MAX);
     let state = api.read(level).await?;
-    let (meta, is_filtered) = (Meta::at(state.applied()), query.kind.is_some());
+    let meta = Meta::at(state.applied());
+    let is_filtered = query.kind.is_some();
     let page = move || audit::page(&state, &kinds, query.before.as_deref(), limit);
     // A filter may have to parse all records that are not stored by kind.
     let audit = if is_filtered { scan(page).await? } else { page() };
-    let next = audit.last().filter(|_| audit.len() == limit).map(|entry| entry.id.clone());
+    // Only a full page can be followed by another.
+    let next = if audit.len() == limit { audit.last().map(|entry| entry.id.clone()) } else { None };
     Ok(Enveloped(AuditList { count: audit.len(), audit, next }, meta))
 }
 

@@ -18,6 +18,7 @@ fn identify_key(api: &Api, state: &State, text: &str) -> Option<Identity> {
         return None;
     }
     let mut used = api.keys_used.lock().unwrap_or_else(PoisonError::into_inner);
+    // Deleted keys stay in this map, so it is emptied before it outgrows the maximum number of keys.
     if used.len() >= Collection::ApiKey.limits().documents_max && !used.contains_key(id) {
         used.clear();
     }
@@ -28,9 +29,12 @@ fn identify_key(api: &Api, state: &State, text: &str) -> Option<Identity> {
 /// Returns an unexpired key of an enabled user, with its effective permissions.
 fn live_key(state: &State, id: &str, now: UnixMs) -> Option<(KeyDoc, Identity)> {
     let key: KeyDoc = records::read(state.document(Collection::ApiKey, id)?)?;
-    let is_unexpired = key.expires_at_s.is_none_or(|expires| expires > now.as_secs());
-    let owner = records::enabled_user(state, &key.owner).filter(|_| is_unexpired)?;
+    if key.expires_at_s.is_some_and(|expires| expires <= now.as_secs()) {
+        return None;
+    }
+    let owner = records::enabled_user(state, &key.owner)?;
     let identity = records::identity(state, owner);
+    // A key never has more permissions than its owner has now. Without a scope, it has all of them.
     let scope = key.scope().unwrap_or(identity.permissions);
     let permissions = identity.permissions.intersection(scope);
     Some((key, Identity { permissions, ..identity }))
@@ -43,17 +47,23 @@ fn live_key(state: &State, id: &str, now: UnixMs) -> Option<(KeyDoc, Identity)> 
 /// or has a newer generation.
 pub(crate) fn identify(api: &Api, presented: Presented<'_>) -> Result<Identity, ApiError> {
     let state = api.member()?.context.store.state();
-    let identity = match presented {
+    match presented {
         Presented::Token(claims) => {
-            let revoked = records::revoked_key(&claims.jti);
-            let (name, family) = (&claims.sub, claims.fam.as_deref());
-            let live = records::user_of_login(&state, name, claims.generation, family);
-            live.filter(|_| state.document(Collection::RefreshToken, &revoked).is_none())
-                .map(|user| records::identity(&state, user))
+            if is_revoked(&state, &claims.jti) {
+                return Err(ApiError::Unauthorized);
+            }
+            let family = claims.fam.as_deref();
+            let user = records::user_of_login(&state, &claims.sub, claims.generation, family)
+                .ok_or(ApiError::Unauthorized)?;
+            Ok(records::identity(&state, user))
         }
-        Presented::ApiKey(text) => identify_key(api, &state, text),
-    };
-    identity.ok_or(ApiError::Unauthorized)
+        Presented::ApiKey(text) => identify_key(api, &state, text).ok_or(ApiError::Unauthorized),
+    }
+}
+
+/// Returns whether the access token with the ID `jti` was revoked.
+fn is_revoked(state: &State, jti: &str) -> bool {
+    state.document(Collection::RefreshToken, &records::revoked_key(jti)).is_some()
 }
 
 /// Returns the current permissions of an open stream's credential, from this node's state.
@@ -69,15 +79,15 @@ pub fn stream_permissions(
     let identity = match credential_ref {
         CredentialRef::ApiKey { id } => live_key(&state, id, now).map(|(_, identity)| identity),
         CredentialRef::Login { username, generation, jti, family, expires_at } => {
-            let revoked = state.document(Collection::RefreshToken, &records::revoked_key(jti));
             // A login lasts as long as its refresh tokens, across renewals of the access token.
             let is_alive = match family {
                 Some(family) => records::is_family_valid(&state, family, now),
                 None => *expires_at > now.as_secs(),
             };
-            let family = family.as_deref();
-            let user = records::user_of_login(&state, username, *generation, family);
-            user.filter(|_| is_alive && revoked.is_none())
+            if !is_alive || is_revoked(&state, jti) {
+                return Err(ApiError::Unauthorized);
+            }
+            records::user_of_login(&state, username, *generation, family.as_deref())
                 .map(|user| records::identity(&state, user))
         }
     };
@@ -100,9 +110,12 @@ pub async fn redeem_ticket(api: &Api, ticket: &str) -> Result<(Identity, Credent
     api.propose(command, None)
         .await
         .map_err(|error| if error.is_conflict() { ApiError::Unauthorized } else { error.into() })?;
-    let user = records::live_user(&state, &ticket.username, ticket.generation);
-    let user = user.filter(|_| ticket.expires_at > api.now());
-    let identity = records::identity(&state, user.ok_or(ApiError::Unauthorized)?);
+    let user = records::live_user(&state, &ticket.username, ticket.generation)
+        .ok_or(ApiError::Unauthorized)?;
+    if ticket.expires_at <= api.now() {
+        return Err(ApiError::Unauthorized);
+    }
+    let identity = records::identity(&state, user);
     let scope = ticket.permissions.iter().filter_map(|name| name.parse().ok()).collect();
     let permissions = identity.permissions.intersection(scope);
     // Tickets from older builds lack this field; the client must request a new one.

@@ -16,19 +16,21 @@ const NO_ROLE: &str = "(none)";
 
 /// Ends the logins of a RADIUS user that has lost its role, if there is one. Its API keys lose their permissions.
 pub(super) async fn withdraw_role(api: &Api, username: &str, origin: &Origin) {
-    let Ok(state) = api.member().map(|member| member.context.store.state()) else { return };
-    let has_role =
-        |user: &&ApiUser| Authority::of(user) == Authority::Radius && user.role.as_str() != NO_ROLE;
-    let Some(user) = state.api_user(username).filter(has_role) else { return };
-    let (role, generation) = (ApiRole::new(NO_ROLE), user.generation.saturating_add(1));
+    let Ok(member) = api.member() else { return };
+    let state = member.context.store.state();
+    let Some(user) = state.api_user(username) else { return };
+    if Authority::of(user) != Authority::Radius || user.role.as_str() == NO_ROLE {
+        return;
+    }
+    let role = ApiRole::new(NO_ROLE);
+    // A new generation invalidates the user's tokens.
+    let generation = user.generation.saturating_add(1);
     let changed = ApiUser { role, generation, ..user.clone() };
     let audit = AuditEvent::new("user.update", format!("user/{username}"))
         .before(user_json(user))
         .after(user_json(&changed));
-    let (actor, command) = (
-        Actor::unauthenticated(username, "", origin),
-        change_user(changed, Expect::Revision(user.modified)),
-    );
+    let actor = Actor::unauthenticated(username, "", origin);
+    let command = change_user(changed, Expect::Revision(user.modified));
     match api.commit(&actor, command, audit).await {
         Ok(committed) => drop(caught_up(api, Meta::at(committed.revision)).await),
         Err(error) => {
@@ -49,18 +51,20 @@ pub(super) async fn user_of(
     })?;
     // An unchanged user can log in without a quorum.
     let state = api.member()?.context.store.state();
-    let is_current = |user: &&ApiUser| {
-        user.enabled && user.password_hash == marker && user.role.as_str() == role
-    };
-    if let Some(user) = state.api_user(&username).filter(is_current) {
+    if let Some(user) = state.api_user(&username)
+        && user.enabled
+        && user.password_hash == marker
+        && user.role.as_str() == role
+    {
         return Ok(user.clone());
     }
     let state = api.read(ReadLevel::Linearizable).await?;
     if records::role_permissions(&state, &role).is_none() {
         return Err(ApiError::denied(format!("Your role {role} does not exist")));
     }
-    let (role, known) = (ApiRole::new(&role), state.api_user(&username));
-    let (user, expect, action) = match known {
+    let role = ApiRole::new(&role);
+    let stored = state.api_user(&username);
+    let (user, expect, action) = match stored {
         Some(user) if !is_same_account(user, &marker) => {
             return Err(ApiError::denied(format!(
                 "The name {username} belongs to another account"
@@ -69,7 +73,8 @@ pub(super) async fn user_of(
         Some(user) if !user.enabled => {
             return Err(ApiError::denied(format!("The user {username} is disabled")));
         }
-        // Tokens from a login without a challenge must not gain from one with it.
+        // The marker records whether the server challenges this user, which counts as 2FA. When that changes, earlier
+        // logins end, or their tokens would gain the permissions of a login with a second factor.
         Some(user) if user.password_hash != marker => {
             let generation = user.generation.saturating_add(1);
             let changed = ApiUser { role, password_hash: marker, generation, ..user.clone() };
@@ -82,14 +87,10 @@ pub(super) async fn user_of(
         None => (new_user(api, username.clone(), marker, role), Expect::Absent, "user.create"),
     };
     let audit = AuditEvent::new(action, format!("user/{username}"))
-        .before(known.map(user_json).unwrap_or_default())
+        .before(stored.map(user_json).unwrap_or_default())
         .after(user_json(&user));
-    let committed = api
-        .commit(&Actor::unauthenticated(&username, "", origin), change_user(user, expect), audit)
-        .await?;
-    caught_up(api, Meta::at(committed.revision))
-        .await?
-        .api_user(&username)
-        .cloned()
-        .ok_or(ApiError::Unauthorized)
+    let actor = Actor::unauthenticated(&username, "", origin);
+    let committed = api.commit(&actor, change_user(user, expect), audit).await?;
+    let state = caught_up(api, Meta::at(committed.revision)).await?;
+    state.api_user(&username).cloned().ok_or(ApiError::Unauthorized)
 }

@@ -25,7 +25,7 @@ const KEYS_PER_USER_MAX: usize = 64;
 /// Maximum length of a key's name.
 const NAME_CHARS_MAX: usize = 64;
 
-/// The longest life of a RADIUS user's key. Its removal at the server does not show here.
+/// Maximum lifetime of a RADIUS user's key. The cluster does not learn when the server deletes that user.
 const RADIUS_KEY_DAYS: u64 = 30;
 
 /// Returns the expiry of a user's new key.
@@ -35,16 +35,20 @@ fn expiry(
     wanted: Option<u64>,
     now_s: u64,
 ) -> Result<Option<u64>, ApiError> {
-    let is_limited =
+    let is_radius_user =
         state.api_user(owner).is_some_and(|user| Authority::of(user) == Authority::Radius);
-    let latest = is_limited.then_some(now_s + RADIUS_KEY_DAYS * 86_400);
-    if wanted.zip(latest).is_some_and(|(wanted, latest)| wanted > latest) {
+    if !is_radius_user {
+        return Ok(wanted);
+    }
+    let latest = now_s + RADIUS_KEY_DAYS * 86_400;
+    let expires_at = wanted.unwrap_or(latest);
+    if expires_at > latest {
         let why = format!(
             "must be within {RADIUS_KEY_DAYS} days for a RADIUS user; a local user can have a lasting key"
         );
         return Err(ApiError::invalid("expires_at", why));
     }
-    Ok(wanted.or(latest))
+    Ok(Some(expires_at))
 }
 
 fn not_found(id: &str) -> ApiError {
@@ -104,9 +108,8 @@ pub async fn create_api_key(
 ) -> Result<(StatusCode, Enveloped<ApiKeyCreated>), ApiError> {
     let ApiKeyRequest { name, permissions, expires_at } = request;
     let permissions = permissions.as_deref().map(roles::permissions).transpose()?;
-    let fits =
-        (1..=NAME_CHARS_MAX).contains(&name.chars().count()) && !name.chars().any(char::is_control);
-    if !fits {
+    let has_valid_length = (1..=NAME_CHARS_MAX).contains(&name.chars().count());
+    if !has_valid_length || name.chars().any(char::is_control) {
         return Err(ApiError::invalid("name", format!("must be 1 to {NAME_CHARS_MAX} characters")));
     }
     let now_s = api.now().as_secs();
@@ -170,6 +173,7 @@ pub async fn delete_api_key(
 ) -> ApiResult<Deleted> {
     let state = api.read(ReadLevel::Linearizable).await?;
     let stored = state.document(Collection::ApiKey, &id);
+    // A retry finds no key, but the state machine has the original result.
     if stored.is_none() && caller.idempotency_key.is_none() {
         return Err(not_found(&id));
     }

@@ -41,28 +41,33 @@ async fn check_password(
     request: &LoginRequest,
     origin: &Origin,
 ) -> Result<Checked, ApiError> {
-    let (context, name) = (&api.member()?.context, &request.username);
+    let context = &api.member()?.context;
+    let name = &request.username;
     let state = context.store.state();
     if radius::is_responsible(&state, name) {
-        return Ok(
-            match radius::log_in(context, name, &request.password, None, origin.address).await? {
-                Step::Accepted(identity) => Checked::User(
-                    attempt.uncounted(user_of(api, identity, origin)).await?.into(),
-                    None,
-                ),
-                Step::WithoutRole => {
-                    withdraw_role(api, name, origin).await;
-                    return Err(ApiError::BadCredentials);
-                }
-                Step::Challenged(challenge, prompt) => Checked::Challenged(challenge, prompt),
-            },
-        );
+        let step = radius::log_in(context, name, &request.password, None, origin.address).await?;
+        return match step {
+            Step::Accepted(identity) => {
+                let user = attempt.uncounted(user_of(api, identity, origin)).await?;
+                Ok(Checked::User(user.into(), None))
+            }
+            Step::WithoutRole => {
+                withdraw_role(api, name, origin).await;
+                // The client must not learn that the password is right, since it may be a subscriber's.
+                Err(ApiError::BadCredentials)
+            }
+            Step::Challenged(challenge, prompt) => Ok(Checked::Challenged(challenge, prompt)),
+        };
     }
     let user = state.api_user(&request.username).cloned();
     let local = user.as_ref().filter(|user| Authority::of(user) == Authority::Local);
     let hash = local.map(|user| user.password_hash.clone());
+    // The hasher also runs without a hash, so that the response time does not reveal which names exist.
     let is_valid = api.hasher.verify(hash, request.password.clone()).await?;
-    let user = user.filter(|user| is_valid && user.enabled).ok_or(ApiError::BadCredentials)?;
+    let Some(user) = user else { return Err(ApiError::BadCredentials) };
+    if !is_valid || !user.enabled {
+        return Err(ApiError::BadCredentials);
+    }
     let rehash = if password::needs_rehash(&user.password_hash) {
         Some(api.hasher.hash(request.password.clone()).await?)
     } else {
@@ -86,7 +91,7 @@ async fn start_session(
     };
     match session {
         Ok(session) => Ok(session),
-        // Without a quorum, or before an upgrade is complete.
+        // The write fails without a quorum, or before an upgrade is complete. Operators must still be able to log in.
         Err(error @ (WriteError::Failed(_) | WriteError::Refused(Refusal::LevelTooLow))) => {
             tracing::warn!(
                 event = "TANDEM-LOGIN-NOT-KEPT",
@@ -133,7 +138,7 @@ pub(crate) async fn login(
                 app.api.now(),
                 &key,
             )?;
-            let prompt = Some(prompt).filter(|prompt| !prompt.trim().is_empty());
+            let prompt = if prompt.trim().is_empty() { None } else { Some(prompt) };
             let answer = ChallengeAnswer { totp_required: true, tokens: None, challenge, prompt };
             Ok(Flat(LoginAnswer::Challenge(answer), Meta::default()))
         }
@@ -172,7 +177,8 @@ pub(super) async fn admit(
 async fn answer_radius(
     api: &Api,
     attempt: &mut Attempt<'_>,
-    (name, challenge): (&str, &radius::Challenge),
+    name: &str,
+    challenge: &radius::Challenge,
     code: &Secret,
     origin: &Origin,
 ) -> Result<Session, ApiError> {
@@ -205,24 +211,19 @@ async fn start_session_with_code(
 ) -> Result<Session, ApiError> {
     let user = match first {
         FirstStep::Radius { username, challenge } => {
-            return answer_radius(api, attempt, (username, challenge), code, origin).await;
+            return answer_radius(api, attempt, username, challenge, code, origin).await;
         }
         FirstStep::Password(request) => {
-            // A RADIUS server's own code needs no quorum.
+            // A local code is checked against the latest record of used codes. A code that a RADIUS server checks
+            // needs no quorum.
             if !radius::is_responsible(&api.member()?.context.store.state(), &request.username) {
                 attempt.uncounted(api.read(ReadLevel::Linearizable)).await?;
             }
             match check_password(api, attempt, request, origin).await? {
                 Checked::User(user, _) => *user,
                 Checked::Challenged(challenge, _) => {
-                    return answer_radius(
-                        api,
-                        attempt,
-                        (&request.username, &challenge),
-                        code,
-                        origin,
-                    )
-                    .await;
+                    let name = &request.username;
+                    return answer_radius(api, attempt, name, &challenge, code, origin).await;
                 }
             }
         }
@@ -332,26 +333,31 @@ pub async fn logout(
 ) -> Result<Message, ApiError> {
     let state = api.member()?.context.store.state();
     let mut ops = Vec::new();
-    let family = |id: &str| -> DocumentOp {
-        records::delete(Collection::RefreshToken, &records::family_key(id), Expect::Any)
-    };
     if let Some(claims) = &claims {
         ops.extend(records::revoke(&state, &claims.jti, claims.exp, api.now()));
-        ops.extend(claims.fam.as_deref().map(family));
+        if let Some(family) = &claims.fam {
+            ops.push(end_family(family));
+        }
     }
     if let Some(refresh) = &request.refresh_token {
-        let text = RefreshText::parse(refresh.expose());
-        let text =
-            text.ok_or_else(|| ApiError::invalid("refresh_token", "is not a valid refresh token"))?;
+        let Some(text) = RefreshText::parse(refresh.expose()) else {
+            return Err(ApiError::invalid("refresh_token", "is not a valid refresh token"));
+        };
         let stored = state.document(Collection::RefreshToken, &records::family_key(text.family));
         let stored = stored.and_then(records::read::<FamilyDoc>);
+        // The token's secret is not verified here, so a caller may end only its own logins.
         if stored.is_some_and(|stored| stored.username == caller.username) {
-            ops.push(family(text.family));
+            ops.push(end_family(text.family));
         }
     }
     let audit = AuditEvent::new("logout", format!("user/{}", caller.username));
     let committed = api.commit(&(&caller).into(), ops, audit).await?;
     Ok(Message("Logged out", Meta::at(committed.revision)))
+}
+
+/// Returns the operation that revokes all refresh tokens of one login.
+fn end_family(id: &str) -> DocumentOp {
+    records::delete(Collection::RefreshToken, &records::family_key(id), Expect::Any)
 }
 
 /// Creates a self-registered user.

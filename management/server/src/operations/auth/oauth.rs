@@ -38,10 +38,8 @@ pub async fn list_oauth_logins(
 ) -> ApiResult<OauthLogins> {
     let settings = running(&api.member()?.context.store.state());
     let enabled = settings.config.oauth.providers.iter().filter(|(_, provider)| provider.enabled);
-    Ok(Enveloped(
-        OauthLogins { providers: enabled.map(|(name, _)| name.clone()).collect() },
-        Meta::default(),
-    ))
+    let providers = enabled.map(|(name, _)| name.clone()).collect();
+    Ok(Enveloped(OauthLogins { providers }, Meta::default()))
 }
 
 /// Begin a login through an identity provider

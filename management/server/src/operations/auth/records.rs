@@ -104,18 +104,23 @@ pub(super) fn settings(state: &State) -> (AuthSettings, Revision) {
 
 /// Returns a role's permissions; `None` if the role does not exist.
 pub(super) fn role_permissions(state: &State, name: &str) -> Option<PermissionSet> {
-    let custom = || {
-        let document = state.document(Collection::Role, name)?;
-        read::<RoleDoc>(document).map(|role| role.permissions())
-    };
-    built_in(state, name).map(|role| role.permissions).or_else(custom)
+    if let Some(role) = built_in(state, name) {
+        return Some(role.permissions);
+    }
+    let custom: RoleDoc = read(state.document(Collection::Role, name)?)?;
+    Some(custom.permissions())
 }
 
 /// Returns the built-in role `name`. A custom role overrides the built-in support role.
 pub(super) fn built_in(state: &State, name: &str) -> Option<BuiltinRole> {
-    let applies =
-        |role: &BuiltinRole| role.name == name && state.document(Collection::Role, name).is_none();
-    builtin_role(name).or_else(|| Some(support_role()).filter(applies))
+    if let Some(role) = builtin_role(name) {
+        return Some(role);
+    }
+    let support = support_role();
+    if name == support.name && state.document(Collection::Role, name).is_none() {
+        return Some(support);
+    }
+    None
 }
 
 /// Returns whether 2FA is required and this user has not set it up.
@@ -135,8 +140,7 @@ pub(super) fn identity(state: &State, user: &ApiUser) -> Identity {
 
 /// Returns the user if it is enabled, and so is the system that authenticates it.
 pub(super) fn enabled_user<'a>(state: &'a State, username: &str) -> Option<&'a ApiUser> {
-    let user = state.api_user(username).filter(|user| user.enabled)?;
-    Authority::of(user).is_enabled(state).then_some(user)
+    state.api_user(username).filter(|user| user.enabled && Authority::of(user).is_enabled(state))
 }
 
 /// Returns the user if it is enabled and has this generation.
@@ -156,12 +160,16 @@ pub(super) fn user_of_login<'a>(
     generation: u64,
     family: Option<&str>,
 ) -> Option<&'a ApiUser> {
-    let migrated = || {
-        let document = state.document(Collection::RefreshToken, &family_key(family?))?;
-        let family = read::<FamilyDoc>(document).filter(|family| family.username == username)?;
-        live_user(state, username, family.generation)
-    };
-    live_user(state, username, generation).or_else(migrated)
+    if let Some(user) = live_user(state, username, generation) {
+        return Some(user);
+    }
+    // The login that survives a password change still has access tokens of the old generation.
+    let document = state.document(Collection::RefreshToken, &family_key(family?))?;
+    let family: FamilyDoc = read(document)?;
+    if family.username != username {
+        return None;
+    }
+    live_user(state, username, family.generation)
 }
 
 pub(super) fn revoked_key(jti: &str) -> String {
@@ -246,6 +254,7 @@ pub(super) fn end_other_families(
 /// Makes room for one more family: deletes expired ones, then the least recently used.
 pub(super) fn trim_families(state: &State, username: &str, now: UnixMs) -> Vec<DocumentOp> {
     let mut all = families(state, username);
+    // Expired families sort first, because `false` is less than `true`.
     all.sort_by_key(|(_, family, modified)| (family.expires_at_s > now.as_secs(), *modified));
     let expired = all.iter().filter(|(_, f, _)| f.expires_at_s <= now.as_secs()).count();
     let excess = (all.len() + 1).saturating_sub(FAMILIES_PER_USER_MAX);

@@ -45,6 +45,7 @@ fn info(name: &str, role: &RoleDoc, revision: Revision) -> RoleInfo {
     }
 }
 
+/// Returns the error for a role that is not stored. The support role exists without a document until it is overridden.
 fn not_found(id: &str) -> ApiError {
     if id == support_role().name {
         return ApiError::conflict(format!(
@@ -54,13 +55,15 @@ fn not_found(id: &str) -> ApiError {
     ApiError::not_found(format!("role {id}"))
 }
 
-fn built_in(id: &str) -> Result<(), ApiError> {
+/// Refuses the name of a built-in role that cannot be overridden.
+fn check_not_built_in(id: &str) -> Result<(), ApiError> {
     match builtin_role(id) {
         None => Ok(()),
         Some(_) => Err(ApiError::conflict(format!("role {id} is built in"))),
     }
 }
 
+/// Checks the length of a role's description, and that the caller has all of its permissions.
 fn check(
     caller: &Caller,
     permissions: PermissionSet,
@@ -162,7 +165,7 @@ pub async fn create_role(
 ) -> Result<(StatusCode, Enveloped<RoleInfo>), ApiError> {
     let permissions = permissions(&request.permissions)?;
     check_name("name", &request.name)?;
-    built_in(&request.name)?;
+    check_not_built_in(&request.name)?;
     check(&caller, permissions, Some(&request.description))?;
     if request.name == support_role().name {
         // This replaces the permissions of the built-in role's users.
@@ -210,7 +213,7 @@ pub async fn update_role(
     if request.name.as_ref().is_some_and(|name| *name != id) {
         return Err(ApiError::invalid("name", "a role cannot be renamed"));
     }
-    built_in(&id)?;
+    check_not_built_in(&id)?;
     let subject = Subject::document(Collection::Role, &id);
     for attempt in 0..ATTEMPTS_MAX {
         let state = api.read(ReadLevel::Linearizable).await?;
@@ -258,9 +261,10 @@ pub async fn delete_role(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
 ) -> ApiResult<Deleted> {
-    built_in(&id)?;
+    check_not_built_in(&id)?;
     let state = api.read(ReadLevel::Linearizable).await?;
     let stored = state.document(Collection::Role, &id);
+    // A retry finds no role, but the state machine has the original result.
     if stored.is_none() && caller.idempotency_key.is_none() {
         return Err(not_found(&id));
     }

@@ -26,9 +26,13 @@ pub(super) struct RefreshText<'a> {
 impl<'a> RefreshText<'a> {
     pub(super) fn parse(text: &'a str) -> Option<Self> {
         let (family, secret) = text.split_once('.')?;
-        let hex = |t: &str, n: usize| t.len() == n && t.bytes().all(|b| b.is_ascii_hexdigit());
-        (hex(family, 32) && hex(secret, 64)).then_some(Self { family, text })
+        if is_hex(family, 32) && is_hex(secret, 64) { Some(Self { family, text }) } else { None }
     }
+}
+
+/// Returns whether `text` consists of exactly `digits` hexadecimal digits.
+fn is_hex(text: &str, digits: usize) -> bool {
+    text.len() == digits && text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
 /// Returns the token signing key and the issuer.
@@ -133,12 +137,19 @@ pub(super) async fn begin(
     let mut ops = records::trim_families(&state, &user.username, now);
     let key = records::family_key(&family);
     ops.push(records::put(Collection::RefreshToken, &key, &document, Expect::Absent));
-    let expect = Expect::Revision(user.modified);
-    let also = changed.into_iter().map(|changed| change_user(changed, expect)).collect();
+    let mut also = Vec::new();
+    if let Some(changed) = changed {
+        also.push(change_user(changed, Expect::Revision(user.modified)));
+    }
     let actor = Actor::unauthenticated(&user.username, user.role.as_str(), origin);
     let audit = AuditEvent::new("login", format!("user/{}", user.username));
     api.commit(&actor, Write { ops, also, ..Write::default() }, audit).await?;
     Ok(session)
+}
+
+/// Returns the error for a refresh token that is unknown, used or expired.
+fn refused() -> WriteError {
+    WriteError::Failed(ApiError::Unauthorized)
 }
 
 /// Rotates a refresh token. Reuse of an old token revokes its family.
@@ -148,29 +159,33 @@ pub(super) async fn renew(
     token: &RefreshText<'_>,
     origin: &Origin,
 ) -> Result<Session, WriteError> {
-    let refused = || WriteError::Failed(ApiError::Unauthorized);
     let now = api.now();
     let key = records::family_key(token.family);
     let stored = state.document(Collection::RefreshToken, &key).ok_or_else(refused)?;
     let family: FamilyDoc = records::read(stored).ok_or_else(refused)?;
-    let user = records::live_user(state, &family.username, family.generation);
-    let user = user.filter(|_| family.expires_at_s > now.as_secs()).ok_or_else(refused)?;
+    let user =
+        records::live_user(state, &family.username, family.generation).ok_or_else(refused)?;
+    if family.expires_at_s <= now.as_secs() {
+        return Err(refused());
+    }
     // Derive the next token from this one, so that a retry gets the same response.
     let next = derive(state, "refresh", &[token.text]);
     let next = format!("{}.{}", token.family, hex::encode(next));
     let digest = sha256(token.text);
-    let refresh = |expires_at| Refresh {
+    let mut refresh = Refresh {
         token: Secret::new(next.clone()),
         family: token.family.to_owned(),
-        expires_at,
+        expires_at: family.expires_at_s,
     };
     if family.current == digest {
-        let (settings, _) = records::settings(state);
-        let days = u64::from(settings.refresh_token_expiry_days);
-        let is_external = Authority::of(user) != Authority::Local;
-        let expires_at_s =
-            if is_external { family.expires_at_s } else { now.as_secs() + days * 86_400 };
-        let session = session_of(state, user, new_jti(), now, Some(refresh(expires_at_s)));
+        // Only a local login is extended. An external user must return to its identity provider or RADIUS server.
+        if Authority::of(user) == Authority::Local {
+            let (settings, _) = records::settings(state);
+            let days = u64::from(settings.refresh_token_expiry_days);
+            refresh.expires_at = now.as_secs() + days * 86_400;
+        }
+        let expires_at_s = refresh.expires_at;
+        let session = session_of(state, user, new_jti(), now, Some(refresh));
         let document = FamilyDoc {
             current: sha256(&next),
             previous: Some(digest),
@@ -186,10 +201,11 @@ pub(super) async fn renew(
         api.propose(Command::Documents(DocumentBatch::from(vec![op])), None).await?;
         return Ok(session);
     }
-    let is_retry = family.previous.as_deref() == Some(digest.as_str())
-        && now.0.saturating_sub(family.rotated_at.0) <= GRACE_MS;
-    if is_retry {
-        let session = session_of(state, user, family.jti, now, Some(refresh(family.expires_at_s)));
+    // A client whose response was lost sends the previous token again, and gets the same tokens.
+    let is_previous = family.previous.as_deref() == Some(digest.as_str());
+    let is_within_grace = now.0.saturating_sub(family.rotated_at.0) <= GRACE_MS;
+    if is_previous && is_within_grace {
+        let session = session_of(state, user, family.jti, now, Some(refresh));
         return Ok(Session { access_expires_at: family.access_expires_at_s, ..session });
     }
     revoke_reused(api, state, &key, &family, origin).await?;

@@ -71,6 +71,7 @@ pub async fn update_auth_settings(
         actor.check_precondition(&subject, version)?;
         let new = request.apply(&old).map_err(|errors| ApiError::Invalid { errors })?;
         if new.require_totp && !old.require_totp {
+            // Without 2FA, the caller would lose all its permissions by this change.
             let has_2fa = state.api_user(&caller.username).is_some_and(has_second_factor);
             if !has_2fa {
                 let message = "set up 2FA for your own account first";

@@ -45,7 +45,8 @@ pub(super) fn new(username: &str, issuer: &str, key: [u8; 20], codes: [u8; 64]) 
     let secret = Secret::new(Key::new_stack(key).to_base32());
     let codes = codes.as_chunks::<8>().0.iter().take(RECOVERY_CODES);
     let recovery_codes: Vec<_> = codes.map(|code| Secret::new(hex::encode(code))).collect();
-    let (issuer, username) = (url_encode(issuer), url_encode(username));
+    let issuer = url_encode(issuer);
+    let username = url_encode(username);
     let uri = format!(
         "otpauth://totp/{issuer}:{username}?secret={}&issuer={issuer}&algorithm=SHA1&digits=6&period={STEP_S}",
         secret.expose()
@@ -73,14 +74,19 @@ pub(super) fn accept(totp: &Totp, code: &str, clocks: &[UnixMs]) -> Result<Totp,
         for now in clocks {
             let current = now.as_secs() / STEP_S;
             for step in current.saturating_sub(SKEW_STEPS)..=current.saturating_add(SKEW_STEPS) {
+                // Each code is valid once, so the steps up to the last accepted one are used up.
+                if step <= totp.last_step {
+                    continue;
+                }
                 // Comparing digests does not reveal by its timing how many digits are right.
-                if step > totp.last_step && digest(&code_of(&totp.secret, step)?) == digest(code) {
+                if digest(&code_of(&totp.secret, step)?) == digest(code) {
                     return Ok(Totp { last_step: step, ..totp.clone() });
                 }
             }
         }
         return Err(ApiError::BadCode);
     }
+    // Any other length is a recovery code, which cannot complete the setup of 2FA.
     let code = digest(code);
     if !totp.active || !totp.recovery.contains(&code) {
         return Err(ApiError::BadCode);

@@ -32,7 +32,7 @@ fn info(user: &ApiUser) -> UserInfo {
         totp_enabled: user.has_totp(),
         radius_challenge: is_challenged(user),
         auth_provider: Authority::of(user).name().to_owned(),
-        created_at: (user.created_at.0 > 0).then(|| user.created_at.as_secs()),
+        created_at: if user.created_at.0 > 0 { Some(user.created_at.as_secs()) } else { None },
         revision: user.modified,
     }
 }
@@ -60,8 +60,10 @@ fn not_found(id: &str) -> ApiError {
 /// Returns the permissions needed to assign a role or to manage its users. Those that a built-in role gained after release
 /// 0.2.0 do not count, or an upgrade would lock out the roles and keys that manage users.
 fn permissions_to_manage(state: &raft_store::State, role: &str) -> Option<PermissionSet> {
-    let built_in = records::built_in(state, role).map(|role| role.permissions.original());
-    built_in.or_else(|| records::role_permissions(state, role))
+    match records::built_in(state, role) {
+        Some(built_in) => Some(built_in.permissions.original()),
+        None => records::role_permissions(state, role),
+    }
 }
 
 /// Rejects access to a user or role with permissions that the caller lacks. Otherwise, changing an administrator's
@@ -98,10 +100,12 @@ fn check_assignable(
     let permissions = permissions_to_manage(state, role)
         .ok_or_else(|| ApiError::invalid("role", format!("there is no role {role:?}")))?;
     check_no_escalation(caller, permissions, &format!("role {role}"))?;
-    let is_custom = records::built_in(state, role).is_none();
+    if records::built_in(state, role).is_some() {
+        return Ok(None);
+    }
+    // A concurrent request may delete the role before this write is applied.
     let key = role.to_owned();
-    let collection = Collection::Role;
-    Ok(is_custom.then_some(DocumentOp::Check { collection, key, expect: Expect::Present }))
+    Ok(Some(DocumentOp::Check { collection: Collection::Role, key, expect: Expect::Present }))
 }
 
 /// Returns the hash to store, given either a password or an imported hash.
@@ -149,6 +153,7 @@ pub(super) async fn add_user(
     })?;
     let state = api.member()?.context.store.state();
     let created = ApiUser { modified: committed.revision, ..user };
+    // This node may not have applied the entry yet. The response is then built from the request.
     let stored = state.api_user(&name).filter(|stored| stored.modified >= created.modified);
     let user = info(stored.unwrap_or(&created));
     let meta = Meta::at(committed.revision).of(user.revision);
@@ -211,7 +216,10 @@ pub async fn create_user(
     check_name("username", &request.username)?;
     let state = api.read(ReadLevel::Linearizable).await?;
     let role = request.role.as_deref().unwrap_or(ApiRole::VIEWER);
-    let ops = check_assignable(&state, role, &caller)?.into_iter().collect();
+    let mut ops = Vec::new();
+    if let Some(role_exists) = check_assignable(&state, role, &caller)? {
+        ops.push(role_exists);
+    }
     let length_min = records::settings(&state).0.password_min_length;
     let hash = new_hash(&api.hasher, request.password, request.password_hash, length_min).await?;
     let hash = hash.ok_or_else(|| ApiError::invalid("password", "is missing"))?;
@@ -263,7 +271,9 @@ pub(crate) async fn change_account(
     }
     let state = api.read(ReadLevel::Linearizable).await?;
     let length_min = records::settings(&state).0.password_min_length;
-    state.api_user(id).ok_or_else(|| not_found(id))?;
+    if state.api_user(id).is_none() {
+        return Err(not_found(id));
+    }
     let hash = new_hash(&api.hasher, request.password, request.password_hash, length_min).await?;
     for attempt in 0..ATTEMPTS_MAX {
         let state = api.read(ReadLevel::Linearizable).await?;
@@ -272,8 +282,12 @@ pub(crate) async fn change_account(
         check_no_escalation(caller, granted, &format!("user {id}"))?;
         let mut ops = Vec::new();
         let mut changed = user.clone();
-        if let Some(role) = request.role.as_deref().filter(|r| *r != user.role.as_str()) {
-            ops.extend(check_assignable(&state, role, caller)?);
+        if let Some(role) = request.role.as_deref()
+            && role != user.role.as_str()
+        {
+            if let Some(role_exists) = check_assignable(&state, role, caller)? {
+                ops.push(role_exists);
+            }
             changed.role = ApiRole::new(role);
         }
         changed.enabled = request.enabled.unwrap_or(user.enabled);
@@ -290,7 +304,9 @@ pub(crate) async fn change_account(
         if !is_local_admin(&changed) {
             check_not_last_local_admin(&state, id)?;
         }
-        if changed.totp != user.totp || hash.is_some() || !changed.enabled {
+        let credentials_changed = changed.totp != user.totp || hash.is_some();
+        if credentials_changed || !changed.enabled {
+            // A new generation invalidates the user's access tokens and tickets.
             changed.generation = user.generation.saturating_add(1);
             let generation = changed.generation;
             ops.extend(records::end_other_families(&state, id, kept_family, generation));
