@@ -79,12 +79,11 @@ pub async fn set_acme_account(
     State(api): State<Arc<Api>>,
     Body(request): Body<AcmeAccountRequest>,
 ) -> ApiResult<AcmeAccount> {
-    let given =
-        [("contact_email", Some(request.contact_email)), ("directory_url", request.directory_url)];
-    let fields = given
-        .into_iter()
-        .filter_map(|(key, value)| Some((key.to_owned(), json!(value?))))
-        .collect();
+    let mut fields = Fields::new();
+    fields.insert("contact_email".to_owned(), json!(request.contact_email));
+    if let Some(directory_url) = request.directory_url {
+        fields.insert("directory_url".to_owned(), json!(directory_url));
+    }
     let (state, meta) = change_keys(&api, &caller, &["acme"], fields).await?;
     Ok(Enveloped(account(&state), meta))
 }
@@ -113,6 +112,7 @@ pub async fn register_acme_account(
     Ok(Enveloped(AcmeAccount { registered: true, ..account }, meta))
 }
 
+/// Returns the state of a certificate, or 404 if it is not configured.
 async fn status(api: &Api, id: &str) -> ApiResult<AcmeStatus> {
     let state = api.read(ReadLevel::Linearizable).await?;
     CERTIFICATES.one(api, &state, id)?;
@@ -136,11 +136,13 @@ pub async fn renew_acme_certificate(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
 ) -> ApiResult<AcmeStatus> {
+    // An unknown certificate gets 404 before anything is ordered.
     status(&api, &id).await?;
     acme::renew(&api.member()?.context, &id, &(&caller).into(), ORDER_PATIENCE).await?;
     status(&api, &id).await
 }
 
+/// Returns a certificate's chain and key: 404 if it is not configured, and 409 if it has not been issued.
 async fn issued(api: &Api, id: &str, level: ReadLevel) -> Result<Issued, ApiError> {
     let state = api.read(level).await?;
     CERTIFICATES.one(api, &state, id)?;
@@ -214,12 +216,9 @@ pub async fn acme_key_pem(
     read: Read<NoQuery>,
 ) -> Result<Response, ApiError> {
     let key = issued(&api, &id, read.level).await?.key_pem;
-    api.commit(
-        &(&caller).into(),
-        Vec::new(),
-        AuditEvent::new("acme.key", format!("certificate/{id}")),
-    )
-    .await?;
+    // The entry changes nothing. It carries the audit record, which is stored before the key is sent.
+    let audit = AuditEvent::new("acme.key", format!("certificate/{id}"));
+    api.commit(&(&caller).into(), Vec::new(), audit).await?;
     Ok(pem(key.expose().to_owned()))
 }
 
@@ -289,15 +288,12 @@ pub async fn test_dns_provider(
     PathArg(id): PathArg<String>,
 ) -> ApiResult<Value> {
     let state = api.read(ReadLevel::Linearizable).await?;
-    let (view, settings) = (PROVIDERS.one(&api, &state, &id)?, running(&state));
+    // This fails for an unknown provider, so the index below cannot panic.
+    let view = PROVIDERS.one(&api, &state, &id)?;
+    let settings = running(&state);
     let test = dns_provider::test(&api.member()?.context, &settings.config.acme.dns_providers[&id]);
-    api.audited(
-        &(&caller).into(),
-        AuditEvent::new("acme.test", format!("dns-provider/{id}")),
-        Value::Null,
-        test,
-    )
-    .await?;
+    let audit = AuditEvent::new("acme.test", format!("dns-provider/{id}"));
+    api.audited(&(&caller).into(), audit, Value::Null, test).await?;
     Ok(Enveloped(view, Meta::at(state.applied())))
 }
 

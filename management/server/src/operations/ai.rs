@@ -72,34 +72,37 @@ pub async fn ai_log(State(api): State<Arc<Api>>, read: Read<NoQuery>) -> ApiResu
 }
 
 /// Returns the provider that a request describes. A stored key goes only to its own endpoint.
-fn provider(config: &AiConfig, mut request: AiTestRequest) -> Result<AiProviderConfig, ApiError> {
-    let stored = config.providers.get(request.provider.as_ref().unwrap_or(&config.active_provider));
-    if let Some(stored) = stored {
-        request.endpoint = request.endpoint.map(|given| unmasked_url(given, &stored.endpoint));
-    }
-    let mut provider = stored
-        .filter(|stored| request.endpoint.as_ref().is_none_or(|url| *url == stored.endpoint))
-        .cloned()
-        .unwrap_or_default();
-    (provider.endpoint, provider.api_key) =
-        (request.endpoint.unwrap_or(provider.endpoint), request.api_key.or(provider.api_key));
-    match provider.endpoint_problem() {
-        _ if provider.endpoint.is_empty() => {
-            Err(ApiError::invalid("provider", "is not one of ai.providers"))
+fn provider(config: &AiConfig, request: AiTestRequest) -> Result<AiProviderConfig, ApiError> {
+    let name = request.provider.as_ref().unwrap_or(&config.active_provider);
+    let mut provider = config.providers.get(name).cloned().unwrap_or_default();
+    if let Some(mut endpoint) = request.endpoint {
+        // A client may send back the masked URL that it was shown.
+        if config.providers.contains_key(name) {
+            endpoint = unmasked_url(endpoint, &provider.endpoint);
         }
-        Some(why) => Err(ApiError::invalid("endpoint", why)),
-        None => Ok(provider),
+        // Another endpoint gets none of the stored settings, or the caller could have the key sent to itself.
+        if endpoint != provider.endpoint {
+            provider = AiProviderConfig { endpoint, ..AiProviderConfig::default() };
+        }
     }
+    if let Some(api_key) = request.api_key {
+        provider.api_key = Some(api_key);
+    }
+
+    if provider.endpoint.is_empty() {
+        return Err(ApiError::invalid("provider", "is not one of ai.providers"));
+    }
+    if let Some(why) = provider.endpoint_problem() {
+        return Err(ApiError::invalid("endpoint", why));
+    }
+    Ok(provider)
 }
 
+/// Requests the list of models from a provider.
 async fn models(provider: AiProviderConfig) -> ApiResult<AiModels> {
-    Ok(Enveloped(
-        AiModels {
-            models: analysis::models(&provider).await?,
-            endpoint: shown_url(&provider.endpoint),
-        },
-        Meta::default(),
-    ))
+    let models = analysis::models(&provider).await?;
+    let endpoint = shown_url(&provider.endpoint);
+    Ok(Enveloped(AiModels { models, endpoint }, Meta::default()))
 }
 
 /// List a provider's language models
@@ -118,11 +121,8 @@ pub async fn list_ai_models(
     read: Read<ProviderQuery>,
 ) -> ApiResult<AiModels> {
     let settings = running(&*api.read(read.level).await?);
-    models(provider(
-        &settings.config.ai,
-        AiTestRequest { provider: read.query.provider, ..AiTestRequest::default() },
-    )?)
-    .await
+    let request = AiTestRequest { provider: read.query.provider, ..AiTestRequest::default() };
+    models(provider(&settings.config.ai, request)?).await
 }
 
 /// Test a language model provider

@@ -101,7 +101,8 @@ pub async fn create_join_token(
     State(api): State<Arc<Api>>,
     OptionalBody(request): OptionalBody<JoinTokenRequest>,
 ) -> ApiResult<JoinToken> {
-    let (low, high) = (JoinTokenRequest::TTL_MIN_S, JoinTokenRequest::TTL_MAX_S);
+    let low = JoinTokenRequest::TTL_MIN_S;
+    let high = JoinTokenRequest::TTL_MAX_S;
     if !(low..=high).contains(&request.ttl_s()) {
         return Err(ApiError::invalid("ttl_s", format!("must be {low} to {high}")));
     }
@@ -117,7 +118,8 @@ pub async fn create_join_token(
         Some(name) if request.replace => TokenScope::Replace(name),
         Some(name) => TokenScope::Named(name),
     };
-    let (member, ttl_s) = (api.member()?, u64::from(request.ttl_s()));
+    let member = api.member()?;
+    let ttl_s = u64::from(request.ttl_s());
     let role = request.role.unwrap_or_else(|| scope.role(&member.context.store.state()));
     let (token, revision) =
         join::make_token(member, &(&caller).into(), secret, scope, role, ttl_s).await?;
@@ -213,6 +215,7 @@ pub async fn remove_member(
     let audit =
         AuditEvent::new("member.remove", format!("member/{id}")).before(json!({ "name": name }));
     if let Err(error) = evacuate(member, id).await {
+        // There is no `RemoveNode` entry to carry the audit record, so the refusal is recorded separately.
         let journal = api.journal()?;
         let record = journal.begin(&(&caller).into(), audit).await;
         journal.end(record, &format!("refused: {error}"), Value::Null).await;

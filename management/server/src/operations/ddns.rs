@@ -119,9 +119,11 @@ pub async fn list_ddns_records(
     Read { level, .. }: Read<NoQuery>,
 ) -> ApiResult<DdnsRecordList> {
     let state = api.read(level).await?;
-    let to_info =
-        |(id, record): (String, _)| DdnsRecord { outcome: outcome_of(&state, &id), id, record };
-    let records: Vec<_> = RECORDS.all(&state).into_iter().map(to_info).collect();
+    let records: Vec<_> = RECORDS
+        .all(&state)
+        .into_iter()
+        .map(|(id, record)| DdnsRecord { outcome: outcome_of(&state, &id), id, record })
+        .collect();
     Ok(Enveloped(DdnsRecordList { count: records.len(), records }, meta_of_running(&state)))
 }
 
@@ -206,18 +208,20 @@ pub async fn write_ddns_record(
         return Err(ApiError::conflict(format!("record {id} is disabled")));
     }
     let context = &api.member()?.context;
+    // The active node updates a record that has no outcome at once.
     forget(context, &id).await?;
+    // This node must have applied the deletion, or it would take the old outcome for the new one.
     api.read(ReadLevel::Linearizable).await?;
-    let (mut applied, outcome) =
-        (context.store.applied(), || outcome_of(&context.store.state(), &id));
+    let mut applied = context.store.applied();
+    let has_outcome = applied.wait_for(|_| outcome_of(&context.store.state(), &id).is_some());
     // A timeout is detected below.
-    let _ = tokio::time::timeout(UPDATE_TIMEOUT, applied.wait_for(|_| outcome().is_some())).await;
-    let timed_out = || {
-        ApiError::conflict(
+    let _ = tokio::time::timeout(UPDATE_TIMEOUT, has_outcome).await;
+    let Some(outcome) = outcome_of(&context.store.state(), &id) else {
+        return Err(ApiError::conflict(
             "the active node of the first group has not sent the update yet: check again shortly",
-        )
+        ));
     };
-    Ok(Enveloped(outcome().ok_or_else(timed_out)?, Meta::at(context.store.state().applied())))
+    Ok(Enveloped(outcome, Meta::at(context.store.state().applied())))
 }
 
 pub(crate) fn routes() -> Routes {

@@ -20,7 +20,7 @@ use crate::operations::config::amend;
 use api::types::dhcp::{
     DhcpHaConfig, DhcpHaStatus, DhcpPoolStats, DhcpPoolStatsList, DhcpStatus, DhcpV4Config,
 };
-use api::types::{Envelope, ErrorBody, MessageAnswer, NodeStatus, RaftState};
+use api::types::{Envelope, ErrorBody, MessageAnswer, RaftState};
 use api::{ApiError, ReadLevel};
 use axum::extract::State;
 use axum::http::header;
@@ -68,20 +68,26 @@ pub(crate) async fn caught_up(api: &Api, meta: Meta) -> Result<Arc<raft_store::S
     Ok(store.state())
 }
 
+/// Returns the pools that serve DHCP.
 fn pools(state: &raft_store::State) -> impl Iterator<Item = &Pool> {
     state.pools().filter(|pool| pool.service == GroupService::Dhcp)
 }
 
 fn pool<'a>(state: &'a raft_store::State, id: &str) -> Result<&'a Pool, ApiError> {
-    let unknown = || ApiError::not_found(format!("DHCP pool {id}"));
-    pools(state).find(|pool| pool.name == id).ok_or_else(unknown)
+    pools(state)
+        .find(|pool| pool.name == id)
+        .ok_or_else(|| ApiError::not_found(format!("DHCP pool {id}")))
 }
 
+/// Returns a pool's network as text, or its range if it has no network.
 fn network(pool: &Pool) -> String {
-    let network = pool.network();
-    network.map_or_else(|| pool.range.to_string(), |network| network.to_string())
+    match pool.network() {
+        Some(network) => network.to_string(),
+        None => pool.range.to_string(),
+    }
 }
 
+/// Returns whether a group serves DHCP.
 fn serves(group: &Group) -> bool {
     group.services.contains(&GroupService::Dhcp)
 }
@@ -105,8 +111,9 @@ async fn ha_status(api: &Api) -> Result<DhcpHaStatus, ApiError> {
     let cluster = status_of_all(api).await?;
     let me = &api.process.config.name;
     let reachable = cluster.nodes.iter().filter(|node| node.reachable).count();
-    let leads = |node: &NodeStatus| node.name == *me && node.raft_state == RaftState::Leader;
-    let role = if cluster.nodes.iter().any(leads) { "leader" } else { "follower" };
+    let is_leader =
+        cluster.nodes.iter().any(|node| node.name == *me && node.raft_state == RaftState::Leader);
+    let role = if is_leader { "leader" } else { "follower" };
     Ok(DhcpHaStatus {
         mode: MODE.to_owned(),
         role: role.to_owned(),
@@ -118,7 +125,7 @@ async fn ha_status(api: &Api) -> Result<DhcpHaStatus, ApiError> {
 /// Returns the value if all are equal.
 fn common<T: PartialEq>(mut values: impl Iterator<Item = T>) -> Option<T> {
     let first = values.next()?;
-    values.all(|other| other == first).then_some(first)
+    if values.all(|other| other == first) { Some(first) } else { None }
 }
 
 /// Returns the settings common to all DHCP pools. `api_port` is this node's.
@@ -144,6 +151,17 @@ fn general(state: &raft_store::State, api_port: u16) -> DhcpV4Config {
     options::show_all(&settings(state).dhcp.options, plain)
 }
 
+/// Returns whether a session's client has a DHCPv4 lease.
+fn has_lease(session: &Session) -> bool {
+    matches!(session.kind, SessionKind::Dhcp(_)) && !session.waits_for_dhcp()
+}
+
+/// Returns whether a line of the Prometheus text is a sample or a comment of one of the [`METRICS`].
+fn is_lease_metric(line: &str) -> bool {
+    let name = line.trim_start_matches("# HELP ").trim_start_matches("# TYPE ");
+    METRICS.iter().any(|prefix| name.starts_with(prefix))
+}
+
 /// Returns the amendment that sets one value of a pool.
 fn set<T: Serialize>(pool: &str, key: &str, value: &T) -> Result<Amendment, ApiError> {
     Amendment::put(&["pools", pool, key], value)
@@ -161,15 +179,13 @@ pub async fn dhcp_status(
 ) -> ApiResult<DhcpStatus> {
     let state = api.read(level).await?;
     let ha = ha_status(&api).await?;
-    let mut serving = state.groups().filter(|group| serves(group));
-    let has_lease =
-        |s: &&Arc<Session>| matches!(s.kind, SessionKind::Dhcp(_)) && !s.waits_for_dhcp();
-    let leases = state.sessions().filter(has_lease).count();
+    let is_enabled = !running(&state).config.dhcp.stopped && state.groups().any(serves);
+    let all_have_owner =
+        state.groups().filter(|group| serves(group)).all(|group| group.owner.is_some());
+    let leases = state.sessions().filter(|session| has_lease(session)).count();
     let pool_stats: Vec<_> = pools(&state).map(|pool| stats(&state, pool)).collect();
     let status = DhcpStatus {
-        running: !running(&state).config.dhcp.stopped
-            && state.groups().any(serves)
-            && serving.all(|g| g.owner.is_some()),
+        running: is_enabled && all_have_owner,
         version: env!("CARGO_PKG_VERSION").to_owned(),
         uptime: clock::now().since(api.process.started).as_secs(),
         total_subnets: pool_stats.len(),
@@ -239,11 +255,8 @@ pub async fn dhcp_pool_stats(
 )]
 pub(crate) async fn dhcp_metrics(State(app): State<App>, _: Read<NoQuery>) -> impl IntoResponse {
     let all = metrics::text(&app.api.process, &app.counters.counts());
-    let family = |line: &&str| {
-        let name = line.trim_start_matches("# HELP ").trim_start_matches("# TYPE ");
-        METRICS.iter().any(|family| name.starts_with(family))
-    };
-    let text: String = all.lines().filter(family).flat_map(|line| [line, "\n"]).collect();
+    let lines = all.lines().filter(|line| is_lease_metric(line));
+    let text: String = lines.flat_map(|line| [line, "\n"]).collect();
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text)
 }
 

@@ -33,9 +33,10 @@ fn config(state: &raft_store::State) -> DnsConfig {
 /// Returns the resolver's counters on this node; zero while it is not running.
 async fn statistics(api: &Api) -> Result<Statistics, ApiError> {
     let member = api.member()?;
-    let is_running = member.services.is_running(DNS.name);
-    let statistics = if is_running { dns_statistics(&member.context).await } else { None };
-    Ok(statistics.unwrap_or_default())
+    if !member.services.is_running(DNS.name) {
+        return Ok(Statistics::default());
+    }
+    Ok(dns_statistics(&member.context).await.unwrap_or_default())
 }
 
 /// Show the host's DNS servers
@@ -50,7 +51,8 @@ pub async fn list_name_servers(
     State(api): State<Arc<Api>>,
     _: Read<NoQuery>,
 ) -> Enveloped<NameServers> {
-    let (node, servers) = (api.process.config.name.clone(), name_servers());
+    let node = api.process.config.name.clone();
+    let servers = name_servers();
     Enveloped(NameServers { node, count: servers.len(), servers }, Meta::default())
 }
 
@@ -67,7 +69,8 @@ pub async fn dns_status(
     Read { level, .. }: Read<NoQuery>,
 ) -> ApiResult<DnsStatus> {
     let state = api.read(level).await?;
-    let (dns, service) = (config(&state), local_status(&api, &DNS).await?);
+    let dns = config(&state);
+    let service = local_status(&api, &DNS).await?;
     let statistics = statistics(&api).await?;
     let status = DnsStatus {
         node: api.process.config.name.clone(),

@@ -57,13 +57,16 @@ pub(crate) async fn subscriber_events(
     headers: HeaderMap,
     Read { query, .. }: Read<EventQuery>,
 ) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, ApiError> {
-    let bad = |message: String| ApiError::BadRequest { message };
-    let filter = query.filter().map_err(|error| bad(error.to_string()))?;
+    let filter =
+        query.filter().map_err(|error| ApiError::BadRequest { message: error.to_string() })?;
     let after = match headers.get(LAST_EVENT_ID) {
         // A browser that has not received an ID yet omits the header or sends it empty.
         Some(value) if !value.is_empty() => {
             let text = value.to_str().unwrap_or_default();
-            Some(text.parse::<EventId>().map_err(|e| bad(format!("{LAST_EVENT_ID}: {e}")))?)
+            let id = text.parse::<EventId>().map_err(|error| ApiError::BadRequest {
+                message: format!("{LAST_EVENT_ID}: {error}"),
+            })?;
+            Some(id)
         }
         Some(_) | None => query.last_event_id,
     };
@@ -75,15 +78,20 @@ pub(crate) async fn subscriber_events(
     })))
 }
 
+/// Returns a server-sent event with a name, a position and JSON data.
+fn named_event(name: &str, id: EventId, data: Result<String, serde_json::Error>) -> Event {
+    Event::default().event(name).id(id.to_string()).data(data.unwrap_or_default())
+}
+
+/// Converts an item of the stream to a server-sent event.
 fn frame(item: &StreamItem) -> Event {
-    let with = |name: &str, id: EventId, data: Result<String, serde_json::Error>| {
-        Event::default().event(name).id(id.to_string()).data(data.unwrap_or_default())
-    };
     match item {
         StreamItem::Event(event) => {
-            with(event.event.label(), event.id, serde_json::to_string(event))
+            named_event(event.event.label(), event.id, serde_json::to_string(event))
         }
-        StreamItem::Resync(resync) => with("resync", resync.from, serde_json::to_string(resync)),
+        StreamItem::Resync(resync) => {
+            named_event("resync", resync.from, serde_json::to_string(resync))
+        }
         StreamItem::Position(id) => Event::default().id(id.to_string()),
     }
 }

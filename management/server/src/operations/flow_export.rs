@@ -26,7 +26,7 @@ pub async fn show_flow_export_status(
 ) -> ApiResult<FlowExportStatus> {
     let state = api.read(level).await?;
     let config = running(&state).config.flow_export.clone();
-    let sampling = (!config.collectors.is_empty()).then_some(config.sampling);
+    let sampling = if config.collectors.is_empty() { None } else { Some(config.sampling) };
     let nodes = request_all(&api, &request::FlowExport).await?.into_iter();
     let nodes = nodes.map(|(node, exporter)| FlowExportNode { node, exporter }).collect();
     Ok(Enveloped(FlowExportStatus { sampling, nodes }, Meta::at(state.applied())))

@@ -68,6 +68,21 @@ async fn group_status(api: &Api, name: &str) -> ApiResult<GroupStatus> {
     Ok(Enveloped(group, Meta::at(status.revision)))
 }
 
+/// Converts a takeover to API form.
+fn takeover_info(takeover: &raft_store::Takeover) -> Takeover {
+    Takeover {
+        at: takeover.at.as_secs(),
+        group: takeover.group_name.clone(),
+        from: takeover.from.clone(),
+        to: takeover.to.clone(),
+        epoch: takeover.epoch,
+        planned: takeover.reason.is_some_and(MoveReason::is_planned),
+        reason: takeover.reason.map(|reason| reason.label().to_owned()),
+        no_fence_ms: takeover.gap.map(|gap| gap.shut_ms),
+        unheard_ms: takeover.gap.map(|gap| gap.unheard_ms),
+    }
+}
+
 /// List takeovers
 ///
 /// Newest first, including planned switchovers. Returns the responding node's view and works without a quorum.
@@ -83,23 +98,13 @@ pub async fn list_takeovers(
     check_limit(query.limit, PastQuery::LIMIT_MAX)?;
     let limit = query.limit.unwrap_or(PastQuery::LIMIT_DEFAULT);
     let state = api.member()?.context.store.state();
-    let to_info = |takeover: &raft_store::Takeover| Takeover {
-        at: takeover.at.as_secs(),
-        group: takeover.group_name.clone(),
-        from: takeover.from.clone(),
-        to: takeover.to.clone(),
-        epoch: takeover.epoch,
-        planned: takeover.reason.is_some_and(MoveReason::is_planned),
-        reason: takeover.reason.map(|reason| reason.label().to_owned()),
-        no_fence_ms: takeover.gap.map(|gap| gap.shut_ms),
-        unheard_ms: takeover.gap.map(|gap| gap.unheard_ms),
-    };
-    let is_wanted = |takeover: &&raft_store::Takeover| {
-        query.group.as_ref().is_none_or(|group| takeover.group_name == *group)
-    };
-    let wanted = state.takeovers().rev().filter(is_wanted);
-    let takeovers: Vec<_> =
-        wanted.take(usize::try_from(limit).unwrap_or(usize::MAX)).map(to_info).collect();
+    let takeovers: Vec<_> = state
+        .takeovers()
+        .rev()
+        .filter(|takeover| query.group.as_ref().is_none_or(|group| takeover.group_name == *group))
+        .take(usize::try_from(limit).unwrap_or(usize::MAX))
+        .map(takeover_info)
+        .collect();
     Ok(Enveloped(TakeoverList { count: takeovers.len(), takeovers }, Meta::at(state.applied())))
 }
 
@@ -161,18 +166,26 @@ pub async fn failover_group(
     journal.end(pending, "done", after).await;
     wait_open(member, record.id, &moved).await?;
     let state = member.context.store.state();
-    let name = |id: NodeId| state.node(id).map_or_else(|| id.to_string(), |n| n.name.clone());
     let took_ms = u64::try_from(clock::now().since(started).as_millis()).unwrap_or(u64::MAX);
     let response = FailoverResponse {
         group,
-        from: moved.from.map(name),
-        to: name(moved.to),
+        from: moved.from.map(|id| node_name(&state, id)),
+        to: node_name(&state, moved.to),
         epoch: moved.epoch,
         took_ms,
     };
     Ok(Enveloped(response, Meta::at(state.applied())))
 }
 
+/// Returns the name of a member, or its ID if it has been removed.
+fn node_name(state: &raft_store::State, id: NodeId) -> String {
+    match state.node(id) {
+        Some(node) => node.name.clone(),
+        None => id.to_string(),
+    }
+}
+
+/// Returns a group's hold: 404 for an unknown group, and 409 if it has no hold.
 fn hold_of(api: &Api, name: &str) -> Result<raft_store::Hold, ApiError> {
     let state = api.member()?.context.store.state();
     let group =
@@ -215,9 +228,13 @@ pub async fn extend_hold(
     let group =
         state.group_by_name(&name).ok_or_else(|| ApiError::not_found(format!("group {name}")))?;
     let running = data_node_statuses(context).await;
+    // The best node is one that forwards for the group or has its hold. Next is the group's owner, and then the node
+    // whose kernel has the newest revision.
     let best = running.iter().max_by_key(|(node, status)| {
-        let has_it = status.open.contains_key(&group.id) || status.holds.contains_key(&group.id);
-        (has_it, group.owner == Some(**node), status.programmed)
+        let forwards_or_holds =
+            status.open.contains_key(&group.id) || status.holds.contains_key(&group.id);
+        let is_owner = group.owner == Some(**node);
+        (forwards_or_holds, is_owner, status.programmed)
     });
     let (node, _) =
         best.ok_or_else(|| ApiError::conflict("no data node responds; run this on a data node"))?;
@@ -235,6 +252,7 @@ async fn end_extension(api: &Api, name: &str, caller: &Caller) -> Result<bool, A
     let mut running = data_node_statuses(context).await;
     running.retain(|_, status| status.extended.contains(&group));
     for node in running.keys() {
+        // A duration of 0 ends the extension.
         let end = request::ExtendHold { group, duration_s: 0, by: caller.username.clone() };
         let ended = context.request(*node, &end, 2 * HOLDER_TIMEOUT).await;
         ended.map_err(|error| ApiError::conflict(format!("the extension goes on: {error}")))?;
@@ -242,6 +260,7 @@ async fn end_extension(api: &Api, name: &str, caller: &Caller) -> Result<bool, A
     Ok(!running.is_empty())
 }
 
+/// Returns the statuses of the data nodes that respond in time.
 async fn data_node_statuses(context: &NodeContext) -> BTreeMap<NodeId, Status> {
     let state = context.store.state();
     let data_nodes = state.nodes().filter(|node| node.role == NodeRole::Data).map(|node| node.id);
@@ -273,8 +292,11 @@ pub async fn end_hold(
         return group_status(&api, &name).await;
     }
     let hold = hold_of(&api, &name)?;
-    let (group, node) = (hold.request.group, hold.request.node);
-    if !ownership::statuses(&api.member()?.context, vec![node], HOLDER_TIMEOUT).await.is_empty() {
+    let group = hold.request.group;
+    let node = hold.request.node;
+    // A node that responds may still forward on its hold, so a takeover would make two nodes active.
+    let responses = ownership::statuses(&api.member()?.context, vec![node], HOLDER_TIMEOUT).await;
+    if !responses.is_empty() {
         return Err(ApiError::conflict(
             "the node with the hold is running; to move the group, use `bngctl group failover`",
         ));

@@ -143,7 +143,8 @@ pub async fn import_config(
     State(api): State<Arc<Api>>,
     Body(tree): Body<Value>,
 ) -> Result<WithMessage<CommitResponse>, ApiError> {
-    let (source, actor) = (TreeSource::Tree(tree), Actor::from(&caller));
+    let source = TreeSource::Tree(tree);
+    let actor = Actor::from(&caller);
     let (done, meta) = configuration(&api)?.apply(source, "imported", &actor).await?;
     let message = format!("Imported as version {}, {} values changed", done.version, done.count);
     Ok(WithMessage(message, done, meta))
@@ -184,7 +185,8 @@ pub async fn save_config(
     State(api): State<Arc<Api>>,
     OptionalBody(request): OptionalBody<SaveRequest>,
 ) -> Result<WithMessage<CommitResponse>, ApiError> {
-    let (comment, actor) = (request.comment, Actor::from(&caller));
+    let comment = request.comment;
+    let actor = Actor::from(&caller);
     let (done, meta) = configuration(&api)?.apply(TreeSource::Running, &comment, &actor).await?;
     Ok(WithMessage(format!("Saved as version {}", done.version), done, meta))
 }
@@ -312,11 +314,10 @@ pub(crate) async fn change(
     values: &[(&str, Value)],
     caller: &Caller,
 ) -> Result<WithMessage<SettingsChanged>, ApiError> {
-    let set = |(path, value): &(&str, Value)| SetRequest {
-        path: (*path).to_owned(),
-        value: value.clone(),
-    };
-    let values: Vec<_> = values.iter().map(set).collect();
+    let values: Vec<_> = values
+        .iter()
+        .map(|(path, value)| SetRequest { path: (*path).to_owned(), value: value.clone() })
+        .collect();
     let (done, meta) = configuration(api)?.change(&values, "", &caller.into()).await?;
     let changed = SettingsChanged {
         ok: true,

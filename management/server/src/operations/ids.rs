@@ -3,7 +3,7 @@
 use crate::http::extract::{ApiResult, Body, Enveloped, NoQuery, PathArg, Read, check_limit};
 use crate::http::routes::{Routes, routes};
 use crate::operations::config::WriteErrors;
-use crate::operations::objects::{Kind, Section, Subject, change_keys, kind, section};
+use crate::operations::objects::{Fields, Kind, Section, Subject, change_keys, kind, section};
 use crate::operations::services::request_all;
 use api::types::config::{IdsConfig, IdsOverrideConfig, IdsRulesetConfig, IdsSuppressionConfig};
 use api::types::ids::{
@@ -55,10 +55,11 @@ pub(crate) static SUPPRESSIONS: Kind =
 )]
 pub async fn ids_stats(State(api): State<Arc<Api>>, read: Read<NoQuery>) -> ApiResult<IdsStats> {
     let state = api.read(read.level).await?;
-    let (meta, responses) =
-        (Meta::at(state.applied()), request_all(&api, &request::IdsStatus).await?);
+    let meta = Meta::at(state.applied());
+    let responses = request_all(&api, &request::IdsStatus).await?;
     let nodes = responses.into_iter().filter_map(|(node, engine)| Some((node, engine?))).collect();
-    Ok(Enveloped(IdsStats { nodes, ..scan(move || ids::statistics(&state)).await? }, meta))
+    let statistics = scan(move || ids::statistics(&state)).await?;
+    Ok(Enveloped(IdsStats { nodes, ..statistics }, meta))
 }
 
 /// Download the rule sets now
@@ -77,7 +78,8 @@ pub async fn reload_ids(
     caller: Caller,
     State(api): State<Arc<Api>>,
 ) -> ApiResult<ObjectList<Value>> {
-    let (state, context) = (api.read(ReadLevel::Linearizable).await?, &api.member()?.context);
+    let state = api.read(ReadLevel::Linearizable).await?;
+    let context = &api.member()?.context;
     if !running(&state).config.ids.enabled {
         return Err(ApiError::conflict("ids.enabled is false: there is nothing to reload"));
     }
@@ -87,11 +89,10 @@ pub async fn reload_ids(
     let requests = join_all(
         state.nodes().map(|node| context.request(node.id, &request::IdsReload, PEER_PATIENCE)),
     );
-    // Each node stores its own outcome.
-    api.audited(&(&caller).into(), AuditEvent::new("ids.reload", "ids"), Value::Null, async {
-        Ok(requests.await)
-    })
-    .await?;
+    // The responses are ignored, because each node stores its own outcome.
+    let reload = async { Ok(requests.await) };
+    let audit = AuditEvent::new("ids.reload", "ids");
+    api.audited(&(&caller).into(), audit, Value::Null, reload).await?;
     let state = api.read(ReadLevel::Linearizable).await?;
     let items = RULESETS.all(&api, &state);
     Ok(Enveloped(ObjectList { count: items.len(), items }, Meta::at(state.applied())))
@@ -152,7 +153,9 @@ pub async fn delete_ids_alerts(
     State(api): State<Arc<Api>>,
 ) -> ApiResult<AlertBuffer> {
     let state = api.read(ReadLevel::Linearizable).await?;
-    let (deleted, mut batches) = (buffer(&state), ids::deletions(&state, |_, _| true).into_iter());
+    let deleted = buffer(&state);
+    // The deletions may need several Raft log entries. The first one carries the audit record.
+    let mut batches = ids::deletions(&state, |_, _| true).into_iter();
     let audit = AuditEvent::new("ids.purge", "ids/alerts").before(json!(deleted));
     let committed =
         api.commit(&(&caller).into(), batches.next().unwrap_or_default(), audit).await?;
@@ -162,14 +165,17 @@ pub async fn delete_ids_alerts(
     Ok(Enveloped(deleted, Meta::at(committed.revision)))
 }
 
+/// Returns an alert and the document that stores it.
 fn alert<'a>(
     state: &'a raft_store::State,
     id: &str,
 ) -> Result<(IdsAlert, &'a raft_store::Document), ApiError> {
-    let stored = state.document(Collection::IdsAlert, id);
-    stored
-        .and_then(|stored| Some((ids::alert_of(id, stored)?, stored)))
-        .ok_or_else(|| ApiError::not_found("that alert"))
+    if let Some(stored) = state.document(Collection::IdsAlert, id)
+        && let Some(alert) = ids::alert_of(id, stored)
+    {
+        return Ok((alert, stored));
+    }
+    Err(ApiError::not_found("that alert"))
 }
 
 /// Show an intrusion alert
@@ -191,6 +197,7 @@ pub async fn show_ids_alert(
     Ok(Enveloped(alert(&state, &id)?.0, Meta::at(state.applied())))
 }
 
+/// Classifies an alert, or acknowledges it if there is no `verdict`.
 async fn review(
     api: &Api,
     caller: &Caller,
@@ -201,7 +208,8 @@ async fn review(
     let (mut alert, stored) = alert(&state, id)?;
     match verdict {
         Some(verdict) => {
-            (alert.classification, alert.analyst_notes) = (verdict.classification, verdict.notes)
+            alert.classification = verdict.classification;
+            alert.analyst_notes = verdict.notes;
         }
         None => alert.acknowledged = true,
     }
@@ -273,9 +281,12 @@ pub async fn list_ids_rules(
     Read { level, query }: Read<RuleQuery>,
 ) -> ApiResult<IdsRuleList> {
     check_limit(query.limit, PAGE_MAX)?;
-    let (state, context) = (api.read(level).await?, &api.member()?.context);
+    let state = api.read(level).await?;
+    let context = &api.member()?.context;
     let is_witness = state.node(context.me).is_some_and(|node| node.role != NodeRole::Data);
-    let found = match state.groups().find_map(|group| group.owner).filter(|_| is_witness) {
+    // Only data nodes download the rules, so a witness forwards the query to an active node.
+    let forward_to = if is_witness { state.groups().find_map(|group| group.owner) } else { None };
+    let found = match forward_to {
         Some(active) => {
             context.request(active, &query, PEER_PATIENCE).await.map_err(|error| error.to_string())
         }
@@ -317,15 +328,12 @@ pub async fn show_ids_rule(
     PathArg(sid): PathArg<u32>,
     Read { level, .. }: Read<NoQuery>,
 ) -> ApiResult<IdsRule> {
-    let Enveloped(found, meta) = list_ids_rules(
-        api,
-        Read { level, query: RuleQuery { sid: Some(sid), ..RuleQuery::default() } },
-    )
-    .await?;
-    Ok(Enveloped(
-        found.rules.into_iter().next().ok_or_else(|| ApiError::not_found(format!("rule {sid}")))?,
-        meta,
-    ))
+    let query = RuleQuery { sid: Some(sid), ..RuleQuery::default() };
+    let Enveloped(found, meta) = list_ids_rules(api, Read { level, query }).await?;
+    let Some(rule) = found.rules.into_iter().next() else {
+        return Err(ApiError::not_found(format!("rule {sid}")));
+    };
+    Ok(Enveloped(rule, meta))
 }
 
 /// Disable a rule, or replace its action
@@ -346,14 +354,11 @@ pub async fn override_ids_rule(
     PathArg(sid): PathArg<u32>,
     Body(change): Body<IdsOverrideConfig>,
 ) -> ApiResult<IdsOverrideConfig> {
-    let value = json!(Some(&change).filter(|change| **change != IdsOverrideConfig::default()));
-    let (_, meta) = change_keys(
-        &api,
-        &caller,
-        &["ids", "overrides"],
-        [(sid.to_string(), value)].into_iter().collect(),
-    )
-    .await?;
+    // An override that changes nothing is removed from the configuration, by setting it to null.
+    let value = if change == IdsOverrideConfig::default() { Value::Null } else { json!(change) };
+    let mut fields = Fields::new();
+    fields.insert(sid.to_string(), value);
+    let (_, meta) = change_keys(&api, &caller, &["ids", "overrides"], fields).await?;
     Ok(Enveloped(change, meta))
 }
 

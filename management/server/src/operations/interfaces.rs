@@ -35,6 +35,7 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 fn relabel(list: &mut InterfaceDetailList, node: &NodeConfig) {
     for detail in &mut list.interfaces {
         let config = node.interfaces.get(&detail.interface.name).cloned().unwrap_or_default();
+        // These two roles come from the node's `bngd.toml`, so only its report has them.
         if !matches!(detail.interface.role.as_str(), "access" | "core") {
             config.role.as_str().clone_into(&mut detail.interface.role);
         }
@@ -66,15 +67,19 @@ async fn find(
     Ok((detail, node, meta))
 }
 
-/// Parses an assignable role. Ports that `bngd.toml` defines cannot change their role.
-fn label(role: &str, now: &InterfaceRole) -> Result<InterfaceLabel, ApiError> {
-    use InterfaceLabel::{Cluster, Management, Other, Upstream};
-    let key = |role: &str| match role {
+/// Returns the key of `bngd.toml` that assigns this role, if there is one.
+fn startup_key(role: &str) -> Option<&'static str> {
+    match role {
         "access" => Some("[[dataplane.access]]"),
         "core" => Some("core of [dataplane]"),
         _ => None,
-    };
-    if let Some(key) = key(&now.role).or_else(|| key(role)) {
+    }
+}
+
+/// Parses an assignable role. Ports that `bngd.toml` defines cannot change their role.
+fn label(role: &str, now: &InterfaceRole) -> Result<InterfaceLabel, ApiError> {
+    use InterfaceLabel::{Cluster, Management, Other, Upstream};
+    if let Some(key) = startup_key(&now.role).or(startup_key(role)) {
         return Err(ApiError::conflict(format!(
             "{} of node {} is {}: {key} in its bngd.toml defines the ports that bngd attaches at startup; edit \
              that and restart bngd",
@@ -117,7 +122,8 @@ pub async fn list_interface_details(
     State(api): State<Arc<Api>>,
     Read { query, .. }: Read<NodeQuery>,
 ) -> ApiResult<InterfaceDetailList> {
-    let (node, context) = (node_named(&api, query.node)?, &api.member()?.context);
+    let node = node_named(&api, query.node)?;
+    let context = &api.member()?.context;
     let state = context.store.state();
     let meta = meta_of_running(&state);
     if node.id == context.me {
@@ -284,11 +290,8 @@ pub async fn set_interface(
     let edit = |config| edited(config, &request, &interface_info);
     let meta = change(&api, &state, &interface_info.node, &name, &caller, &edit).await?;
     merge(&mut interface_info, request);
-    Ok(WithMessage(
-        format!("{} of node {} updated", interface_info.name, interface_info.node),
-        interface_info,
-        meta,
-    ))
+    let message = format!("{} of node {} updated", interface_info.name, interface_info.node);
+    Ok(WithMessage(message, interface_info, meta))
 }
 
 pub(crate) fn routes() -> Routes {

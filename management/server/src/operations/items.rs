@@ -45,7 +45,7 @@ pub(crate) struct Items<T> {
     pub(crate) of: fn(&Configuration) -> &BTreeMap<String, T>,
 }
 
-/// [`Items`] of any type, as JSON. The writes are compiled once, for this.
+/// [`Items`] of any type, as JSON. The writes take this trait object, so that they are not compiled for each type.
 pub(crate) trait AnyItems: Sync {
     fn noun(&self) -> &'static str;
     fn at(&self) -> &'static [&'static str];
@@ -97,13 +97,22 @@ impl dyn AnyItems {
         new: &NewValue<'_>,
     ) -> Result<Meta, ApiError> {
         let plan = |state: &State| {
-            old.map(|old| self.find(state, old)).transpose()?;
+            // The item to replace must exist.
+            if let Some(old) = old {
+                self.find(state, old)?;
+            }
             if old != Some(id) && self.get(state, id).is_some() {
                 return Err(ApiError::conflict(format!("{} {id} already exists", self.noun())));
             }
-            let renamed =
-                old.filter(|old| *old != id).map(|old| Amendment::remove(&self.keys(old)));
-            Ok(renamed.into_iter().chain([Amendment::put(&self.keys(id), &new(state)?)?]).collect())
+            let mut amendments = Vec::new();
+            // A rename removes the item under its old ID.
+            if let Some(old) = old
+                && old != id
+            {
+                amendments.push(Amendment::remove(&self.keys(old)));
+            }
+            amendments.push(Amendment::put(&self.keys(id), &new(state)?)?);
+            Ok(amendments)
         };
         let comment = self.comment(id, if old.is_some() { "changed" } else { "created" });
         amend(api, &comment, caller, &plan).await
@@ -115,8 +124,10 @@ impl dyn AnyItems {
         id: &str,
         caller: &Caller,
     ) -> Result<Meta, ApiError> {
-        let plan =
-            |state: &State| self.find(state, id).map(|_| vec![Amendment::remove(&self.keys(id))]);
+        let plan = |state: &State| {
+            self.find(state, id)?;
+            Ok(vec![Amendment::remove(&self.keys(id))])
+        };
         amend(api, &self.comment(id, "removed"), caller, &plan).await
     }
 
@@ -167,7 +178,8 @@ impl<T: Clone + Serialize + Send + Sync + 'static> Items<T> {
     ) -> Result<Meta, ApiError> {
         let edited = |state: &State| {
             let mut item = self.one(state, id)?;
-            edit(&mut item).map(|()| json!(item))
+            edit(&mut item)?;
+            Ok(json!(item))
         };
         self.any().write(api, caller, (Some(id), id), &edited).await
     }

@@ -16,6 +16,7 @@ use model::{DhcpClient, DownReason, Session, SessionKind, octets_text};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+/// Converts a session to API form; `None` if it has no DHCPv4 lease.
 fn lease(state: &raft_store::State, session: &Session) -> Option<DhcpLease> {
     let SessionKind::Dhcp(dhcp) = &session.kind else { return None };
     if session.waits_for_dhcp() {
@@ -23,15 +24,21 @@ fn lease(state: &raft_store::State, session: &Session) -> Option<DhcpLease> {
     }
     let pool = state.pool(&session.pool);
     let reservation = pool.and_then(|pool| pool.reservations.get(&session.address));
-    let named = reservation.map(|r| r.hostname.clone()).unwrap_or_default();
+    let hostname = if dhcp.hostname.is_empty() {
+        reservation.map(|reservation| reservation.hostname.clone()).unwrap_or_default()
+    } else {
+        dhcp.hostname.clone()
+    };
+    // A kept lease has no running session.
+    let status = if state.session(session.id).is_some() { "active" } else { "inactive" };
     let client = DhcpClient::of(session);
     Some(DhcpLease {
         session_id: session.id,
         ip_address: session.address,
         mac_address: session.attachment.mac,
-        hostname: if dhcp.hostname.is_empty() { named } else { dhcp.hostname.clone() },
+        hostname,
         client_id: octets_text(&dhcp.client_id),
-        state: if state.session(session.id).is_some() { "active" } else { "inactive" }.to_owned(),
+        state: status.to_owned(),
         lease_time: pool.map_or(0, |pool| pool.lease_s),
         starts: session.started_at.as_secs(),
         expires: dhcp.expires_at.as_secs(),
@@ -54,13 +61,14 @@ pub async fn list_leases(
     check_limit(query.limit, PageQuery::LIMIT_MAX)?;
     let state = api.read(level).await?;
     let (mut leases, next) = page(&state, &query, |session| lease(&state, session));
+    // Leases without a session are merged into the page, which is then cut to its limit again.
     let kept =
         state.kept_leases().filter(|kept| query.after.is_none_or(|after| kept.session.id > after));
     leases.extend(kept.filter_map(|kept| lease(&state, &kept.session)));
     leases.sort_by_key(|lease| lease.session_id);
     let has_more = next.is_some() || leases.len() > query.limit();
     leases.truncate(query.limit());
-    let next = leases.last().map(|last| last.session_id).filter(|_| has_more);
+    let next = if has_more { leases.last().map(|last| last.session_id) } else { None };
     let list = DhcpLeaseList { count: leases.len(), leases, next };
     Ok(Enveloped(list, Meta::at(state.applied())))
 }

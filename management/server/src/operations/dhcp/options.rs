@@ -70,27 +70,46 @@ pub(super) fn change_all(
     now: &Options,
     request: &DhcpV4Config,
 ) -> Result<Vec<Amendment>, ApiError> {
-    // Skip unchanged values, so that they keep their spelling in the configuration.
-    let new = |code, requested: &Option<String>| {
-        let requested =
-            requested.as_deref().filter(|requested| option_value(now, code) != Some(*requested));
-        (code, requested.map(escaped))
-    };
     let updates = [
-        new(DOMAIN_NAME, &request.domain_name),
+        text_update(now, DOMAIN_NAME, request.domain_name.as_deref()),
         (DOMAIN_SEARCH, request.domain_search.as_deref().map(joined)),
         (NTP_SERVERS, request.ntp_servers.as_deref().map(joined)),
         (WINS_SERVERS, request.wins_servers.as_deref().map(joined)),
-        new(NEXT_SERVER, &request.next_server),
-        new(BOOT_FILENAME, &request.boot_filename),
+        text_update(now, NEXT_SERVER, request.next_server.as_deref()),
+        text_update(now, BOOT_FILENAME, request.boot_filename.as_deref()),
     ];
     change(&["dhcp", "options"], now, updates)
 }
 
+/// Returns the update of a text option. An unchanged value is skipped, so that it keeps its spelling in the
+/// configuration.
+fn text_update(now: &Options, code: u8, requested: Option<&str>) -> (u8, Option<String>) {
+    if requested == option_value(now, code) {
+        return (code, None);
+    }
+    (code, requested.map(escaped))
+}
+
+/// Parses an option whose value is a number of seconds.
+fn seconds(options: &Options, code: u8) -> Option<u32> {
+    option_value(options, code)?.parse().ok()
+}
+
+/// Returns the value to store for a requested timer. The default and 0 remove the option, so that the timer follows the
+/// global options and the lease time.
+fn timer_value(requested: Option<u32>, default: u32) -> Option<String> {
+    let requested = requested?;
+    if requested == 0 || requested == default {
+        return Some(String::new());
+    }
+    Some(requested.to_string())
+}
+
 /// Returns the renewal (T1) and rebinding (T2) times in seconds: from the options, or else `defaults`.
 fn timers(options: &Options, defaults: (u32, u32)) -> (u32, u32) {
-    let set = |code| -> Option<u32> { option_value(options, code)?.parse().ok() };
-    (set(RENEWAL_TIME).unwrap_or(defaults.0), set(REBINDING_TIME).unwrap_or(defaults.1))
+    let renewal = seconds(options, RENEWAL_TIME).unwrap_or(defaults.0);
+    let rebinding = seconds(options, REBINDING_TIME).unwrap_or(defaults.1);
+    (renewal, rebinding)
 }
 
 /// Fills in a pool's options. The global options, `all`, supply the default timers.
@@ -115,6 +134,7 @@ pub(super) fn show_pool(
     }
 }
 
+/// Converts an option's code, type and value to API form.
 fn to_info((code, type_name, value): (u8, &str, String)) -> DhcpOption {
     let several = value.contains(',');
     let known =
@@ -131,19 +151,16 @@ pub(super) fn change_pool(
     lease_s: u32,
     request: &DhcpSubnetRequest,
 ) -> Result<Vec<Amendment>, ApiError> {
-    let defaults = timers(all, lease_timers(lease_s));
-    // Leave default values unset, so that they follow the global options and the lease time.
-    let seconds = |requested: Option<u32>, defaults| {
-        requested.map(|s| if s == 0 || s == defaults { String::new() } else { s.to_string() })
-    };
+    let (default_renewal, default_rebinding) = timers(all, lease_timers(lease_s));
     let mut updates = vec![
         (DOMAIN_NAME, request.domain_name.as_deref().map(escaped)),
         (NTP_SERVERS, request.ntp_servers.as_deref().map(joined)),
-        (RENEWAL_TIME, seconds(request.renewal_time, defaults.0)),
-        (REBINDING_TIME, seconds(request.rebinding_time, defaults.1)),
+        (RENEWAL_TIME, timer_value(request.renewal_time, default_renewal)),
+        (REBINDING_TIME, timer_value(request.rebinding_time, default_rebinding)),
     ];
     if let Some(others) = &request.options {
         let wanted = others.iter().map(value_of).collect::<Result<BTreeMap<_, _>, _>>()?;
+        // The request has the whole list, so an option that it lacks is removed.
         let old = now.keys().filter_map(|key| option_code(key));
         let gone = old.filter(|code| !POOL_FIELDS.contains(code) && !wanted.contains_key(code));
         updates.extend(gone.map(|code| (code, Some(String::new()))));
@@ -152,6 +169,7 @@ pub(super) fn change_pool(
     change(&["dhcp", "pools", pool], now, updates)
 }
 
+/// Converts an option from API form to its code and its value in the configuration.
 fn value_of(option: &DhcpOption) -> Result<(u8, String), ApiError> {
     let DhcpOption { code, value_type, value } = option;
     let at = format!("options.{code}");
@@ -177,6 +195,7 @@ fn change(
     for (code, requested) in updates {
         let Some(value) = requested else { continue };
         let own = option_key(code);
+        // The option may be stored under another key for the same code, which must not remain beside the new one.
         let others = now.keys().filter(|key| option_code(key) == Some(code));
         let old = others.filter(|key| value.is_empty() || **key != own);
         all.extend(old.map(|key| Amendment::remove(&[path, &[key]].concat())));

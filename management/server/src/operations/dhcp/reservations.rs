@@ -13,21 +13,28 @@ use axum::http::StatusCode;
 use management::auth::caller::Caller;
 use management::config::{Amendment, meta_of_running};
 use management::service::Api;
-use model::{DhcpClient, Pool, Reservation, ReservationKey, Session, octets_text};
+use model::{DhcpClient, Pool, Reservation, ReservationKey, octets_text};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+/// Converts a reservation to API form.
 fn reservation(
     state: &raft_store::State,
     pool: &Pool,
     address: Ipv4Addr,
     reservation: &Reservation,
 ) -> DhcpReservation {
-    let holder = state.session_by_address(address);
-    let own = |session: &Arc<Session>| {
-        !state.is_reserved_for_other(address, DhcpClient::of(session).as_ref())
+    let status = match state.session_by_address(address) {
+        None => "free",
+        Some(holder) => {
+            let client = DhcpClient::of(holder);
+            // A client that had the address before it was reserved keeps it until its next renewal.
+            if state.is_reserved_for_other(address, client.as_ref()) { "held" } else { "leased" }
+        }
     };
-    let (mut mac_address, mut client_id, mut circuit_id) = (None, None, None);
+    let mut mac_address = None;
+    let mut client_id = None;
+    let mut circuit_id = None;
     match &reservation.client {
         ReservationKey::Mac(mac) => mac_address = Some(mac.to_string()),
         ReservationKey::ClientId(id) => client_id = Some(octets_text(id)),
@@ -42,12 +49,7 @@ fn reservation(
         circuit_id,
         hostname: reservation.hostname.clone(),
         description: reservation.description.clone(),
-        state: match holder.map(own) {
-            None => "free",
-            Some(true) => "leased",
-            Some(false) => "held",
-        }
-        .to_owned(),
+        state: status.to_owned(),
     }
 }
 
@@ -55,9 +57,28 @@ fn reservation_at(
     state: &raft_store::State,
     address: Ipv4Addr,
 ) -> Result<DhcpReservation, ApiError> {
-    let found = pools(state)
-        .find_map(|pool| Some(reservation(state, pool, address, pool.reservations.get(&address)?)));
-    found.ok_or_else(|| ApiError::not_found(format!("reservation {address}")))
+    for pool in pools(state) {
+        if let Some(stored) = pool.reservations.get(&address) {
+            return Ok(reservation(state, pool, address, stored));
+        }
+    }
+    Err(ApiError::not_found(format!("reservation {address}")))
+}
+
+/// Returns the pool that has a reservation of this address.
+fn reserving_pool(state: &raft_store::State, address: Ipv4Addr) -> Option<&Pool> {
+    pools(state).find(|pool| pool.reservations.contains_key(&address))
+}
+
+/// Returns the pool for a reservation whose request names none.
+fn pool_for(state: &raft_store::State, address: Ipv4Addr) -> Result<&Pool, ApiError> {
+    // The range decides first, because several pools can share a network.
+    if let Some(pool) = pools(state).find(|pool| pool.contains(address)) {
+        return Ok(pool);
+    }
+    pools(state)
+        .find(|pool| pool.network().is_some_and(|network| network.contains(address)))
+        .ok_or_else(|| ApiError::invalid("ip_address", "is not in the network of any DHCP pool"))
 }
 
 fn reservation_keys<'a>(pool: &'a str, address: &'a str) -> [&'a str; 4] {
@@ -71,27 +92,21 @@ fn reservation_change(
     request: &DhcpReservationRequest,
 ) -> Result<Vec<Amendment>, ApiError> {
     let address = request.ip_address;
-    let contains_address = |p: &&Pool| p.network().is_some_and(|net| net.contains(address));
     let target_pool = match &request.subnet_id {
         Some(name) => pool(state, name)?,
-        // Pools that share a network differ in their range.
-        None => pools(state)
-            .find(|p| p.contains(address))
-            .or_else(|| pools(state).find(contains_address))
-            .ok_or_else(|| {
-                ApiError::invalid("ip_address", "is not in the network of any DHCP pool")
-            })?,
+        None => pool_for(state, address)?,
     };
-    let in_pool = |address: Ipv4Addr| pools(state).find(|p| p.reservations.contains_key(&address));
     let mut all = Vec::new();
     if let Some(old) = id {
-        let old_pool =
-            in_pool(old).ok_or_else(|| ApiError::not_found(format!("reservation {old}")))?;
-        if (old, &old_pool.name) != (address, &target_pool.name) {
+        let Some(old_pool) = reserving_pool(state, old) else {
+            return Err(ApiError::not_found(format!("reservation {old}")));
+        };
+        let is_moved = old != address || old_pool.name != target_pool.name;
+        if is_moved {
             all.push(Amendment::remove(&reservation_keys(&old_pool.name, &old.to_string())));
         }
     }
-    if id != Some(address) && in_pool(address).is_some() {
+    if id != Some(address) && reserving_pool(state, address).is_some() {
         return Err(ApiError::conflict(format!("{address} is already reserved")));
     }
     let config = ReservationConfig {

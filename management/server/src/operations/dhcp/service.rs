@@ -19,8 +19,12 @@ use std::sync::Arc;
 async fn switch(api: &Api, stopped: bool, caller: &Caller) -> Result<Message, ApiError> {
     let value = SetRequest { path: "dhcp.stopped".to_owned(), value: json!(stopped) };
     let (_, meta) = change(api, &[value], caller).await?;
-    let stopped_message = "DHCP server stopped; existing leases stay valid until they expire";
-    Ok(Message(if stopped { stopped_message } else { "DHCP server started" }, meta))
+    let message = if stopped {
+        "DHCP server stopped; existing leases stay valid until they expire"
+    } else {
+        "DHCP server started"
+    };
+    Ok(Message(message, meta))
 }
 
 /// Start the DHCP server
@@ -65,14 +69,19 @@ pub async fn restart_dhcp(
 fn lines(state: &raft_store::State, count: usize, search: &str) -> Vec<String> {
     let active = state.sessions().filter_map(|session| {
         let SessionKind::Dhcp(lease) = &session.kind else { return None };
-        let (mac, line) = (session.attachment.mac, session.attachment.line());
+        if session.waits_for_dhcp() {
+            return None;
+        }
+        let mac = session.attachment.mac;
+        let line = session.attachment.line();
         let text = format!("{mac} has {} on {line} as {:?}", session.address, lease.hostname);
-        (!session.waits_for_dhcp()).then_some((session.started_at, text))
+        Some((session.started_at, text))
     });
     // Accounting identifies a DHCP client by its MAC address.
     let past = state.past_sessions(None).filter(|(name, _)| name.parse::<MacAddr>().is_ok());
     let past = past.flat_map(|(name, past)| {
-        let (address, line) = (past.address, past.attachment.line());
+        let address = past.address;
+        let line = past.attachment.line();
         let end = format!("{name} has lost {address}: {}", past.reason.label());
         [(past.ended_at, end), (past.began_at, format!("{name} has {address} on {line}"))]
     });
@@ -98,8 +107,10 @@ pub async fn dhcp_log(
 ) -> ApiResult<ServiceLog> {
     check_limit(query.lines, ServiceLogQuery::LINES_MAX)?;
     let count = query.lines.unwrap_or(ServiceLogQuery::LINES_DEFAULT) as usize;
-    let (state, search) = (api.read(level).await?, query.search.unwrap_or_default().to_lowercase());
-    let (node, meta) = (api.process.config.name.clone(), Meta::at(state.applied()));
+    let state = api.read(level).await?;
+    let search = query.search.unwrap_or_default().to_lowercase();
+    let node = api.process.config.name.clone();
+    let meta = Meta::at(state.applied());
     let lines = scan(move || lines(&state, count, &search)).await?;
     Ok(Enveloped(ServiceLog { node, count: lines.len(), lines }, meta))
 }

@@ -68,6 +68,7 @@ fn group_for(state: &raft_store::State, name: Option<&String>) -> Result<String,
     }
 }
 
+/// Returns the amendment for a pool's description, if it needs one. An empty description removes the stored one.
 fn description_change(
     descriptions: &BTreeMap<String, String>,
     name: &str,
@@ -92,7 +93,10 @@ fn subnet_change(
         .network
         .parse()
         .map_err(|e: model::ParseNetError| ApiError::invalid("network", e.to_string()))?;
-    let old = id.map(|id| pool(state, id)).transpose()?;
+    let old = match id {
+        Some(id) => Some(pool(state, id)?),
+        None => None,
+    };
     if old.is_none() && state.pool(name).is_some() {
         return Err(ApiError::conflict(format!("pool {name:?} already exists")));
     }
@@ -101,9 +105,13 @@ fn subnet_change(
         return Err(ApiError::invalid("pool_start", format!("{range} is not within {subnet_net}")));
     }
     let lease_s = request.lease_time.or(old.map(|old| old.lease_s)).unwrap_or(LEASE_DEFAULT_S);
-    let group = match (old, &request.group) {
-        (Some(old), None) => state.group(old.group).map_or_else(String::new, |g| g.name.clone()),
-        (Some(_) | None, name) => group_for(state, name.as_ref())?,
+    // An existing pool stays in its group unless the request names one.
+    let group = if let Some(old) = old
+        && request.group.is_none()
+    {
+        state.group(old.group).map(|group| group.name.clone()).unwrap_or_default()
+    } else {
+        group_for(state, request.group.as_ref())?
     };
     let served = state.group_by_name(&group).is_some_and(serves);
     let relays = old.map(relays).unwrap_or_default();
@@ -111,7 +119,9 @@ fn subnet_change(
     let dhcp_config = settings(state).dhcp;
     let own = dhcp_config.pools.get(name).cloned().unwrap_or_default();
     let mut more = options::change_pool(&own, &dhcp_config.options, name, lease_s, request)?;
-    more.extend(description_change(&dhcp_config.descriptions, name, request)?);
+    if let Some(amendment) = description_change(&dhcp_config.descriptions, name, request)? {
+        more.push(amendment);
+    }
     let Some(old) = old else {
         let prefix_len = subnet_net.prefix_len();
         let gateway = request.gateway.into();
@@ -143,8 +153,10 @@ async fn put_subnet(
     request: &DhcpSubnetRequest,
     caller: &Caller,
 ) -> ApiResult<DhcpSubnet> {
-    let default_name = || request.name.clone().unwrap_or_else(|| request.network.replace('/', "-"));
-    let name = id.map_or_else(default_name, str::to_owned);
+    let name = match id.or(request.name.as_deref()) {
+        Some(name) => name.to_owned(),
+        None => request.network.replace('/', "-"),
+    };
     let plan = |state: &raft_store::State| subnet_change(state, id, &name, request);
     let meta = amend(api, &format!("DHCP pool {name}"), caller, &plan).await?;
     let state = caught_up(api, meta).await?;

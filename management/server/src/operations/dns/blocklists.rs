@@ -36,8 +36,8 @@ fn to_info(id: &str, config: BlocklistConfig, status: ListState) -> Blocklist {
     Blocklist {
         id: id.to_owned(),
         config: BlocklistConfig { url: shown_url(&config.url), ..config },
-        last_updated: is_downloaded.then_some(status.updated_at),
-        last_sha256: is_downloaded.then_some(status.sha256),
+        last_updated: if is_downloaded { Some(status.updated_at) } else { None },
+        last_sha256: if is_downloaded { Some(status.sha256) } else { None },
         rule_count: status.names,
         last_error: status.error,
     }
@@ -232,8 +232,8 @@ pub async fn set_blocking(
 }
 
 fn patterns(all: BTreeMap<String, String>) -> DnsPatternList {
-    let pattern = |(id, note): (String, String)| DnsPattern { pattern: id.clone(), id, note };
-    let patterns: Vec<_> = all.into_iter().map(pattern).collect();
+    let patterns: Vec<_> =
+        all.into_iter().map(|(id, note)| DnsPattern { pattern: id.clone(), id, note }).collect();
     DnsPatternList { count: patterns.len(), patterns }
 }
 
@@ -244,6 +244,7 @@ async fn add_pattern(
     request: DnsPatternRequest,
     caller: &Caller,
 ) -> Result<(StatusCode, Enveloped<DnsPattern>), ApiError> {
+    // An entry always covers its subdomains, so a leading wildcard adds nothing.
     let id = request.pattern.trim_start_matches("*.").trim_end_matches('.').to_ascii_lowercase();
     if !is_domain(&id) {
         return Err(ApiError::invalid("pattern", "is not a valid domain name"));

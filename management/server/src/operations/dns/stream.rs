@@ -36,30 +36,37 @@ fn blocked(line: &str, ts: u64) -> Option<DnsBlocked> {
         "redirect" => "redirect",
         _ => return None,
     };
-    let [qname, zone] = [name, zone].map(|name| name.trim_end_matches('.').to_owned());
+    let qname = name.trim_end_matches('.').to_owned();
+    let zone = zone.trim_end_matches('.').to_owned();
     Some(DnsBlocked { ts, qname, action: action.to_owned(), zone })
 }
 
 /// Returns the latest log lines about blocked queries.
 async fn lines(api: &Api) -> Option<Vec<String>> {
     let member = api.member().ok()?;
-    running(&member.context.store.state()).config.dns.log_blocked.then_some(())?;
+    if !running(&member.context.store.state()).config.dns.log_blocked {
+        return None;
+    }
     member.services.log(DNS.name, BLOCKED_MAX, |line| blocked(line, 0).is_some()).await.ok()
 }
 
 /// Returns a stream of frames that starts immediately and ends when the node stops.
 pub(crate) fn frames(api: Arc<Api>) -> impl Stream<Item = DnsFrame> + Send {
     let each_second = stream::unfold((api, None), async |(api, seen): (_, Option<Vec<String>>)| {
+        // `seen` has the log lines of the previous round. The first round has none, and does not wait.
         if seen.is_some() {
             clock::until(Some(clock::now() + INTERVAL)).await;
         }
         let read = Read { level: ReadLevel::Local, query: NoQuery {} };
         let stats = dns_stats(State(api.clone()), read).await.ok()?.0;
-        let (lines, now) = (lines(&api).await.unwrap_or_default(), api.now().0);
-        let new =
-            lines.iter().filter(|line| seen.as_ref().is_some_and(|seen| !seen.contains(line)));
-        let blocks = new.filter_map(|line| blocked(line, now)).map(DnsFrame::Block);
-        let frames: Vec<_> = [DnsFrame::Stats(stats)].into_iter().chain(blocks).collect();
+        let lines = lines(&api).await.unwrap_or_default();
+        let now = api.now().0;
+        let mut frames = vec![DnsFrame::Stats(stats)];
+        // The lines of the first round are older than the stream, so they are not sent.
+        if let Some(seen) = &seen {
+            let new = lines.iter().filter(|line| !seen.contains(line));
+            frames.extend(new.filter_map(|line| blocked(line, now)).map(DnsFrame::Block));
+        }
         Some((stream::iter(frames), (api, Some(lines))))
     });
     each_second.flatten()

@@ -17,8 +17,12 @@ pub(crate) fn overlay(settings: &mut InterfaceSettings, config: &InterfaceConfig
         settings.ipv4_address = Some(address);
         "static".clone_into(&mut settings.ipv4_mode);
     }
-    settings.ipv6_address = first(config, true).or(settings.ipv6_address.take());
-    settings.gateway = config.gateway.clone().map(String::from).or(settings.gateway.take());
+    if let Some(address) = first(config, true) {
+        settings.ipv6_address = Some(address);
+    }
+    if let Some(gateway) = config.gateway.clone() {
+        settings.gateway = Some(String::from(gateway));
+    }
     settings.mtu = config.mtu.unwrap_or(settings.mtu);
     settings.enabled = config.enabled.unwrap_or(settings.enabled);
     settings.description.clone_from(&config.description);
@@ -47,9 +51,38 @@ fn set_address(
     match (at, address) {
         (Some(at), Some(address)) => config.addresses[at] = address,
         (Some(at), None) => drop(config.addresses.remove(at)),
-        (None, address) => config.addresses.extend(address),
+        (None, Some(address)) => config.addresses.push(address),
+        (None, None) => {}
     }
     Ok(())
+}
+
+/// What a request does to an address or to the gateway.
+enum Change {
+    Keep,
+    /// Sets the value, or clears it with `None`.
+    Set(Option<String>),
+}
+
+impl Change {
+    /// Compares a field of the request with its current value. An empty string clears a value.
+    fn of(requested: Option<&str>, current: Option<&str>) -> Self {
+        let Some(requested) = requested else { return Self::Keep };
+        if requested == current.unwrap_or_default() {
+            Self::Keep
+        } else if requested.is_empty() {
+            Self::Set(None)
+        } else {
+            Self::Set(Some(requested.to_owned()))
+        }
+    }
+}
+
+/// Returns the error for a change to a value that comes from the host, and not from the configuration.
+fn host_conflict(interface: &str, what: &str, value: &str) -> ApiError {
+    ApiError::conflict(format!(
+        "the host's own network tools set the {what} {value} on {interface}: remove it there first"
+    ))
 }
 
 /// Applies a request to an interface's configuration. Values equal to `current` are ignored, so that a client can send
@@ -59,75 +92,78 @@ pub(crate) fn edited(
     request: &InterfaceRequest,
     current: &InterfaceSettings,
 ) -> Result<InterfaceConfig, ApiError> {
-    // An empty string clears a value.
-    let requested = |requested: &Option<String>, current: &Option<String>| {
-        let requested = requested
-            .as_ref()
-            .filter(|requested| *requested != current.as_deref().unwrap_or_default());
-        requested.map(|text| Some(text.clone()).filter(|text| !text.is_empty()))
-    };
-    let host_conflict = |what: &str, value: &Option<String>| {
-        let value = value.as_deref().unwrap_or_default();
-        ApiError::conflict(format!(
-            "the host's own network tools set the {what} {value} on {}: remove it there first",
-            current.name
-        ))
-    };
     let ipv4 = match request.ipv4_mode.as_deref() {
-        Some("none") if current.ipv4_mode != "none" => Some(None),
-        None | Some("static" | "none") => requested(&request.ipv4_address, &current.ipv4_address),
-        Some("dhcp") if current.ipv4_mode == "dhcp" => None,
+        Some("none") if current.ipv4_mode != "none" => Change::Set(None),
+        None | Some("static" | "none") => {
+            Change::of(request.ipv4_address.as_deref(), current.ipv4_address.as_deref())
+        }
+        Some("dhcp") if current.ipv4_mode == "dhcp" => Change::Keep,
         Some(_) => {
             let why =
                 "must be static or none: configure a DHCP client with the host's own network tools";
             return Err(ApiError::invalid("ipv4_mode", why));
         }
     };
-    if let Some(address) = ipv4 {
-        if current.ipv4_address.is_some() && first(&config, false).is_none() {
-            return Err(host_conflict("IPv4 address", &current.ipv4_address));
+    if let Change::Set(address) = ipv4 {
+        // A value that is in effect but not configured comes from the host.
+        if let Some(of_host) = &current.ipv4_address
+            && first(&config, false).is_none()
+        {
+            return Err(host_conflict(&current.name, "IPv4 address", of_host));
         }
         set_address(&mut config, false, address)?;
     }
     // IPv6 addresses can coexist with the host's own.
-    if let Some(address) = requested(&request.ipv6_address, &current.ipv6_address) {
+    let ipv6 = Change::of(request.ipv6_address.as_deref(), current.ipv6_address.as_deref());
+    if let Change::Set(address) = ipv6 {
         set_address(&mut config, true, address)?;
     }
-    if let Some(gateway) = requested(&request.gateway, &current.gateway) {
-        if current.gateway.is_some() && config.gateway.is_none() {
-            return Err(host_conflict("default route via", &current.gateway));
+    let gateway = Change::of(request.gateway.as_deref(), current.gateway.as_deref());
+    if let Change::Set(gateway) = gateway {
+        if let Some(of_host) = &current.gateway
+            && config.gateway.is_none()
+        {
+            return Err(host_conflict(&current.name, "default route via", of_host));
         }
         config.gateway = gateway.map(Into::into);
     }
-    config.mtu = request.mtu.filter(|mtu| *mtu != current.mtu).or(config.mtu);
-    config.enabled = request.enabled.filter(|on| *on != current.enabled).or(config.enabled);
+    if request.mtu.is_some_and(|mtu| mtu != current.mtu) {
+        config.mtu = request.mtu;
+    }
+    if request.enabled.is_some_and(|enabled| enabled != current.enabled) {
+        config.enabled = request.enabled;
+    }
     if let Some(description) = &request.description {
         config.description.clone_from(description);
     }
     Ok(config)
 }
 
+/// Sets `value` if the request has that field. An empty string clears it.
+fn merge_text(value: &mut Option<String>, requested: Option<String>) {
+    if let Some(text) = requested {
+        *value = if text.is_empty() { None } else { Some(text) };
+    }
+}
+
 /// Applies an accepted request to the settings for the response.
 pub(super) fn merge(current: &mut InterfaceSettings, request: InterfaceRequest) {
-    let is_none = request.ipv4_mode.as_deref() == Some("none");
-    let ipv4 = if is_none { Some(String::new()) } else { request.ipv4_address };
-    for (value, requested) in [
-        (&mut current.ipv4_address, ipv4),
-        (&mut current.ipv6_address, request.ipv6_address),
-        (&mut current.gateway, request.gateway),
-    ] {
-        if let Some(requested) = requested {
-            *value = Some(requested).filter(|text| !text.is_empty());
-        }
+    if request.ipv4_mode.as_deref() == Some("none") {
+        current.ipv4_address = None;
+    } else {
+        merge_text(&mut current.ipv4_address, request.ipv4_address);
     }
+    merge_text(&mut current.ipv6_address, request.ipv6_address);
+    merge_text(&mut current.gateway, request.gateway);
     if current.ipv4_mode != "dhcp" {
         let mode = if current.ipv4_address.is_some() { "static" } else { "none" };
         mode.clone_into(&mut current.ipv4_mode);
     }
     current.mtu = request.mtu.unwrap_or(current.mtu);
     current.enabled = request.enabled.unwrap_or(current.enabled);
-    current.description =
-        request.description.unwrap_or_else(|| std::mem::take(&mut current.description));
+    if let Some(description) = request.description {
+        current.description = description;
+    }
 }
 
 /// Returns the amendments that set an interface's configuration to `new`; none if it is unchanged.
