@@ -25,12 +25,13 @@ fn find(state: &raft_store::State, id: u16) -> Result<&Tunnel, ApiError> {
         .ok_or_else(|| ApiError::not_found(format!("L2TP tunnel {id}")))
 }
 
+/// Stores and audits the request to drain or close a tunnel.
 async fn end(api: &Api, caller: &Caller, id: u16, how: TunnelEnd) -> ApiResult<L2tpTunnel> {
     check_customer_change(api, caller)?;
     let state = api.read(ReadLevel::Linearizable).await?;
     let tunnel = find(&state, id)?;
-    let info =
-        tunnels::tunnel(&state, &Tunnel { end: tunnel.end.max(Some(how)), ..tunnel.clone() });
+    let ending = Tunnel { end: tunnel.end.max(Some(how)), ..tunnel.clone() };
+    let info = tunnels::tunnel(&state, &ending);
     let action = match how {
         TunnelEnd::Drain => "l2tp.drain",
         TunnelEnd::Close => "l2tp.close",
@@ -54,7 +55,8 @@ pub async fn list_l2tp_tunnels(
     Read { level, .. }: Read<NoQuery>,
 ) -> ApiResult<L2tpTunnelList> {
     let state = api.read(level).await?;
-    let (meta, address) = (Meta::at(state.applied()), running(&state).config.l2tp.address);
+    let meta = Meta::at(state.applied());
+    let address = running(&state).config.l2tp.address;
     let tunnels =
         scan(move || Vec::from_iter(state.tunnels().map(|tunnel| tunnels::tunnel(&state, tunnel))))
             .await?;

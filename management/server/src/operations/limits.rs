@@ -68,7 +68,8 @@ pub async fn list_limit_members(
     Read { level, query }: Read<LimitMemberQuery>,
 ) -> ApiResult<LimitMemberList> {
     let state = api.read(level).await?;
-    let (meta, member) = (Meta::at(state.applied()), Arc::clone(api.member()?));
+    let meta = Meta::at(state.applied());
+    let member = Arc::clone(api.member()?);
     let page = scan(move || limit_members(&member, &state, &name, query)).await??;
     Ok(Enveloped(page, meta))
 }

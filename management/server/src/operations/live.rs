@@ -79,6 +79,7 @@ pub(crate) fn open(
     }))
 }
 
+/// Sends `texts` until they end, the authorization is revoked, or the client leaves or misbehaves.
 async fn serve(
     mut socket: WebSocket,
     mut texts: BoxStream<'static, String>,

@@ -131,12 +131,13 @@ async fn change_host_and_site(
     fields: &[(&'static str, Option<String>)],
     caller: &Caller,
 ) -> Result<WithMessage<SettingsChanged>, ApiError> {
-    let value =
-        |(path, text): &(&'static str, Option<String>)| Some((*path, json!(text.as_ref()?)));
-    let values: Vec<(&str, Value)> = fields.iter().filter_map(value).collect();
-    let key = |path: &str| path.trim_start_matches("system.").to_owned();
-    let section: serde_json::Map<_, _> =
-        values.iter().map(|(path, text)| (key(path), text.clone())).collect();
+    let mut values: Vec<(&str, Value)> = Vec::new();
+    let mut section = serde_json::Map::new();
+    for (path, text) in fields {
+        let Some(text) = text else { continue };
+        values.push((*path, json!(text)));
+        section.insert(path.trim_start_matches("system.").to_owned(), json!(text));
+    }
     Configuration::check(&json!({ "system": section }))
         .map_err(|errors| ApiError::Invalid { errors })?;
     let is_changed = !machine.is_empty();
@@ -147,6 +148,11 @@ async fn change_host_and_site(
     let WithMessage(text, changed, meta) = change(api, &values, caller).await?;
     let text = if is_changed { format!("Host settings updated\n{text}") } else { text };
     Ok(WithMessage(text, changed, meta))
+}
+
+/// Returns the requested value if it differs from the current one. A client may send back what it has read.
+fn if_different(requested: Option<String>, current: &str) -> Option<String> {
+    requested.filter(|requested| requested != current)
 }
 
 /// Update the host and site settings
@@ -170,21 +176,20 @@ pub async fn set_general(
     Body(request): Body<GeneralRequest>,
 ) -> Result<WithMessage<SettingsChanged>, ApiError> {
     let machine = host_info(&api.process);
-    let new = |requested: Option<String>, current: &str| {
-        requested.filter(|requested| requested != current)
-    };
-    if new(request.domain, &machine.domain).is_some() {
+    if if_different(request.domain, &machine.domain).is_some() {
         let why =
             format!("is a host setting of node {}: change it in /etc/hosts there", machine.node);
         return Err(ApiError::invalid("domain", why));
     }
     let change = MachineChange {
-        hostname: new(request.hostname, &machine.hostname),
-        timezone: new(request.timezone, &machine.timezone),
+        hostname: if_different(request.hostname, &machine.hostname),
+        timezone: if_different(request.timezone, &machine.timezone),
         motd: None,
     };
     // The client may have read these values from a different node.
-    if let Some(node) = new(request.node, &machine.node).filter(|_| !change.is_empty()) {
+    if let Some(node) = if_different(request.node, &machine.node)
+        && !change.is_empty()
+    {
         let why = format!(
             "hostname and time zone apply to the responding node, {}: send the request to {node}",
             machine.node

@@ -18,6 +18,7 @@ use axum::http::{HeaderMap, HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 use failover::ownership;
 use futures::{StreamExt as _, TryStreamExt as _};
+use gateway::member::Member;
 use management::audit::AuditEvent;
 use management::auth::caller::{BootstrapAuth, Caller, LocalAuth, Meta};
 use management::cluster::switchover::{STATUS_TIMEOUT, check_dispensable};
@@ -25,8 +26,8 @@ use management::monitoring::health::doctor;
 use management::service::Api;
 use management::subscribers::assignments::archive;
 use management::system::wall_clock;
-use model::{Node, NodeId, NodeRole, Secret};
-use raft_store::{Command, MemberError, TransferError};
+use model::{NodeId, NodeRole, Secret};
+use raft_store::{Command, MemberError, RaftStatus, TransferError};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use utoipa::OpenApi;
@@ -81,7 +82,8 @@ pub async fn drain_member(
     let drained = request.drained;
     let state = api.member()?.context.store.state();
     let name = name_of(&state, id)?;
-    if drained && !request.force && !state.is_drained(id) {
+    let is_newly_drained = drained && !state.is_drained(id);
+    if is_newly_drained && !request.force {
         check_dispensable(api.member()?, id, "use --force (`force` in the API)").await?;
     }
     let audit = AuditEvent::new("member.drain", format!("member/{id}"))
@@ -116,6 +118,7 @@ pub async fn promote_member(
     let store = &api.member()?.context.store;
     let name = name_of(&store.state(), id)?;
     let is_learner = store.status().borrow().membership.learners.contains(&id);
+    // In a pair only one member votes, so the second remains a learner.
     if is_learner && failover::raft_membership::has_one_voter(&store.state()) {
         let deferred = Promoted { id, name, deferred: true };
         return Ok(Enveloped(deferred, Meta::at(store.state().applied())));
@@ -130,6 +133,37 @@ pub async fn promote_member(
     let promoted = async { store.promote(id).await.map_err(member_error) };
     api.audited(&(&caller).into(), audit, Value::Null, promoted).await?;
     Ok(Enveloped(Promoted { id, name, deferred: false }, Meta::at(store.state().applied())))
+}
+
+/// Chooses the next Raft leader among the other voters that respond and whose store works.
+async fn choose_leader(
+    member: &Member,
+    state: &raft_store::State,
+    raft: &RaftStatus,
+) -> Result<NodeId, ApiError> {
+    let all_nodes = state.nodes().map(|node| node.id).collect();
+    let responses = ownership::statuses(&member.context, all_nodes, STATUS_TIMEOUT).await;
+    let candidates = state.nodes().filter(|node| {
+        let is_leader = Some(node.id) == raft.leader;
+        let votes = raft.membership.voters.iter().any(|set| set.contains(&node.id));
+        let works = responses.get(&node.id).is_some_and(|status| status.store_failure.is_none());
+        !is_leader && votes && works
+    });
+    // This is the leader's own ranking, without the replication lag. `false` sorts first, so it prefers a node that is
+    // not drained, then one that is active for no group, then a witness.
+    let best = candidates.min_by_key(|node| {
+        let is_active = state.groups().any(|group| group.owner == Some(node.id));
+        (state.is_drained(node.id), is_active, node.role == NodeRole::Data, node.id)
+    });
+    match best {
+        Some(node) => Ok(node.id),
+        None => Err(ApiError::conflict("no other voting member responds")),
+    }
+}
+
+/// Returns a member's name, or its ID if the state has no such member.
+fn name_or_id(state: &raft_store::State, id: NodeId) -> String {
+    name_of(state, id).unwrap_or_else(|_| id.to_string())
 }
 
 /// Transfer the Raft leadership
@@ -152,35 +186,22 @@ pub async fn move_leader(
 ) -> ApiResult<LeaderMoved> {
     let member = api.member()?;
     let store = &member.context.store;
-    let (state, raft) = (store.state(), store.status().borrow().clone());
+    let state = store.state();
+    let raft = store.status().borrow().clone();
     let to = match &request.to {
         Some(name) => {
             let node = state.nodes().find(|n| n.name == *name);
             node.ok_or_else(|| ApiError::not_found(format!("member {name}")))?.id
         }
-        None => {
-            let all_nodes = state.nodes().map(|n| n.id).collect();
-            let responses = ownership::statuses(&member.context, all_nodes, STATUS_TIMEOUT).await;
-            let votes = |id: NodeId| raft.membership.voters.iter().any(|set| set.contains(&id));
-            let owns = |id: NodeId| state.groups().any(|g| g.owner == Some(id));
-            let is_candidate = |n: &&Node| {
-                let works = responses.get(&n.id).is_some_and(|s| s.store_failure.is_none());
-                Some(n.id) != raft.leader && votes(n.id) && works
-            };
-            // Rank candidates as the leader does, except that it also considers replication lag.
-            let rank =
-                |n: &&Node| (state.is_drained(n.id), owns(n.id), n.role == NodeRole::Data, n.id);
-            let best = state.nodes().filter(is_candidate).min_by_key(rank);
-            best.ok_or_else(|| ApiError::conflict("no other voting member responds"))?.id
-        }
+        None => choose_leader(member, &state, &raft).await?,
     };
-    let name = |id: NodeId| name_of(&state, id).unwrap_or_else(|_| id.to_string());
-    let from = raft.leader.map(name);
+    let from = raft.leader.map(|id| name_or_id(&state, id));
+    let to_name = name_or_id(&state, to);
     let audit =
         AuditEvent::new("cluster.leader", "cluster/leader").before(json!({ "leader": from }));
     let moved = async { store.transfer_leader(to).await.map_err(transfer_error) };
-    api.audited(&(&caller).into(), audit, json!({ "leader": name(to) }), moved).await?;
-    Ok(Enveloped(LeaderMoved { from, to: name(to) }, Meta::at(store.state().applied())))
+    api.audited(&(&caller).into(), audit, json!({ "leader": to_name }), moved).await?;
+    Ok(Enveloped(LeaderMoved { from, to: to_name }, Meta::at(store.state().applied())))
 }
 
 /// Create a backup
@@ -208,8 +229,10 @@ pub async fn make_backup(
     let written =
         management::cluster::backup::file::write(&api.process.config.data_dir, state, request.key)
             .await;
-    let outcome =
-        written.as_ref().err().map_or_else(|| "done".to_owned(), |e| format!("failed: {e}"));
+    let outcome = match &written {
+        Ok(_) => "done".to_owned(),
+        Err(error) => format!("failed: {error}"),
+    };
     api.journal()?.end(pending, &outcome, Value::Null).await;
     let backup = written?;
     let revision = HeaderValue::from(backup.info.revision.0);
@@ -272,7 +295,8 @@ pub async fn restore_assignments(
     headers: HeaderMap,
     body: axum::body::Body,
 ) -> ApiResult<AssignmentsRestored> {
-    let (key, member) = (backup_key(&headers)?, api.member()?);
+    let key = backup_key(&headers)?;
+    let member = api.member()?;
     let line = axum::body::to_bytes(body, AssignmentArchive::BYTES_MAX).await;
     let line = line.map_err(|_| ApiError::TooLarge)?;
     let stored = archive::restore(&member.context, line.into(), key).await?;

@@ -15,7 +15,7 @@ use api::types::{Envelope, ErrorBody};
 use api::{ApiError, ReadLevel};
 use axum::extract::State;
 use context::clock;
-use context::node_config::AccessConfig;
+use context::node_config::{AccessConfig, DataplaneConfig};
 use context::settings::running;
 use dataplane::host::{self, HostRoute};
 use dataplane::{DataplaneError, Overhead};
@@ -26,7 +26,7 @@ use management::errors::internal;
 use management::monitoring::view::{group_name, interface};
 use management::service::Api;
 use management::system::interfaces::to_info;
-use model::{DownReason, GroupId, GroupService, Session, SessionId};
+use model::{DownReason, Revision, Session, SessionId};
 use raft_store::{Command, Refusal};
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -43,18 +43,18 @@ pub(crate) fn page<T>(
     query: &PageQuery,
     pick: impl Fn(&Arc<Session>) -> Option<T>,
 ) -> (Vec<T>, Option<SessionId>) {
-    let (mut picked, mut last, mut more) = (Vec::new(), None, false);
+    let mut picked = Vec::new();
+    let mut last = None;
     for session in state.sessions_after(query.after) {
-        if let Some(one) = pick(session) {
-            if picked.len() == query.limit() {
-                more = true;
-                break;
-            }
-            picked.push(one);
-            last = Some(session.id);
+        let Some(one) = pick(session) else { continue };
+        // A full page gets a cursor only if another session follows it.
+        if picked.len() == query.limit() {
+            return (picked, last);
         }
+        picked.push(one);
+        last = Some(session.id);
     }
-    (picked, last.filter(|_| more))
+    (picked, None)
 }
 
 fn route(r: HostRoute) -> RouteInfo {
@@ -100,6 +100,14 @@ pub async fn list_interfaces(
     Ok(Enveloped(list, Meta::default()))
 }
 
+/// Returns the interface of an access port, or `portN` if this node has no such port.
+fn trunk_interface(plane: Option<&DataplaneConfig>, port: u16) -> String {
+    match plane.and_then(|plane| plane.access.iter().find(|access| access.port == port)) {
+        Some(access) => access.interface.clone(),
+        None => format!("port{port}"),
+    }
+}
+
 /// List VLAN tags in use
 #[utoipa::path(
     get, path = "/api/v1/interfaces/vlans", tag = "interfaces",
@@ -112,17 +120,13 @@ pub async fn list_vlans(
 ) -> ApiResult<VlanList> {
     let state = api.read(level).await?;
     let plane = api.process.config.dataplane.as_ref();
-    let trunk = |port: u16| {
-        let access = plane.and_then(|p| p.access.iter().find(|a| a.port == port));
-        access.map_or_else(|| format!("port{port}"), |a| a.interface.clone())
-    };
     let mut vlans: BTreeMap<_, VlanInterface> = BTreeMap::new();
     for session in state.sessions().filter(|session| session.attachment.l2tp_call().is_none()) {
         let at = session.attachment;
         let entry = vlans.entry((at.port.0, at.vlans.outer, at.vlans.inner, session.group));
         let vlan = entry.or_insert_with(|| VlanInterface {
             name: interface(at.line()),
-            trunk_interface: trunk(at.port.0),
+            trunk_interface: trunk_interface(plane, at.port.0),
             outer: at.vlans.outer,
             inner: at.vlans.inner,
             group: group_name(&state, session),
@@ -134,6 +138,32 @@ pub async fn list_vlans(
     Ok(Enveloped(VlanList { count: vlans.len(), vlans }, Meta::at(state.applied())))
 }
 
+/// Describes an access port as a demultiplexing profile.
+fn demux_profile(
+    state: &raft_store::State,
+    plane: &DataplaneConfig,
+    access: &AccessConfig,
+) -> DemuxProfile {
+    const ALL_TAGS: &str = "0-4094";
+    let stag_range = match plane.vlans_of(access) {
+        Some(vlans) => vlans.to_string(),
+        None => ALL_TAGS.to_owned(),
+    };
+    let services = match state.groups().find(|group| group.name == access.group) {
+        Some(group) => group.services.iter().map(|service| service.label().to_owned()).collect(),
+        None => Vec::new(),
+    };
+    DemuxProfile {
+        name: format!("port{}", access.port),
+        trunk_interface: access.interface.clone(),
+        group: access.group.clone(),
+        stag_range,
+        ctag_range: ALL_TAGS.to_owned(),
+        stag_protocols: vec!["802.1Q".to_owned(), "802.1ad".to_owned()],
+        services,
+    }
+}
+
 /// Show the VLAN demultiplexing configuration
 #[utoipa::path(
     get, path = "/api/v1/demux/config", tag = "interfaces",
@@ -142,24 +172,10 @@ pub async fn list_vlans(
 )]
 pub async fn demux_config(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> ApiResult<DemuxConfig> {
     let state = api.member()?.context.store.state();
-    let services = |group: &str| {
-        let group = state.groups().find(|g| g.name == group);
-        let label = |s: &GroupService| s.label().to_owned();
-        group.map(|g| g.services.iter().map(label).collect()).unwrap_or_default()
+    let profiles: Vec<_> = match &api.process.config.dataplane {
+        Some(plane) => plane.access.iter().map(|port| demux_profile(&state, plane, port)).collect(),
+        None => Vec::new(),
     };
-    let plane = api.process.config.dataplane.as_ref();
-    let access = plane.map(|p| p.access.as_slice()).unwrap_or_default();
-    let profile = |a: &AccessConfig| DemuxProfile {
-        name: format!("port{}", a.port),
-        trunk_interface: a.interface.clone(),
-        group: a.group.clone(),
-        stag_range: (plane.and_then(|p| p.vlans_of(a)))
-            .map_or_else(|| "0-4094".to_owned(), |vlans| vlans.to_string()),
-        ctag_range: "0-4094".to_owned(),
-        stag_protocols: vec!["802.1Q".to_owned(), "802.1ad".to_owned()],
-        services: services(&a.group),
-    };
-    let profiles: Vec<_> = access.iter().map(profile).collect();
     let config = DemuxConfig { enabled: true, count: profiles.len(), profiles };
     Ok(Enveloped(config, Meta::default()))
 }
@@ -193,7 +209,10 @@ pub async fn list_shaped(
             return None;
         }
         let shaped = plane.as_ref().and_then(|plane| plane.shaped(s.id));
-        let (shaper, line) = shaped.map_or(("none", Overhead::IP), |s| (s.by, s.overhead));
+        let (shaper, line) = match shaped {
+            Some(shaped) => (shaped.by, shaped.overhead),
+            None => ("none", Overhead::IP),
+        };
         Some(ShapedSession {
             id: s.id,
             session_type: (&s.kind).into(),
@@ -209,6 +228,16 @@ pub async fn list_shaped(
     Ok(Enveloped(list, Meta::at(state.applied())))
 }
 
+/// Converts a line's overhead to API form.
+fn overhead_profile(line: Overhead) -> OverheadProfile {
+    OverheadProfile {
+        name: line.name.to_owned(),
+        overhead: line.bytes.into(),
+        mpu: line.mpu.into(),
+        encoding: line.encoding.label().map(str::to_owned),
+    }
+}
+
 /// List overhead profiles
 #[utoipa::path(
     get, path = "/api/v1/qos/profiles", tag = "qos",
@@ -216,15 +245,21 @@ pub async fn list_shaped(
     security(("jwt" = ["qos:read"])),
 )]
 pub async fn overhead_profiles(_: State<Arc<Api>>, _: Read<NoQuery>) -> ApiResult<OverheadList> {
-    let profile = |line: Overhead| OverheadProfile {
-        name: line.name.to_owned(),
-        overhead: line.bytes.into(),
-        mpu: line.mpu.into(),
-        encoding: line.encoding.label().map(str::to_owned),
-    };
     let lines = std::iter::once(Overhead::IP).chain(Overhead::LINES);
-    let profiles: Vec<_> = lines.map(profile).collect();
+    let profiles: Vec<_> = lines.map(overhead_profile).collect();
     Ok(Enveloped(OverheadList { count: profiles.len(), profiles }, Meta::default()))
+}
+
+/// Converts a BGP neighbour to API form.
+fn neighbor_info(neighbor: host::BgpNeighbor) -> BgpNeighborInfo {
+    BgpNeighborInfo {
+        address: neighbor.address.to_string(),
+        remote_as: neighbor.remote_as,
+        state: neighbor.state,
+        uptime_s: neighbor.since_ms / 1000,
+        prefixes_received: neighbor.prefixes_received,
+        prefixes_sent: neighbor.prefixes_sent,
+    }
 }
 
 /// Show BGP neighbours
@@ -244,15 +279,7 @@ pub async fn bgp_summary(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> ApiRe
             return Ok(Enveloped(status, Meta::default()));
         }
     };
-    let neighbor = |n: host::BgpNeighbor| BgpNeighborInfo {
-        address: n.address.to_string(),
-        remote_as: n.remote_as,
-        state: n.state,
-        uptime_s: n.since_ms / 1000,
-        prefixes_received: n.prefixes_received,
-        prefixes_sent: n.prefixes_sent,
-    };
-    let neighbors: Vec<_> = summary.neighbors.into_iter().map(neighbor).collect();
+    let neighbors: Vec<_> = summary.neighbors.into_iter().map(neighbor_info).collect();
     let status = BgpStatus {
         node,
         running: true,
@@ -357,21 +384,31 @@ pub async fn system_health(
     let status = member.context.status();
     let state = member.context.store.state();
     let leader = member.context.store.status().borrow().leader;
-    let name = |id| state.node(id).map(|n| n.name.clone());
-    let group = |id: &GroupId| state.group(*id).map(|g| g.name.clone());
+    let leader = leader.and_then(|id| state.node(id));
+    let serving = status.open.keys().filter_map(|id| state.group(*id));
     let health = SystemHealth {
         status: health.status,
         node: health.node,
-        leader: leader.and_then(name),
+        leader: leader.map(|node| node.name.clone()),
         uptime_s: clock::now().since(api.process.started).as_secs(),
         sessions: health.sessions,
         revision: status.applied.0,
         programmed: status.programmed.map(|r| r.0),
         unfit: status.ineligible,
-        serving: status.open.keys().filter_map(group).collect(),
+        serving: serving.map(|group| group.name.clone()).collect(),
         timezone: running(&state).config.system.timezone.clone(),
     };
     Ok(Enveloped(health, Meta::default()))
+}
+
+/// Disconnects a session. Returns its ID and the revision, or `None` if it has ended in the meantime.
+async fn disconnect(api: &Api, id: SessionId) -> Result<Option<(SessionId, Revision)>, ApiError> {
+    let command = Command::Disconnect { session: id, reason: DownReason::AdminReset };
+    match api.propose(command, None).await {
+        Ok(committed) => Ok(Some((id, committed.revision))),
+        Err(WriteError::Refused(Refusal::UnknownSession)) => Ok(None),
+        Err(other) => Err(ApiError::from(other)),
+    }
 }
 
 /// Disconnect all sessions of an interface
@@ -404,17 +441,10 @@ pub async fn disconnect_by_interface(
         AuditEvent::new("session.disconnect", object).before(json!({ "sessions": wanted.len() }));
     let journal = api.journal()?;
     let pending = journal.begin(&(&caller).into(), audit).await;
-    let one = async |id: SessionId| {
-        let command = Command::Disconnect { session: id, reason: DownReason::AdminReset };
-        match api.propose(command, None).await {
-            Ok(committed) => Ok(Some((id, committed.revision))),
-            // The session has ended in the meantime.
-            Err(WriteError::Refused(Refusal::UnknownSession)) => Ok(None),
-            Err(other) => Err(ApiError::from(other)),
-        }
-    };
-    let mut ended = futures::stream::iter(wanted).map(one).buffered(IN_FLIGHT_MAX);
-    let (mut ids, mut revision) = (Vec::new(), state.applied());
+    let mut ended =
+        futures::stream::iter(wanted).map(|id| disconnect(&api, id)).buffered(IN_FLIGHT_MAX);
+    let mut ids = Vec::new();
+    let mut revision = state.applied();
     while let Some(done) = ended.next().await {
         match done {
             Ok(Some((id, at))) => {

@@ -97,6 +97,7 @@ impl Kind {
         old: Option<&str>,
         mut fields: Fields,
     ) -> ApiResult<Value> {
+        // A client may send back what it has read, including the status, which is not stored.
         fields.retain(|key, value| key != "status" && !value.is_null());
         let id = match (fields.remove("id"), old) {
             (Some(Value::String(id)), _) => id,
@@ -112,7 +113,8 @@ impl Kind {
             unmasked(&caller.into(), &self.items.keys(&id), &fields.clone().into(), &before)
         };
         let meta = self.items.write(api, caller, (old, &id), &new).await?;
-        Ok(Enveloped(self.one(api, &*caught_up(api, meta).await?, &id)?, meta))
+        let state = caught_up(api, meta).await?;
+        Ok(Enveloped(self.one(api, &state, &id)?, meta))
     }
 
     /// Deletes an object that nothing refers to.

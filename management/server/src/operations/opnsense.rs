@@ -37,18 +37,14 @@ pub async fn preview_opnsense(
     Body(request): Body<OpnsenseRequest>,
 ) -> ApiResult<OpnsenseImport> {
     let state = api.read(ReadLevel::Linearizable).await?;
-    let (meta, pre_import_version) = (
-        meta_of_running(&state),
-        context::settings::version(&state).map_or(0, |version| version.0),
-    );
-    let convert = move || {
-        management::addons::opnsense::convert(
-            &request,
-            &running(&state).config,
-            &state.pools().cloned().collect::<Vec<_>>(),
-        )
-    };
-    Ok(Enveloped(OpnsenseImport { pre_import_version, ..scan(convert).await?? }, meta))
+    let meta = meta_of_running(&state);
+    let pre_import_version = context::settings::version(&state).map_or(0, |version| version.0);
+    let import = scan(move || {
+        let pools: Vec<_> = state.pools().cloned().collect();
+        management::addons::opnsense::convert(&request, &running(&state).config, &pools)
+    })
+    .await??;
+    Ok(Enveloped(OpnsenseImport { pre_import_version, ..import }, meta))
 }
 
 /// Import from OPNsense
@@ -69,7 +65,8 @@ pub async fn import_opnsense(
 ) -> ApiResult<OpnsenseImport> {
     let wants_window = request.commit_confirm;
     let Enveloped(import, _) = preview_opnsense(api.clone(), Body(request)).await?;
-    let (store, actor) = (configuration(&api)?, Actor::from(&caller));
+    let store = configuration(&api)?;
+    let actor = Actor::from(&caller);
     let has_window = wants_window && !import.changes.is_empty();
     if has_window {
         store
@@ -83,13 +80,14 @@ pub async fn import_opnsense(
         .collect();
     let applied =
         store.apply_values(&ApplyRequest { changes, comment: COMMENT.to_owned() }, &actor).await;
-    if has_window
-        && matches!(applied, Err(api::ApiError::Invalid { .. } | api::ApiError::Denied { .. }))
-    {
+    let is_refused =
+        matches!(applied, Err(api::ApiError::Invalid { .. } | api::ApiError::Denied { .. }));
+    if has_window && is_refused {
         // Nothing has changed, and an open window would roll back the operator's next change.
         store.confirm_pending(&actor).await?;
     }
-    Ok(Enveloped(OpnsenseImport { commit_confirm_started: has_window, ..import }, applied?.1))
+    let (_, meta) = applied?;
+    Ok(Enveloped(OpnsenseImport { commit_confirm_started: has_window, ..import }, meta))
 }
 
 pub(crate) fn routes() -> Routes {

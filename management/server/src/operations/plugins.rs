@@ -20,16 +20,24 @@ use serde_json::json;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+/// Returns all plugins, with their secrets masked.
 fn all(state: &raft_store::State) -> Vec<Plugin> {
     let config = &running(state).config.plugins;
+    // These are in the order of `PLUGINS`.
     let sections = [json!(config.logging), json!(config.ip_reputation), json!(config.webhook)];
-    let plugin = |((name, description), section): ((&str, &str), _)| {
+    let mut plugins = Vec::new();
+    for ((name, description), section) in PLUGINS.into_iter().zip(sections) {
         let mut settings = masked(&["plugins", name], section);
-        let enabled =
-            settings.as_object_mut().and_then(|all| all.remove("enabled")) == Some(json!(true));
-        Plugin { name: name.to_owned(), description: description.to_owned(), enabled, settings }
-    };
-    PLUGINS.into_iter().zip(sections).map(plugin).collect()
+        // The API shows `enabled` beside the settings, not among them.
+        let enabled = settings.as_object_mut().and_then(|all| all.remove("enabled"));
+        plugins.push(Plugin {
+            name: name.to_owned(),
+            description: description.to_owned(),
+            enabled: enabled == Some(json!(true)),
+            settings,
+        });
+    }
+    plugins
 }
 
 fn one(state: &raft_store::State, name: &str) -> Result<Plugin, ApiError> {
@@ -131,6 +139,22 @@ pub async fn configure_plugin(
     Ok(Enveloped(one(&state, &name)?, meta))
 }
 
+/// Returns the log of `ip_reputation`, which is derived from the current bans of its blocklist. Oldest first.
+fn reputation_log(state: &raft_store::State) -> Vec<PluginLogEntry> {
+    let settings = running(state);
+    let blocklist = &settings.config.plugins.ip_reputation.blocklist;
+    let listed: BTreeSet<Ipv4Net> = blocklist.iter().filter_map(|text| text.parse().ok()).collect();
+    let banned = state.bans().filter(|ban| listed.contains(&ban.network));
+    let mut entries: Vec<_> = banned
+        .map(|ban| PluginLogEntry {
+            at: ban.since.as_secs(),
+            message: format!("{} is banned", ban.network),
+        })
+        .collect();
+    entries.sort_by_key(|entry| entry.at);
+    entries
+}
+
 /// Show a plugin's log on this node
 #[utoipa::path(
     get, path = "/api/v1/plugins/{name}/logs", tag = "plugins",
@@ -150,25 +174,7 @@ pub async fn plugin_log(
     let entries = match one(&state, &name)?.name.as_str() {
         "logging" => api.plugins.logging.entries(),
         "webhook" => api.plugins.webhook.entries(),
-        _ => {
-            let listed: BTreeSet<Ipv4Net> = running(&state)
-                .config
-                .plugins
-                .ip_reputation
-                .blocklist
-                .iter()
-                .filter_map(|text| text.parse().ok())
-                .collect();
-            let banned = state.bans().filter(|ban| listed.contains(&ban.network));
-            let mut entries: Vec<_> = banned
-                .map(|ban| PluginLogEntry {
-                    at: ban.since.as_secs(),
-                    message: format!("{} is banned", ban.network),
-                })
-                .collect();
-            entries.sort_by_key(|entry| entry.at);
-            entries
-        }
+        _ => reputation_log(&state),
     };
     Ok(Enveloped(PluginLog { node: api.process.config.name.clone(), entries }, Meta::default()))
 }

@@ -62,6 +62,7 @@ pub(crate) async fn ipoe_subscribers(
     Ok(Enveloped(list, Meta::at(revision)))
 }
 
+/// Returns an IPoE subscriber's snapshot for the audit log; `null` for an unknown address.
 fn subscriber_json(state: &raft_store::State, address: Ipv4Addr) -> Value {
     let session = state.session_by_address(address);
     let known = session.and_then(|session| policy::view(state, session, Counters::default()));
@@ -121,13 +122,18 @@ async fn change_subscriber(
     // The write is committed; wait until this node has applied it.
     let is_applied = applied.wait_for(|at| *at >= committed.revision).await.is_ok();
     let state = member.context.store.state();
-    let view = match state.session_by_address(address).filter(|_| is_applied) {
-        Some(session) => policy::view(&state, session, member.traffic.known(session.id)),
-        None if is_lease => policy::view_absent(&state, address),
-        None => None,
+    let view = match state.session_by_address(address) {
+        Some(session) if is_applied => {
+            policy::view(&state, session, member.traffic.known(session.id))
+        }
+        // A leased address can have a policy while its client has no session.
+        Some(_) | None if is_lease => policy::view_absent(&state, address),
+        Some(_) | None => None,
     };
-    let removed = || ApiError::conflict(format!("subscriber {address} was removed meanwhile"));
-    Ok(Enveloped(view.ok_or_else(removed)?, Meta::at(committed.revision)))
+    let Some(view) = view else {
+        return Err(ApiError::conflict(format!("subscriber {address} was removed meanwhile")));
+    };
+    Ok(Enveloped(view, Meta::at(committed.revision)))
 }
 
 /// Sets or removes the binding of a static subscriber. A leased address is bound by its lease, which cannot be changed;
@@ -165,10 +171,9 @@ async fn change_ban(api: &Api, wanted: BanChanged, caller: &Caller) -> ApiResult
     let what = command.label();
     let state = api.read(ReadLevel::Linearizable).await?;
     let was_banned = state.bans().any(|ban| (ban.network, ban.scope) == (network, scope));
-    let json = |banned: bool| json!({ "scope": scope, "banned": banned });
     let audit = AuditEvent::new("policy.ban", format!("ban/{network}"))
-        .before(json(was_banned))
-        .after(json(banned));
+        .before(json!({ "scope": scope, "banned": was_banned }))
+        .after(json!({ "scope": scope, "banned": banned }));
     let committed = api.commit(&caller.into(), command, audit).await?;
     tracing::info!(
         event = "TANDEM-POLICY-CHANGED", what, %network, ?scope,
@@ -341,8 +346,10 @@ pub async fn shape_address(
             Command::EditLease { address, edit: LeaseEdit::Rate(rate) }
         }
         Some(SessionKind::Ppp(_) | SessionKind::Dhcp(_)) | None => {
-            let unknown = || ApiError::not_found(format!("subscriber {address}"));
-            let id = session.ok_or_else(unknown)?.id;
+            let Some(session) = session else {
+                return Err(ApiError::not_found(format!("subscriber {address}")));
+            };
+            let id = session.id;
             return set_subscriber_rate(caller, State(api), PathArg(id), Body(request)).await;
         }
     };

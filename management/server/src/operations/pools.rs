@@ -42,7 +42,8 @@ fn pool_info(state: &raft_store::State, pool: &Pool) -> PoolInfo {
 
 /// Returns a pool's CGNAT port block usage; `None` without NAT.
 pub(crate) fn cgnat_pool(state: &raft_store::State, pool: &Pool) -> Option<CgnatPool> {
-    let (nat, usage) = (pool.nat.as_ref()?, state.nat_usage(&pool.name)?);
+    let nat = pool.nat.as_ref()?;
+    let usage = state.nat_usage(&pool.name)?;
     Some(CgnatPool {
         name: pool.name.clone(),
         public: nat.public.to_string(),
@@ -52,9 +53,14 @@ pub(crate) fn cgnat_pool(state: &raft_store::State, pool: &Pool) -> Option<Cgnat
     })
 }
 
+/// Returns a session's DHCPv4 lease, if it has one.
 fn lease(state: &raft_store::State, session: &Session) -> Option<LeaseInfo> {
     let SessionKind::Dhcp(dhcp) = &session.kind else { return None };
-    (!session.waits_for_dhcp()).then(|| LeaseInfo {
+    // A session that started over IPv6 has an IPv4 address reserved, but no lease yet.
+    if session.waits_for_dhcp() {
+        return None;
+    }
+    Some(LeaseInfo {
         id: session.id,
         ip_address: session.address,
         mac_address: session.attachment.mac,
@@ -137,6 +143,7 @@ pub async fn list_plans(
     Ok(Enveloped(management::scan(move || plans(&state)).await?, meta))
 }
 
+/// Returns all plans with the counts of their sessions.
 fn plans(state: &raft_store::State) -> PlanList {
     let info = |plan: &model::Plan| PlanInfo {
         name: plan.name.clone(),
@@ -148,9 +155,9 @@ fn plans(state: &raft_store::State) -> PlanList {
     };
     let mut plans: Vec<_> = state.plans().plans.iter().map(info).collect();
     for policy in state.sessions().map(|session| &session.policy) {
-        if let Some(Ok(at)) =
-            policy.plan.as_ref().map(|name| plans.binary_search_by(|plan| plan.name.cmp(name)))
-        {
+        let Some(name) = &policy.plan else { continue };
+        // The state keeps the plans sorted by name.
+        if let Ok(at) = plans.binary_search_by(|plan| plan.name.cmp(name)) {
             plans[at].sessions += 1;
             plans[at].over_quota += usize::from(policy.is_over_quota);
             plans[at].restricted += usize::from(policy.restriction.is_some());

@@ -170,9 +170,10 @@ pub async fn apply_proxy(api: State<Arc<Api>>) -> ApiResult<ServiceList> {
     require_traefik(&api)?;
     let status = proxy_status(api, Read { level: ReadLevel::default(), query: NoQuery {} }).await?;
     for node in &status.0.nodes {
-        let problem = node.services.as_ref().map_or(Some("it does not respond"), |all| {
-            all.iter().find_map(|one| one.problem.as_deref())
-        });
+        let problem = match &node.services {
+            Some(services) => services.iter().find_map(|service| service.problem.as_deref()),
+            None => Some("it does not respond"),
+        };
         if let Some(why) = problem {
             return Err(ApiError::conflict(format!("node {}: {why}", node.node)));
         }

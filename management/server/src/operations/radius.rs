@@ -218,18 +218,19 @@ pub async fn list_radius_sessions(
 ) -> ApiResult<RadiusSessionList> {
     check_limit(query.limit, RadiusSessionQuery::LIMIT_MAX)?;
     let limit = query.limit.unwrap_or(RadiusSessionQuery::LIMIT_DEFAULT);
-    let to_usize = |n: u32| usize::try_from(n).unwrap_or(usize::MAX);
+    let page = query.page.unwrap_or(1).max(1);
     let query = AccountingQuery {
         username: query.username,
         is_open: query.is_open,
-        page: to_usize(query.page.unwrap_or(1).max(1)),
-        page_size: to_usize(limit),
+        page: usize::try_from(page).unwrap_or(usize::MAX),
+        page_size: usize::try_from(limit).unwrap_or(usize::MAX),
         ..AccountingQuery::default()
     };
     let state = api.read(level).await?;
     let meta = Meta::at(state.applied());
     let found = scan(move || radius::page(&state, &query)).await?;
-    let (count, total) = (found.records.len(), found.count);
+    let count = found.records.len();
+    let total = found.count;
     Ok(Enveloped(RadiusSessionList { sessions: found.records, count, total }, meta))
 }
 

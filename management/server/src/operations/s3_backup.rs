@@ -26,10 +26,11 @@ fn stored(state: &raft_store::State) -> S3BackupConfig {
     running(state).config.s3_backup.clone()
 }
 
+/// Returns the settings, with their secrets masked.
 fn settings(state: &raft_store::State) -> S3BackupConfig {
     let config = stored(state);
-    let [secret_access_key, key] =
-        [&config.secret_access_key, &config.key].map(|one| masked(one.as_ref()));
+    let secret_access_key = masked(config.secret_access_key.as_ref());
+    let key = masked(config.key.as_ref());
     S3BackupConfig { endpoint: shown_url(&config.endpoint), secret_access_key, key, ..config }
 }
 

@@ -67,9 +67,10 @@ pub(super) async fn change_settings<T: Serialize + Sync>(
 ) -> Result<(String, Arc<raft_store::State>, Meta), ApiError> {
     let fields = serde_json::to_value(request).map_err(|e| ApiError::internal(e.to_string()))?;
     let fields = fields.as_object().cloned().unwrap_or_default();
-    let path = |key: &str| format!("{section}.{key}");
-    let values: Vec<_> =
-        fields.into_iter().map(|(key, value)| SetRequest { path: path(&key), value }).collect();
+    let values: Vec<_> = fields
+        .into_iter()
+        .map(|(key, value)| SetRequest { path: format!("{section}.{key}"), value })
+        .collect();
     let (warnings, meta) = change(api, &values, caller).await?;
     let state = caught_up(api, meta).await?;
     Ok((with_warnings("Applied on every data node", &warnings), state, meta))
@@ -134,19 +135,18 @@ pub(super) async fn restart(
     let audit = AuditEvent::new("service.restart", format!("service/{name}"));
     let pending = journal.begin(&caller.into(), audit).await;
     let responses = request_all(api, &request::Services).await?;
-    let (mut warnings, mut missing) = (Vec::new(), 0);
+    let mut warnings = Vec::new();
+    let mut missing = 0;
     for (node, response) in &responses {
-        let is_installed = |all: &Vec<ServiceInfo>| {
-            all.iter().find(|one| one.name == name).map(|one| one.installed)
+        let Some(services) = response else {
+            warnings.push(format!("{node} does not respond"));
+            continue;
         };
-        match response.as_ref().map(is_installed) {
-            Some(Some(false)) => {
-                missing += 1;
-                warnings.push(format!("{} is not installed on {node}", daemon.program()));
-            }
-            None => warnings.push(format!("{node} does not respond")),
-            // The daemon is installed, or the node is simulated.
-            Some(Some(true) | None) => {}
+        // A simulated node does not list the service, and does not count as lacking it.
+        let service = services.iter().find(|service| service.name == name);
+        if service.is_some_and(|service| !service.installed) {
+            missing += 1;
+            warnings.push(format!("{} is not installed on {node}", daemon.program()));
         }
     }
     journal.end(pending, "done", json!({ "warnings": warnings })).await;
@@ -267,9 +267,10 @@ pub async fn restart_service(
     State(api): State<Arc<Api>>,
     PathArg(name): PathArg<String>,
 ) -> Result<WithMessage<ServiceSwitched>, ApiError> {
-    let (daemon, state) = (named(&name)?, api.read(api::ReadLevel::Linearizable).await?);
-    restart(&api, daemon, daemon.is_enabled(&context::settings::running(&state).config), &caller)
-        .await
+    let daemon = named(&name)?;
+    let state = api.read(api::ReadLevel::Linearizable).await?;
+    let enabled = daemon.is_enabled(&context::settings::running(&state).config);
+    restart(&api, daemon, enabled, &caller).await
 }
 
 /// Show a service's log on the responding node

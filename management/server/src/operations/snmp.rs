@@ -5,8 +5,7 @@ use crate::http::routes::{Routes, routes};
 use crate::operations::services::request_all;
 use api::types::Envelope;
 use api::types::config::SnmpConfig;
-use api::types::problem::{HealthCheck, Problem};
-use api::types::service::ServiceInfo;
+use api::types::problem::HealthCheck;
 use api::types::snmp::{SnmpAgent, SnmpStatus};
 use axum::extract::State;
 use context::peer::request;
@@ -32,23 +31,27 @@ pub async fn snmp_status(
     let state = api.read(level).await?;
     let responses = request_all(&api, &request::Services).await?;
     let problems = api.member()?.context.health.cluster_problems().unwrap_or_default();
-    let agent = |(name, services): (String, Option<Vec<ServiceInfo>>)| {
-        let node = state.nodes().find(|node| node.name == name)?;
-        let is_own =
-            |one: &&Problem| one.check == HealthCheck::Snmp && one.node.as_ref() == Some(&name);
-        Some(SnmpAgent {
+    let mut agents = Vec::new();
+    for (name, services) in responses {
+        let Some(node) = state.nodes().find(|node| node.name == name) else { continue };
+        let own_problems = problems
+            .iter()
+            .filter(|one| one.check == HealthCheck::Snmp && one.node.as_ref() == Some(&name))
+            .map(|one| one.cause.clone())
+            .collect();
+        agents.push(SnmpAgent {
             address: SocketAddr::new(node.raft_addr.ip(), SnmpConfig::PORT),
             engine_id: hex::encode(snmpd::engine_id(&state, node.id)),
             service: services.into_iter().flatten().find(|one| one.name == snmpd::SNMP.name),
-            problems: problems.iter().filter(is_own).map(|one| one.cause.clone()).collect(),
+            problems: own_problems,
             node: name,
-        })
-    };
+        });
+    }
     let settings = running(&state);
     let status = SnmpStatus {
         enabled: settings.config.snmp.enabled,
         mib: snmpd::mib_root(&settings.config.snmp).to_string(),
-        agents: responses.into_iter().filter_map(agent).collect(),
+        agents,
     };
     Ok(Enveloped(status, meta_of_running(&state)))
 }

@@ -16,6 +16,7 @@ use context::resync::RESYNC_TIMEOUT;
 use context::settings;
 use dataplane::Flow;
 use futures::future::join_all;
+use gateway::member::Member;
 use management::audit::AuditEvent;
 use management::auth::caller::{Caller, Meta};
 use management::errors::internal;
@@ -32,8 +33,13 @@ use std::time::Duration;
 /// Extra time for the response, beyond that for the resync itself.
 const RESPONSE_MARGIN: Duration = Duration::from_secs(1);
 
+/// Returns an address of a flow, or 0.0.0.0 if the flow has none.
+fn address(address: Option<Ipv4Addr>) -> IpAddr {
+    IpAddr::V4(address.unwrap_or(Ipv4Addr::UNSPECIFIED))
+}
+
+/// Converts a conntrack entry to API form.
 fn connection(flow: &Flow) -> Connection {
-    let address = |address: Option<Ipv4Addr>| IpAddr::V4(address.unwrap_or(Ipv4Addr::UNSPECIFIED));
     let fallback_state = if flow.assured { "assured" } else { "new" };
     Connection {
         id: flow.id,
@@ -187,8 +193,8 @@ pub async fn connections(
         let message = format!("offset must be at most {}", ConnectionQuery::OFFSET_MAX);
         return Err(ApiError::BadRequest { message });
     }
-    let number = |n: u32| usize::try_from(n).unwrap_or(usize::MAX);
-    let (offset, limit) = (number(query.offset.unwrap_or(0)), number(query.limit()));
+    let offset = usize::try_from(query.offset.unwrap_or(0)).unwrap_or(usize::MAX);
+    let limit = usize::try_from(query.limit()).unwrap_or(usize::MAX);
     let connections = conntrack_entries(&api, offset, limit).await?;
     let list = ConnectionList {
         node: api.process.config.name.clone(),
@@ -218,6 +224,18 @@ pub async fn logs(
     Ok(Enveloped(LogList { node, count: logs.len(), logs }, Meta::default()))
 }
 
+/// Resynchronizes the kernel of one data node, which may be this one.
+async fn resync(member: &Member, node: &Node) -> Reloaded {
+    let context = &member.context;
+    let done: Result<(), String> = if node.id == context.me {
+        member.resync_kernel().await.map_err(|e| e.to_string())
+    } else {
+        let timeout = RESYNC_TIMEOUT + RESPONSE_MARGIN;
+        context.request(node.id, &request::Resync, timeout).await.map_err(|e| e.to_string())
+    };
+    Reloaded { node: node.name.clone(), ok: done.is_ok(), error: done.err() }
+}
+
 /// Resynchronize the kernel on all data nodes
 ///
 /// Every data node compares its kernel with the replicated state and repairs any drift, without interrupting traffic.
@@ -237,21 +255,14 @@ pub async fn reload(
     let state = context.store.state();
     let journal = api.journal()?;
     let pending = journal.begin(&(&caller).into(), AuditEvent::new("kernel.reload", "nodes")).await;
-    let one = async |node: &Node| {
-        let done: Result<(), String> = if node.id == context.me {
-            member.resync_kernel().await.map_err(|e| e.to_string())
-        } else {
-            context
-                .request(node.id, &request::Resync, RESYNC_TIMEOUT + RESPONSE_MARGIN)
-                .await
-                .map_err(|e| e.to_string())
-        };
-        Reloaded { node: node.name.clone(), ok: done.is_ok(), error: done.err() }
-    };
     let data = state.nodes().filter(|node| node.role == NodeRole::Data);
-    let nodes = join_all(data.map(one)).await;
-    let why = |node: &Reloaded| Some(format!("{}: {}", node.node, node.error.as_ref()?));
-    let failed: Vec<_> = nodes.iter().filter_map(why).collect();
+    let nodes = join_all(data.map(|node| resync(member, node))).await;
+    let mut failed = Vec::new();
+    for node in &nodes {
+        if let Some(error) = &node.error {
+            failed.push(format!("{}: {error}", node.node));
+        }
+    }
     let (outcome, message) = if failed.is_empty() {
         ("done", format!("Reloaded on {} nodes", nodes.len()))
     } else {

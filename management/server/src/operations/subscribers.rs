@@ -34,12 +34,12 @@ fn session_error(error: WriteError, id: SessionId) -> ApiError {
     }
 }
 
+/// Returns a session's snapshot for the audit log.
 fn session_json(session: Option<&Arc<Session>>) -> Value {
-    session.map_or(Value::Null, |s| {
-        json!({
-            "username": s.username, "address": s.address, "group": s.group,
-            "rate_down": s.rate.down_bps, "rate_up": s.rate.up_bps,
-        })
+    let Some(session) = session else { return Value::Null };
+    json!({
+        "username": session.username, "address": session.address, "group": session.group,
+        "rate_down": session.rate.down_bps, "rate_up": session.rate.up_bps,
     })
 }
 
@@ -77,7 +77,9 @@ pub async fn list_subscribers(
     let limit = query.limit();
     let state = api.read(level).await?;
     let meta = Meta::at(state.applied());
-    let (member, is_paged) = (api.member()?.clone(), query.order.is_none());
+    let member = api.member()?.clone();
+    // The cursor `after` is a session ID, so it works only in the default order, by ID.
+    let is_paged = query.order.is_none();
     if !is_paged && query.after.is_some() {
         return Err(ApiError::invalid("after", "cannot be combined with order; use offset"));
     }
@@ -87,8 +89,8 @@ pub async fn list_subscribers(
     } else {
         view::subscribers(&state, &member, &query)
     };
-    let full = is_paged && u32::try_from(sessions.len()).is_ok_and(|n| n >= limit);
-    let next = sessions.last().filter(|_| full).map(|s| s.id);
+    let is_full = u32::try_from(sessions.len()).is_ok_and(|n| n >= limit);
+    let next = if is_paged && is_full { sessions.last().map(|session| session.id) } else { None };
     Ok(Enveloped(SubscriberList { count: sessions.len(), sessions, next }, meta))
 }
 

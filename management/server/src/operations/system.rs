@@ -54,7 +54,9 @@ pub async fn health(State(api): State<Arc<Api>>) -> Enveloped<Health> {
     let is_eligible = member.context.eligibility.refusal().is_none();
     let healthy = has_leader && is_eligible && !process.phase.is_stopping();
     let mut warnings: Vec<String> = process.aifw_fault.borrow().iter().cloned().collect();
-    warnings.extend(member.context.store.failure().map(|_| STORE_FAILED.to_owned()));
+    if member.context.store.failure().is_some() {
+        warnings.push(STORE_FAILED.to_owned());
+    }
     let health = Health {
         status: if healthy { HealthStatus::Ok } else { HealthStatus::Degraded },
         node,

@@ -46,15 +46,17 @@ pub async fn time_status(
 ) -> ApiResult<TimeStatus> {
     let state = api.read(level).await?;
     let service = local_status(&api, &TIME).await?;
-    let clock = if service.running { tracking().await } else { None }.unwrap_or_default();
+    let tracked = if service.running { tracking().await } else { None };
+    let clock = tracked.unwrap_or_default();
+    let synchronised = clock.reference.is_some();
     let status = TimeStatus {
         node: api.process.config.name.clone(),
         running: service.running,
         version: service.version,
         sources_count: config(&state).enabled_sources().count(),
-        synchronised: clock.reference.is_some(),
+        synchronised,
         stratum: clock.stratum,
-        offset_ms: clock.reference.as_ref().map(|_| milliseconds(clock.ahead_s)),
+        offset_ms: if synchronised { Some(milliseconds(clock.ahead_s)) } else { None },
         reference: clock.reference,
         problem: service.problem,
     };
@@ -188,8 +190,11 @@ fn to_info(id: &str, config: &TimeSourceConfig, statuses: &[NtpSource]) -> TimeS
     let mut source = TimeSource::new(id, config);
     if let Some(status) = statuses.iter().find(|status| status.address == config.address) {
         source.state = Some(status.state.to_owned());
-        source.stratum = Some(status.stratum).filter(|stratum| *stratum > 0);
-        source.offset_ms = source.stratum.map(|_| milliseconds(status.ahead_s));
+        // chrony reports stratum 0 until the server's first response.
+        if status.stratum > 0 {
+            source.stratum = Some(status.stratum);
+            source.offset_ms = Some(milliseconds(status.ahead_s));
+        }
     }
     source
 }

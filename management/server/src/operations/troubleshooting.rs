@@ -73,16 +73,11 @@ pub(crate) async fn trace_subscriber(
     Body(mut request): Body<TraceRequest>,
 ) -> Result<Response, ApiError> {
     check(request.errors())?;
-    let (context, slot) = (app.api.member()?.context.clone(), app.stream_slot()?);
+    let context = app.api.member()?.context.clone();
+    let slot = app.stream_slot()?;
     request.name = customers::stored_name(&context.store.state(), &request.name);
-    audit(
-        &app.api,
-        &caller,
-        "troubleshooting.trace",
-        &request.name,
-        json!({ "seconds": request.seconds }),
-    )
-    .await?;
+    let limits = json!({ "seconds": request.seconds });
+    audit(&app.api, &caller, "troubleshooting.trace", &request.name, limits).await?;
     Ok(json_lines(bounded(&app, slot, troubleshooting::trace(context, request).await?)))
 }
 
@@ -106,7 +101,8 @@ pub(crate) async fn capture_subscriber(
     Body(mut request): Body<CaptureRequest>,
 ) -> Result<Response, ApiError> {
     check(request.errors())?;
-    let (context, slot) = (app.api.member()?.context.clone(), app.stream_slot()?);
+    let context = app.api.member()?.context.clone();
+    let slot = app.stream_slot()?;
     request.name = customers::stored_name(&context.store.state(), &request.name);
     let limits = json!({ "seconds": request.seconds, "megabytes": request.megabytes, "snap_bytes": request.snap_bytes });
     audit(&app.api, &caller, "troubleshooting.capture", &request.name, limits).await?;
@@ -138,6 +134,7 @@ pub async fn test_radius_login(
     let context = &api.member()?.context;
     let state = api.read(api::ReadLevel::Linearizable).await?;
     let running = running(&state);
+    // Without a name in the request, the first server is tested.
     let mut servers = running.config.radius.authentication.servers.keys();
     let server = servers.find(|name| request.server.as_ref().is_none_or(|wanted| wanted == *name));
     let server = server.ok_or_else(|| {
@@ -147,19 +144,15 @@ pub async fn test_radius_login(
     let node = state.groups().find_map(|group| state.node(group.owner?));
     let node =
         node.ok_or_else(|| ApiError::conflict("no group has an active node to send the request"))?;
-    let meta = audit(
-        &api,
-        &caller,
-        "troubleshooting.radius",
-        &request.username,
-        json!({ "server": server }),
-    )
-    .await?;
+    let details = json!({ "server": server });
+    let meta = audit(&api, &caller, "troubleshooting.radius", &request.username, details).await?;
     let test = context.request(node.id, &request, TEST_TIMEOUT).await;
     let mut test = test.map_err(|error| {
         ApiError::conflict(format!("{} cannot send the request: {error}", node.name))
     })?;
-    test.exchange.iter_mut().for_each(|event| event.node.clone_from(&node.name));
+    for event in &mut test.exchange {
+        event.node.clone_from(&node.name);
+    }
     Ok(Enveloped(test, meta))
 }
 

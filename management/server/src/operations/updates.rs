@@ -33,12 +33,11 @@ struct Refused(ErrorBody);
 
 /// Runs a host job and records it in the audit log.
 async fn run_job(api: &Api, caller: &Caller, action: &str, args: &[String]) -> JobResult {
-    let (context, node) = (&api.member()?.context, api.process.config.name.clone());
+    let context = &api.member()?.context;
+    let node = api.process.config.name.clone();
     jobs::check_available(context)?;
-    let (audit, after) = (
-        AuditEvent::new("machine.job", format!("machine/{node}")),
-        json!({ "action": action, "with": args }),
-    );
+    let audit = AuditEvent::new("machine.job", format!("machine/{node}"));
+    let after = json!({ "action": action, "with": args });
     let output =
         api.audited(&caller.into(), audit, after, jobs::run(context, action, args)).await?;
     let job = MachineOrder { node, is_over: output.is_some() };
@@ -49,6 +48,7 @@ async fn run_job(api: &Api, caller: &Caller, action: &str, args: &[String]) -> J
     ))
 }
 
+/// Drains this node and begins `action`: a reboot, a shutdown, or a restart of the daemon.
 async fn take_down(
     api: &Api,
     caller: &Caller,
@@ -122,7 +122,8 @@ pub async fn update_history(
     State(api): State<Arc<Api>>,
     _: Read<NoQuery>,
 ) -> ApiResult<MachineJobList> {
-    let (node, jobs) = (api.process.config.name.clone(), jobs::history());
+    let node = api.process.config.name.clone();
+    let jobs = jobs::history();
     Ok(Enveloped(MachineJobList { node, count: jobs.len(), jobs }, Meta::default()))
 }
 
@@ -204,7 +205,7 @@ pub async fn product_status(
 ) -> ApiResult<ProductStatus> {
     let current_version = packages::installed().await;
     let pending = if current_version.is_some() { packages::pending().await? } else { Vec::new() };
-    let newer = pending.into_iter().find_map(|[name, _, new]| (name == PRODUCT).then_some(new));
+    let newer = pending.into_iter().find(|[name, ..]| name == PRODUCT).map(|[_, _, new]| new);
     let status = ProductStatus {
         node: api.process.config.name.clone(),
         running_version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -251,8 +252,8 @@ pub async fn install_product(caller: Caller, State(api): State<Arc<Api>>) -> Job
 )]
 pub async fn roll_product_back(caller: Caller, State(api): State<Arc<Api>>) -> JobResult {
     let level = api.read(ReadLevel::Linearizable).await?.level();
-    if let Some((version, old_level)) =
-        packages::previous_version().filter(|(_, old_level)| level > *old_level)
+    if let Some((version, old_level)) = packages::previous_version()
+        && level > old_level
     {
         return Err(ApiError::conflict(format!(
             "the cluster is at feature level {level}, but version {version} may support only level {old_level}"
@@ -305,6 +306,11 @@ pub async fn show_ssh(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> ApiResul
     Ok(Enveloped(access::ssh(&api.member()?.context).await?, Meta::default()))
 }
 
+/// Formats a flag as an argument of a host job.
+fn yes_no(flag: bool) -> String {
+    if flag { "yes".to_owned() } else { "no".to_owned() }
+}
+
 /// Update the host's SSH settings
 ///
 /// Open SSH sessions are not affected.
@@ -322,7 +328,6 @@ pub async fn set_ssh(
     if new.port == 0 {
         return Err(ApiError::invalid("port", "must be 1 to 65535"));
     }
-    let yes_no = |flag: bool| if flag { "yes" } else { "no" }.to_owned();
     let args = [
         yes_no(new.enabled),
         new.port.to_string(),
@@ -384,8 +389,8 @@ pub async fn set_name_servers(
     if !(1..=3).contains(&new.servers.len()) {
         return Err(ApiError::invalid("servers", "must be one to three addresses"));
     }
-    run_job(&api, &caller, "names", &Vec::from_iter(new.servers.iter().map(ToString::to_string)))
-        .await
+    let servers: Vec<_> = new.servers.iter().map(ToString::to_string).collect();
+    run_job(&api, &caller, "names", &servers).await
 }
 
 pub(crate) fn routes() -> Routes {

@@ -41,21 +41,17 @@ struct NotFound(ErrorBody);
 async fn query_active<R: PeerRequest>(api: &Api, request: R) -> Result<R::Response, ApiError> {
     let context = &api.member()?.context;
     let owner = context.store.state().groups().find_map(|group| group.owner).unwrap_or(context.me);
-    let timeout =
-        if matches!(request.clone().into(), Request::Uplinks { about: UplinkQuery::Probe(_) }) {
-            SLOW_REQUEST_TIMEOUT
-        } else {
-            Duration::from_secs(1)
-        };
+    let is_probe =
+        matches!(request.clone().into(), Request::Uplinks { about: UplinkQuery::Probe(_) });
+    let timeout = if is_probe { SLOW_REQUEST_TIMEOUT } else { Duration::from_secs(1) };
     context.request(owner, &request, timeout).await.map_err(|e| ApiError::conflict(e.to_string()))
 }
 
+/// Returns a gateway's probe history from the active node; fails if there is no such gateway.
 async fn history(api: &Api, id: String, read: Read<SlaQuery>) -> ApiResult<GatewayHistory> {
     GATEWAYS.items.one(&*api.read(read.level).await?, &id)?;
-    Ok(Enveloped(
-        query_active(api, request::UplinkHistory { id, window: read.query.window }).await?,
-        Meta::default(),
-    ))
+    let request = request::UplinkHistory { id, window: read.query.window };
+    Ok(Enveloped(query_active(api, request).await?, Meta::default()))
 }
 
 /// Collects the flows of all active nodes.
@@ -65,11 +61,10 @@ async fn flows(api: &Api, preview: Option<PreviewRequest>) -> ApiResult<UplinkFl
         context.store.state().groups().filter_map(|group| group.owner).collect();
     let request = request::UplinkFlows { preview };
     let mut all = UplinkFlowList::default();
-    for response in join_all(
-        owners.into_iter().map(|node| context.request(node, &request, SLOW_REQUEST_TIMEOUT)),
-    )
-    .await
-    {
+    let requests =
+        owners.into_iter().map(|node| context.request(node, &request, SLOW_REQUEST_TIMEOUT));
+    for response in join_all(requests).await {
+        // The flows of a node that does not respond are missing, so the list is partial.
         let response =
             response.unwrap_or(UplinkFlowList { is_partial: true, ..UplinkFlowList::default() });
         all.is_partial |= response.is_partial;
@@ -92,14 +87,16 @@ pub async fn uplink_status(
     _: Read<NoQuery>,
 ) -> ApiResult<UplinkStatus> {
     let responses = request_all(&api, &request::UplinkStatus).await?;
-    let unreachable = |node| NodeUplinks {
-        node,
-        problem: Some("it does not respond".into()),
-        ..NodeUplinks::default()
-    };
     let nodes: Vec<_> = responses
         .into_iter()
-        .map(|(node, response)| response.unwrap_or_else(|| unreachable(node)))
+        .map(|(node, response)| match response {
+            Some(status) => status,
+            None => NodeUplinks {
+                node,
+                problem: Some("it does not respond".into()),
+                ..NodeUplinks::default()
+            },
+        })
         .collect();
     Ok(Enveloped(UplinkStatus { count: nodes.len(), nodes }, Meta::default()))
 }

@@ -53,7 +53,7 @@ fn page_size(limit: Option<u32>) -> usize {
 
 /// Returns whether a request that results in `new` changes nothing but the rates of an existing customer.
 fn changes_only_rates(request: &LocalUserRequest, old: &Subscriber, new: &Subscriber) -> bool {
-    // A password that is compared could be guessed.
+    // Any password counts as a change. If it were compared with the stored one, the caller could guess it.
     request.password.is_none()
         && request.state.is_none()
         && *new == Subscriber { rate: new.rate, ..old.clone() }
@@ -71,6 +71,13 @@ async fn disconnect_all(api: &Api, sessions: Vec<SessionId>) -> Result<(), ApiEr
     stream::iter(sessions).map(disconnect).buffer_unordered(DISCONNECTS_MAX).try_collect().await
 }
 
+/// Makes one attempt to disconnect the current sessions of these customers.
+async fn try_disconnect(api: &Api, names: BTreeSet<String>) -> Result<(), ApiError> {
+    let state = api.read(ReadLevel::Linearizable).await?;
+    let sessions = customers::session_ids(&state, names).await?;
+    disconnect_all(api, sessions).await
+}
+
 /// Disconnects customers whose suspension is committed. Waits out a leader election, which a large change can cause:
 /// a repeated request would find nothing changed and leave them online.
 async fn disconnect_suspended(api: &Api, names: BTreeSet<String>) -> Result<(), ApiError> {
@@ -79,12 +86,8 @@ async fn disconnect_suspended(api: &Api, names: BTreeSet<String>) -> Result<(), 
     if names.is_empty() {
         return Ok(());
     }
-    let attempt = async || {
-        let state = api.read(ReadLevel::Linearizable).await?;
-        disconnect_all(api, customers::session_ids(&state, names.clone()).await?).await
-    };
     let deadline = clock::now() + TIMEOUT;
-    while let Err(error) = attempt().await {
+    while let Err(error) = try_disconnect(api, names.clone()).await {
         if clock::now() >= deadline {
             return Err(ApiError::conflict(format!(
                 "the change is saved, but suspended customers may still be online ({error}); disconnect them"
@@ -114,15 +117,15 @@ async fn try_set_state(
     }
     // Sessions beyond the entry's limit end on their own, since they cannot authenticate again.
     sessions.truncate(DocumentBatch::ALSO_MAX - write.also.len());
-    let reason = DownReason::AdminReset;
-    write
-        .also
-        .extend(sessions.iter().map(|session| Command::Disconnect { session: *session, reason }));
+    for session in &sessions {
+        write.also.push(Command::Disconnect { session: *session, reason: DownReason::AdminReset });
+    }
     let audit = AuditEvent::new("local_user.state", format!("local_user/{username}"))
         .before(record(&state, username))
         .after(json!({ "state": wanted, "sessions": sessions.len() }));
     match api.commit(actor, write.attempt(attempt), audit).await {
         Ok(committed) => Ok(Some((sessions.len(), committed.revision))),
+        // One of the sessions has ended since the read.
         Err(WriteError::Refused(Refusal::UnknownSession)) => Ok(None),
         Err(error) if error.is_conflict() => Ok(None),
         Err(other) => Err(other.into()),
@@ -155,7 +158,7 @@ pub async fn list_local_users(
         customers::list(&state, &query, limit)
     };
     let has_more = total.is_none() && users.len() == limit;
-    let next = users.last().filter(|_| has_more).map(|last| last.username.clone());
+    let next = if has_more { users.last().map(|last| last.username.clone()) } else { None };
     Ok(Enveloped(LocalUserList { count: users.len(), users, next, total }, meta))
 }
 
@@ -207,7 +210,9 @@ pub async fn put_local_user(
     let existing = customers::record(&state, &username);
     let planned = request.plan(&username, existing.as_ref(), state.pools());
     let user = planned.map_err(|errors| ApiError::Invalid { errors })?;
-    if !existing.as_ref().is_some_and(|old| changes_only_rates(&request, old, &user)) {
+    // A role may be allowed to change a customer's rates and nothing else.
+    let only_rates = existing.as_ref().is_some_and(|old| changes_only_rates(&request, old, &user));
+    if !only_rates {
         check_customer_change(&api, &caller)?;
     }
     let info = customers::describe(&state, &user);

@@ -9,9 +9,9 @@ use crate::operations::interfaces::node_named;
 use crate::operations::network::list_vlans;
 use api::types::config::{InterfaceConfig, VlanConfig};
 use api::types::interface::{
-    InterfaceSettings, NodeQuery, Vlan, VlanDevice, VlanRequest, VlanTable, VlanTags,
+    InterfaceRequest, InterfaceSettings, NodeQuery, Vlan, VlanDevice, VlanRequest, VlanTable,
+    VlanTags,
 };
-use api::types::network::VlanInterface;
 use api::types::{Deleted, Envelope, ErrorBody};
 use api::{ApiError, ReadLevel};
 use axum::extract::State;
@@ -32,6 +32,7 @@ fn device_name(parent: &str, id: u16) -> String {
     if name.len() <= NAME_BYTES_MAX { name } else { format!("vlan{id}") }
 }
 
+/// Converts an interface to API form; `None` if it is not a VLAN interface.
 fn device(node: &str, name: &str, config: &InterfaceConfig) -> Option<VlanDevice> {
     let VlanConfig { parent, id } = config.vlan.clone()?;
     let ipv4_address = first(config, false);
@@ -63,6 +64,51 @@ async fn kernel_devices(api: &Api) -> Option<Vec<String>> {
     Some(links.into_iter().filter(|link| link.ours).map(|link| link.name).collect())
 }
 
+/// Returns the changes that create a VLAN interface on `node`, or update its interface `id`.
+fn plan_put(
+    state: &raft_store::State,
+    node: &str,
+    id: Option<&str>,
+    vlan: &VlanConfig,
+    requested: &InterfaceRequest,
+) -> Result<Vec<Amendment>, ApiError> {
+    let interfaces = settings(state).nodes.remove(node).unwrap_or_default().interfaces;
+    let old = match id {
+        Some(id) => match interfaces.get(id) {
+            Some(old) if old.vlan.is_some() => old.clone(),
+            Some(_) | None => return Err(no_device(node, id)),
+        },
+        None => InterfaceConfig::default(),
+    };
+
+    // An interface keeps its name as long as its parent and its tag stay the same.
+    let name = match id {
+        Some(id) if old.vlan.as_ref() == Some(vlan) => id.to_owned(),
+        Some(_) | None => device_name(&vlan.parent, vlan.id),
+    };
+    let is_new_name = id != Some(name.as_str());
+    if is_new_name && interfaces.contains_key(&name) {
+        return Err(ApiError::conflict(format!("node {node} already has an interface {name}")));
+    }
+
+    // The request is compared with the current settings. By default, a VLAN interface is up and has no address.
+    let mut current = InterfaceSettings {
+        name: name.clone(),
+        ipv4_mode: "none".to_owned(),
+        enabled: true,
+        ..InterfaceSettings::default()
+    };
+    overlay(&mut current, &old);
+    let new = edited(InterfaceConfig { vlan: Some(vlan.clone()), ..old }, requested, &current)?;
+
+    let mut changes = Vec::new();
+    if is_new_name && let Some(id) = id {
+        changes.push(Amendment::remove(&["nodes", node, "interfaces", id]));
+    }
+    changes.push(Amendment::put(&["nodes", node, "interfaces", &name], &new)?);
+    Ok(changes)
+}
+
 /// Creates a VLAN interface, or updates the interface `id`.
 async fn put(
     api: &Api,
@@ -74,33 +120,7 @@ async fn put(
     let node = node_named(api, node)?.name;
     let vlan = VlanConfig { parent: request.parent.clone(), id: request.vlan_id };
     let requested = request.settings();
-    let plan = |state: &raft_store::State| {
-        let config = settings(state);
-        let existing = config.nodes.get(&node).map(|node| &node.interfaces);
-        let old = id.as_ref().map(|id| {
-            let old = existing.and_then(|all| all.get(id)).filter(|old| old.vlan.is_some());
-            old.map(|old| (id, old.clone())).ok_or_else(|| no_device(&node, id))
-        });
-        let old = old.transpose()?;
-        let name = match &old {
-            Some((id, old)) if old.vlan.as_ref() == Some(&vlan) => (*id).clone(),
-            Some(_) | None => device_name(&vlan.parent, vlan.id),
-        };
-        let is_moved = old.as_ref().is_none_or(|(id, _)| **id != name);
-        if is_moved && existing.is_some_and(|all| all.contains_key(&name)) {
-            return Err(ApiError::conflict(format!("node {node} already has an interface {name}")));
-        }
-        let removal = old.as_ref().filter(|_| is_moved).map(|(id, _)| (*id).clone());
-        let old = old.map(|(_, old)| old).unwrap_or_default();
-        let mut now = InterfaceSettings { name: name.clone(), ..InterfaceSettings::default() };
-        "none".clone_into(&mut now.ipv4_mode);
-        now.enabled = true;
-        overlay(&mut now, &old);
-        let new = edited(InterfaceConfig { vlan: Some(vlan.clone()), ..old }, &requested, &now)?;
-        let removal = removal.map(|id| Amendment::remove(&["nodes", &node, "interfaces", &id]));
-        let put = Amendment::put(&["nodes", &node, "interfaces", &name], &new)?;
-        Ok(removal.into_iter().chain([put]).collect())
-    };
+    let plan = |state: &raft_store::State| plan_put(state, &node, id.as_deref(), &vlan, &requested);
     let comment = format!("VLAN {} on {} of {node}", vlan.id, vlan.parent);
     let meta = amend(api, &comment, caller, &plan).await?;
     let config = settings(&*caught_up(api, meta).await?);
@@ -131,13 +151,15 @@ pub async fn list_vlan_table(
     let read = Read { level: ReadLevel::Local, query: NoQuery {} };
     let Enveloped(in_use, _) = list_vlans(State(api.clone()), read).await?;
     let node_config = settings(&state).nodes.remove(&node.name).unwrap_or_default();
-    let device = |(name, config): (&String, &InterfaceConfig)| {
+    let mut vlans = Vec::new();
+    for (name, config) in &node_config.interfaces {
+        let Some(device) = device(&node.name, name, config) else { continue };
         let installed = in_kernel.as_ref().map(|in_kernel| in_kernel.contains(name));
-        Some(Vlan::Device(VlanDevice { installed, ..device(&node.name, name, config)? }))
-    };
-    let tags = |line: VlanInterface| Vlan::Tags(VlanTags { id: line.name.clone(), line });
-    let devices = node_config.interfaces.iter().filter_map(device);
-    let vlans: Vec<_> = devices.chain(in_use.vlans.into_iter().map(tags)).collect();
+        vlans.push(Vlan::Device(VlanDevice { installed, ..device }));
+    }
+    for line in in_use.vlans {
+        vlans.push(Vlan::Tags(VlanTags { id: line.name.clone(), line }));
+    }
     Ok(Enveloped(VlanTable { count: vlans.len(), vlans }, meta_of_running(&state)))
 }
 

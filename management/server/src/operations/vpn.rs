@@ -48,8 +48,10 @@ fn public_key(private: Option<&Secret>) -> String {
     private.map(|key| STANDARD.encode(MontgomeryPoint::mul_base_clamped(key).0)).unwrap_or_default()
 }
 
+/// Converts a tunnel to API form, without its private key and its peers.
 fn to_info((id, tunnel): (String, TunnelConfig)) -> Tunnel {
-    let (public_key, peer_count) = (public_key(tunnel.private_key.as_ref()), tunnel.peers.len());
+    let public_key = public_key(tunnel.private_key.as_ref());
+    let peer_count = tunnel.peers.len();
     let tunnel = TunnelConfig { private_key: None, peers: BTreeMap::new(), ..tunnel };
     Tunnel { id, public_key, tunnel, peer_count }
 }
@@ -103,12 +105,13 @@ pub async fn create_tunnel(
     }
     let plan = |state: &raft_store::State| {
         let all = TUNNELS.all(state);
+        // There is one more candidate than there are tunnels, so one name is always free.
         let free =
             (0..=all.len()).map(|n| format!("wg{n}")).find(|device| !all.contains_key(device));
         TUNNELS.put(&free.unwrap_or_default(), &tunnel)
     };
     let meta = amend(&api, "tunnel created", &caller, &plan).await?;
-    // Listen ports are unique.
+    // The commit does not return the name that it chose, but the listen port is unique too.
     let mut all = TUNNELS.all(&*caught_up(&api, meta).await?).into_iter();
     let created = all.find(|(_, created)| created.listen_port == tunnel.listen_port);
     let created = created

@@ -36,18 +36,17 @@ pub async fn record(api: Arc<Api>) {
     let mut save_at = clock::now() + SAVE_INTERVAL;
     let mut sampler = Sampler::default();
     let mut view: Option<View> = None;
-    let (mut at, mut subscribers_at) = (clock::now(), clock::now());
+    let mut at = clock::now();
+    let mut subscribers_at = clock::now();
     loop {
         // Skip missed ticks, for example after a VM pause.
         at = (at + INTERVAL).max(clock::now());
         if let Some(values) = sampler.sample(&daemon) {
-            let configured = daemon
-                .member
-                .get()
-                .map(|member| running(&member.context.store.state()).config.dashboard.history_s);
-            daemon
-                .live
-                .record(values, configured.unwrap_or_else(|| DashboardConfig::default().history_s));
+            let history_s = match daemon.member.get() {
+                Some(member) => running(&member.context.store.state()).config.dashboard.history_s,
+                None => DashboardConfig::default().history_s,
+            };
+            daemon.live.record(values, history_s);
         }
         if at >= save_at {
             save_at = at + SAVE_INTERVAL;
@@ -63,10 +62,11 @@ pub async fn record(api: Arc<Api>) {
             let events = view.as_ref().map(|before| now.since(before)).unwrap_or_default();
             view = Some(now);
             if daemon.live.is_watched() {
-                let update = status(&api).await.ok();
-                let frame = |update| LiveFrame::Node(NodeFrame::StatusUpdate(Box::new(update)));
-                let update = update.map(frame);
-                for frame in update.into_iter().chain(events) {
+                if let Ok(update) = status(&api).await {
+                    let frame = NodeFrame::StatusUpdate(Box::new(update));
+                    daemon.live.broadcast(LiveFrame::Node(frame));
+                }
+                for frame in events {
                     daemon.live.broadcast(frame);
                 }
             }
@@ -75,42 +75,54 @@ pub async fn record(api: Arc<Api>) {
     }
 }
 
+/// Returns the arguments of a read from this node's own state.
+fn local_read() -> Read<NoQuery> {
+    Read { level: ReadLevel::Local, query: NoQuery {} }
+}
+
 /// Returns the node's current status.
 pub(crate) async fn status(api: &Arc<Api>) -> Result<StatusUpdate, ApiError> {
-    let api_state = || State(Arc::clone(api));
-    let local_read = || Read { level: ReadLevel::Local, query: NoQuery {} };
-    let Enveloped(system, _) = machine_info(api_state(), local_read()).await;
-    let Enveloped(status, _) = node_status(api_state(), local_read()).await?;
+    let Enveloped(system, _) = machine_info(State(api.clone()), local_read()).await;
+    let Enveloped(status, _) = node_status(State(api.clone()), local_read()).await?;
     let first = ConnectionQuery { limit: Some(CONNECTIONS_MAX), offset: None };
     let first = Read { level: ReadLevel::Local, query: first };
     // A list that cannot be read is left empty in this frame.
-    let connections = connections(api_state(), first).await.map(|Enveloped(l, _)| l.connections);
-    let interfaces =
-        list_interfaces(api_state(), local_read()).await.map(|Enveloped(l, _)| l.interfaces);
-    let Enveloped(metrics, _) = metrics_now(api_state(), local_read()).await?;
+    let connections = match connections(State(api.clone()), first).await {
+        Ok(Enveloped(list, _)) => list.connections,
+        Err(_) => Vec::new(),
+    };
+    let interfaces = match list_interfaces(State(api.clone()), local_read()).await {
+        Ok(Enveloped(list, _)) => list.interfaces,
+        Err(_) => Vec::new(),
+    };
+    let Enveloped(metrics, _) = metrics_now(State(api.clone()), local_read()).await?;
     Ok(StatusUpdate {
         status,
         system,
-        connections: connections.unwrap_or_default(),
-        interfaces: interfaces.unwrap_or_default(),
+        connections,
+        interfaces,
         services: api.process.member.get().map(|m| services(m)).unwrap_or_default(),
         metrics: metrics.values,
     })
 }
 
+/// Returns the state of PPPoE, DHCP and the cluster. A service runs if this node's fence is open for one of its groups.
 fn services(member: &Member) -> Vec<ServiceState> {
     let state = member.context.store.state();
     let open = member.context.lease.status().borrow().open.clone();
-    let service = |service: GroupService| {
-        let mut groups = state.groups().filter(|g| g.services.contains(&service)).peekable();
-        let enabled = groups.peek().is_some();
-        let running = groups.any(|g| open.contains_key(&g.id));
-        ServiceState { name: service.label().to_owned(), running, enabled }
-    };
-    let cluster = ServiceState {
+    let mut all = Vec::new();
+    for service in [GroupService::Pppoe, GroupService::Dhcp] {
+        let groups: Vec<_> = state.groups().filter(|g| g.services.contains(&service)).collect();
+        all.push(ServiceState {
+            name: service.label().to_owned(),
+            running: groups.iter().any(|g| open.contains_key(&g.id)),
+            enabled: !groups.is_empty(),
+        });
+    }
+    all.push(ServiceState {
         name: "cluster".to_owned(),
         running: member.context.store.status().borrow().leader.is_some(),
         enabled: true,
-    };
-    vec![service(GroupService::Pppoe), service(GroupService::Dhcp), cluster]
+    });
+    all
 }

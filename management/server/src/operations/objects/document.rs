@@ -35,11 +35,18 @@ fn typed(kind: Type, description: &str) -> ObjectBuilder {
     ObjectBuilder::new().schema_type(kind).description(Some(description))
 }
 
+/// Returns a word with its first letter in upper case; `None` for an empty one.
+fn capitalized(word: &str) -> Option<String> {
+    let (first, rest) = word.split_at_checked(1)?;
+    Some(first.to_uppercase() + rest)
+}
+
 impl Builder {
     fn new(subject: &'static Subject, path: &str) -> Self {
         Self { document: OpenApi::default(), subject, name: path.replace(['/', '-'], "_") }
     }
 
+    /// Returns a type's schema, and registers the schemas that it refers to as components.
     fn object(&mut self, schemas: Schemas) -> Object {
         let mut others = Vec::new();
         let schema = schemas(&mut others);
@@ -49,10 +56,8 @@ impl Builder {
 
     /// Adds a schema to the components, and returns the reference to it.
     fn register(&mut self, object: Object) -> RefOr<Schema> {
-        let capitalized =
-            |word: &str| word.split_at_checked(1).map(|(first, rest)| first.to_uppercase() + rest);
-        let name: String =
-            self.name.split('_').filter_map(capitalized).chain(["Object".to_owned()]).collect();
+        let mut name: String = self.name.split('_').filter_map(capitalized).collect();
+        name.push_str("Object");
         self.document
             .components
             .get_or_insert_default()
@@ -75,20 +80,18 @@ impl Builder {
         envelope.properties.insert("data".to_owned(), data.clone());
         let done =
             ResponseBuilder::new().description("Done").content(JSON, Content::new(Some(envelope)));
+        let verb = summary.split(' ').next().unwrap_or_default().to_lowercase();
         let mut operation = OperationBuilder::new()
             .tag(self.subject.tag)
-            .operation_id(
-                summary
-                    .split(' ')
-                    .next()
-                    .map(|verb| format!("{}_{}", verb.to_lowercase(), self.name)),
-            )
+            .operation_id(Some(format!("{verb}_{}", self.name)))
             .summary(Some(summary))
             .description(Some(description).filter(|text| !text.is_empty()))
             .security(SecurityRequirement::new("jwt", [needs.as_str()]))
             .response(if method == HttpMethod::Post { "201" } else { "200" }, done);
-        for (status, response) in WriteErrors::responses().into_iter().filter(|_| !is_read) {
-            operation = operation.response(status, response);
+        if !is_read {
+            for (status, response) in WriteErrors::responses() {
+                operation = operation.response(status, response);
+            }
         }
         if matches!(method, HttpMethod::Post | HttpMethod::Put) {
             let body = RequestBodyBuilder::new()
@@ -113,8 +116,10 @@ impl Builder {
     }
 }
 
+/// Documents the operations list, create, show, replace and delete.
 pub(super) fn of_kind(kind: &Kind) -> OpenApi {
-    let (path, noun) = (kind.path, kind.items.noun());
+    let path = kind.path;
+    let noun = kind.items.noun();
     let mut builder = Builder::new(kind.subject, path);
     let mut object = builder.object(kind.schema);
     object.properties.insert(
@@ -127,15 +132,14 @@ pub(super) fn of_kind(kind: &Kind) -> OpenApi {
             typed(Type::Object, "Its state; ignored in a request.").into(),
         );
     }
-    let (one, deleted) = (builder.register(object), builder.object(schema::<Deleted>).into());
+    let one = builder.register(object);
+    let deleted = builder.object(schema::<Deleted>).into();
     let list = ObjectBuilder::new()
         .property("count", typed(Type::Integer, "Their number."))
         .required("count");
     let list = list.property("items", ArrayBuilder::new().items(one.clone())).required("items");
-    let (item, stored) = (
-        format!("{path}/{{id}}"),
-        format!("They are stored in `{}`. Secrets are masked.", kind.items.at().join(".")),
-    );
+    let item = format!("{path}/{{id}}");
+    let stored = format!("They are stored in `{}`. Secrets are masked.", kind.items.at().join("."));
     builder.add(HttpMethod::Get, path, [&format!("List each {noun}"), &stored], list.into());
     builder.add(HttpMethod::Post, path, [&format!("Create one {noun}"), ""], one.clone());
     builder.add(HttpMethod::Get, &item, [&format!("Show one {noun}"), ""], one.clone());
@@ -154,16 +158,18 @@ pub(super) fn of_kind(kind: &Kind) -> OpenApi {
     builder.document
 }
 
+/// Documents the operations show and change.
 pub(super) fn of_section(section: &Section) -> OpenApi {
-    let (mut builder, Section { path, noun, .. }) =
-        (Builder::new(section.subject, section.path), section);
+    let path = section.path;
+    let noun = section.noun;
+    let mut builder = Builder::new(section.subject, path);
     let mut object = builder.object(section.schema);
     object.properties.retain(|key, _| section.has(key));
-    (object.default, object.required) = (None, Vec::new());
-    let (settings, stored) = (
-        builder.register(object),
-        format!("They are stored in `{}`. Secrets are masked.", section.at.join(".")),
-    );
+    object.default = None;
+    // A change may omit any field.
+    object.required = Vec::new();
+    let settings = builder.register(object);
+    let stored = format!("They are stored in `{}`. Secrets are masked.", section.at.join("."));
     builder.add(HttpMethod::Get, path, [&format!("Show the {noun}"), &stored], settings.clone());
     builder.add(
         HttpMethod::Put,

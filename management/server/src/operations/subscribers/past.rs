@@ -41,20 +41,22 @@ fn parse_cursor(text: &str) -> Result<(UnixMs, SessionId), ApiError> {
 
 /// Converts `since` from Unix time; defaults to one hour ago.
 fn start_time(api: &Api, since: Option<u64>) -> UnixMs {
-    let hour_ago = || UnixMs(api.now().0.saturating_sub(HOUR_MS));
-    since.map_or_else(hour_ago, |s| UnixMs(0).plus_secs(s))
+    match since {
+        Some(seconds) => UnixMs(0).plus_secs(seconds),
+        None => UnixMs(api.now().0.saturating_sub(HOUR_MS)),
+    }
 }
 
 fn to_info((username, past): (&str, &raft_store::PastSession)) -> PastSession {
-    let if_counted = |bytes| Some(bytes).filter(|_| past.is_counted);
+    // The counters are 0 until the final ones have been reported, which must not look like a session without traffic.
     PastSession {
         id: past.id,
         username: username.to_owned(),
         started_at: past.began_at.as_secs(),
         ended_at: past.ended_at.as_secs(),
         reason: past.reason.label().to_owned(),
-        bytes_in: if_counted(past.octets_up),
-        bytes_out: if_counted(past.octets_down),
+        bytes_in: if past.is_counted { Some(past.octets_up) } else { None },
+        bytes_out: if past.is_counted { Some(past.octets_down) } else { None },
         ip_address: past.address,
         mac_address: past.attachment.mac,
         interface: past.attachment.line_name(),
@@ -90,13 +92,26 @@ pub async fn past_sessions(
         None => {
             let since = start_time(&api, query.since);
             let all = state.past_sessions(before).take_while(|(_, past)| past.ended_at >= since);
-            all.take(limit).map(|found| (found.1.end(), to_info(found))).collect()
+            all.take(limit).map(|(name, past)| (past.end(), to_info((name, past)))).collect()
         }
     };
-    let next = found.last().filter(|_| found.len() == limit).map(|(end, _)| format_cursor(*end));
+    let is_full = found.len() == limit;
+    let next = if is_full { found.last().map(|(end, _)| format_cursor(*end)) } else { None };
     let sessions: Vec<_> = found.into_iter().map(|(_, session)| session).collect();
     let list = PastList { count: sessions.len(), sessions, next };
     Ok(Enveloped(list, Meta::at(state.applied())))
+}
+
+/// Converts a step of a line's history to API form, in which the download is "out".
+fn line_step(step: &Step) -> LineStep {
+    let [bps_out, bps_in] = step.bps;
+    LineStep {
+        at: step.at_s,
+        bps_in,
+        bps_out,
+        echo_ms: step.echo_ms,
+        echoes_lost_percent: step.lost_percent,
+    }
 }
 
 /// Show the last 24 hours of a subscriber's line
@@ -114,15 +129,8 @@ pub async fn line_history(
 ) -> ApiResult<LineHistory> {
     let member = api.member()?;
     let name = customer_name(&query.username);
-    let to_info = |Step { at_s, bps: [bps_out, bps_in], echo_ms, lost_percent }| LineStep {
-        at: at_s,
-        bps_in,
-        bps_out,
-        echo_ms,
-        echoes_lost_percent: lost_percent,
-    };
     let steps = member.line_history.steps(&name, level == ReadLevel::Local).await;
-    let history = LineHistory { step_s: STEP_S, steps: steps.into_iter().map(to_info).collect() };
+    let history = LineHistory { step_s: STEP_S, steps: steps.iter().map(line_step).collect() };
     Ok(Enveloped(history, Meta::at(member.context.store.state().applied())))
 }
 
@@ -149,10 +157,30 @@ enum Subscriber<'a> {
     Account(&'a str),
 }
 
+impl<'a> Subscriber<'a> {
+    /// Identifies the subscriber of a session with this attachment and account.
+    fn new(attachment: Attachment, account: &'a str) -> Self {
+        match attachment.l2tp_call() {
+            Some(_) => Self::Account(account),
+            None => Self::Host(attachment),
+        }
+    }
+
+    /// Returns whether the subscriber has a session now.
+    fn is_online(self, state: &raft_store::State) -> bool {
+        match self {
+            Self::Host(host) => {
+                state.groups().any(|g| state.sessions_by_attachment(g.id, &host).next().is_some())
+            }
+            Self::Account(name) => !state.pppoe_in_any_spelling(name).is_empty(),
+        }
+    }
+}
+
 /// The time, place and account of a lost session.
 type Loss<'a> = (UnixMs, Attachment, &'a str);
 
-/// Returns the name of an attachment's outer VLAN or tunnel, or else of its port.
+/// Returns the name of an attachment's outer VLAN or tunnel if `is_narrow`, and otherwise that of its port.
 fn location(attachment: &Attachment, is_narrow: bool) -> String {
     match attachment.l2tp_call() {
         Some(call) if is_narrow => format!("l2tp.{}", call.tunnel),
@@ -179,13 +207,13 @@ fn find_outages(
             here == there && later.0 - earlier.0 <= GAP_MAX_MS
         });
         for burst in bursts {
-            let affected =
-                BTreeSet::from_iter(burst.iter().map(|&(_, (_, attachment, account))| {
-                    attachment
-                        .l2tp_call()
-                        .map_or(Subscriber::Host(attachment), |_| Subscriber::Account(account))
-                }));
+            // A subscriber who is lost several times counts once.
+            let affected: BTreeSet<_> = burst
+                .iter()
+                .map(|&(_, (_, attachment, account))| Subscriber::new(attachment, account))
+                .collect();
             if affected.len() < LOST_MIN {
+                // Too few for an outage. The first pass leaves them to the second.
                 lost.extend(burst.iter().map(|(_, loss)| *loss));
                 continue;
             }
@@ -217,18 +245,13 @@ pub async fn disturbances(
     Read { level, query }: Read<DisturbanceQuery>,
 ) -> ApiResult<DisturbanceList> {
     let state = api.read(level).await?;
-    let (meta, since) = (Meta::at(state.applied()), start_time(&api, query.since));
+    let meta = Meta::at(state.applied());
+    let since = start_time(&api, query.since);
     let disturbances = scan(move || {
         let recent = state.past_sessions(None).take_while(|(_, past)| past.ended_at >= since);
         let lost = recent.filter(|(_, past)| is_lost(past.reason));
         let lost = lost.map(|(account, past)| (past.ended_at, past.attachment, account)).collect();
-        let has_session = |subscriber: Subscriber<'_>| match subscriber {
-            Subscriber::Host(host) => {
-                state.groups().any(|g| state.sessions_by_attachment(g.id, &host).next().is_some())
-            }
-            Subscriber::Account(name) => !state.pppoe_in_any_spelling(name).is_empty(),
-        };
-        find_outages(lost, has_session)
+        find_outages(lost, |subscriber| subscriber.is_online(&state))
     });
     let disturbances = disturbances.await?;
     Ok(Enveloped(DisturbanceList { count: disturbances.len(), disturbances }, meta))

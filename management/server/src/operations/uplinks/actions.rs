@@ -61,10 +61,12 @@ pub async fn list_fibs(
 pub async fn apply_uplinks(api: State<Arc<Api>>) -> ApiResult<UplinkStatus> {
     let status =
         uplink_status(api, Read { level: ReadLevel::default(), query: NoQuery {} }).await?;
-    match status.0.nodes.iter().find_map(|one| Some((&one.node, one.problem.as_ref()?))) {
-        Some((node, why)) => Err(ApiError::conflict(format!("node {node}: {why}"))),
-        None => Ok(status),
+    for node in &status.0.nodes {
+        if let Some(why) = &node.problem {
+            return Err(ApiError::conflict(format!("node {}: {why}", node.node)));
+        }
     }
+    Ok(status)
 }
 
 /// Restart the flows that a policy routes
@@ -85,13 +87,12 @@ pub async fn migrate_flows(
     State(api): State<Arc<Api>>,
     PathArg(policy): PathArg<String>,
 ) -> ApiResult<Migrated> {
-    let (state, context) = (api.read(ReadLevel::Linearizable).await?, &api.member()?.context);
+    let state = api.read(ReadLevel::Linearizable).await?;
+    let context = &api.member()?.context;
     POLICIES.items.one(&state, &policy)?;
     let audit = AuditEvent::new("uplinks.migrate", format!("policy/{policy}"));
-    let (active, request) = (
-        state.groups().filter_map(|group| group.owner).collect::<BTreeSet<_>>(),
-        request::UplinkMigrate { policy },
-    );
+    let active: BTreeSet<_> = state.groups().filter_map(|group| group.owner).collect();
+    let request = request::UplinkMigrate { policy };
     let work = async {
         let mut killed = 0;
         for node in active {

@@ -30,10 +30,12 @@ pub(super) struct Kind<T, V> {
     show: fn(String, T, &NodeUplinks) -> V,
     /// Whether the API form includes probe results.
     is_probed: bool,
+    /// The sort key of the list. Objects of equal rank are sorted by ID.
     rank: fn(&T) -> u32,
 }
 
 impl<T: Clone + Serialize + Send + Sync + 'static, V> Kind<T, V> {
+    /// Returns the active node's probe results, if this kind shows them.
     async fn probed(&self, api: &Api) -> NodeUplinks {
         if !self.is_probed {
             return NodeUplinks::default();
@@ -43,7 +45,8 @@ impl<T: Clone + Serialize + Send + Sync + 'static, V> Kind<T, V> {
     }
 
     pub(super) async fn all(&self, api: &Api, state: &raft_store::State) -> Vec<V> {
-        let (mut all, probed) = (Vec::from_iter(self.items.all(state)), self.probed(api).await);
+        let mut all = Vec::from_iter(self.items.all(state));
+        let probed = self.probed(api).await;
         all.sort_by_key(|(_, item)| (self.rank)(item));
         all.into_iter().map(|(id, item)| (self.show)(id, item, &probed)).collect()
     }

@@ -17,7 +17,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use context::settings::running;
 use management::auth::caller::Caller;
-use management::config::meta_of_running;
+use management::config::{Amendment, meta_of_running};
 use management::service::Api;
 use std::sync::Arc;
 
@@ -137,6 +137,25 @@ pub async fn remove_uplink_group_member(
     GROUPS.one(&api, id, meta).await
 }
 
+/// Returns the changes that renumber all policies from 1 in the requested order.
+fn plan_order(state: &raft_store::State, order: &PolicyOrder) -> Result<Vec<Amendment>, ApiError> {
+    for id in &order.policy_ids {
+        POLICIES.items.one(state, id)?;
+    }
+    let running = running(state);
+    let mut all = running.config.uplinks.ordered_policies();
+    // Policies that the request does not name come last. The sort is stable, so they keep their order.
+    all.sort_by_key(|(id, _)| {
+        order.policy_ids.iter().position(|named| named == *id).unwrap_or(usize::MAX)
+    });
+    let mut changes = Vec::new();
+    for (priority, (id, policy)) in (1..).zip(all) {
+        let renumbered = UplinkPolicyConfig { priority, ..policy.clone() };
+        changes.extend(POLICIES.items.put(id, &renumbered)?);
+    }
+    Ok(changes)
+}
+
 /// Reorder multi-WAN policies
 #[utoipa::path(
     put, path = "/api/v1/multiwan/policies/reorder", tag = "uplinks",
@@ -149,21 +168,7 @@ pub async fn reorder_uplink_policies(
     State(api): State<Arc<Api>>,
     Body(order): Body<PolicyOrder>,
 ) -> ApiResult<UplinkPolicyList> {
-    let plan = |state: &raft_store::State| {
-        order.policy_ids.iter().try_for_each(|id| POLICIES.items.one(state, id).map(drop))?;
-        let running = running(state);
-        let mut all = running.config.uplinks.ordered_policies();
-        all.sort_by_key(|(id, _)| {
-            order.policy_ids.iter().position(|named| named == *id).unwrap_or(usize::MAX)
-        });
-        let mut changes = Vec::new();
-        for (priority, (id, policy)) in (1..).zip(all) {
-            changes.extend(
-                POLICIES.items.put(id, &UplinkPolicyConfig { priority, ..policy.clone() })?,
-            );
-        }
-        Ok(changes)
-    };
+    let plan = |state: &raft_store::State| plan_order(state, &order);
     let meta = amend(&api, "uplinks.policies reordered", &caller, &plan).await?;
     let policies = POLICIES.all(&api, &*caught_up(&api, meta).await?).await;
     Ok(Enveloped(UplinkPolicyList { count: policies.len(), policies }, meta))
@@ -184,11 +189,10 @@ pub async fn duplicate_uplink_policy(
     PathArg(id): PathArg<String>,
 ) -> Created<UplinkPolicy> {
     let old = POLICIES.items.one(&*api.read(api::ReadLevel::Linearizable).await?, &id)?;
+    // A name has at most 63 characters, of which the suffix takes 7.
     let name = old.name.chars().take(56).chain(" (copy)".chars()).collect();
-    let (id, meta) = POLICIES
-        .items
-        .add(&api, &UplinkPolicyConfig { name, enabled: false, ..old }, &caller)
-        .await?;
+    let copy = UplinkPolicyConfig { name, enabled: false, ..old };
+    let (id, meta) = POLICIES.items.add(&api, &copy, &caller).await?;
     Ok((StatusCode::CREATED, POLICIES.one(&api, id, meta).await?))
 }
 
@@ -230,6 +234,27 @@ pub async fn export_uplinks(
     Ok(Enveloped(running(&state).config.uplinks.clone(), meta_of_running(&state)))
 }
 
+/// Returns the changes that store every object of `new`.
+fn plan_import(new: &UplinksConfig) -> Result<Vec<Amendment>, ApiError> {
+    let mut changes = Vec::new();
+    for (id, instance) in &new.instances {
+        changes.extend(INSTANCES.items.put(id, instance)?);
+    }
+    for (id, gateway) in &new.gateways {
+        changes.extend(GATEWAYS.items.put(id, gateway)?);
+    }
+    for (id, group) in &new.groups {
+        changes.extend(GROUPS.items.put(id, group)?);
+    }
+    for (id, policy) in &new.policies {
+        changes.extend(POLICIES.items.put(id, policy)?);
+    }
+    for (id, leak) in &new.leaks {
+        changes.extend(LEAKS.items.put(id, leak)?);
+    }
+    Ok(changes)
+}
+
 /// Import multi-WAN objects
 ///
 /// Each object replaces the one with the same ID. Others are kept.
@@ -244,14 +269,7 @@ pub async fn import_uplinks(
     State(api): State<Arc<Api>>,
     Body(new): Body<UplinksConfig>,
 ) -> ApiResult<UplinksConfig> {
-    let plan = |_: &raft_store::State| {
-        let all = (new.instances.iter().map(|(id, one)| INSTANCES.items.put(id, one)))
-            .chain(new.gateways.iter().map(|(id, one)| GATEWAYS.items.put(id, one)))
-            .chain(new.groups.iter().map(|(id, one)| GROUPS.items.put(id, one)))
-            .chain(new.policies.iter().map(|(id, one)| POLICIES.items.put(id, one)))
-            .chain(new.leaks.iter().map(|(id, one)| LEAKS.items.put(id, one)));
-        Ok(all.collect::<Result<Vec<_>, _>>()?.concat())
-    };
+    let plan = |_: &raft_store::State| plan_import(&new);
     let meta = amend(&api, "uplinks imported", &caller, &plan).await?;
     Ok(Enveloped(running(&*caught_up(&api, meta).await?).config.uplinks.clone(), meta))
 }

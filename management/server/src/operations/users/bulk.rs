@@ -22,8 +22,10 @@ use std::sync::Arc;
 /// Number of usernames in the audit record.
 const AUDITED_NAMES: usize = 50;
 
+/// Checks that a request either changes or removes customers, and not too many.
 fn check(request: &BulkRequest) -> Result<(), ApiError> {
-    if request.remove == (request.state.is_some() || request.plan.is_some()) {
+    let has_change = request.state.is_some() || request.plan.is_some();
+    if request.remove == has_change {
         return Err(ApiError::invalid("state", "give a state or a plan, or else remove"));
     }
     let max = if request.remove { BulkRequest::REMOVED_MAX } else { BulkRequest::CHANGED_MAX };
@@ -38,7 +40,8 @@ fn plan(
     state: &raft_store::State,
     request: &BulkRequest,
 ) -> Result<(Write, BTreeSet<String>), ApiError> {
-    let (mut changes, mut changed) = (Vec::new(), BTreeSet::new());
+    let mut changes = Vec::new();
+    let mut changed = BTreeSet::new();
     for text in &request.usernames {
         let name = customers::stored_name(state, text);
         let old = customers::record(state, &name).ok_or_else(|| super::unknown(text))?;
@@ -48,12 +51,14 @@ fn plan(
         }
         let new = Subscriber { plan: request.plan.clone().unwrap_or(old.plan), ..old };
         let change = Change::new(state, new, None, request.state);
+        // A customer whom the request names twice is changed once.
         if change.has_effect(state) && changed.insert(name) {
             changes.push(change);
         }
     }
-    let removed = changed.iter().filter(|_| request.remove);
-    Ok((customers::write_all(state, changes, removed, "usernames")?, changed))
+    let removed: Vec<&String> = if request.remove { changed.iter().collect() } else { Vec::new() };
+    let write = customers::write_all(state, changes, removed, "usernames")?;
+    Ok((write, changed))
 }
 
 /// Change or remove several customers
@@ -78,18 +83,19 @@ pub async fn change_users(
     check_customer_change(&api, &caller)?;
     check(&request)?;
     let state = api.read(ReadLevel::Linearizable).await?;
-    let (planner, suspends) = (Arc::clone(&state), request.state == Some(UserState::Suspended));
+    let planner = Arc::clone(&state);
+    let suspends = request.state == Some(UserState::Suspended);
     let mut after =
         json!({ "state": request.state, "plan": request.plan, "remove": request.remove });
     let sets_plan = request.plan.is_some();
     let (write, changed) = scan(move || plan(&planner, &request)).await??;
-    let has_rates = |name: &&String| {
-        sets_plan && state.subscriber(name).is_some_and(|user| user.rate.is_some())
+    let with_own_rates = if sets_plan {
+        let users = changed.iter().filter_map(|name| state.subscriber(name));
+        users.filter(|user| user.rate.is_some()).count()
+    } else {
+        0
     };
-    let done = BulkChanged {
-        changed: changed.len(),
-        with_own_rates: changed.iter().filter(has_rates).count(),
-    };
+    let done = BulkChanged { changed: changed.len(), with_own_rates };
     if changed.is_empty() {
         return Ok(Enveloped(done, Meta::at(state.applied())));
     }

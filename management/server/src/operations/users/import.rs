@@ -15,7 +15,7 @@ use axum::response::{IntoResponse as _, Response};
 use context::settings::running;
 use futures::stream;
 use import::customer_file::CustomerFile;
-use management::audit::{AuditEvent, WriteError};
+use management::audit::{Actor, AuditEvent, WriteError};
 use management::auth::caller::{Caller, Meta};
 use management::errors::{internal, refused};
 use management::scan;
@@ -43,6 +43,7 @@ fn conflict(state: &raft_store::State, command: Command) -> Option<Refusal> {
     if let Reply::Refused(refusal) = trial.apply(at, &entry).0 { Some(refusal) } else { None }
 }
 
+/// Parses and checks a file, and commits its customers unless it is a dry run or a preview.
 async fn import(
     api: &Api,
     caller: &Caller,
@@ -51,7 +52,8 @@ async fn import(
     progress: &Progress,
 ) -> ApiResult<ImportReport> {
     let _slot = IMPORTS.acquire().await.map_err(internal)?;
-    let (is_preview, is_dry_run) = (query.preview, query.dry_run || query.preview);
+    let is_preview = query.preview;
+    let is_dry_run = query.dry_run || query.preview;
     let now = zone::local(
         &running(&api.member()?.context.store.state()).config.system.timezone,
         api.now(),
@@ -60,13 +62,16 @@ async fn import(
     let file = tokio::task::spawn_blocking(move || CustomerFile::read(&file, &query, now)).await;
     let file = file.map_err(internal)??;
     let state = api.read(ReadLevel::Linearizable).await?;
-    let (planner, checking) = (Arc::clone(&state), progress.clone());
-    let on_progress =
-        move |done, total| drop(checking.send_replace(ImportProgress::Checking { done, total }));
+    let planner = Arc::clone(&state);
+    let checking = progress.clone();
+    let on_progress = move |done, total| {
+        checking.send_replace(ImportProgress::Checking { done, total });
+    };
     let plan = tokio::task::spawn_blocking(move || ImportPlan::new(&planner, file, on_progress));
     let ImportPlan { changes, report, suspended, .. } = plan.await.map_err(internal)?;
     let mut report = ImportReport { dry_run: is_dry_run, ..report };
     let unchanged = Meta::at(state.applied());
+    // A preview lists the errors in its report instead of failing.
     if !report.errors.is_empty() && !is_preview {
         return Err(ApiError::Invalid { errors: report.errors });
     }
@@ -75,11 +80,11 @@ async fn import(
     }
     let write = customers::write_all(&state, changes, [], "file")?;
     if is_dry_run {
-        match scan(move || write.also.into_iter().find_map(|command| conflict(&state, command)))
-            .await?
-        {
+        let refusal =
+            scan(move || write.also.into_iter().find_map(|command| conflict(&state, command)));
+        match refusal.await? {
             Some(refusal) if is_preview => {
-                report.errors.push(FieldError::new("file", refusal.to_string()))
+                report.errors.push(FieldError::new("file", refusal.to_string()));
             }
             Some(refusal) => return Err(refused(&refusal)),
             None => {}
@@ -89,11 +94,14 @@ async fn import(
     progress.send_replace(ImportProgress::Writing);
     let audit = AuditEvent::new("local_user.import", "local_user")
         .after(json!({ "added": report.added, "changed": report.changed }));
-    let (actor, mut attempts) = (caller.into(), 1..WRITE_ATTEMPTS);
+    let actor = Actor::from(caller);
+    let mut attempt = 1;
     let committed = loop {
         match api.commit(&actor, write.clone(), audit.clone()).await {
             // Nothing was written. On busy nodes, an entry this large can itself cause the election.
-            Err(WriteError::Failed(ApiError::NoLeader { .. })) if attempts.next().is_some() => {}
+            Err(WriteError::Failed(ApiError::NoLeader { .. })) if attempt < WRITE_ATTEMPTS => {
+                attempt += 1;
+            }
             outcome => break outcome?,
         }
     };
@@ -131,6 +139,7 @@ pub async fn import_users(
     // Without a leader, fail now, so that the client tries another node.
     api.read(ReadLevel::Linearizable).await?;
     let (progress, mut lines) = watch::channel(ImportProgress::Reading);
+    // The import is spawned, so that it continues if the client disconnects.
     let job = tokio::spawn(async move {
         let outcome = import(&api, &caller, query, file, &progress).await;
         progress.send_replace(match &outcome {
@@ -142,9 +151,11 @@ pub async fn import_users(
         });
         outcome
     });
-    if headers.get(header::ACCEPT).is_none_or(|accepted| accepted != JSON_LINES) {
+    let wants_progress = headers.get(header::ACCEPT).is_some_and(|accepted| accepted == JSON_LINES);
+    if !wants_progress {
         return Ok(job.await.map_err(internal)??.into_response());
     }
+    // The stream begins with the current step, without waiting for the next.
     lines.mark_changed();
     Ok(json_lines(stream::unfold(lines, async |mut lines| {
         lines.changed().await.ok()?;

@@ -13,16 +13,16 @@ use axum::extract::State;
 use context::peer;
 use context::settings::running;
 use futures::future::join_all;
+use gateway::member::Member;
 use management::auth::caller::Meta;
 use management::scan;
 use management::service::Api;
-use model::{NodeRole, UnixMs};
+use model::{Node, NodeRole, UnixMs};
 use raft_store::DayUsage;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
-use subscribers::access::Refused;
 use subscribers::counters::Traffic;
 use subscribers::radius::usage;
 
@@ -34,9 +34,12 @@ const DAY_MS: u64 = 86_400_000;
 /// Parses a date into days since the Unix epoch.
 fn day(field: &str, text: Option<&str>) -> Result<Option<u32>, ApiError> {
     let Some(text) = text else { return Ok(None) };
-    let at = parse_timestamp(text).filter(|_| text.trim().len() == 10);
-    let at = at.ok_or_else(|| ApiError::invalid(field, "must be a date such as 2026-12-24"))?;
-    Ok(u32::try_from(at.0 / DAY_MS).ok())
+    // `parse_timestamp` also accepts a time of day, which is not wanted here.
+    let is_date_only = text.trim().len() == "2026-12-24".len();
+    match parse_timestamp(text) {
+        Some(at) if is_date_only => Ok(u32::try_from(at.0 / DAY_MS).ok()),
+        Some(_) | None => Err(ApiError::invalid(field, "must be a date such as 2026-12-24")),
+    }
 }
 
 /// Returns the usage of active sessions since their last checkpoint, by user.
@@ -69,6 +72,16 @@ fn with_open(stored: &[DayUsage], open: Option<&DayUsage>) -> Vec<DayUsage> {
     days
 }
 
+/// Returns whether the usage under `name` belongs to `customer`, whose folded name is `folded`. Usage is kept under the
+/// name of each login, which may be another spelling of the customer's name.
+fn belongs_to(state: &raft_store::State, name: &str, customer: &str, folded: &str) -> bool {
+    if name == customer {
+        return true;
+    }
+    model::fold_name(name) == folded
+        && state.customer(name).is_some_and(|found| found.username == customer)
+}
+
 /// Returns a page of the matching customers' daily usage.
 fn page(
     state: &raft_store::State,
@@ -78,22 +91,18 @@ fn page(
     now: UnixMs,
     today: u32,
 ) -> UsageList {
-    let (limit, after) = (page_size(query.limit), query.after.as_deref());
+    let limit = page_size(query.limit);
+    let after = query.after.as_deref();
     let folded = model::fold_name(query.username.as_deref().unwrap_or_default());
-    let is_of = |name: &str, only: &str| {
-        name == only
-            || (model::fold_name(name) == folded
-                && state.customer(name).is_some_and(|customer| customer.username == only))
-    };
     let open = open_usage(state, traffic, now, today, |name| match &query.username {
-        Some(only) => is_of(name, only),
+        Some(only) => belongs_to(state, name, only, &folded),
         None => after.is_none_or(|after| name > after),
     });
     let mut names: Vec<&str> = match &query.username {
         Some(only) => state
             .usage_spellings(&folded)
             .chain(open.keys().map(String::as_str))
-            .filter(|name| is_of(name, only))
+            .filter(|name| belongs_to(state, name, only, &folded))
             .collect(),
         None => {
             let stored = state.usage_after(after).map(|(name, _)| name).take(limit);
@@ -104,7 +113,7 @@ fn page(
     names.dedup();
     names.truncate(limit);
     let is_full = query.username.is_none() && names.len() == limit;
-    let next = names.last().filter(|_| is_full).map(|name| (*name).to_owned());
+    let next = if is_full { names.last().map(|name| (*name).to_owned()) } else { None };
     let mut days = Vec::new();
     for name in names {
         let all = with_open(state.usage_of(name), open.get(name));
@@ -117,6 +126,29 @@ fn page(
         }));
     }
     UsageList { count: days.len(), days, next }
+}
+
+/// Returns the logins that one node has rejected; none if it does not respond.
+async fn refused_on(member: &Member, node: &Node) -> Vec<RefusedLogin> {
+    let context = &member.context;
+    let refused = if node.id == context.me {
+        member.counters.refused.list()
+    } else {
+        context.request(node.id, &peer::request::Refusals, PEER_TIMEOUT).await.unwrap_or_default()
+    };
+    refused
+        .into_iter()
+        .map(|refused| RefusedLogin {
+            at: refused.at.as_secs(),
+            times: refused.times,
+            username: refused.username,
+            mac_address: refused.mac,
+            interface: refused.interface,
+            circuit_id: refused.circuit_id,
+            reason: refused.reason,
+            node: node.name.clone(),
+        })
+        .collect()
 }
 
 /// List recently rejected logins
@@ -136,27 +168,7 @@ pub async fn refused_logins(
     let context = &member.context;
     let state = context.store.state();
     let data = state.nodes().filter(|node| node.role == NodeRole::Data || node.id == context.me);
-    let lists = data.map(|node| async move {
-        let refused = if node.id == context.me {
-            member.counters.refused.list()
-        } else {
-            context
-                .request(node.id, &peer::request::Refusals, PEER_TIMEOUT)
-                .await
-                .unwrap_or_default()
-        };
-        let to_info = |refused: Refused| RefusedLogin {
-            at: refused.at.as_secs(),
-            times: refused.times,
-            username: refused.username,
-            mac_address: refused.mac,
-            interface: refused.interface,
-            circuit_id: refused.circuit_id,
-            reason: refused.reason,
-            node: node.name.clone(),
-        };
-        refused.into_iter().map(to_info).collect::<Vec<_>>()
-    });
+    let lists = data.map(|node| refused_on(member, node));
     let mut refused = join_all(lists).await.concat();
     if let Some(wanted) = query.search.map(|text| text.to_lowercase()) {
         refused.retain(|login| {
@@ -193,7 +205,8 @@ pub async fn subscriber_usage(
     if from > to {
         return Err(ApiError::invalid("to", "is earlier than from"));
     }
-    let (meta, traffic) = (Meta::at(state.applied()), member.traffic.clone());
+    let meta = Meta::at(state.applied());
+    let traffic = member.traffic.clone();
     let list = scan(move || page(&state, &traffic, &query, &(from..=to), now, today)).await?;
     Ok(Enveloped(list, meta))
 }

@@ -28,6 +28,12 @@ const TUNNELS: Items<IpsecTunnelConfig> = Items {
     of: |all| &all.vpn.ipsec.tunnels,
 };
 
+/// Returns whether the node with this name is the active node of any group.
+fn is_active(state: &raft_store::State, name: &str) -> bool {
+    state.nodes().any(|n| n.name == name && state.groups().any(|g| g.owner == Some(n.id)))
+}
+
+/// Returns all tunnels, without their keys, with the status that the data nodes report.
 async fn list_with_status(
     api: &Api,
     state: &raft_store::State,
@@ -35,20 +41,19 @@ async fn list_with_status(
     let responses = request_all(api, &request::Ipsec).await?;
     let mut states: Vec<_> =
         responses.into_iter().filter_map(|(_, states)| states).flatten().collect();
-    // The previous active node keeps its tunnels for a few seconds while fenced; prefer the current one.
-    let owns = |node: &String| {
-        state.nodes().any(|n| n.name == *node && state.groups().any(|g| g.owner == Some(n.id)))
-    };
-    states.sort_by_key(|(_, state)| state.node.as_ref().is_some_and(owns));
+    // The previous active node keeps its tunnels for a few seconds while fenced. The current one's reports are sorted
+    // last, so that they replace the others in the map.
+    states
+        .sort_by_key(|(_, tunnel)| tunnel.node.as_ref().is_some_and(|node| is_active(state, node)));
     let mut states = BTreeMap::from_iter(states);
     let local_addr = running(state).config.vpn.address;
-    let one = |(id, config): (String, IpsecTunnelConfig)| IpsecTunnel {
+    let tunnels = TUNNELS.all(state).into_iter().map(|(id, config)| IpsecTunnel {
         state: states.remove(&id).unwrap_or_default(),
         config: IpsecTunnelConfig { preshared_key: None, ..config },
         id,
         local_addr,
-    };
-    Ok(TUNNELS.all(state).into_iter().map(one).collect())
+    });
+    Ok(tunnels.collect())
 }
 
 /// Returns a tunnel once the change in `meta` is applied locally.
@@ -115,7 +120,8 @@ pub async fn update_ipsec_tunnel(
         *tunnel = IpsecTunnelConfig { preshared_key, ..new.clone() };
         Ok(())
     };
-    changed(&api, &id, TUNNELS.edit(&api, &id, &caller, &edit).await?).await
+    let meta = TUNNELS.edit(&api, &id, &caller, &edit).await?;
+    changed(&api, &id, meta).await
 }
 
 /// Delete an IPsec tunnel

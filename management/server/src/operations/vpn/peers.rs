@@ -52,20 +52,29 @@ fn free(tunnel: &TunnelConfig) -> Result<IpAddr, ApiError> {
         .ok_or_else(|| ApiError::conflict(format!("{} has no free address", tunnel.address)))
 }
 
-/// Renders a peer's configuration file, which routes `allowed_ips` through the tunnel. See wg-quick(8).
+/// Joins values with commas; `None` if there are none.
+fn list<T: ToString>(all: impl IntoIterator<Item = T>) -> Option<String> {
+    let all: Vec<_> = all.into_iter().map(|one| one.to_string()).collect();
+    if all.is_empty() { None } else { Some(all.join(", ")) }
+}
+
+/// Returns a key as it is written in a configuration file.
+fn key_text(key: &Secret) -> String {
+    key.expose().trim().to_owned()
+}
+
+/// Renders the lines of one section of a configuration file. Keys without a value are left out.
+fn section(lines: &[(&str, Option<String>)]) -> String {
+    lines.iter().filter_map(|(key, value)| Some(format!("{key} = {}\n", value.as_ref()?))).collect()
+}
+
+/// Renders a peer's configuration file, which routes the networks `routed` through the tunnel. See wg-quick(8).
 fn file(tunnel: &TunnelConfig, peer: &PeerConfig, endpoint: Ipv4Addr, routed: &[IpNet]) -> Secret {
-    fn list<T: ToString>(all: impl IntoIterator<Item = T>) -> Option<String> {
-        let all: Vec<_> = all.into_iter().map(|one| one.to_string()).collect();
-        (!all.is_empty()).then(|| all.join(", "))
-    }
-    let secret = |key: &Option<Secret>| key.as_ref().map(|key| key.expose().trim().to_owned());
-    let section = |lines: &[(&str, Option<String>)]| -> String {
-        lines
-            .iter()
-            .filter_map(|(key, value)| Some(format!("{key} = {}\n", value.as_ref()?)))
-            .collect()
+    let own = match &peer.private_key {
+        Some(key) => key_text(key),
+        // The peer was created with only its public key.
+        None => "THE PEER'S OWN".to_owned(),
     };
-    let own = secret(&peer.private_key).unwrap_or_else(|| "THE PEER'S OWN".to_owned());
     let interface = section(&[
         ("PrivateKey", Some(own)),
         ("Address", list(peer.networks().take(1))),
@@ -74,7 +83,7 @@ fn file(tunnel: &TunnelConfig, peer: &PeerConfig, endpoint: Ipv4Addr, routed: &[
     ]);
     let gateway = section(&[
         ("PublicKey", Some(public_key(tunnel.private_key.as_ref()))),
-        ("PresharedKey", secret(&peer.preshared_key)),
+        ("PresharedKey", peer.preshared_key.as_ref().map(key_text)),
         ("Endpoint", Some(format!("{endpoint}:{}", tunnel.listen_port))),
         ("AllowedIPs", list(routed)),
         ("PersistentKeepalive", Some(peer.keepalive.unwrap_or(KEEPALIVE_S).to_string())),
@@ -116,9 +125,12 @@ pub async fn create_peer(
     Body(mut new): Body<PeerConfig>,
 ) -> Result<(StatusCode, Enveloped<Peer>), ApiError> {
     if new.public_key.is_empty() {
-        let private =
-            new.private_key.take().map_or_else(|| new_key(&api, &caller, "peer-key"), Ok)?;
-        (new.public_key, new.private_key) = (public_key(Some(&private)), Some(private));
+        let private = match new.private_key.take() {
+            Some(key) => key,
+            None => new_key(&api, &caller, "peer-key")?,
+        };
+        new.public_key = public_key(Some(&private));
+        new.private_key = Some(private);
     }
     let peer = new_id(&api, &caller, "peers")?;
     let edit = |tunnel: &mut TunnelConfig| {
@@ -194,7 +206,8 @@ pub async fn update_peer(
         let old = tunnel.peers.remove(&peer).ok_or_else(|| unknown(&peer))?;
         let mut new = new.clone();
         if new.public_key.is_empty() || new.public_key == old.public_key {
-            (new.public_key, new.private_key) = (old.public_key, old.private_key);
+            new.public_key = old.public_key;
+            new.private_key = old.private_key;
         }
         new.preshared_key =
             new.preshared_key.or(old.preshared_key).filter(|key| !key.expose().is_empty());
@@ -247,15 +260,15 @@ pub async fn peer_files(
     let state = api.read(level).await?;
     let tunnel = TUNNELS.one(&state, &id)?;
     let peer = tunnel.peers.get(&peer).ok_or_else(|| unknown(&peer))?;
-    let unset =
-        || ApiError::conflict("vpn.address is not set: it is the endpoint that peers connect to");
-    let endpoint = running(&state).config.vpn.address.ok_or_else(unset)?;
+    let endpoint = running(&state).config.vpn.address.ok_or_else(|| {
+        ApiError::conflict("vpn.address is not set: it is the endpoint that peers connect to")
+    })?;
     let routes = tunnel.split_routes.iter().filter_map(Network::get);
     let split: Vec<_> =
         tunnel.interface_address().into_iter().chain(routes).map(|net| net.trunc()).collect();
     let all = [IpNet::V4(ipnet::Ipv4Net::default()), IpNet::V6(ipnet::Ipv6Net::default())];
-    let [full_tunnel, split_tunnel] =
-        [&all[..], &split].map(|routed| file(&tunnel, peer, endpoint, routed));
+    let full_tunnel = file(&tunnel, peer, endpoint, &all);
+    let split_tunnel = file(&tunnel, peer, endpoint, &split);
     Ok(Enveloped(PeerFiles { full_tunnel, split_tunnel }, meta_of_running(&state)))
 }
 
