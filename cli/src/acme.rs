@@ -36,25 +36,29 @@ pub(crate) enum AcmeCommand {
     },
 }
 
+/// Returns the error of the last order, or else that of the first webhook that failed.
 fn problem(status: &AcmeStatus) -> Option<String> {
-    let webhook = || {
-        status
-            .webhooks
-            .iter()
-            .find_map(|(name, delivery)| Some(format!("{name}: {}", delivery.error.as_ref()?)))
-    };
-    status.error.clone().or_else(webhook)
+    if let Some(error) = &status.error {
+        return Some(error.clone());
+    }
+    for (name, delivery) in &status.webhooks {
+        if let Some(error) = &delivery.error {
+            return Some(format!("{name}: {error}"));
+        }
+    }
+    None
 }
 
 pub(crate) async fn run(global: &Global, command: AcmeCommand) -> Result<(), CliError> {
-    let (client, json) = (global.client()?, global.json);
+    let client = global.client()?;
+    let json = global.json;
     let answer = match command {
         AcmeCommand::List => {
             return output::answer(json, &client.acme_certificates().await?, |list| {
                 let mut table = output::table(&["NAME", "HOST", "STATE", "EXPIRES", "PROBLEM"]);
                 for one in &list.items {
-                    let (state, expires) =
-                        (one.status.state.as_str(), or_dash(one.status.expires_at.map(time)));
+                    let state = one.status.state.as_str();
+                    let expires = or_dash(one.status.expires_at.map(time));
                     table.add_row([
                         &*one.id,
                         &one.common_name,
@@ -76,13 +80,14 @@ pub(crate) async fn run(global: &Global, command: AcmeCommand) -> Result<(), Cli
         AcmeCommand::Renew { name } => client.acme_renew(&name).await?,
         AcmeCommand::Publish { name } => client.acme_publish(&name).await?,
     };
-    match problem(&answer.data) {
-        _ if answer.data.state == AcmeState::Renewing => {
-            Err(CliError::NotYet("the order is still running; see `bngctl acme list`".to_owned()))
-        }
-        Some(why) => Err(CliError::Refused(why)),
-        None => output::answer(json, &answer, |status| {
-            format!("valid until {}", or_dash(status.expires_at.map(time)))
-        }),
+    if answer.data.state == AcmeState::Renewing {
+        let why = "the order is still running; see `bngctl acme list`";
+        return Err(CliError::NotYet(why.to_owned()));
     }
+    if let Some(why) = problem(&answer.data) {
+        return Err(CliError::Refused(why));
+    }
+    output::answer(json, &answer, |status| {
+        format!("valid until {}", or_dash(status.expires_at.map(time)))
+    })
 }

@@ -31,11 +31,13 @@ pub(crate) struct AuditArgs {
 }
 
 pub(crate) async fn run(global: &Global, args: AuditArgs) -> Result<(), CliError> {
-    let kind = (!args.kind.is_empty()).then(|| args.kind.join(","));
+    let kind = if args.kind.is_empty() { None } else { Some(args.kind.join(",")) };
     let query = AuditQuery { limit: Some(args.limit), before: args.before, kind };
     let answer = global.client()?.audit(&query).await?;
     output::answer(global.json, &answer, |list| table(&list.audit))?;
-    if let Some(next) = answer.data.next.filter(|_| !global.json) {
+    if !global.json
+        && let Some(next) = answer.data.next
+    {
         output::notice(format!("there is more: --before {next}"));
     }
     Ok(())

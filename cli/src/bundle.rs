@@ -158,9 +158,10 @@ fn index(files: &[(String, String)]) -> String {
 
 /// Truncates oversized text, keeping its end.
 fn keep_tail(text: String) -> String {
-    let Some(over) = text.len().checked_sub(FILE_BYTES_MAX).filter(|n| *n > 0) else {
+    if text.len() <= FILE_BYTES_MAX {
         return text;
-    };
+    }
+    let over = text.len() - FILE_BYTES_MAX;
     let start = (over..text.len()).find(|at| text.is_char_boundary(*at)).unwrap_or(text.len());
     format!("[{start} bytes omitted]\n{}", &text[start..])
 }
@@ -179,8 +180,8 @@ async fn run_local(name: String, command: &'static [&'static str]) -> (String, S
     command.args(arguments).stdin(Stdio::null()).kill_on_drop(true);
     let text = match tokio::time::timeout(COMMAND_TIMEOUT, command.output()).await {
         Ok(Ok(done)) => {
-            let (out, err) =
-                (String::from_utf8_lossy(&done.stdout), String::from_utf8_lossy(&done.stderr));
+            let out = String::from_utf8_lossy(&done.stdout);
+            let err = String::from_utf8_lossy(&done.stderr);
             format!("{out}{err}")
         }
         Ok(Err(e)) => format!("not available: {program}: {e}"),
@@ -206,12 +207,13 @@ fn mask_fields(value: &mut Value) {
             for (name, value) in fields {
                 let name = name.to_ascii_lowercase();
                 let last = name.rsplit('_').next().unwrap_or(&name);
-                if SECRET_FIELDS.contains(&last) && !value.is_number() && !value.is_boolean() {
+                let can_hold_secret = !value.is_number() && !value.is_boolean();
+                if SECRET_FIELDS.contains(&last) && can_hold_secret {
                     *value = Value::from(MASK);
                 } else if let Value::String(url) = value
                     && (last == "url" || last == "endpoint")
                 {
-                    // It may contain spaces, at which a URL within a text ends.
+                    // This URL may contain spaces, and `mask_text` would mask it only up to the first one.
                     *url = mask_url(url);
                 } else {
                     mask_fields(value);
@@ -234,19 +236,23 @@ fn mask_text(text: &str) -> String {
         } else if !inside_key {
             mask_line(&mask_urls_in(line), &mut out);
         }
-        inside_key &= !line.contains("-----END");
+        if line.contains("-----END") {
+            inside_key = false;
+        }
         out.push('\n');
     }
     out
 }
 
+/// Appends a line to `out`, with each word masked from a secret's prefix to its end.
 fn mask_line(mut line: &str, out: &mut String) {
-    let first = |line: &str| SECRET_PREFIXES.iter().filter_map(|prefix| line.find(prefix)).min();
-    while let Some(at) = first(line) {
+    while let Some(at) = SECRET_PREFIXES.iter().filter_map(|prefix| line.find(prefix)).min() {
         out.push_str(&line[..at]);
         out.push_str(MASK);
-        let ends = |c: char| c.is_whitespace() || "\"',;)".contains(c);
-        line = line[at..].find(ends).map_or("", |end| &line[at + end..]);
+        line = match line[at..].find(|c: char| c.is_whitespace() || "\"',;)".contains(c)) {
+            Some(secret_len) => &line[at + secret_len..],
+            None => "",
+        };
     }
     out.push_str(line);
 }

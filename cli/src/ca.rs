@@ -87,7 +87,8 @@ pub(crate) struct IssueArgs {
 }
 
 pub(crate) async fn run(global: &Global, command: CaCommand) -> Result<(), CliError> {
-    let (client, json) = (global.client()?, global.json);
+    let client = global.client()?;
+    let json = global.json;
     match command {
         CaCommand::Init { name, organization, days, replace } => {
             let request =
@@ -127,7 +128,7 @@ fn write(path: &Path, text: &str) -> Result<(), CliError> {
 }
 
 async fn issue(global: &Global, args: IssueArgs) -> Result<(), CliError> {
-    // Find an unusable file before there is a certificate.
+    // Both files are tried first, so that no certificate is issued that cannot be saved.
     for path in [&args.cert_file, &args.key_file] {
         create(path)?;
         std::fs::remove_file(path).map_err(|e| CliError::file(path, e))?;

@@ -314,11 +314,14 @@ async fn join(global: &Global, token: String, bootstrap: &Bootstrap) -> Result<(
 /// Resolves a node name or number to its ID.
 pub(crate) async fn resolve(client: &Client, node: &str) -> Result<NodeId, CliError> {
     let members = client.members().await?.data.members;
-    let named = members.iter().find(|m| m.name == node).map(|m| m.id);
-    named.or_else(|| node.parse().ok().map(NodeId)).ok_or_else(|| {
-        let names: Vec<_> = members.iter().map(|m| m.name.as_str()).collect();
-        CliError::NotFound(format!("there is no node {node:?}; members are {}", names.join(", ")))
-    })
+    if let Some(member) = members.iter().find(|m| m.name == node) {
+        return Ok(member.id);
+    }
+    if let Ok(id) = node.parse() {
+        return Ok(NodeId(id));
+    }
+    let names: Vec<_> = members.iter().map(|m| m.name.as_str()).collect();
+    Err(CliError::NotFound(format!("there is no node {node:?}; members are {}", names.join(", "))))
 }
 
 fn role(role: NodeRole) -> &'static str {
@@ -359,18 +362,20 @@ fn status(s: &ClusterStatus) -> String {
             n.api_addr.to_string(),
         ]);
     }
-    let failure = |n: &api::types::NodeStatus| {
-        Some(format!("\n\nThe store of {} has failed: {}", n.name, n.store_failure.as_ref()?))
-    };
-    let failures: String = s.nodes.iter().filter_map(failure).collect();
+    let mut failures = String::new();
+    for n in &s.nodes {
+        if let Some(failure) = &n.store_failure {
+            failures += &format!("\n\nThe store of {} has failed: {failure}", n.name);
+        }
+    }
     let paths = paths::warning(s);
     let more =
         if s.problems.is_empty() { "" } else { "\n\nThere are problems; see `bngctl status`." };
-    let quorum = s
-        .quorum_notice()
-        .or_else(|| is_pair(s).then(|| PAIR_NOTICE.to_owned()))
-        .map(|notice| format!("{notice}\n\n"))
-        .unwrap_or_default();
+    let quorum = match s.quorum_notice() {
+        Some(notice) => format!("{notice}\n\n"),
+        None if is_pair(s) => format!("{PAIR_NOTICE}\n\n"),
+        None => String::new(),
+    };
     format!(
         "{head}\n\n{quorum}{}\n\n{paths}{}{failures}{more}",
         output::rows(&table),

@@ -77,9 +77,9 @@ impl Names {
                 client.limits().await?.data.limits.into_iter().map(|one| one.name).collect()
             }
             Self::Customers => {
-                // The list is sorted, and begins after this name.
+                // The sorted list begins after the prefix, so a customer of exactly that name is fetched separately.
                 let exact = client.local_user(prefix).await.ok().map(|answer| answer.data);
-                let after = Some(prefix.to_owned()).filter(|prefix| !prefix.is_empty());
+                let after = if prefix.is_empty() { None } else { Some(prefix.to_owned()) };
                 let query =
                     LocalUserQuery { after, limit: Some(CUSTOMERS_MAX), ..Default::default() };
                 let later = client.local_users(&query).await?.data.users;
@@ -88,29 +88,31 @@ impl Names {
         })
     }
 
+    /// Fetches the names with the stored login. Returns `None` on any error, or after [`TIMEOUT`].
+    fn fetch_blocking(self, prefix: &str) -> Option<Vec<String>> {
+        // Any command without flags yields the global options of the environment.
+        let global = Cli::try_parse_from([PROGRAM, "version"]).ok()?.global;
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
+        let fetch = async { tokio::time::timeout(TIMEOUT, self.fetch(&global, prefix)).await };
+        let in_time = runtime.block_on(fetch).ok()?;
+        in_time.ok()
+    }
+
     /// Returns the names that begin with `typed`, or none if the cluster does not answer.
     fn complete(self, typed: &OsStr) -> Vec<CompletionCandidate> {
         let prefix = typed.to_string_lossy();
-        let fetch = || {
-            let global = Cli::try_parse_from([PROGRAM, "version"]).ok()?.global;
-            let runtime =
-                tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
-            runtime
-                .block_on(async {
-                    tokio::time::timeout(TIMEOUT, self.fetch(&global, &prefix)).await
-                })
-                .ok()?
-                .ok()
-        };
-        // bash inserts a name without quoting it.
-        let is_plain =
-            |name: &str| name.chars().all(|c| c.is_alphanumeric() || "@._:+-".contains(c));
-        let names = fetch().unwrap_or_default().into_iter();
+        let names = self.fetch_blocking(&prefix).unwrap_or_default();
         names
-            .filter(|name| name.starts_with(&*prefix) && is_plain(name))
+            .into_iter()
+            .filter(|name| name.starts_with(&*prefix) && is_safe_unquoted(name))
             .map(CompletionCandidate::new)
             .collect()
     }
+}
+
+/// Returns whether a name may be offered, given that bash inserts it without quoting it.
+fn is_safe_unquoted(name: &str) -> bool {
+    name.chars().all(|c| c.is_alphanumeric() || "@._:+-".contains(c))
 }
 
 fn with_names(command: Command, family: &str) -> Command {
@@ -136,13 +138,13 @@ pub(crate) fn answer_shell(version: &'static str) {
 
 /// Prints the script that makes a shell ask.
 pub(crate) fn print_script(shell: Shell) -> Result<(), CliError> {
-    let (shells, mut script) = (Shells::builtins(), Vec::new());
-    let completer = shells.completer(&shell.to_string());
+    let shells = Shells::builtins();
+    let mut script = Vec::new();
+    let unsupported = || CliError::Usage(format!("there is no completion for {shell}"));
+    let completer = shells.completer(&shell.to_string()).ok_or_else(unsupported)?;
     completer
-        .and_then(|completer| {
-            completer.write_registration(VARIABLE, PROGRAM, PROGRAM, PROGRAM, &mut script).ok()
-        })
-        .ok_or_else(|| CliError::Usage(format!("there is no completion for {shell}")))?;
+        .write_registration(VARIABLE, PROGRAM, PROGRAM, PROGRAM, &mut script)
+        .map_err(|_| unsupported())?;
     let autoload = if shell == Shell::Zsh { ZSH_AUTOLOAD } else { "" };
     output::line(format!("{}{autoload}", String::from_utf8_lossy(&script).trim_start()))
 }

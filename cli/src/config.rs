@@ -13,6 +13,7 @@ use api::types::config::{
 use clap::Subcommand;
 use client::{Answer, Client};
 use serde_json::Value;
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -166,13 +167,14 @@ pub(crate) async fn run(global: &Global, command: ConfigCommand) -> Result<(), C
             warn_before_commit(&client).await;
             let request = CommitRequest { comment, confirm_s: None };
             output::answer(json, &client.config_commit(&request).await?, |done| {
-                let window = done.confirm_deadline.map(|at| {
-                    let at = crate::format::time(at);
-                    format!(
+                let mut text = committed(done);
+                if let Some(deadline) = done.confirm_deadline {
+                    let at = crate::format::time(deadline);
+                    text += &format!(
                         "\nunconfirmed: rolls back at {at} unless `bngctl config commit` confirms it"
-                    )
-                });
-                committed(done) + &window.unwrap_or_default()
+                    );
+                }
+                text
             })
         }
         ConfigCommand::CommitConfirm { within, comment } => {
@@ -222,11 +224,7 @@ pub(crate) async fn commit_values(
         let why = "there are uncommitted or unconfirmed changes; see `bngctl config compare`, then commit or discard them";
         return Err(CliError::Refused(why.to_owned()));
     }
-    let is_set = |(path, value): &(String, Value)| {
-        let keys = config::keys(path).unwrap_or_default();
-        keys.iter().fold(&now.config, |section, key| &section[key]) == value
-    };
-    if values.iter().all(is_set) {
+    if values.iter().all(|(path, value)| value_at(&now.config, path) == value) {
         let unchanged = ApplyRequest { changes: Vec::new(), comment };
         return Ok(client.config_apply(&unchanged).await?);
     }
@@ -248,6 +246,20 @@ pub(crate) async fn commit_values(
     Ok(done?)
 }
 
+/// Returns the value at a dotted path, or null if there is none.
+fn value_at<'a>(tree: &'a Value, path: &str) -> &'a Value {
+    let keys = config::keys(path).unwrap_or_default();
+    keys.iter().fold(tree, |section, key| &section[key])
+}
+
+/// Returns whether one of the errors says that `section` has no setting `key`.
+fn is_unknown_key(errors: &[FieldError], section: &[String], key: &str) -> bool {
+    errors.iter().any(|error| {
+        let unknown = error.message.strip_prefix(config::NO_SETTING).unwrap_or_default();
+        error.path == section.join(".") && unknown.split(", ").any(|one| one == key)
+    })
+}
+
 /// Sets a value, and fails if its key does not exist.
 async fn set(json: bool, client: &Client, path: String, value: String) -> Result<(), CliError> {
     let value = serde_json::from_str(&value).unwrap_or(Value::String(value));
@@ -255,14 +267,11 @@ async fn set(json: bool, client: &Client, path: String, value: String) -> Result
     let answer = client.config_set(&SetRequest { path, value }).await?;
     print_edit(json, &answer)?;
     // The node decides, since it may know newer keys than this build.
-    let is_unknown = |at: &usize| {
-        answer.data.errors.iter().any(|error| {
-            let unknown = error.message.strip_prefix(config::NO_SETTING).unwrap_or_default();
-            error.path == keys[..*at].join(".") && unknown.split(", ").any(|key| key == keys[*at])
-        })
-    };
-    let Some(at) = (0..keys.len()).find(is_unknown) else { return Ok(()) };
-    let (wrong, section) = (config::path(&keys[..=at]), config::path(&keys[..at]));
+    let unknown =
+        (0..keys.len()).find(|&at| is_unknown_key(&answer.data.errors, &keys[..at], &keys[at]));
+    let Some(at) = unknown else { return Ok(()) };
+    let wrong = config::path(&keys[..=at]);
+    let section = config::path(&keys[..at]);
     let explain = format!("bngctl config explain {section}");
     Err(CliError::Refused(format!(
         "there is no setting {wrong}: remove it with `bngctl config delete {wrong}`, and see `{}`",
@@ -284,8 +293,7 @@ async fn show(
     let mut at = &answer.data.config;
     if let Some(path) = path {
         for key in config::keys(path).map_err(|e| CliError::Usage(e.to_string()))? {
-            let none = || CliError::NotFound(format!("there is no {path}"));
-            at = at.get(key).ok_or_else(none)?;
+            at = at.get(key).ok_or_else(|| CliError::NotFound(format!("there is no {path}")))?;
         }
         if json {
             return output::line(at);
@@ -295,7 +303,7 @@ async fn show(
         serde_json::to_string_pretty(at).unwrap_or_default()
     })?;
     // Notices go to standard error, so that the output stays valid JSON.
-    if let Some(confirm) = answer.data.confirm.as_ref().filter(|_| !json) {
+    if !json && let Some(confirm) = &answer.data.confirm {
         output::notice(format!("committed by {}, awaiting confirmation", confirm.author));
     }
     if answer.data.pending && !json {
@@ -322,8 +330,11 @@ async fn diff(json: bool, client: &Client, from: u64, to: Option<u64>) -> Result
 /// Parses a configuration tree, either bare or inside the envelope of `config show --json`.
 fn parse_tree(text: &str) -> Result<Value, serde_json::Error> {
     let tree: Value = serde_json::from_str(text.trim_start_matches('\u{feff}'))?;
-    let enveloped = tree.pointer("/data/config").filter(|_| tree.get("status").is_some());
-    Ok(enveloped.cloned().unwrap_or(tree))
+    let is_envelope = tree.get("status").is_some();
+    if is_envelope && let Some(inner) = tree.pointer("/data/config") {
+        return Ok(inner.clone());
+    }
+    Ok(tree)
 }
 
 /// Prints the commit's warnings and the other users whose changes it includes.
@@ -345,8 +356,10 @@ async fn warn_before_commit(client: &Client) {
 }
 
 fn explain(json: bool, path: Option<&str>) -> Result<(), CliError> {
-    let keys = path.map_or(Ok(Vec::new()), config::keys);
-    let keys = keys.map_err(|e| CliError::Usage(e.to_string()))?;
+    let keys = match path {
+        Some(path) => config::keys(path).map_err(|e| CliError::Usage(e.to_string()))?,
+        None => Vec::new(),
+    };
     let Some(explanation) = config::explain(&keys) else {
         let inside = (0..keys.len()).rev().find(|n| config::explain(&keys[..*n]).is_some());
         let parent = config::path(&keys[..inside.unwrap_or(0)]);
@@ -388,25 +401,23 @@ fn differences(old: &Value, new: &Value, keys: &mut Vec<String>, all: &mut Vec<C
     if old == new {
         return;
     }
-    let none = serde_json::Map::new();
-    let members = |value: &Value| value.as_object().cloned();
-    let (before, after) = match (members(old), members(new)) {
-        (None, None) => {
-            let some = |value: &Value| (!value.is_null()).then(|| value.clone());
-            let path = config::path(keys);
-            return all.push(ConfigChange { path, before: some(old), after: some(new) });
-        }
-        (before, after) => (before.unwrap_or(none.clone()), after.unwrap_or(none)),
-    };
-    let names: std::collections::BTreeSet<_> = before.keys().chain(after.keys()).cloned().collect();
+    if !old.is_object() && !new.is_object() {
+        let path = config::path(keys);
+        all.push(ConfigChange { path, before: unless_null(old), after: unless_null(new) });
+        return;
+    }
+    // A side that is not a section counts as an empty one: indexing it by name yields null.
+    let sections = [old, new].into_iter().filter_map(Value::as_object);
+    let names: BTreeSet<&String> = sections.flat_map(|section| section.keys()).collect();
     for name in names {
-        let at =
-            |tree: &serde_json::Map<String, Value>| tree.get(&name).cloned().unwrap_or_default();
-        let (before, after) = (at(&before), at(&after));
-        keys.push(name);
-        differences(&before, &after, keys, all);
+        keys.push(name.clone());
+        differences(&old[name], &new[name], keys, all);
         keys.pop();
     }
+}
+
+fn unless_null(value: &Value) -> Option<Value> {
+    if value.is_null() { None } else { Some(value.clone()) }
 }
 
 fn print_edit(json: bool, answer: &Answer<EditResponse>) -> Result<(), CliError> {

@@ -3,7 +3,7 @@
 use crate::error::CliError;
 use crate::output;
 use api::types::config::text;
-use api::types::import::{ConvertQuery, ConvertReport};
+use api::types::import::{ConvertQuery, ConvertReport, SkippedSetting};
 use client::Client;
 use std::path::PathBuf;
 
@@ -22,36 +22,37 @@ pub(crate) struct ImportArgs {
     encoding: Option<String>,
 }
 
+/// Formats a title with its lines indented below it; `None` if there are no lines.
 fn section(title: &str, lines: impl Iterator<Item = String>) -> Option<String> {
     let lines = Vec::from_iter(lines.map(|line| format!("  {line}")));
-    (!lines.is_empty()).then(|| format!("{title}:\n{}", lines.join("\n")))
+    if lines.is_empty() { None } else { Some(format!("{title}:\n{}", lines.join("\n"))) }
+}
+
+fn skipped_line(one: &SkippedSetting) -> String {
+    let plural = if one.count > 1 { "s" } else { "" };
+    let setting = if one.setting.is_empty() { String::new() } else { format!("{}: ", one.setting) };
+    format!("line{plural} {}: {setting}{}", one.lines_text(), one.reason)
 }
 
 fn summary(report: &ConvertReport) -> String {
     let ConvertReport { format, dry_run, changes, errors, skipped, notes, customers } = report;
-    let skipped = skipped.iter().map(|one| {
-        let plural = if one.count > 1 { "s" } else { "" };
-        let setting =
-            if one.setting.is_empty() { String::new() } else { format!("{}: ", one.setting) };
-        format!("line{plural} {}: {setting}{}", one.lines_text(), one.reason)
-    });
-    let mut steps = vec![match (dry_run, errors.is_empty()) {
-        (true, _) => "Nothing was changed. Run the command again without --dry-run.".to_owned(),
-        (false, true) => {
-            "`bngctl config commit` applies the candidate, and `bngctl config discard` drops it."
-                .to_owned()
-        }
-        (false, false) => {
-            "Correct the errors with `bngctl config set` or `delete`, then commit.".to_owned()
-        }
-    }];
-    steps.extend((*customers > 0).then(|| {
-        format!("Customers in the file: {customers}. After the commit, `bngctl subscriber import` takes them from it.")
-    }));
+    let first_step = if *dry_run {
+        "Nothing was changed. Run the command again without --dry-run."
+    } else if errors.is_empty() {
+        "`bngctl config commit` applies the candidate, and `bngctl config discard` drops it."
+    } else {
+        "Correct the errors with `bngctl config set` or `delete`, then commit."
+    };
+    let mut steps = vec![first_step.to_owned()];
+    if *customers > 0 {
+        steps.push(format!(
+            "Customers in the file: {customers}. After the commit, `bngctl subscriber import` takes them from it."
+        ));
+    }
     let sections = [
         Some(format!("Read as a configuration of {format}.")),
         section("Changes", text(changes).lines().map(str::to_owned)),
-        section("Not taken", skipped),
+        section("Not taken", skipped.iter().map(skipped_line)),
         section("To check", notes.iter().map(|note| format!("- {note}"))),
         section(
             "Errors",

@@ -54,7 +54,7 @@ pub(crate) async fn run(global: &Global, command: EventsCommand) -> Result<(), C
     let EventsCommand::Follow(args) = command;
     let kinds: Vec<_> = args.events.iter().map(|kind| kind.label()).collect();
     let query = EventQuery {
-        events: (!kinds.is_empty()).then(|| kinds.join(",")),
+        events: if kinds.is_empty() { None } else { Some(kinds.join(",")) },
         service: args.service.map(TypeFilter::from),
         username: args.user,
         group: args.group,
@@ -83,11 +83,12 @@ pub(crate) async fn run(global: &Global, command: EventsCommand) -> Result<(), C
 fn text(event: &SubscriberEvent) -> String {
     let data = &event.data;
     let reason = data.reason.as_deref().map_or_else(String::new, |why| format!("  {why}"));
-    let traffic = data
-        .bytes_out
-        .zip(data.bytes_in)
-        .map(|(received, sent)| format!("  received {}, sent {}", bytes(received), bytes(sent)));
-    let traffic = traffic.unwrap_or_default();
+    let traffic = match (data.bytes_out, data.bytes_in) {
+        (Some(received), Some(sent)) => {
+            format!("  received {}, sent {}", bytes(received), bytes(sent))
+        }
+        _ => String::new(),
+    };
     format!(
         "{}  {:<15}  {}  {}  {}  {}  {}  {}{reason}{traffic}",
         event.timestamp,

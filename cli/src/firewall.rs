@@ -59,7 +59,8 @@ pub(crate) enum FirewallCommand {
 }
 
 pub(crate) async fn run(global: &Global, command: FirewallCommand) -> Result<(), CliError> {
-    let (client, json) = (global.client()?, global.json);
+    let client = global.client()?;
+    let json = global.json;
     match command {
         FirewallCommand::Import(args) => crate::opnsense::run(global, args).await,
         FirewallCommand::Rules => {
@@ -82,10 +83,10 @@ pub(crate) async fn run(global: &Global, command: FirewallCommand) -> Result<(),
         }
         FirewallCommand::Country { address } => {
             output::answer(json, &client.country_of(address).await?, |found| {
-                let location = found.country.as_ref().zip(found.network.as_ref());
-                let location =
-                    location.map(|(country, network)| format!("{country} (network {network})"));
-                let location = location.unwrap_or_else(|| "no country".to_owned());
+                let location = match (&found.country, &found.network) {
+                    (Some(country), Some(network)) => format!("{country} (network {network})"),
+                    _ => "no country".to_owned(),
+                };
                 format!(
                     "{address} is in {location}, according to the GeoIP database of {}",
                     time(found.built_at)
@@ -110,6 +111,12 @@ fn enum_name(choice: serde_json::Result<Value>) -> String {
 /// Formats a source or destination.
 fn endpoint(address: &str, port: Option<&String>) -> String {
     port.map_or_else(|| address.to_owned(), |port| format!("{address} port {port}"))
+}
+
+/// Formats the source or destination of a logged packet, where port 0 stands for none.
+fn logged_endpoint(address: IpAddr, port: u16) -> String {
+    let port = if port == 0 { None } else { Some(port.to_string()) };
+    endpoint(&address.to_string(), port.as_ref())
 }
 
 fn rule_table(rules: &[Rule]) -> String {
@@ -190,9 +197,6 @@ fn hit_table(list: &RuleHitList) -> String {
 fn log_table(packets: &[LoggedPacket]) -> String {
     let mut table =
         output::table(&["TIME", "NODE", "RULE", "ACTION", "INTERFACE", "PROTOCOL", "FROM", "TO"]);
-    let endpoint = |address: IpAddr, port: u16| {
-        endpoint(&address.to_string(), (port != 0).then(|| port.to_string()).as_ref())
-    };
     for p in packets {
         table.add_row([
             time(p.at_ms / 1000),
@@ -201,8 +205,8 @@ fn log_table(packets: &[LoggedPacket]) -> String {
             p.action.clone(),
             p.interface.clone(),
             p.protocol.clone(),
-            endpoint(p.src_addr, p.src_port),
-            endpoint(p.dst_addr, p.dst_port),
+            logged_endpoint(p.src_addr, p.src_port),
+            logged_endpoint(p.dst_addr, p.dst_port),
         ]);
     }
     output::rows(&table)

@@ -33,11 +33,17 @@ fn remarks(status: &FlowExportStatus) -> Vec<String> {
     if status.sampling.is_none() {
         return vec!["flow export is disabled: add to flow_export.collectors".to_owned()];
     }
-    let remark = |FlowExportNode { node, exporter }: &FlowExportNode| match exporter {
-        Some(exporter) => Some(format!("{node} exports no flows: {}", exporter.failure.as_ref()?)),
-        None => Some(format!("{node} does not respond")),
-    };
-    status.nodes.iter().filter_map(remark).collect()
+    let mut remarks = Vec::new();
+    for FlowExportNode { node, exporter } in &status.nodes {
+        let Some(exporter) = exporter else {
+            remarks.push(format!("{node} does not respond"));
+            continue;
+        };
+        if let Some(failure) = &exporter.failure {
+            remarks.push(format!("{node} exports no flows: {failure}"));
+        }
+    }
+    remarks
 }
 
 fn table(status: &FlowExportStatus) -> String {

@@ -12,7 +12,8 @@ pub(crate) fn rate(bps: u64) -> String {
     }
     for (unit, suffix) in [(1_000_000_000, "G"), (1_000_000, "M"), (1000, "k")] {
         if bps >= unit && bps.is_multiple_of(unit / 10) {
-            let (whole, tenth) = (bps / unit, bps % unit / (unit / 10));
+            let whole = bps / unit;
+            let tenth = bps % unit / (unit / 10);
             return if tenth == 0 {
                 format!("{whole}{suffix}")
             } else {
@@ -25,17 +26,16 @@ pub(crate) fn rate(bps: u64) -> String {
 
 /// Formats a measured rate in bits per second, rounded to two significant digits: `0`, `64k`, `1.5M`.
 pub(crate) fn measured_rate(bps: u64) -> String {
-    let step = 10_u64.pow(bps.checked_ilog10().unwrap_or(0).saturating_sub(1));
     if bps == 0 || is_csv() {
-        bps.to_string()
-    } else {
-        rate(bps.saturating_add(step / 2) / step * step)
+        return bps.to_string();
     }
+    let second_digit = 10_u64.pow(bps.ilog10().saturating_sub(1));
+    rate(bps.saturating_add(second_digit / 2) / second_digit * second_digit)
 }
 
 /// Formats a sum of rates or a guarantee, where 0 is none.
 pub(crate) fn amount(bps: u64) -> String {
-    or_dash((bps > 0).then(|| rate(bps)))
+    if bps == 0 { "-".to_owned() } else { rate(bps) }
 }
 
 /// Formats a byte count with a decimal unit.
@@ -64,29 +64,36 @@ pub(crate) fn hours(seconds: u64) -> String {
 
 /// Parses an ISO 8601 time, optionally with an offset or a zone name, or Unix seconds.
 pub(crate) fn parse_time(text: &str) -> Result<u64, String> {
-    let seconds = text.parse().ok();
-    let at = || api::types::zone::parse_time(text).map(|at| at.as_secs());
-    seconds.or_else(at).ok_or_else(|| {
-        format!(
+    if let Ok(seconds) = text.parse() {
+        return Ok(seconds);
+    }
+    match api::types::zone::parse_time(text) {
+        Some(at) => Ok(at.as_secs()),
+        None => Err(format!(
             "{text:?} is not a time such as 2026-11-02T14:05:00Z or \"2026-11-02 14:05 Europe/Berlin\""
-        )
-    })
+        )),
+    }
 }
 
 /// Formats Unix seconds as RFC 3339 in UTC.
 pub(crate) fn time(s: u64) -> String {
-    let (days, rest) = (s / 86_400, s % 86_400);
-    // Days since 0000-03-01, so that the leap day ends a year; 400 years have 146,097 days.
-    let z = days + 719_468;
-    let (era, day) = (z / 146_097, z % 146_097);
-    let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
-    let day = day - (365 * year + year / 4 - year / 100);
-    let month = (5 * day + 2) / 153; // 0 is March
-    let d = day - (153 * month + 2) / 5 + 1;
-    let m = if month < 10 { month + 3 } else { month - 9 };
-    let y = era * 400 + year + u64::from(m <= 2);
-    let (h, min, s) = (rest / 3600, rest / 60 % 60, rest % 60);
-    format!("{y:04}-{m:02}-{d:02}T{h:02}:{min:02}:{s:02}Z")
+    // Days since 0000-03-01, so that the leap day ends a year. An era of 400 years has 146,097 days.
+    let days = s / 86_400 + 719_468;
+    let era = days / 146_097;
+    let day_of_era = days % 146_097;
+    let year_of_era =
+        (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
+    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
+    let months_since_march = (5 * day_of_year + 2) / 153;
+    let day = day_of_year - (153 * months_since_march + 2) / 5 + 1;
+    let month =
+        if months_since_march < 10 { months_since_march + 3 } else { months_since_march - 9 };
+    let year = era * 400 + year_of_era + u64::from(month <= 2);
+
+    let hour = s % 86_400 / 3600;
+    let minute = s / 60 % 60;
+    let second = s % 60;
+    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z")
 }
 
 /// Formats an optional value, with `-` for `None`.

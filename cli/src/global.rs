@@ -75,8 +75,10 @@ impl Global {
 
     /// Returns the node URLs: from the flags, else from the last login, else the default.
     pub(crate) fn urls(&self, profile: Option<&Profile>) -> Vec<String> {
+        if !self.url.is_empty() {
+            return self.url.clone();
+        }
         match profile {
-            _ if !self.url.is_empty() => self.url.clone(),
             Some(profile) if !profile.urls.is_empty() => profile.urls.clone(),
             Some(_) | None => vec![URL_DEFAULT.to_owned()],
         }
@@ -90,14 +92,12 @@ impl Global {
     /// Returns an authenticated client for `urls`, or for the configured nodes if `urls` is empty.
     pub(crate) fn client_of(&self, urls: Vec<String>) -> Result<Client, CliError> {
         let profile = Profile::load()?;
-        let stored = profile.as_ref().map(|p| (p.token.clone(), p.trust.clone()));
-        let (token, trust) = match (&self.token, stored) {
-            (Some(token), Some((_, trust))) => (Some(Secret::new(token.as_str())), Some(trust)),
-            (Some(token), None) => (Some(Secret::new(token.as_str())), None),
-            (None, Some((token, trust))) => (Some(token), Some(trust)),
-            (None, None) => (None, None),
+        let token = match &self.token {
+            Some(token) => Some(Secret::new(token.as_str())),
+            None => profile.as_ref().map(|profile| profile.token.clone()),
         };
-        let trust = self.trust()?.or(trust).unwrap_or(TlsTrust::System);
+        let stored_trust = profile.as_ref().map(|profile| profile.trust.clone());
+        let trust = self.trust()?.or(stored_trust).unwrap_or(TlsTrust::System);
         let urls = if urls.is_empty() { self.urls(profile.as_ref()) } else { urls };
         self.connect(urls, token, trust)
     }

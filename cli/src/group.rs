@@ -181,7 +181,7 @@ async fn wait_open(
     match tokio::time::timeout(limit, poll).await {
         Ok(result) => result,
         Err(_) => {
-            let (group, to) = (&done.group, &done.to);
+            let FailoverResponse { group, to, .. } = done;
             let s = limit.as_secs();
             Err(CliError::NotYet(format!(
                 "{to} is active for group {group} but not forwarding after {s} s"
@@ -205,7 +205,6 @@ fn takeovers(takeovers: &[Takeover]) -> String {
     .csv_title("REASON", "WHY")
     .csv_title("OUTAGE", "NO FENCE")
     .csv_title("MAX OUTAGE", "UNHEARD");
-    let ms = |ms: Option<u64>| or_dash(ms.map(|ms| format!("{ms} ms")));
     for t in takeovers {
         table.add_row([
             time(t.at),
@@ -215,11 +214,15 @@ fn takeovers(takeovers: &[Takeover]) -> String {
             t.epoch.to_string(),
             yes_no(t.planned).to_owned(),
             or_dash(t.reason.as_ref()),
-            ms(t.no_fence_ms),
-            ms(t.unheard_ms),
+            milliseconds(t.no_fence_ms),
+            milliseconds(t.unheard_ms),
         ]);
     }
     output::rows(&table)
+}
+
+fn milliseconds(ms: Option<u64>) -> String {
+    or_dash(ms.map(|ms| format!("{ms} ms")))
 }
 
 fn fence(fence: Option<Fence>) -> &'static str {
@@ -243,9 +246,11 @@ pub(crate) fn group_table(groups: &[GroupStatus]) -> String {
         "DHCP",
         "STANDBY",
     ];
-    // It comes last, so that the other columns keep their positions.
+    // The optional L2TP column comes last, so that the other columns keep their positions.
     let has_l2tp = groups.iter().any(|g| g.sessions.l2tp > 0);
-    titles.extend(has_l2tp.then_some("L2TP"));
+    if has_l2tp {
+        titles.push("L2TP");
+    }
     let mut table = output::table(&titles).csv_title("ACTIVE", "OWNER");
     for g in groups {
         let standby: Vec<_> = (g.nodes.iter())
@@ -253,7 +258,7 @@ pub(crate) fn group_table(groups: &[GroupStatus]) -> String {
             .map(|n| n.name.as_str())
             .collect();
         let standby = if standby.is_empty() { "none".to_owned() } else { standby.join(",") };
-        let cells = [
+        let mut cells = vec![
             g.name.clone(),
             g.vrid.to_string(),
             g.virtual_mac.to_string(),
@@ -264,10 +269,16 @@ pub(crate) fn group_table(groups: &[GroupStatus]) -> String {
             g.sessions.dhcp.to_string(),
             standby,
         ];
-        table.add_row(cells.into_iter().chain(has_l2tp.then(|| g.sessions.l2tp.to_string())));
+        if has_l2tp {
+            cells.push(g.sessions.l2tp.to_string());
+        }
+        table.add_row(cells);
     }
     let mut text = output::rows(&table);
-    for g in groups.iter().filter(|_| !output::is_csv()) {
+    if output::is_csv() {
+        return text;
+    }
+    for g in groups {
         text += &quorum_notice(g);
         for address in &g.strangers {
             text += &format!(
@@ -281,9 +292,14 @@ pub(crate) fn group_table(groups: &[GroupStatus]) -> String {
 
 /// Returns the lines about a group's hold or missing quorum, each after a line break.
 fn quorum_notice(g: &GroupStatus) -> String {
-    let alone = |since| format!("{} is forwarding without a quorum since {}.", g.name, time(since));
-    let lines = g.no_quorum_since.map(alone).into_iter().chain(g.quorum_notice());
-    lines.flat_map(|line| ["\n".to_owned(), line]).collect()
+    let mut text = String::new();
+    if let Some(since) = g.no_quorum_since {
+        text += &format!("\n{} is forwarding without a quorum since {}.", g.name, time(since));
+    }
+    if let Some(notice) = g.quorum_notice() {
+        text += &format!("\n{notice}");
+    }
+    text
 }
 
 fn show(g: &GroupStatus) -> String {

@@ -90,8 +90,9 @@ fn alerts(list: &AlertList) -> String {
         "RULE",
     ]);
     for one in &list.alerts {
-        let (source, destination, subscriber) =
-            (one.src_ip.to_string(), one.dst_ip.to_string(), or_dash(one.subscriber.as_ref()));
+        let source = one.src_ip.to_string();
+        let destination = one.dst_ip.to_string();
+        let subscriber = or_dash(one.subscriber.as_ref());
         let rule = format!("{} {}", one.signature_id, one.signature_msg);
         table.add_row([
             &*one.id,
@@ -126,26 +127,27 @@ fn rules(list: &IdsRuleList) -> String {
 
 /// Returns the first failed download in a list of rule sets.
 fn failed_download(sets: &serde_json::Value) -> Option<String> {
-    sets["items"].as_array()?.iter().find_map(|set| {
-        let mut downloads = set["status"]["downloads"].as_object()?.iter();
-        downloads.find_map(|(node, download)| {
-            Some(format!(
-                "{node} cannot download {}: {}",
-                set["id"].as_str()?,
-                download["error"].as_str()?
-            ))
-        })
-    })
+    for set in sets["items"].as_array()? {
+        let Some(id) = set["id"].as_str() else { continue };
+        let Some(downloads) = set["status"]["downloads"].as_object() else { continue };
+        for (node, download) in downloads {
+            if let Some(error) = download["error"].as_str() {
+                return Some(format!("{node} cannot download {id}: {error}"));
+            }
+        }
+    }
+    None
 }
 
 pub(crate) async fn run(global: &Global, command: IdsCommand) -> Result<(), CliError> {
-    let (client, json) = (global.client()?, global.json);
+    let client = global.client()?;
+    let json = global.json;
     match command {
         IdsCommand::Status => output::answer(json, &client.ids_stats().await?, status),
         IdsCommand::Alerts { subscriber, new, limit } => {
             let query = AlertQuery {
                 subscriber,
-                acknowledged: new.then_some(false),
+                acknowledged: if new { Some(false) } else { None },
                 limit: Some(limit),
                 ..AlertQuery::default()
             };
@@ -166,10 +168,10 @@ pub(crate) async fn run(global: &Global, command: IdsCommand) -> Result<(), CliE
         ),
         IdsCommand::Reload => {
             let answer = client.ids_reload().await?;
-            failed_download(&answer.data).map_or_else(
-                || output::answer(json, &answer, |_| "no download has failed"),
-                |why| Err(CliError::Refused(why)),
-            )
+            match failed_download(&answer.data) {
+                Some(why) => Err(CliError::Refused(why)),
+                None => output::answer(json, &answer, |_| "no download has failed"),
+            }
         }
         IdsCommand::Analyze => output::answer(json, &client.ai_analyze().await?, |done| {
             format!("classified {} alerts", done.classified)

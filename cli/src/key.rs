@@ -49,7 +49,7 @@ pub(crate) async fn run(global: &Global, command: KeyCommand) -> Result<(), CliE
             output::answer(json, &client.api_keys().await?, |list| table(&list.api_keys))
         }
         KeyCommand::Create { name, allow, expires_at } => {
-            let permissions = (!allow.is_empty()).then_some(allow);
+            let permissions = if allow.is_empty() { None } else { Some(allow) };
             let request = ApiKeyRequest { name, permissions, expires_at };
             let answer = client.create_api_key(&request).await?;
             output::answer(json, &answer, |created| created.key.expose().to_owned())?;

@@ -79,7 +79,9 @@ async fn run_command(version: &'static str) -> ExitCode {
         // A closed pipe, as with `| head`, is not a failure.
         Ok(()) | Err(CliError::OutputClosed) => ExitCode::SUCCESS,
         Err(e) => {
-            if let (Some(body), true) = (e.body(), e.wants_json()) {
+            if e.wants_json()
+                && let Some(body) = e.body()
+            {
                 let _closed = writeln!(std::io::stdout(), "{body}");
             }
             output::notice(format!("bngctl: {e}"));
@@ -144,8 +146,10 @@ async fn run(cli: Cli, version: &'static str) -> Result<(), CliError> {
         Command::Completions { shell } => completion::print_script(shell),
         Command::Man { dir } => system::man(&dir, version),
     };
-    let done = done.and_then(|()| {
-        output::take_column_error().map_or(Ok(()), |text| Err(CliError::Usage(text)))
-    });
-    done.map_err(|e| e.in_json(json))
+    done.map_err(|e| e.in_json(json))?;
+    // Formatting a table cannot fail, so an unknown name in `--columns` is reported only now.
+    match output::take_column_error() {
+        Some(text) => Err(CliError::Usage(text)),
+        None => Ok(()),
+    }
 }

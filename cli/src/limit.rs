@@ -60,7 +60,8 @@ pub(crate) enum LimitCommand {
 }
 
 pub(crate) async fn run(global: &Global, command: LimitCommand) -> Result<(), CliError> {
-    let (client, json) = (global.client()?, global.json);
+    let client = global.client()?;
+    let json = global.json;
     let remarks = match command {
         LimitCommand::List => {
             let answer = client.limits().await?;
@@ -86,7 +87,9 @@ pub(crate) async fn run(global: &Global, command: LimitCommand) -> Result<(), Cl
             return output::answer(json, &answer.await?, config::committed);
         }
     };
-    remarks.into_iter().filter(|_| !json).for_each(output::notice);
+    if !json {
+        remarks.into_iter().for_each(output::notice);
+    }
     Ok(())
 }
 
@@ -114,50 +117,64 @@ fn share(traffic: &LimitTraffic) -> String {
 
 /// Formats limits, indented by their depth below `top`. CSV has their parents instead.
 fn table(limits: &[LimitStatus], top: usize) -> String {
-    let parent = output::is_csv().then_some("PARENT");
-    let down = ["DOWN", "DOWN NOW", "DOWN SHARE", "DOWN FULL"];
-    let up = ["UP", "UP NOW", "UP SHARE", "UP FULL"];
+    let is_csv = output::is_csv();
     let has_descriptions = limits.iter().any(|limit| !limit.description.is_empty());
-    let description = has_descriptions.then_some("DESCRIPTION");
-    let titles = [&["LIMIT"], parent.as_slice(), &["MEMBERS"], &down, &up, description.as_slice()];
-    let mut table = output::table(&titles.concat());
+    let mut titles = vec!["LIMIT"];
+    if is_csv {
+        titles.push("PARENT");
+    }
+    titles.push("MEMBERS");
+    titles.extend(["DOWN", "DOWN NOW", "DOWN SHARE", "DOWN FULL"]);
+    titles.extend(["UP", "UP NOW", "UP SHARE", "UP FULL"]);
+    if has_descriptions {
+        titles.push("DESCRIPTION");
+    }
+    let mut table = output::table(&titles);
     for limit in limits {
-        let indent = if parent.is_some() { 0 } else { limit.depth.saturating_sub(top) };
+        let indent = if is_csv { 0 } else { limit.depth.saturating_sub(top) };
         let mut row = vec![format!("{}{}", "  ".repeat(indent), limit.name)];
-        row.extend(parent.map(|_| or_dash(limit.parent.as_ref())));
+        if is_csv {
+            row.push(or_dash(limit.parent.as_ref()));
+        }
         row.push(limit.members.to_string());
         for one in [&limit.down, &limit.up] {
-            let (load, full) = (measured_rate(one.load_bps), hours(one.congested_s));
+            let load = measured_rate(one.load_bps);
+            let full = hours(one.congested_s);
             row.extend([rate(one.rate_bps), load, share(one), full]);
         }
-        row.extend(description.map(|_| limit.description.clone()));
+        if has_descriptions {
+            row.push(limit.description.clone());
+        }
         table.add_row(row);
     }
     output::rows(&table)
 }
 
+/// Formats one figure of a limit for both directions.
+fn down_and_up(limit: &LimitStatus, figure: fn(&LimitTraffic) -> String) -> String {
+    format!("{} down, {} up", figure(&limit.down), figure(&limit.up))
+}
+
 fn show(LimitDetail { limit, children, days, .. }: &LimitDetail) -> String {
-    let both = |format: fn(&LimitTraffic) -> String| {
-        format!("{} down, {} up", format(&limit.down), format(&limit.up))
-    };
     let full_days = format!("full in {CONGESTION_DAYS} days");
+    let nodes = if limit.nodes.is_empty() { "-".to_owned() } else { limit.nodes.join(", ") };
     let mut rows = vec![("name", limit.name.clone())];
-    rows.extend(
-        (!limit.description.is_empty()).then(|| ("description", output::plain(&limit.description))),
-    );
+    if !limit.description.is_empty() {
+        rows.push(("description", output::plain(&limit.description)));
+    }
     rows.extend([
         ("parent", or_dash(limit.parent.as_ref())),
         ("members", limit.members.to_string()),
-        ("active on", or_dash((!limit.nodes.is_empty()).then(|| limit.nodes.join(", ")))),
-        ("rate", both(|one| rate(one.rate_bps))),
-        ("load", both(|one| measured_rate(one.load_bps))),
-        ("share", both(share)),
-        ("subscribed", both(|one| amount(one.subscribed_bps))),
-        ("guaranteed", both(|one| amount(one.guaranteed_bps))),
-        ("forwarded", both(|one| bytes(one.bytes))),
-        ("dropped packets", both(|one| one.dropped_packets.to_string())),
-        ("full today", both(|one| hours(one.congested_today_s))),
-        (full_days.as_str(), both(|one| hours(one.congested_s))),
+        ("active on", nodes),
+        ("rate", down_and_up(limit, |one| rate(one.rate_bps))),
+        ("load", down_and_up(limit, |one| measured_rate(one.load_bps))),
+        ("share", down_and_up(limit, share)),
+        ("subscribed", down_and_up(limit, |one| amount(one.subscribed_bps))),
+        ("guaranteed", down_and_up(limit, |one| amount(one.guaranteed_bps))),
+        ("forwarded", down_and_up(limit, |one| bytes(one.bytes))),
+        ("dropped packets", down_and_up(limit, |one| one.dropped_packets.to_string())),
+        ("full today", down_and_up(limit, |one| hours(one.congested_today_s))),
+        (full_days.as_str(), down_and_up(limit, |one| hours(one.congested_s))),
     ]);
     let congested = days.iter().filter(|day| day.down_congested_s + day.up_congested_s > 0);
     rows.extend(congested.map(|day| {
@@ -165,8 +182,8 @@ fn show(LimitDetail { limit, children, days, .. }: &LimitDetail) -> String {
         ("full on", format!("{}: {down} down, {up} up", day.date))
     }));
     rows.extend(limit.warnings.iter().map(|warning| ("warning", warning.clone())));
-    let below = (!children.is_empty()).then(|| table(children, limit.depth + 1));
-    format!("{}\n\n{}", output::pairs(&rows), below.unwrap_or_default())
+    let below = if children.is_empty() { String::new() } else { table(children, limit.depth + 1) };
+    format!("{}\n\n{below}", output::pairs(&rows))
 }
 
 fn member_table(members: &[LimitMember], after: Option<SessionId>) -> String {
@@ -207,6 +224,7 @@ async fn members(json: bool, client: &Client, name: &str) -> Result<(), CliError
     loop {
         let answer = client.limit_members(name, &query).await?;
         output::answer(json, &answer, |page| member_table(&page.members, query.after))?;
+        // `None` sorts first, so this stops after the last page, and also if the cursor does not advance.
         if answer.data.next <= query.after {
             return Ok(());
         }

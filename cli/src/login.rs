@@ -81,26 +81,29 @@ fn refresh_state(answer: &TokenAnswer) -> Option<Refresh> {
     answer.refresh_token.clone().map(|token| Refresh { token, due_at })
 }
 
+/// Returns the stored profile if its access token is about to expire.
+fn profile_due_for_refresh() -> Option<Profile> {
+    let profile = Profile::load().ok().flatten()?;
+    let is_due = profile.refresh.as_ref()?.due_at <= now_s() + REFRESH_MARGIN_S;
+    if is_due { Some(profile) } else { None }
+}
+
 /// Refreshes the stored access token if it is about to expire. Errors are ignored: the command itself then reports
 /// them.
 pub(crate) async fn refresh(global: &Global) {
-    let is_due = |profile: &Profile| {
-        profile.refresh.as_ref().is_some_and(|refresh| refresh.due_at <= now_s() + REFRESH_MARGIN_S)
-    };
-    let load =
-        || Profile::load().ok().flatten().filter(|profile| !global.has_token() && is_due(profile));
-    if load().is_none() {
+    if global.has_token() || profile_due_for_refresh().is_none() {
         return;
     }
     let Some(_lock) = Profile::lock() else { return };
     // Another command may have refreshed it while this one waited for the lock.
-    let Some(profile) = load() else { return };
+    let Some(profile) = profile_due_for_refresh() else { return };
     let Some(Refresh { token, .. }) = profile.refresh.clone() else { return };
     let urls = global.urls(Some(&profile));
     let trust = global.trust().ok().flatten().unwrap_or_else(|| profile.trust.clone());
     let Ok(client) = global.connect(urls, None, trust) else { return };
     if let Ok(answer) = client.refresh(&token).await {
-        let (token, refresh) = (answer.data.access_token.clone(), refresh_state(&answer.data));
+        let token = answer.data.access_token.clone();
+        let refresh = refresh_state(&answer.data);
         let _best_effort = Profile { token, refresh, ..profile }.save();
     }
 }
@@ -145,7 +148,8 @@ pub(crate) async fn log_in(
         other => other?,
     };
     let token = answer.data.access_token.clone();
-    let (refresh, username) = (refresh_state(&answer.data), Some(request.username));
+    let refresh = refresh_state(&answer.data);
+    let username = Some(request.username);
     let path = Profile { token, urls, trust, refresh, username }.save()?;
     Ok((answer, path))
 }
@@ -167,7 +171,8 @@ pub(crate) async fn run(global: &Global, args: LoginArgs) -> Result<(), CliError
         log_in(global, (urls, trust), &args.username, Secret::new(password), args.code).await?;
     output::answer(global.json, &answer, |token| {
         let until = format::time(token.access_expires_at);
-        let (role, name) = (&token.role, &args.username);
+        let role = &token.role;
+        let name = &args.username;
         format!("logged in as {name} ({role}) until {until}; token stored in {}", path.display())
     })
 }

@@ -28,7 +28,8 @@ pub(crate) enum MachineCommand {
 }
 
 pub(crate) async fn run(global: &Global, command: MachineCommand) -> Result<(), CliError> {
-    let (client, json) = (global.client()?, global.json);
+    let client = global.client()?;
+    let json = global.json;
     match command {
         MachineCommand::Updates => output::answer(json, &client.updates().await?, updates),
         MachineCommand::History => output::answer(json, &client.machine_jobs().await?, history),
@@ -42,7 +43,8 @@ pub(crate) async fn run(global: &Global, command: MachineCommand) -> Result<(), 
 }
 
 fn updates(status: &UpdateStatus) -> String {
-    let (node, count) = (&status.node, status.pending_packages.len());
+    let node = &status.node;
+    let count = status.pending_packages.len();
     let reboot = if status.needs_reboot { ", and it needs a reboot" } else { "" };
     let head = format!("{count} packages of node {node} have a newer version{reboot}");
     status.pending_packages.iter().fold(head, |all, one| all + "\n" + one)

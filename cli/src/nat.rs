@@ -7,7 +7,7 @@ use crate::global::Global;
 use crate::output;
 use crate::session::parse_id;
 use api::model::SessionId;
-use api::types::address::{NatHolder, NatQuery};
+use api::types::address::{NatHolder, NatHolders, NatQuery};
 use api::types::network::{CgnatSession, PageQuery};
 use clap::Subcommand;
 use std::net::{AddrParseError, IpAddr, SocketAddr};
@@ -82,27 +82,20 @@ pub(crate) async fn run(global: &Global, command: NatCommand) -> Result<(), CliE
                 ));
             }
             answer.data.notes().into_iter().for_each(output::notice);
-            // Nodes record a wrong cluster time within ten seconds, and older ones never. Ignore errors.
+            // Nodes record a wrong cluster time within ten seconds, and older ones never. If the response has no
+            // offset, the records may therefore still be off. This is only a warning, so errors are ignored.
             let clock = client.clock().await.ok().and_then(|clock| clock.data.offset_s);
             let is_uncorrected = answer.data.clock_offset_s.is_none();
-            if let Some(offset_s) = clock.filter(|s| is_uncorrected && s.abs() >= OFFSET_MIN_S) {
+            if is_uncorrected
+                && let Some(offset_s) = clock
+                && offset_s.abs() >= OFFSET_MIN_S
+            {
                 output::notice(format!(
                     "warning: the cluster's time is {} now (`bngctl cluster clock`)",
                     offset_text(Some(-offset_s))
                 ));
             }
-            output::notice(match (answer.data.logged_since.map(time), at, answer.data.complete) {
-                (None, ..) => "there is no assignment log".to_owned(),
-                (Some(since), None, _) => {
-                    format!("with --at, the assignment log answers for any time since {since}")
-                }
-                (Some(since), Some(_), true) => {
-                    format!("the assignment log is complete for that time; it begins {since}")
-                }
-                (Some(since), Some(_), false) => format!(
-                    "warning: the records for that time are incomplete; the assignment log begins {since}"
-                ),
-            });
+            output::notice(log_coverage(&answer.data, at));
             if answer.data.holders.is_empty() && !global.json {
                 return Err(CliError::NotFound(format!(
                     "no subscriber is known to have used {address} at that time"
@@ -110,6 +103,22 @@ pub(crate) async fn run(global: &Global, command: NatCommand) -> Result<(), CliE
             }
             Ok(())
         }
+    }
+}
+
+/// Returns the note on how far back the assignment log goes, and whether it is complete for the time `at`.
+fn log_coverage(found: &NatHolders, at: Option<u64>) -> String {
+    let Some(since) = found.logged_since.map(time) else {
+        return "there is no assignment log".to_owned();
+    };
+    if at.is_none() {
+        format!("with --at, the assignment log answers for any time since {since}")
+    } else if found.complete {
+        format!("the assignment log is complete for that time; it begins {since}")
+    } else {
+        format!(
+            "warning: the records for that time are incomplete; the assignment log begins {since}"
+        )
     }
 }
 
@@ -150,7 +159,7 @@ fn holders(holders: &[NatHolder]) -> String {
                 h.until.map(|until| time(until) + if h.lasted_longer { " or later" } else { "" }),
             ),
             h.id.to_string(),
-            or_dash(Some(&h.circuit_id).filter(|id| !id.is_empty())),
+            if h.circuit_id.is_empty() { "-".to_owned() } else { h.circuit_id.clone() },
         ]);
     }
     output::rows(&table)

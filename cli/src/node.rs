@@ -5,6 +5,7 @@ use crate::error::CliError;
 use crate::global::Global;
 use crate::output;
 use api::model::{Fence, Secret};
+use api::types::ClusterStatus;
 use api::types::interface::InterfaceDetailList;
 use api::types::operations::{DrainRequest, Drained, RejoinRequest};
 use clap::Subcommand;
@@ -136,7 +137,8 @@ pub(crate) async fn run(global: &Global, command: NodeCommand) -> Result<(), Cli
                 answer => answer?,
             };
             output::answer(global.json, &answer, |done| {
-                let (cluster, id) = (&done.cluster_id, done.node_id);
+                let cluster = &done.cluster_id;
+                let id = done.node_id;
                 format!(
                     "back in cluster {cluster} as node {id}; `bngctl cluster status` shows when it has caught up"
                 )
@@ -170,19 +172,20 @@ async fn wait_settled(client: &Client, done: &Drained) -> Result<(), CliError> {
     }
 }
 
+/// Returns the name of a group's active node.
+fn owner_of<'a>(status: &'a ClusterStatus, group: &str) -> Option<&'a String> {
+    status.groups.iter().find(|g| g.name == group)?.owner.as_ref()
+}
+
 /// Waits until the node is neither active for a group nor the Raft leader.
 async fn wait_drained(client: &Client, done: &Drained, limit: Duration) -> Result<(), CliError> {
     let mut left = done.owns.clone();
     let poll = async {
         loop {
             let now = client.cluster().await?.data;
-            let owned = |name: &String| {
-                now.groups.iter().any(|g| g.name == *name && g.owner.as_ref() == Some(&done.name))
-            };
-            for moved in left.extract_if(.., |group| !owned(group)) {
-                let owner =
-                    now.groups.iter().find(|g| g.name == moved).and_then(|g| g.owner.clone());
-                output::notice(format!("{moved} moved to {}", owner.unwrap_or_default()));
+            for moved in left.extract_if(.., |group| owner_of(&now, group) != Some(&done.name)) {
+                let owner = owner_of(&now, &moved).cloned().unwrap_or_default();
+                output::notice(format!("{moved} moved to {owner}"));
             }
             if left.is_empty() && now.leader.as_ref() != Some(&done.name) {
                 return Ok::<_, CliError>(());
@@ -192,6 +195,7 @@ async fn wait_drained(client: &Client, done: &Drained, limit: Duration) -> Resul
     };
     if let Ok(result) = tokio::time::timeout(limit, poll).await {
         result?;
+        // The drain itself is complete, so a cluster that is slow to settle is not an error.
         return tokio::time::timeout(SETTLE_MAX, wait_settled(client, done))
             .await
             .unwrap_or(Ok(()));

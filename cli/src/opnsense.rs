@@ -51,15 +51,12 @@ fn report(import: &OpnsenseImport, is_applied: bool) -> String {
         counts.static_routes
     )];
     lines.extend(import.skipped.iter().map(|line| format!("not taken: {line}")));
-    lines.extend(
-        import
-            .commit_confirm_started
-            .then(|| "next: `bngctl config commit` within five minutes".to_owned()),
-    );
-    lines.extend(
-        (!is_applied)
-            .then(|| "next: add --json to see each change, or --apply to commit them".to_owned()),
-    );
+    if import.commit_confirm_started {
+        lines.push("next: `bngctl config commit` within five minutes".to_owned());
+    }
+    if !is_applied {
+        lines.push("next: add --json to see each change, or --apply to commit them".to_owned());
+    }
     lines.join("\n")
 }
 
@@ -68,14 +65,12 @@ pub(crate) async fn run(
     ImportArgs { file, map, apply }: ImportArgs,
 ) -> Result<(), CliError> {
     let xml = read(&file).map_err(|error| CliError::file(&file, error))?;
-    let (client, request) = (
-        global.client()?,
-        OpnsenseRequest {
-            xml,
-            interface_map: map.into_iter().collect(),
-            ..OpnsenseRequest::default()
-        },
-    );
+    let client = global.client()?;
+    let request = OpnsenseRequest {
+        xml,
+        interface_map: map.into_iter().collect(),
+        ..OpnsenseRequest::default()
+    };
     let answer = if apply {
         client.import_opnsense(&request).await?
     } else {

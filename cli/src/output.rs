@@ -132,49 +132,48 @@ impl Table {
         self.is_continuation = is_continuation;
     }
 
-    /// Returns the indexes of the columns selected by `--columns`, which accepts both titles of a column.
+    /// Returns the index of the column that `--columns` names by either of its titles.
+    fn column(&self, name: &str) -> Result<usize, String> {
+        let wanted = title_key(name.trim());
+        for titles in [&self.csv_heading, &self.heading] {
+            if let Some(at) = titles.iter().position(|title| title_key(title) == wanted) {
+                return Ok(at);
+            }
+        }
+        let all = self.heading.join(", ").to_lowercase();
+        Err(format!("there is no column {name:?}; there are {all}"))
+    }
+
+    /// Returns the indexes of the columns selected by `--columns`.
     fn selected(&self, style: &Style) -> Result<Vec<usize>, String> {
-        let key = |name: &str| name.to_lowercase().replace(['_', '-'], " ");
-        let find = |name: &String| {
-            let position =
-                |titles: &[String]| titles.iter().position(|title| key(title) == key(name.trim()));
-            position(&self.csv_heading).or_else(|| position(&self.heading)).ok_or_else(|| {
-                let all = self.heading.join(", ").to_lowercase();
-                format!("there is no column {name:?}; there are {all}")
-            })
-        };
         if style.columns.is_empty() {
             return Ok((0..self.heading.len()).collect());
         }
-        style.columns.iter().map(find).collect()
+        style.columns.iter().map(|name| self.column(name)).collect()
     }
 
-    fn csv(heading: Option<&[String]>, rows: &[Vec<String>]) -> String {
-        let quoted = |cell: &String| {
-            let cell = api::safe_cell(cell);
-            let is_plain = !cell.contains([',', '"', ';']);
-            if is_plain { cell } else { format!("\"{}\"", cell.replace('"', "\"\"")) }
-        };
-        let line = |cells: &[String]| cells.iter().map(quoted).collect::<Vec<_>>().join(",");
-        let titles = heading.map(|titles| titles.join(",").to_lowercase().replace(' ', "_"));
-        titles.into_iter().chain(rows.iter().map(|row| line(row))).collect::<Vec<_>>().join("\n")
+    /// Formats rows as CSV. Only the first page of a list has the heading.
+    fn csv(&self, heading: &[String], rows: &[Vec<String>]) -> String {
+        let mut lines = Vec::new();
+        if !self.is_continuation {
+            lines.push(heading.join(",").to_lowercase().replace(' ', "_"));
+        }
+        for row in rows {
+            let cells: Vec<_> = row.iter().map(|cell| csv_cell(cell)).collect();
+            lines.push(cells.join(","));
+        }
+        lines.join("\n")
     }
 
     fn render(&self, style: &Style) -> Result<String, String> {
         let selected = self.selected(style)?;
-        let pick = |cells: &Vec<String>| -> Vec<String> {
-            selected.iter().map(|at| cells.get(*at).cloned().unwrap_or_default()).collect()
-        };
-        let (heading, mut rows) =
-            (pick(&self.heading), self.rows.iter().map(pick).collect::<Vec<_>>());
+        let mut rows: Vec<_> = self.rows.iter().map(|row| pick(row, &selected)).collect();
         if style.csv {
             // A dash stands for "none" only on the screen.
             rows.iter_mut().flatten().filter(|cell| *cell == "-").for_each(String::clear);
-            return Ok(Self::csv(
-                (!self.is_continuation).then_some(&pick(&self.csv_heading)),
-                &rows,
-            ));
+            return Ok(self.csv(&pick(&self.csv_heading, &selected), &rows));
         }
+        let heading = pick(&self.heading, &selected);
         let mut widths = WIDTHS.lock().unwrap_or_else(PoisonError::into_inner);
         let mut table = comfy_table::Table::new();
         table.load_preset(presets::NOTHING).set_content_arrangement(ContentArrangement::Disabled);
@@ -200,6 +199,22 @@ impl Table {
     }
 }
 
+/// Returns the same text for all spellings of a column's title.
+fn title_key(title: &str) -> String {
+    title.to_lowercase().replace(['_', '-'], " ")
+}
+
+/// Returns the cells of a row that are in the selected columns.
+fn pick(cells: &[String], selected: &[usize]) -> Vec<String> {
+    selected.iter().map(|at| cells.get(*at).cloned().unwrap_or_default()).collect()
+}
+
+/// Formats a CSV cell so that a spreadsheet neither splits it nor runs it as a formula.
+fn csv_cell(cell: &str) -> String {
+    let cell = api::safe_cell(cell);
+    if cell.contains([',', '"', ';']) { format!("\"{}\"", cell.replace('"', "\"\"")) } else { cell }
+}
+
 /// Creates a borderless table, which is easy to read, cut and grep.
 pub(crate) fn table(heading: &[&str]) -> Table {
     let heading: Vec<_> = heading.iter().map(|name| (*name).to_owned()).collect();
@@ -221,7 +236,7 @@ pub(crate) fn is_csv() -> bool {
 
 /// Formats a table as CSV regardless of the output options.
 pub(crate) fn csv(table: &Table) -> String {
-    Table::csv((!table.is_continuation).then_some(&table.csv_heading), &table.rows)
+    table.csv(&table.csv_heading, &table.rows)
 }
 
 /// Formats a table according to the output options, without trailing spaces.

@@ -43,12 +43,13 @@ pub(crate) async fn run(global: &Global, command: PlanCommand) -> Result<(), Cli
                     "a plan's name must not contain double quotes".to_owned(),
                 ));
             }
-            let rates = [("rate_down", down), ("rate_up", up)].into_iter();
-            let values = rates.filter_map(|(key, bps)| {
-                Some((path(&["plans", &name, key]), rate_text(bps?).into()))
-            });
-            let answer =
-                config::commit_values(&client, values.collect(), format!("plan {name}")).await?;
+            let mut values = Vec::new();
+            for (key, bps) in [("rate_down", down), ("rate_up", up)] {
+                if let Some(bps) = bps {
+                    values.push((path(&["plans", &name, key]), rate_text(bps).into()));
+                }
+            }
+            let answer = config::commit_values(&client, values, format!("plan {name}")).await?;
             output::answer(global.json, &answer, config::committed)
         }
     }

@@ -37,14 +37,15 @@ pub(crate) enum PluginCommand {
 }
 
 pub(crate) async fn run(global: &Global, command: PluginCommand) -> Result<(), CliError> {
-    let (client, json, enabled) =
-        (global.client()?, global.json, matches!(command, PluginCommand::Enable { .. }));
+    let client = global.client()?;
+    let json = global.json;
+    let enabled = matches!(command, PluginCommand::Enable { .. });
     match command {
         PluginCommand::List => output::answer(json, &client.plugins().await?, |list| {
             let mut table = output::table(&["NAME", "ENABLED", "DESCRIPTION"]);
-            list.plugins
-                .iter()
-                .for_each(|one| table.add_row([&one.name, yes_no(one.enabled), &one.description]));
+            for one in &list.plugins {
+                table.add_row([&one.name, yes_no(one.enabled), &one.description]);
+            }
             output::rows(&table)
         }),
         PluginCommand::Enable { name } | PluginCommand::Disable { name } => {
@@ -56,9 +57,9 @@ pub(crate) async fn run(global: &Global, command: PluginCommand) -> Result<(), C
         PluginCommand::Log { name } => {
             output::answer(json, &client.plugin_log(&name).await?, |log| {
                 let mut table = output::table(&["TIME", "MESSAGE"]);
-                log.entries
-                    .iter()
-                    .for_each(|entry| table.add_row([&time(entry.at), &entry.message]));
+                for entry in &log.entries {
+                    table.add_row([&time(entry.at), &entry.message]);
+                }
                 output::rows(&table)
             })
         }

@@ -112,7 +112,6 @@ pub(crate) enum PolicyCommand {
 pub(crate) async fn run(global: &Global, command: PolicyCommand) -> Result<(), CliError> {
     let client = global.client()?;
     let level = ReadLevel::Linearizable;
-    let scope = |icmp| if icmp { BanScope::Icmp } else { BanScope::All };
     match command {
         PolicyCommand::List => {
             let answer = client.ipoe_subscribers(level).await?;
@@ -135,6 +134,7 @@ pub(crate) async fn run(global: &Global, command: PolicyCommand) -> Result<(), C
             output::answer(global.json, &answer, |r| format!("{} removed", r.ip_address))
         }
         PolicyCommand::Bind { address, mac, line } => {
+            // Each binding is a request of its own. The last response is printed.
             let by_mac = match mac {
                 Some(mac) => Some(client.bind(address, Some(mac)).await?),
                 None => None,
@@ -173,6 +173,11 @@ pub(crate) async fn run(global: &Global, command: PolicyCommand) -> Result<(), C
             output::answer(global.json, &answer, banned)
         }
     }
+}
+
+/// Returns the scope that the flag `--icmp` selects.
+fn scope(icmp: bool) -> BanScope {
+    if icmp { BanScope::Icmp } else { BanScope::All }
 }
 
 fn summary(s: &IpoeSubscriber) -> String {

@@ -30,9 +30,16 @@ pub(crate) struct Refresh {
 
 /// `~/.config/bngctl/token.json`, or below `XDG_CONFIG_HOME` when that is set.
 fn path() -> Option<PathBuf> {
-    let set = |name: &str| std::env::var_os(name).filter(|v| !v.is_empty()).map(PathBuf::from);
-    let config = set("XDG_CONFIG_HOME").or_else(|| Some(set("HOME")?.join(".config")));
-    Some(config?.join("bngctl").join("token.json"))
+    let config = match directory_from_env("XDG_CONFIG_HOME") {
+        Some(config) => config,
+        None => directory_from_env("HOME")?.join(".config"),
+    };
+    Some(config.join("bngctl").join("token.json"))
+}
+
+/// Returns the directory in an environment variable, unless that is unset or empty.
+fn directory_from_env(variable: &str) -> Option<PathBuf> {
+    std::env::var_os(variable).filter(|value| !value.is_empty()).map(PathBuf::from)
 }
 
 impl Profile {

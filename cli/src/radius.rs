@@ -146,15 +146,16 @@ pub(crate) async fn run(global: &Global, command: RadiusCommand) -> Result<(), C
         RadiusCommand::Accounting { page, page_number, user, open } => {
             let query = RadiusSessionQuery {
                 username: user,
-                is_open: open.then_some(true),
+                is_open: if open { Some(true) } else { None },
                 page: Some(page_number),
                 limit: Some(page.limit),
             };
             let answer = client.radius_sessions(&query).await?;
             output::answer(global.json, &answer, |list| session_table(&list.sessions))?;
-            let (total, limit) = (answer.data.total, u64::from(page.limit));
-            let is_more = u64::try_from(total).is_ok_and(|n| n > u64::from(page_number) * limit);
-            more(global, "--page-number", is_more.then(|| (page_number + 1).to_string()));
+            let listed = u64::from(page_number) * u64::from(page.limit);
+            if u64::try_from(answer.data.total).is_ok_and(|total| total > listed) {
+                more(global, "--page-number", Some((page_number + 1).to_string()));
+            }
             Ok(())
         }
         RadiusCommand::PostAuth { page, before } => {
@@ -168,7 +169,9 @@ pub(crate) async fn run(global: &Global, command: RadiusCommand) -> Result<(), C
 }
 
 fn more(global: &Global, flag: &str, next: Option<String>) {
-    if let Some(next) = next.filter(|_| !global.json) {
+    if !global.json
+        && let Some(next) = next
+    {
         output::notice(format!("there is more: {flag} {next}"));
     }
 }

@@ -45,7 +45,8 @@ pub(crate) enum S3Command {
 }
 
 pub(crate) async fn run(global: &Global, command: S3Command) -> Result<(), CliError> {
-    let (client, json) = (global.client()?, global.json);
+    let client = global.client()?;
+    let json = global.json;
     match command {
         S3Command::Key { file } => {
             let current = client.s3_config().await?.data;
@@ -78,11 +79,14 @@ pub(crate) async fn run(global: &Global, command: S3Command) -> Result<(), CliEr
 }
 
 fn status(S3BackupStatus { stored, stored_at, error }: &S3BackupStatus) -> String {
-    let latest = stored.as_ref().zip(*stored_at).map_or_else(
-        || "no backup has been stored".to_owned(),
-        |(object, at)| format!("latest backup: {}, {}", time(at), object.key),
-    );
-    error.iter().fold(latest, |text, error| format!("{text}\nthe latest attempt failed: {error}"))
+    let latest = match (stored, stored_at) {
+        (Some(object), Some(at)) => format!("latest backup: {}, {}", time(*at), object.key),
+        _ => "no backup has been stored".to_owned(),
+    };
+    match error {
+        Some(error) => format!("{latest}\nthe latest attempt failed: {error}"),
+        None => latest,
+    }
 }
 
 fn table(list: &S3BackupList) -> String {

@@ -125,7 +125,8 @@ pub(crate) struct LogArgs {
 }
 
 pub(crate) async fn run(global: &Global, command: ServiceCommand) -> Result<(), CliError> {
-    let (client, json) = (global.client()?, global.json);
+    let client = global.client()?;
+    let json = global.json;
     match command {
         ServiceCommand::List => output::answer(json, &client.services().await?, list_table),
         ServiceCommand::Start { name } => {
@@ -142,7 +143,8 @@ pub(crate) async fn run(global: &Global, command: ServiceCommand) -> Result<(), 
 }
 
 pub(crate) async fn time(global: &Global, command: TimeCommand) -> Result<(), CliError> {
-    let (client, json) = (global.client()?, global.json);
+    let client = global.client()?;
+    let json = global.json;
     match command {
         TimeCommand::Status => {
             let answer = client.time_status(ReadLevel::Local).await?;
@@ -160,7 +162,8 @@ pub(crate) async fn time(global: &Global, command: TimeCommand) -> Result<(), Cl
 }
 
 pub(crate) async fn dns(global: &Global, command: DnsCommand) -> Result<(), CliError> {
-    let (client, json) = (global.client()?, global.json);
+    let client = global.client()?;
+    let json = global.json;
     match command {
         DnsCommand::Status => {
             let status = client.dns_status(ReadLevel::Local).await?;

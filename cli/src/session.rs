@@ -211,8 +211,7 @@ pub(crate) async fn run(global: &Global, command: SessionCommand) -> Result<(), 
             let request = RateRequest { rate_down: down, rate_up: up };
             let answer = client.set_rate(id, &request).await?;
             output::answer(global.json, &answer, |r| {
-                let (down, up) = (rate(r.rate_down), rate(r.rate_up));
-                format!("session {id}: {down} down, {up} up")
+                format!("session {id}: {} down, {} up", rate(r.rate_down), rate(r.rate_up))
             })
         }
     }
@@ -245,6 +244,11 @@ async fn resolve(client: &Client, text: &str, level: ReadLevel) -> Result<Sessio
     }
 }
 
+/// Returns whether a page's cursor is beyond that of its request. Following any other would loop forever.
+fn advances(query: &SubscriberQuery, next: SessionId) -> bool {
+    query.after.is_none_or(|after| next > after)
+}
+
 /// Fetches all matching sessions, sorts them and prints the first `limit`.
 async fn sorted(
     global: &Global,
@@ -257,8 +261,8 @@ async fn sorted(
     query.limit = Some(SubscriberQuery::LIMIT_MAX);
     let mut answer = client.subscribers(&query, level).await?;
     let mut all = std::mem::take(&mut answer.data.sessions);
-    while let Some(next) =
-        answer.data.next.filter(|next| query.after.is_none_or(|after| *next > after))
+    while let Some(next) = answer.data.next
+        && advances(&query, next)
     {
         query.after = Some(next);
         answer = client.subscribers(&query, level).await?;
@@ -297,7 +301,7 @@ async fn list(global: &Global, args: ListArgs) -> Result<(), CliError> {
         },
         mac: args.mac,
         search: args.search,
-        order: (args.sort == Some(Order::Rate)).then_some(SubscriberOrder::Rate),
+        order: if args.sort == Some(Order::Rate) { Some(SubscriberOrder::Rate) } else { None },
         partial: args.partial,
         ..SubscriberQuery::default()
     };
@@ -306,25 +310,21 @@ async fn list(global: &Global, args: ListArgs) -> Result<(), CliError> {
     }
     loop {
         let answer = client.subscribers(&query, level(args.local)).await?;
-        let more = answer.data.next;
-        // Skip an empty last page.
-        if global.json || query.after == args.after || answer.data.count > 0 {
-            let is_continuation = query.after != args.after;
+        let is_continuation = query.after != args.after;
+        // An empty last page would only add a blank line to the table.
+        let is_empty_continuation = is_continuation && answer.data.count == 0;
+        if global.json || !is_empty_continuation {
             output::answer(global.json, &answer, |list| table(&list.sessions, is_continuation))?;
         }
-        match more {
-            // Stop if the cursor does not advance, to avoid an endless loop.
-            Some(next) if args.all && query.after.is_none_or(|after| next > after) => {
-                query.after = Some(next);
-            }
-            Some(next) => {
-                if !args.all {
-                    output::notice(format!("there may be more: --after {next}, or --all"));
-                }
-                return Ok(());
-            }
-            None => return Ok(()),
+        let Some(next) = answer.data.next else { return Ok(()) };
+        if !args.all {
+            output::notice(format!("there may be more: --after {next}, or --all"));
+            return Ok(());
         }
+        if !advances(&query, next) {
+            return Ok(());
+        }
+        query.after = Some(next);
     }
 }
 
@@ -393,19 +393,21 @@ fn forwarding(s: &SubscriberDetail) -> String {
 }
 
 fn port_blocks(s: &SubscriberDetail) -> Option<String> {
-    s.nat.map(|n| {
-        let full = match s.refused_packets {
-            0 => String::new(),
-            packets => format!(", {packets} packets dropped (block full)"),
-        };
-        let ranges = [n].into_iter().chain(s.extra_blocks.iter().copied());
-        let ranges: Vec<_> = ranges.map(|b| format!("{}-{}", b.first_port, b.last_port)).collect();
-        format!("{} ports {}{full}", n.public, ranges.join(", "))
-    })
+    let first = s.nat?;
+    let full = match s.refused_packets {
+        0 => String::new(),
+        packets => format!(", {packets} packets dropped (block full)"),
+    };
+    let blocks = [first].into_iter().chain(s.extra_blocks.iter().copied());
+    let ranges: Vec<_> = blocks.map(|b| format!("{}-{}", b.first_port, b.last_port)).collect();
+    Some(format!("{} ports {}{full}", first.public, ranges.join(", ")))
 }
 
 fn line_rate(s: &SubscriberDetail) -> Option<String> {
-    let sources = s.sources.as_ref().filter(|s| s.line_down_bps.or(s.line_up_bps).is_some())?;
+    let sources = s.sources.as_ref()?;
+    if sources.line_down_bps.is_none() && sources.line_up_bps.is_none() {
+        return None;
+    }
     let [down, up] = [sources.line_down_bps, sources.line_up_bps].map(|bps| or_dash(bps.map(rate)));
     Some(format!("{down} down, {up} up"))
 }
@@ -425,32 +427,39 @@ fn ipv6_rows(s: &SubscriberDetail) -> Vec<(&'static str, String)> {
         ("ipv6 address", or_dash(ipv6.address)),
         ("ipv6 delegated", or_dash(ipv6.delegated)),
     ];
-    rows.extend(ipv6.lease_expires_at.map(|at| ("ipv6 until", time(at))));
+    if let Some(at) = ipv6.lease_expires_at {
+        rows.push(("ipv6 until", time(at)));
+    }
     rows
 }
 
 fn authorisation_rows(s: &SubscriberDetail) -> Vec<(&'static str, String)> {
     let Some(authorisation) = &s.authorisation else { return Vec::new() };
-    let limits =
-        [("session", authorisation.session_timeout_s), ("idle", authorisation.idle_timeout_s)];
-    let limits = limits.iter().filter_map(|(what, s)| Some(format!("{what} {} s", (*s)?)));
-    let mut all = vec![
-        ("accounted as", authorisation.username.clone()),
-        ("timeouts", or_dash(limits.reduce(|a, b| format!("{a}, {b}")))),
-    ];
-    all.extend(authorisation.timeout_at.map(|at| ("times out at", time(at))));
-    all.extend(authorisation.volume.map(|volume| ("volume", volume.to_string())));
+    let mut timeouts = Vec::new();
+    if let Some(seconds) = authorisation.session_timeout_s {
+        timeouts.push(format!("session {seconds} s"));
+    }
+    if let Some(seconds) = authorisation.idle_timeout_s {
+        timeouts.push(format!("idle {seconds} s"));
+    }
+    let timeouts = if timeouts.is_empty() { "-".to_owned() } else { timeouts.join(", ") };
+    let mut all = vec![("accounted as", authorisation.username.clone()), ("timeouts", timeouts)];
+    if let Some(at) = authorisation.timeout_at {
+        all.push(("times out at", time(at)));
+    }
+    if let Some(volume) = authorisation.volume {
+        all.push(("volume", volume.to_string()));
+    }
     let lists = [
         ("filters", &authorisation.filters),
         ("routes", &authorisation.routes),
         ("services", &authorisation.services),
     ];
-    all.extend(
-        lists
-            .into_iter()
-            .filter(|(_, list)| !list.is_empty())
-            .map(|(what, list)| (what, list.join(", "))),
-    );
+    for (what, list) in lists {
+        if !list.is_empty() {
+            all.push((what, list.join(", ")));
+        }
+    }
     all
 }
 
@@ -481,28 +490,40 @@ fn show(s: &SubscriberDetail) -> String {
         all.retain(|(name, _)| !["mac", "vlans"].contains(name));
         all.extend(crate::l2tp::call_rows(call));
     }
-    all.extend(s.pppoe_session_id.map(|sid| ("pppoe session", sid.to_string())));
-    all.extend(s.lease_expires_at.map(|at| ("lease until", time(at))));
-    all.extend(s.hostname.clone().map(|name| ("host name", name)));
-    let quota = s.over_quota.then(|| "used up".to_owned());
-    let rate_source = s.sources.as_ref().map(|sources| sources.rates());
-    let plan_source = s.sources.as_ref().and_then(|sources| sources.plan.clone());
+    if let Some(id) = s.pppoe_session_id {
+        all.push(("pppoe session", id.to_string()));
+    }
+    if let Some(at) = s.lease_expires_at {
+        all.push(("lease until", time(at)));
+    }
+    if let Some(name) = &s.hostname {
+        all.push(("host name", name.clone()));
+    }
     all.extend(s.warnings.iter().map(|warning| ("warning", warning.clone())));
-    let routed = (!s.routes.is_empty()).then(|| s.routes.join(", "));
-    let line = [
-        ("routed networks", &routed),
-        ("rate from", &rate_source),
-        ("line rate", &line_rate(s)),
-        ("plan", &s.plan),
-        ("plan from", &plan_source),
-        ("quota", &quota),
-        ("restricted by", &s.restricted),
-        ("circuit id", &s.circuit_id),
-        ("remote id", &s.remote_id),
+    if !s.routes.is_empty() {
+        all.push(("routed networks", s.routes.join(", ")));
+    }
+    let optional_rows = [
+        ("rate from", s.sources.as_ref().map(|sources| sources.rates())),
+        ("line rate", line_rate(s)),
+        ("plan", s.plan.clone()),
+        ("plan from", s.sources.as_ref().and_then(|sources| sources.plan.clone())),
+        ("quota", if s.over_quota { Some("used up".to_owned()) } else { None }),
+        ("restricted by", s.restricted.clone()),
+        ("circuit id", s.circuit_id.clone()),
+        ("remote id", s.remote_id.clone()),
     ];
-    all.extend(line.into_iter().filter_map(|(what, name)| Some((what, name.clone()?))));
-    all.extend(s.shared_limit.iter().flat_map(shared_limit::rows));
-    all.extend(s.router_mac.map(|mac| ("behind router", mac.to_string())));
+    for (what, text) in optional_rows {
+        if let Some(text) = text {
+            all.push((what, text));
+        }
+    }
+    if let Some(limit) = &s.shared_limit {
+        all.extend(shared_limit::rows(limit));
+    }
+    if let Some(mac) = s.router_mac {
+        all.push(("behind router", mac.to_string()));
+    }
     all.extend(authorisation_rows(s));
     all.extend(ipv6_rows(s));
     all.push(("revision", format!("{} (created at {})", s.modified_revision, s.created_revision)));

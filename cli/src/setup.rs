@@ -117,23 +117,31 @@ struct Gateway {
 
 pub(crate) async fn run(global: &Global, args: SetupArgs) -> Result<(), CliError> {
     service::require_root()?;
-    let (host, prompt) = (Host::read()?, Prompt::new(args.yes));
+    let host = Host::read()?;
+    let prompt = Prompt::new(args.yes);
     let file = NodeFile::read()?;
     if file.is_none() && service::has_default_identity() {
         let why =
             "this machine is a cluster member, but /etc/tandem/bngd.toml is missing; restore it";
         return Err(CliError::Refused(why.to_owned()));
     }
-    if let Some(file) = file.filter(NodeFile::is_member) {
+    if let Some(file) = file
+        && file.is_member()
+    {
         return resume(global, &args, &host, &file, prompt).await;
     }
-    let ticket = args.join.as_deref().map(JoinTicket::decode).transpose();
-    let ticket = ticket.map_err(|error| CliError::Usage(format!("--join: {error}")))?;
-    let cluster = ticket.map(|ticket| host::address_towards(&ticket.api_addrs)).transpose()?;
+    let towards_cluster = match &args.join {
+        Some(token) => {
+            let ticket = JoinTicket::decode(token)
+                .map_err(|error| CliError::Usage(format!("--join: {error}")))?;
+            Some(host::address_towards(&ticket.api_addrs)?)
+        }
+        None => None,
+    };
     if !global.json && !matches!(args.role, Some(Role::Witness)) {
         output::text(host.table())?;
     }
-    let node = NodePlan::ask(&args, &host, cluster, prompt)?;
+    let node = NodePlan::ask(&args, &host, towards_cluster, prompt)?;
     match &args.join {
         Some(token) => join(global, &node, token).await,
         None => create(global, &node, &GatewayPlan::ask(&args, &host, &node, prompt)?).await,
@@ -166,7 +174,7 @@ async fn create(global: &Global, node: &NodePlan, plan: &GatewayPlan) -> Result<
     let (file, client) = start(global, node).await?;
     let password = &plan.request.admin.password;
     if plan.is_password_generated {
-        // Before the cluster exists, so that an interruption cannot lose it.
+        // The password is printed before the cluster exists, so that an interruption cannot lose it.
         output::notice(format!("The password of {ADMIN} is {}", password.expose()));
     }
     if let Err(error) = client.cluster_init(&plan.request, &file.bootstrap_token()?).await {
@@ -203,17 +211,19 @@ async fn resume(
     let client = global.bootstrap_client()?;
     let moved;
     let address = args.address.or_else(|| file.confirmed_address());
-    let file = match address.filter(|address| !file.is_known_at(*address)) {
-        Some(address) => {
+    let file = match address {
+        Some(address) if !file.is_known_at(address) => {
             host.check_address(address)
                 .map_err(|why| CliError::Usage(format!("--address: {why}")))?;
             moved = file.move_to(&client, address).await?;
             &moved
         }
-        None => service::start(&client, false).await.map(|()| file)?,
+        Some(_) | None => {
+            service::start(&client, false).await?;
+            file
+        }
     };
-    let is_logged_in = async { global.client().ok()?.members().await.ok() };
-    if is_logged_in.await.is_none() {
+    if !is_logged_in(global).await {
         let password = match &args.admin_password {
             Some(password) => password.clone(),
             None if prompt.is_interactive() && args.join.is_none() => {
@@ -232,6 +242,12 @@ async fn resume(
         ));
     }
     finish(global, file, &customers).await
+}
+
+/// Returns whether the cluster accepts the stored login or the given token.
+async fn is_logged_in(global: &Global) -> bool {
+    let Ok(client) = global.client() else { return false };
+    client.members().await.is_ok()
 }
 
 async fn log_in(global: &Global, file: &NodeFile, password: Secret) -> Result<(), CliError> {
@@ -266,48 +282,56 @@ async fn add_customers<'a>(
     Ok(added)
 }
 
-/// Waits until every group is served, or for a while.
+async fn all_groups_forward(client: &Client) -> bool {
+    let Ok(list) = client.groups().await else { return false };
+    list.data.groups.iter().all(|group| group.fence == Some(Fence::Open))
+}
+
+/// Waits until every group is served, for at most [`FORWARDING_TIMEOUT`].
 async fn await_forwarding(client: &Client) {
-    let is_forwarding = async || {
-        let groups = client.groups().await;
-        groups
-            .is_ok_and(|list| list.data.groups.iter().all(|group| group.fence == Some(Fence::Open)))
-    };
     let wait = async {
-        while !is_forwarding().await {
+        while !all_groups_forward(client).await {
             tokio::time::sleep(POLL).await;
         }
     };
     let _ = tokio::time::timeout(FORWARDING_TIMEOUT, wait).await;
 }
 
+/// Returns a customer's password if it was generated. One that the operator gave is not printed.
+fn generated_password(customer: &Customer) -> Option<&str> {
+    match &customer.password {
+        Some(password) if customer.is_generated => Some(password.expose()),
+        Some(_) | None => None,
+    }
+}
+
+fn added_line(customer: &Customer) -> String {
+    let name = &customer.name;
+    if let Some(password) = generated_password(customer) {
+        format!("Added the PPPoE customer {name} with the password {password}")
+    } else if customer.password.is_some() {
+        format!("Added the PPPoE customer {name}")
+    } else {
+        format!("Added the DHCP client {name}")
+    }
+}
+
 /// Adds the customers, runs the checks and prints the result.
 async fn finish(global: &Global, file: &NodeFile, customers: &[Customer]) -> Result<(), CliError> {
     let client = global.client()?;
     let added = add_customers(&client, customers).await?;
-    let shown = |customer: &Customer| {
-        customer
-            .password
-            .as_ref()
-            .filter(|_| customer.is_generated)
-            .map(|password| password.expose().to_owned())
-    };
-    for customer in added.iter().filter(|_| !global.json) {
-        output::text(match (&customer.password, shown(customer)) {
-            (None, _) => format!("Added the DHCP client {}", customer.name),
-            (Some(_), None) => format!("Added the PPPoE customer {}", customer.name),
-            (Some(_), Some(password)) => {
-                format!("Added the PPPoE customer {} with the password {password}", customer.name)
-            }
-        })?;
+    if !global.json {
+        for customer in &added {
+            output::text(added_line(customer))?;
+        }
     }
     output::notice("Running the checks ...");
     await_forwarding(&client).await;
     let found = client.diagnose().await?.data;
     if global.json {
-        let added = added
-            .iter()
-            .map(|one| json!({ "username": one.name, "generated_password": shown(one) }));
+        let added = added.iter().map(
+            |one| json!({ "username": one.name, "generated_password": generated_password(one) }),
+        );
         output::line(
             json!({ "console": console(file), "customers": Vec::from_iter(added), "doctor": found }),
         )?;

@@ -27,11 +27,14 @@ pub(crate) async fn run(global: &Global, command: SnmpCommand) -> Result<(), Cli
 fn state(agent: &SnmpAgent) -> String {
     let Some(service) = &agent.service else { return "unknown".to_owned() };
     let problems = Vec::from_iter(service.problem.iter().chain(&agent.problems).cloned());
-    match (problems.is_empty(), service.running) {
-        (false, _) => problems.join("; "),
-        (true, true) => "running".to_owned(),
-        (true, false) if service.enabled => "starting".to_owned(),
-        (true, false) => "off".to_owned(),
+    if !problems.is_empty() {
+        problems.join("; ")
+    } else if service.running {
+        "running".to_owned()
+    } else if service.enabled {
+        "starting".to_owned()
+    } else {
+        "off".to_owned()
     }
 }
 

@@ -45,12 +45,13 @@ pub(crate) fn diagnosis(found: &Diagnosis) -> String {
         };
         table.add_row([route.group.as_str(), &route.network, &via, probe]);
     }
-    let routes = (!found.routes.is_empty())
-        .then(|| format!("Routes that the core router needs:\n{}", output::rows(&table)));
-    let notes = (!found.notes.is_empty()).then(|| found.notes.join("\n"));
-    [notes, routes, Some(problems(&found.problems))]
-        .into_iter()
-        .flatten()
-        .collect::<Vec<_>>()
-        .join("\n\n")
+    let mut paragraphs = Vec::new();
+    if !found.notes.is_empty() {
+        paragraphs.push(found.notes.join("\n"));
+    }
+    if !found.routes.is_empty() {
+        paragraphs.push(format!("Routes that the core router needs:\n{}", output::rows(&table)));
+    }
+    paragraphs.push(problems(&found.problems));
+    paragraphs.join("\n\n")
 }

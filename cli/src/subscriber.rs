@@ -264,7 +264,8 @@ async fn block(json: bool, client: &Client, name: &str, state: UserState) -> Res
         client.local_user(name).await.is_err_and(|error| error.code() == Some("not_found"));
     let answer = client.set_user_state(name, state).await?;
     output::answer(json, &answer, changed)?;
-    if is_new && answer.data.ended == 0 && answer.data.username == name {
+    let may_be_misspelt = is_new && answer.data.ended == 0 && answer.data.username == name;
+    if may_be_misspelt {
         output::notice(format!(
             "bngctl: there was no customer {name}, so a record was added. If the name is misspelt, remove it with \
              `bngctl subscriber remove`."
@@ -282,18 +283,21 @@ async fn set(json: bool, client: &Client, args: SetArgs) -> Result<(), CliError>
     // Two groups of decimal digits are more likely a customer number.
     let is_number = args.name.len() == 13 && !args.name.contains(char::is_alphabetic);
     let is_host = host_mac(&args.name).is_some() && !is_number;
-    let password = match existing {
-        Some(_) if !args.password => None,
-        // DHCP clients need no password.
-        None if is_host && !args.password => None,
-        Some(_) | None => Some(new_password(&args.name)?),
-    };
+    // DHCP clients need no password.
+    let is_new_ppp_user = existing.is_none() && !is_host;
+    let password =
+        if args.password || is_new_ppp_user { Some(new_password(&args.name)?) } else { None };
     let mut kept = existing.unwrap_or_default();
-    let (mut plan, mut note, mut prefix, mut routes) =
-        (args.plan, args.note, args.prefix, args.routes);
+    let mut plan = args.plan;
+    let mut note = args.note;
+    let mut prefix = args.prefix;
+    let mut routes = args.routes;
     for part in args.without {
         match part {
-            Part::Rate => (kept.rate_down, kept.rate_up) = (None, None),
+            Part::Rate => {
+                kept.rate_down = None;
+                kept.rate_up = None;
+            }
             Part::Address => kept.address = None,
             Part::Pool => kept.pool = None,
             Part::Prefix => prefix = Some(String::new()),
@@ -302,7 +306,8 @@ async fn set(json: bool, client: &Client, args: SetArgs) -> Result<(), CliError>
             Part::Note => note = Some(String::new()),
         }
     }
-    let (down, up) = (args.down.or(kept.rate_down), args.up.or(kept.rate_up));
+    let down = args.down.or(kept.rate_down);
+    let up = args.up.or(kept.rate_up);
     if down.is_some() != up.is_some() {
         let message = format!("{} has no individual rates: give both --down and --up", args.name);
         return Err(CliError::Usage(message));
@@ -322,11 +327,10 @@ async fn set(json: bool, client: &Client, args: SetArgs) -> Result<(), CliError>
         phone: args.phone,
     };
     let answer = client.put_local_user(&args.name, &request).await?;
-    if let Some(plan) = request.plan.as_ref().filter(|plan| !plan.is_empty())
-        && client
-            .plans()
-            .await
-            .is_ok_and(|list| list.data.plans.iter().all(|known| known.name != *plan))
+    if let Some(plan) = &request.plan
+        && !plan.is_empty()
+        && let Ok(list) = client.plans().await
+        && list.data.plans.iter().all(|known| known.name != *plan)
     {
         output::notice(format!(
             "warning: there is no plan {plan}, so it sets no rate. See `bngctl plan list`."
@@ -364,22 +368,20 @@ fn table(users: &[LocalUser]) -> String {
 }
 
 fn show(user: &LocalUser) -> String {
-    let rates = user.rate_down.zip(user.rate_up);
-    let rates = rates.map(|(down, up)| format!("{} down, {} up", rate(down), rate(up)));
+    let rates = match (user.rate_down, user.rate_up) {
+        (Some(down), Some(up)) => format!("{} down, {} up", rate(down), rate(up)),
+        _ if user.plan.is_empty() => "pool default".to_owned(),
+        _ => "plan or pool default".to_owned(),
+    };
     let mut all = vec![
         ("user", user.username.clone()),
         ("state", user.state.to_string()),
-        (
-            "rate",
-            rates.unwrap_or_else(|| {
-                if user.plan.is_empty() { "pool default" } else { "plan or pool default" }
-                    .to_owned()
-            }),
-        ),
+        ("rate", rates),
         ("address", or_dash(user.address)),
         ("pool", or_dash(user.pool.as_ref())),
     ];
-    let (prefix, routes) = (user.prefix.clone().unwrap_or_default(), user.routes.join(", "));
+    let prefix = user.prefix.clone().unwrap_or_default();
+    let routes = user.routes.join(", ");
     let labels = [
         ("prefix", &prefix),
         ("routes", &routes),
@@ -388,11 +390,17 @@ fn show(user: &LocalUser) -> String {
         ("phone", &user.phone),
         ("note", &user.note),
     ];
-    all.extend(
-        labels.into_iter().filter(|(_, text)| !text.is_empty()).map(|(k, v)| (k, v.clone())),
-    );
-    let batch_info = [("batch", &user.batch), ("last day", &user.last_day)];
-    all.extend(batch_info.into_iter().filter_map(|(what, text)| Some((what, text.clone()?))));
+    for (what, text) in labels {
+        if !text.is_empty() {
+            all.push((what, text.clone()));
+        }
+    }
+    if let Some(batch) = &user.batch {
+        all.push(("batch", batch.clone()));
+    }
+    if let Some(day) = &user.last_day {
+        all.push(("last day", day.clone()));
+    }
     output::pairs(&all)
 }
 
@@ -412,7 +420,6 @@ fn changed(done: &StateChanged) -> String {
 async fn export(json: bool, client: &Client) -> Result<(), CliError> {
     let mut query =
         LocalUserQuery { limit: Some(LocalUserQuery::LIMIT_MAX), ..LocalUserQuery::default() };
-    let mut is_first = true;
     loop {
         let answer = client.local_users(&query).await?;
         if json {
@@ -420,11 +427,14 @@ async fn export(json: bool, client: &Client) -> Result<(), CliError> {
         }
         let page = answer.data;
         let mut table = output::table(&LocalUser::EXPORT_TITLES);
-        table.continued(!std::mem::take(&mut is_first));
+        let is_first = query.after.is_none();
+        table.continued(!is_first);
         for user in &page.users {
             table.add_row(user.export_row(rate));
         }
-        if !json && (!page.users.is_empty() || query.after.is_none()) {
+        // The first page has the heading even if there are no customers.
+        let has_output = is_first || !page.users.is_empty();
+        if !json && has_output {
             output::line(output::csv(&table))?;
         }
         match page.next {
@@ -473,15 +483,14 @@ async fn usage(
 fn totals(days: Vec<UsageDay>) -> Vec<UsageDay> {
     let mut all: BTreeMap<String, (u64, UsageDay)> = BTreeMap::new();
     for day in days {
-        let name = day.username.clone();
-        let none = || UsageDay {
-            username: name.clone(),
+        let zero = UsageDay {
+            username: day.username.clone(),
             day: String::new(),
             octets_down: 0,
             octets_up: 0,
             seconds: 0,
         };
-        let (count, sum) = all.entry(name.clone()).or_insert_with(|| (0, none()));
+        let (count, sum) = all.entry(day.username.clone()).or_insert((0, zero));
         *count += 1;
         sum.octets_down += day.octets_down;
         sum.octets_up += day.octets_up;

@@ -51,14 +51,10 @@ pub(crate) async fn run(global: &Global, args: TopArgs) -> Result<(), CliError> 
     if global.json {
         return print_json_samples(&client, args.once, interval).await;
     }
-    let sample = async || -> Result<Sample, CliError> {
-        let status = client.cluster().await?.data;
-        Ok(Sample { at: Instant::now(), status })
-    };
-    let mut before = sample().await?;
+    let mut before = sample(&client).await?;
     if args.once {
         tokio::time::sleep_until(before.at + interval).await;
-        return output::text(frame(&before, &sample().await?));
+        return output::text(frame(&before, &sample(&client).await?));
     }
     if !std::io::stdout().is_terminal() {
         let text = "the output is not a terminal: use --once, or --json";
@@ -74,7 +70,7 @@ pub(crate) async fn run(global: &Global, args: TopArgs) -> Result<(), CliError> 
             () = tokio::time::sleep(interval) => {}
         }
         // This view is most needed when the cluster is in trouble: show errors and continue.
-        match sample().await {
+        match sample(&client).await {
             Ok(now) => {
                 text = frame(&before, &now);
                 before = now;
@@ -82,6 +78,11 @@ pub(crate) async fn run(global: &Global, args: TopArgs) -> Result<(), CliError> 
             Err(error) => text = format!("{error}\n\nlast seen:\n{}", frame(&before, &before)),
         }
     }
+}
+
+async fn sample(client: &Client) -> Result<Sample, CliError> {
+    let status = client.cluster().await?.data;
+    Ok(Sample { at: Instant::now(), status })
 }
 
 /// Prints each sample as one line of JSON.
@@ -163,7 +164,11 @@ fn speed(bps: u64) -> String {
 fn rate(before: Option<u64>, now: Option<u64>, elapsed: Duration) -> String {
     let ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);
     let grown = before.zip(now).and_then(|(before, now)| now.checked_sub(before));
-    or_dash(grown.filter(|_| ms > 0).map(|delta| speed(delta.saturating_mul(8000) / ms)))
+    match grown {
+        // The first frame compares a sample with itself, so no time has elapsed.
+        Some(delta) if ms > 0 => speed(delta.saturating_mul(8000) / ms),
+        Some(_) | None => "-".to_owned(),
+    }
 }
 
 fn frame(before: &Sample, now: &Sample) -> String {

@@ -27,7 +27,8 @@ pub(crate) enum UplinkCommand {
 }
 
 pub(crate) async fn run(global: &Global, command: UplinkCommand) -> Result<(), CliError> {
-    let (client, json) = (global.client()?, global.json);
+    let client = global.client()?;
+    let json = global.json;
     match command {
         UplinkCommand::Status => output::answer(json, &client.uplinks().await?, status),
         UplinkCommand::Flows => output::answer(json, &client.uplink_flows().await?, flows),
@@ -69,8 +70,8 @@ fn flows(all: &UplinkFlowList) -> String {
     let mut table = output::table(&["PROTOCOL", "FROM", "TO", "ROUTED BY", "GATEWAYS"])
         .csv_title("ROUTED BY", "BY");
     for flow in &all.flows {
-        let (by, gateways) =
-            (flow.way.by.as_deref().unwrap_or("host routes"), flow.way.gateways.join(","));
+        let by = flow.way.by.as_deref().unwrap_or("host routes");
+        let gateways = flow.way.gateways.join(",");
         table.add_row([
             flow.protocol.clone(),
             flow.src.to_string(),

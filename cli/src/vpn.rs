@@ -98,7 +98,8 @@ pub(crate) enum VpnCommand {
 }
 
 pub(crate) async fn run(global: &Global, command: VpnCommand) -> Result<(), CliError> {
-    let (client, json) = (global.client()?, global.json);
+    let client = global.client()?;
+    let json = global.json;
     match command {
         VpnCommand::List => {
             output::answer(json, &client.tunnels().await?, |all| tunnels(&all.tunnels))
@@ -137,11 +138,10 @@ pub(crate) async fn run(global: &Global, command: VpnCommand) -> Result<(), CliE
             output::answer(json, &client.ipsec_tunnels().await?, |all| sites(&all.tunnels))
         }
         VpnCommand::AddSite { address, local, remote } => {
-            let (remote_addr, local_networks, remote_networks) = (address, local, remote);
             let new = IpsecTunnelConfig {
-                remote_addr,
-                local_networks,
-                remote_networks,
+                remote_addr: address,
+                local_networks: local,
+                remote_networks: remote,
                 ..Default::default()
             };
             output::answer(

@@ -90,13 +90,12 @@ fn table(list: &WebhookList) -> String {
             Some(failing) => (time(failing.since), failing.error.clone()),
             None => ("-".into(), "-".into()),
         };
-        let (cursor, dead) = (hook.cursor.to_string(), hook.dead_letters.to_string());
         table.add_row([
             hook.id.clone(),
             hook.url.clone(),
             events.join(","),
-            cursor,
-            dead,
+            hook.cursor.to_string(),
+            hook.dead_letters.to_string(),
             since,
             error,
         ]);
@@ -112,9 +111,15 @@ fn dead_letter_table(list: &DeadLetterList) -> String {
             Some(event) => (event.event.label().to_owned(), event.data.id.to_string()),
             None => ("-".into(), "-".into()),
         };
-        let (id, webhook) = (letter.id.clone(), letter.webhook.clone());
-        let tries = letter.attempts.to_string();
-        table.add_row([id, webhook, time(letter.at), tries, event, session, letter.error.clone()]);
+        table.add_row([
+            letter.id.clone(),
+            letter.webhook.clone(),
+            time(letter.at),
+            letter.attempts.to_string(),
+            event,
+            session,
+            letter.error.clone(),
+        ]);
     }
     let mut text = output::rows(&table);
     if let Some(next) = &list.next {

@@ -43,9 +43,9 @@ async fn untie(client: &Client, given: Option<&str>) -> Result<(), CliError> {
         tied => tied?,
     };
     let Some((group, old)) = tied.first() else {
-        given.inspect(|_| {
-            output::notice("No group uses a node's own address, so --core-address has no effect.")
-        });
+        if given.is_some() {
+            output::notice("No group uses a node's own address, so --core-address has no effect.");
+        }
         return Ok(());
     };
     let own = old.addr();
@@ -55,8 +55,10 @@ async fn untie(client: &Client, given: Option<&str>) -> Result<(), CliError> {
         old.trunc()
     );
     let question = Question { text: &text, flag: "--core-address", given, default: Some("none") };
-    let parse = |answer: &str| (answer != "none").then(|| address::parse(answer, *old)).transpose();
-    match Prompt::new(false).ask(question, parse)? {
+    let new_address = Prompt::new(false).ask(question, |answer| {
+        if answer == "none" { Ok(None) } else { address::parse(answer, *old).map(Some) }
+    })?;
+    match new_address {
         Some(new) => address::set(client, group, &new.to_string()).await.map(drop),
         None => {
             output::notice(format!(
@@ -69,18 +71,23 @@ async fn untie(client: &Client, given: Option<&str>) -> Result<(), CliError> {
 
 /// Returns the flags that `setup` needs on the new node, besides the token.
 fn setup_flags(name: &str, role: NodeRole, status: &ClusterStatus) -> String {
-    let own = NodeFile::read().ok().flatten();
-    let own = own.filter(|own| status.nodes.iter().any(|node| node.api_addr.ip() == own.address()));
-    let profile = own.as_ref().map(NodeFile::profile).filter(|profile| *profile != "default");
-    let flags = [
-        Some(format!("--name {name}")),
-        match role {
-            NodeRole::Witness => Some("--role witness".to_owned()),
-            NodeRole::Data => status.groups.first().map(|group| format!("--group {}", group.name)),
-        },
-        profile.map(|profile| format!("--profile {profile}")),
-    ];
-    Vec::from_iter(flags.into_iter().flatten()).join(" ")
+    let mut flags = vec![format!("--name {name}")];
+    match role {
+        NodeRole::Witness => flags.push("--role witness".to_owned()),
+        NodeRole::Data => {
+            if let Some(group) = status.groups.first() {
+                flags.push(format!("--group {}", group.name));
+            }
+        }
+    }
+    // All nodes need the same timer profile. The local bngd.toml shows it only if this machine is a member.
+    if let Ok(Some(own)) = NodeFile::read() {
+        let is_member = status.nodes.iter().any(|node| node.api_addr.ip() == own.address());
+        if is_member && own.profile() != "default" {
+            flags.push(format!("--profile {}", own.profile()));
+        }
+    }
+    flags.join(" ")
 }
 
 /// Creates a join token and waits until the new node is a voter, or has caught up as the second member.
@@ -89,15 +96,16 @@ pub(super) async fn run(global: &Global, args: AddArgs) -> Result<(), CliError> 
     check_node_name(&name).map_err(CliError::Usage)?;
     let client = global.client()?;
     let before = client.cluster().await?.data;
-    if !replace && before.nodes.iter().any(|node| node.name == name && node.voter && node.reachable)
-    {
+    let is_working_member =
+        before.nodes.iter().any(|node| node.name == name && node.voter && node.reachable);
+    if is_working_member && !replace {
         let why = format!("{name} is a member already: choose another name, or add --replace");
         return Err(CliError::Refused(why));
     }
     let role = role.map(Into::into);
     let request = JoinTokenRequest { ttl_s: Some(within), name: Some(name.clone()), role, replace };
     let token = client.join_token(&request).await?.data.token;
-    let replaced = before.nodes.iter().find(|node| replace && node.name == name);
+    let replaced = if replace { before.nodes.iter().find(|node| node.name == name) } else { None };
     let role = role.or(replaced.map(|node| node.role)).unwrap_or(NodeRole::Data);
     if role == NodeRole::Data {
         untie(&client, core_address.as_deref()).await?;
@@ -108,20 +116,24 @@ pub(super) async fn run(global: &Global, args: AddArgs) -> Result<(), CliError> 
             node.name
         ));
     }
-    let (flags, token) = (setup_flags(&name, role, &before), token.expose());
+    let flags = setup_flags(&name, role, &before);
+    let token = token.expose();
     output::notice(format!(
         "on {name} run:\n  bngctl setup {flags} --join {token}\nor, if you have written its bngd.toml and started bngd:\n  bngctl cluster join {token}"
     ));
-    let before: Vec<NodeId> = before.nodes.iter().map(|node| node.id).collect();
+    // A member that is being replaced has the same name, so the new node is recognised by its new ID.
+    let old_ids: Vec<NodeId> = before.nodes.iter().map(|node| node.id).collect();
     let mut last_step = "";
     let wait = async {
         loop {
             // Ignore errors: nodes may be briefly unreachable during a join.
             if let Ok(now) = client.cluster().await
                 && let Some(n) =
-                    now.data.nodes.iter().find(|n| n.name == name && !before.contains(&n.id))
+                    now.data.nodes.iter().find(|n| n.name == name && !old_ids.contains(&n.id))
             {
-                if n.voter || (is_pair(&now.data) && n.lag == Some(0)) {
+                // A second member gets no vote until there is a third, so it only has to catch up.
+                let is_ready_in_pair = is_pair(&now.data) && n.lag == Some(0);
+                if n.voter || is_ready_in_pair {
                     return (n.id, n.voter);
                 }
                 let step = if n.reachable { "replicating the Raft log" } else { "admitted" };

@@ -42,32 +42,45 @@ fn report_progress(files: usize) {
 /// Writes the assignment log beside a backup.
 pub(super) async fn back_up(client: &Client, backup: &Path, key: Secret) -> Result<(), CliError> {
     let path = path_beside(backup);
-    let (mut out, failed) = (create(&path)?, |e| CliError::file(&path, e));
+    let mut out = create(&path)?;
+    let failed = |e| CliError::file(&path, e);
     let written = async {
-        let (mut request, mut files) = (AssignmentBackupRequest { key, after: None }, 0);
+        let mut request = AssignmentBackupRequest { key, after: None };
+        let mut files = 0;
         while let Some(file) = client.back_up_assignments(&request).await?.data.file {
             out.write_all((serde_json::json!(file).to_string() + "\n").as_bytes())
                 .map_err(failed)?;
-            (request.after, files) = (Some(file.name), files + 1);
+            request.after = Some(file.name);
+            files += 1;
             report_progress(files);
         }
         out.sync_all().map_err(failed)
     };
-    match written.await.inspect_err(|_| drop(std::fs::remove_file(&path))) {
+    let result = written.await;
+    if result.is_err() {
+        let _best_effort = std::fs::remove_file(&path);
+    }
+    match result {
+        Ok(()) => {
+            output::notice(format!("assignment log: {}", path.display()));
+            Ok(())
+        }
         Err(CliError::Client { source, .. })
             if matches!(*source, ClientError::Api { status: 404, .. }) =>
         {
             output::notice("the node's release cannot back up the assignment log");
             Ok(())
         }
-        result => result.map(|()| output::notice(format!("assignment log: {}", path.display()))),
+        Err(error) => Err(error),
     }
 }
 
 pub(super) async fn restore(global: &Global, args: &RestoreArgs) -> Result<(), CliError> {
-    let (client, key) = (global.client()?, Secret::new(read_file(&args.key_file)?.trim()));
+    let client = global.client()?;
+    let key = Secret::new(read_file(&args.key_file)?.trim());
     let limit = u64::try_from(AssignmentArchive::BYTES_MAX).unwrap_or(u64::MAX);
-    let (mut files, mut stored) = (0, 0);
+    let mut files = 0;
+    let mut stored = 0;
     for path in &args.files {
         let failed = |e| CliError::file(path, e);
         let mut reader = BufReader::new(File::open(path).map_err(failed)?);
@@ -76,7 +89,9 @@ pub(super) async fn restore(global: &Global, args: &RestoreArgs) -> Result<(), C
             if reader.by_ref().take(limit).read_until(b'\n', &mut line).map_err(failed)? == 0 {
                 break;
             }
-            stored += usize::from(client.restore_assignments(line, &key).await?.data.stored);
+            if client.restore_assignments(line, &key).await?.data.stored {
+                stored += 1;
+            }
             files += 1;
             report_progress(files);
         }

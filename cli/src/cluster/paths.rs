@@ -25,12 +25,10 @@ pub(super) fn text(status: &ClusterStatus) -> String {
 
 /// Returns a paragraph for `cluster status` if any path is down, otherwise nothing.
 pub(super) fn warning(status: &ClusterStatus) -> String {
-    let paths = || status.nodes.iter().flat_map(|node| &node.paths);
-    match paths().filter(|path| !path.up).count() {
-        0 => String::new(),
-        down => {
-            let all = paths().count();
-            format!("paths down: {down} of {all}; see `bngctl cluster paths`\n\n")
-        }
+    let paths: Vec<_> = status.nodes.iter().flat_map(|node| &node.paths).collect();
+    let down = paths.iter().filter(|path| !path.up).count();
+    if down == 0 {
+        return String::new();
     }
+    format!("paths down: {down} of {}; see `bngctl cluster paths`\n\n", paths.len())
 }

@@ -14,9 +14,9 @@ use std::net::Ipv4Addr;
 async fn running(client: &Client) -> Result<Configuration, CliError> {
     let mut tree = client.config().await?.data.config;
     // A newer node may have sections that this build does not know.
-    tree.as_object_mut().into_iter().for_each(|all| {
-        all.retain(|key, _| ["firewall", "groups", "pools", "radius"].contains(&&**key))
-    });
+    if let Some(sections) = tree.as_object_mut() {
+        sections.retain(|key, _| ["firewall", "groups", "pools", "radius"].contains(&key.as_str()));
+    }
     serde_json::from_value(tree).map_err(|error| {
         CliError::Refused(format!(
             "this bngctl cannot read the configuration ({error}); upgrade it"
@@ -28,19 +28,19 @@ async fn running(client: &Client) -> Result<Configuration, CliError> {
 pub(crate) async fn tied_groups(client: &Client) -> Result<Vec<(String, Ipv4Net)>, CliError> {
     let mut own = Vec::new();
     for member in client.members().await?.data.members {
-        let listed =
-            client.interface_details(Some(member.name)).await.map(|list| list.data.interfaces);
-        own.extend(
-            listed.unwrap_or_default().into_iter().flat_map(|link| link.interface.addresses),
-        );
+        if let Ok(list) = client.interface_details(Some(member.name)).await {
+            own.extend(list.data.interfaces.into_iter().flat_map(|link| link.interface.addresses));
+        }
     }
-    let is_own = |core: &Ipv4Net| {
-        own.iter().any(|own| own.split('/').next() == Some(&core.addr().to_string()))
-    };
-    let groups = running(client).await?.groups.into_iter();
-    Ok(groups
-        .filter_map(|(name, group)| Some((name, group.core_address.ipv4().filter(is_own)?)))
-        .collect())
+    let mut tied = Vec::new();
+    for (name, group) in running(client).await?.groups {
+        let Some(core) = group.core_address.ipv4() else { continue };
+        let address = core.addr().to_string();
+        if own.iter().any(|own| own.split('/').next() == Some(address.as_str())) {
+            tied.push((name, core));
+        }
+    }
+    Ok(tied)
 }
 
 /// Parses a new core address. Without a prefix length, it must be in the network of `old`.
@@ -55,7 +55,7 @@ pub(crate) fn parse(text: &str, old: Ipv4Net) -> Result<Ipv4Net, AnswerError> {
         }
         (Err(_), Err(_)) => return Err(AnswerError::NotIpv4(text.to_owned())),
     };
-    // Only a machine on the core network can tell.
+    // This finds another holder of the address only if this machine is on the core network.
     if let Ok(host) = Host::read()
         && new.addr() != old.addr()
     {
@@ -81,9 +81,10 @@ pub(crate) async fn set(
             changes.push((path(&["pools", name, "nat", "public"]), new.addr().to_string().into()));
         }
     }
-    let has_nas = now.radius.nas_address() == Some(old.addr()) && new.addr() != old.addr();
-    changes
-        .extend(has_nas.then(|| ("radius.nas_address".to_owned(), new.addr().to_string().into())));
+    let moves_nas = now.radius.nas_address() == Some(old.addr()) && new.addr() != old.addr();
+    if moves_nas {
+        changes.push(("radius.nas_address".to_owned(), new.addr().to_string().into()));
+    }
     let answer = config::commit_values(client, changes, format!("core address of {group}")).await?;
     output::notice(format!(
         "The core address of {group} is now {new}. Routes via {} must follow; `bngctl doctor` lists them.",
@@ -104,12 +105,12 @@ pub(crate) async fn set(
             "The NAT rule {id} still uses {former}, so it does not follow the group. Change it."
         ));
     }
-    if has_nas {
+    if moves_nas {
         output::notice(
             "The NAS address has changed too. Send CoA to it, and check the clients on your RADIUS servers.",
         );
     }
-    if has_nas && now.radius.source == RadiusSource::Node {
+    if moves_nas && now.radius.source == RadiusSource::Node {
         output::notice(format!(
             "Each data node sends RADIUS requests from its own address, so a standby must be a client too. To send all from {}, set radius.source to nas-address.",
             new.addr()

@@ -49,29 +49,34 @@ pub(crate) struct SetArgs {
 
 /// Returns the same text for all spellings of a MAC address, network or port.
 fn canonical(text: &str) -> String {
-    let as_mac = || Some(text.parse::<MacAddr>().ok()?.to_string());
-    let as_network = Network::from(text).get().map(|network| network.to_string());
-    as_network.or_else(as_mac).unwrap_or_else(|| fold_name(text).into_owned())
+    if let Some(network) = Network::from(text).get() {
+        return network.to_string();
+    }
+    if let Ok(mac) = text.parse::<MacAddr>() {
+        return mac.to_string();
+    }
+    fold_name(text).into_owned()
 }
 
 impl SetArgs {
     fn apply(self, limit: &mut LimitConfig) -> Result<(), CliError> {
         for (bps, rate) in [(self.down, &mut limit.rate_down), (self.up, &mut limit.rate_up)] {
             if let Some(bps) = bps {
-                *rate = (bps > 0).then(|| bps.into());
+                // `unlimited` parses as 0.
+                *rate = if bps == 0 { None } else { Some(bps.into()) };
             }
         }
         if let Some(parent) = self.parent {
-            limit.parent = Some(parent).filter(|parent| !parent.is_empty());
+            limit.parent = if parent.is_empty() { None } else { Some(parent) };
         }
-        for (given, text) in
-            [(self.description, &mut limit.description), (self.vlans, &mut limit.vlans)]
-        {
-            if let Some(given) = given {
-                *text = given;
-            }
+        if let Some(description) = self.description {
+            limit.description = description;
+        }
+        if let Some(vlans) = self.vlans {
+            limit.vlans = vlans;
         }
         let mut networks = Vec::from_iter(limit.networks.iter().map(Network::to_string));
+        // Two spellings are the same member if `key` returns the same text for them.
         for (given, list, key) in [
             (self.port, &mut limit.ports, canonical as fn(&str) -> String),
             (self.circuit_id, &mut limit.circuit_ids, str::to_owned),
@@ -80,15 +85,22 @@ impl SetArgs {
             (self.network, &mut networks, canonical),
         ] {
             let mut listed = BTreeSet::from_iter(list.iter().map(|member| key(member)));
-            if !self.remove {
-                list.extend(given.into_iter().filter(|member| listed.insert(key(member))));
-            } else if let Some(member) = given.iter().find(|member| !listed.remove(&key(member))) {
-                let at = path(&["limits", &self.name]);
-                let why =
-                    format!("the limit does not list {member:?}; see `bngctl config show {at}`");
-                return Err(CliError::Refused(why));
-            } else {
+            if self.remove {
+                for member in &given {
+                    if !listed.remove(&key(member)) {
+                        let at = path(&["limits", &self.name]);
+                        return Err(CliError::Refused(format!(
+                            "the limit does not list {member:?}; see `bngctl config show {at}`"
+                        )));
+                    }
+                }
                 list.retain(|member| listed.contains(&key(member)));
+            } else {
+                for member in given {
+                    if listed.insert(key(&member)) {
+                        list.push(member);
+                    }
+                }
             }
         }
         limit.networks = networks.into_iter().map(Network::from).collect();

@@ -41,9 +41,9 @@ pub(crate) struct CaptureArgs {
 /// Formats an event as one line, with its time of day in UTC.
 pub(crate) fn event_line(event: &TraceEvent) -> String {
     let TraceEvent { at_ms, node, direction, protocol, peer, message } = event;
-    let (time, direction) =
-        (time(at_ms / 1000), direction.map(|d| d.to_string()).unwrap_or_default());
-    let time = time.split(['T', 'Z']).nth(1).unwrap_or_default();
+    let direction = direction.map(|d| d.to_string()).unwrap_or_default();
+    let timestamp = time(at_ms / 1000);
+    let time = timestamp.split(['T', 'Z']).nth(1).unwrap_or_default();
     output::plain(&format!(
         "{time}.{:03} {node} {direction:3} {protocol:7} {peer}  {message}",
         at_ms % 1000
@@ -86,13 +86,13 @@ pub(super) async fn capture(
         out.flush()?;
         written += part.len() as u64;
     }
-    match (is_stdout, json) {
-        (true, _) => Ok(()),
-        (false, true) => {
-            output::line(serde_json::json!({ "file": write.to_string_lossy(), "bytes": written }))
-        }
-        (false, false) => {
-            output::text(format!("{} written to {}", bytes(written), write.display()))
-        }
+    if is_stdout {
+        // A summary would become part of the capture.
+        return Ok(());
+    }
+    if json {
+        output::line(serde_json::json!({ "file": write.to_string_lossy(), "bytes": written }))
+    } else {
+        output::text(format!("{} written to {}", bytes(written), write.display()))
     }
 }

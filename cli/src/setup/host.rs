@@ -12,8 +12,9 @@ use std::time::Duration;
 
 /// The first file has the real servers where systemd-resolved runs.
 const RESOLVER_FILES: [&str; 2] = ["/run/systemd/resolve/resolv.conf", "/etc/resolv.conf"];
-/// How often and how long the ARP table is watched for a reply.
-const ARP_POLLS: (usize, Duration) = (12, Duration::from_millis(100));
+/// Number of times that the ARP table is read while waiting for a reply.
+const ARP_POLLS: usize = 12;
+const ARP_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const DISCARD_PORT: u16 = 9;
 
 /// An interface, as `ip -json -details address` prints it.
@@ -99,10 +100,14 @@ impl Link {
 
 impl Route {
     fn network(&self) -> Option<Ipv4Net> {
-        match &*self.dst {
-            "default" => Some(Ipv4Net::default()),
-            to => to.parse().ok().or_else(|| to.parse::<Ipv4Addr>().ok().map(Ipv4Net::from)),
+        if self.dst == "default" {
+            return Some(Ipv4Net::default());
         }
+        // `ip` prints a host route without a prefix length.
+        if let Ok(address) = self.dst.parse::<Ipv4Addr>() {
+            return Some(Ipv4Net::from(address));
+        }
+        self.dst.parse().ok()
     }
 }
 
@@ -122,6 +127,7 @@ pub(super) fn resolvers(text: &str) -> Vec<Ipv4Addr> {
 impl Host {
     pub(crate) fn read() -> Result<Self, CliError> {
         let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
+        // Its fields are the client's address and port, then the server's address and port.
         let ssh = std::env::var("SSH_CONNECTION").unwrap_or_default();
         Ok(Self {
             name: read("/proc/sys/kernel/hostname").trim().to_owned(),
@@ -150,14 +156,15 @@ impl Host {
 
     /// Returns the route to an address. Of equal ones, `ip` prints the best first.
     fn route_to(&self, address: Ipv4Addr) -> Option<&Route> {
-        let prefix_len = |route: &Route| {
-            route.network().filter(|net| net.contains(&address)).map(|net| net.prefix_len())
-        };
-        self.routes
-            .iter()
-            .rev()
-            .filter(|route| prefix_len(route).is_some())
-            .max_by_key(|route| prefix_len(route))
+        let mut best: Option<(&Route, u8)> = None;
+        for route in &self.routes {
+            let Some(network) = route.network() else { continue };
+            let is_longer = best.is_none_or(|(_, prefix_len)| network.prefix_len() > prefix_len);
+            if network.contains(&address) && is_longer {
+                best = Some((route, network.prefix_len()));
+            }
+        }
+        best.map(|(route, _)| route)
     }
 
     fn default_route(&self) -> Option<&Route> {
@@ -189,12 +196,9 @@ impl Host {
         }));
         let source = own.iter().find(|own| Some(own.addr()) == route.prefsrc);
         let on_link =
-            || own.iter().find(|own| route.gateway.is_some_and(|router| own.contains(&router)));
-        source
-            .or_else(on_link)
-            .or(own.first())
-            .copied()
-            .ok_or_else(|| AnswerError::NoIpv4Address(name.to_owned()))
+            own.iter().find(|own| route.gateway.is_some_and(|router| own.contains(&router)));
+        let chosen = source.or(on_link).or(own.first());
+        chosen.copied().ok_or_else(|| AnswerError::NoIpv4Address(name.to_owned()))
     }
 
     /// Refuses an interface on which the machine's own traffic depends.
@@ -209,6 +213,7 @@ impl Host {
                 master: master.clone(),
             });
         }
+        // The devices on top of the interface, such as VLANs, depend on it too. For a veth, `link` is only its peer.
         let is_above = |other: &&Link| {
             other.link.as_deref() == Some(name) && other.linkinfo.info_kind != "veth"
         };
@@ -256,39 +261,49 @@ impl Host {
 
     /// Returns the address at which the operator most likely reaches this machine.
     pub(super) fn management_address(&self, uplink: &str) -> Option<IpAddr> {
-        let ssh =
-            self.ssh_address.filter(|own| !own.is_loopback() && self.check_address(*own).is_ok());
+        if let Some(own) = self.ssh_address
+            && !own.is_loopback()
+            && self.check_address(own).is_ok()
+        {
+            return Some(own);
+        }
         // Bridges mostly belong to containers and guests.
         let others = self.ethernet().filter(|link| {
             link.name != uplink && link.linkinfo.info_kind != "bridge" && link.state() == "up"
         });
-        ssh.or_else(|| others.flat_map(Link::addresses).map(|own| own.addr()).find(IpAddr::is_ipv4))
+        others.flat_map(Link::addresses).map(|own| own.addr()).find(IpAddr::is_ipv4)
     }
 
     /// Returns whether the machine has an address or a route in a network, or around it.
     pub(super) fn uses(&self, network: Ipv4Net) -> bool {
+        // Very short prefixes do not count: the default route would overlap every network.
         let mut routed =
             self.routes.iter().filter_map(Route::network).filter(|net| net.prefix_len() >= 8);
-        routed.any(|net| net.contains(&network) || network.contains(&net))
-            || self.ssh_client.is_some_and(|client| network.contains(&client))
-            || self.address_in(Ipv4Range::around(network.addr(), network.prefix_len())).is_some()
+        let has_route = routed.any(|net| net.contains(&network) || network.contains(&net));
+        let has_ssh_client = self.ssh_client.is_some_and(|client| network.contains(&client));
+        let has_address =
+            self.address_in(Ipv4Range::around(network.addr(), network.prefix_len())).is_some();
+        has_route || has_ssh_client || has_address
     }
 
     /// Refuses a prefix for subscribers that overlaps the network of an interface.
     pub(super) fn check_unused(&self, prefix: IpNet) -> Result<(), AnswerError> {
-        let overlaps = |own: &IpNet| own.contains(&prefix) || prefix.contains(own);
-        let used =
-            self.ethernet().find_map(|link| Some((link.addresses().find(overlaps)?, &link.name)));
-        used.map_or(Ok(()), |(own, name)| {
-            Err(AnswerError::PrefixOverlaps { prefix, network: own.trunc(), name: name.clone() })
-        })
+        for link in self.ethernet() {
+            for own in link.addresses() {
+                if own.contains(&prefix) || prefix.contains(&own) {
+                    let name = link.name.clone();
+                    return Err(AnswerError::PrefixOverlaps { prefix, network: own.trunc(), name });
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Returns one of the machine's addresses in a range.
     pub(super) fn address_in(&self, range: Ipv4Range) -> Option<Ipv4Addr> {
         self.links.iter().flat_map(Link::addresses).find_map(|own| match own {
-            IpNet::V4(own) => Some(own.addr()).filter(|own| range.contains(*own)),
-            IpNet::V6(_) => None,
+            IpNet::V4(own) if range.contains(own.addr()) => Some(own.addr()),
+            IpNet::V4(_) | IpNet::V6(_) => None,
         })
     }
 
@@ -300,17 +315,17 @@ impl Host {
         }
         // An entry may be left from a former holder, such as the group itself. Only root can remove it.
         let _ = super::service::tool("ip", &["neighbour", "flush", "to", &address.to_string()]);
-        // The datagram makes the kernel ask.
+        // The datagram makes the kernel send an ARP request.
         let _ = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))
             .and_then(|socket| socket.send_to(&[], (address, DISCARD_PORT)));
-        for _ in 0..ARP_POLLS.0 {
+        for _ in 0..ARP_POLLS {
             let found: Vec<serde_json::Value> =
                 ip(&["-json", "neighbour", "show", &address.to_string()]).unwrap_or_default();
             if let Some(mac) = found.iter().find_map(|neighbour| neighbour["lladdr"].as_str()) {
                 return Err(AnswerError::AddressInUse { address, mac: mac.to_owned() });
             }
             #[expect(clippy::disallowed_methods, reason = "polls the neighbour table")]
-            std::thread::sleep(ARP_POLLS.1);
+            std::thread::sleep(ARP_POLL_INTERVAL);
         }
         Ok(())
     }
@@ -318,19 +333,23 @@ impl Host {
     pub(super) fn table(&self) -> String {
         let mut table = output::table(&["INTERFACE", "STATE", "MAC", "ADDRESSES", "USE"]);
         for link in self.ethernet() {
-            let uses = [
-                (self.default_uplink() == Some(&link.name)).then(|| "default route".to_owned()),
-                self.ssh_address.filter(|own| link.has(*own)).map(|_| "your connection".to_owned()),
-                link.master.as_ref().map(|master| format!("member of {master}")),
-            ];
+            let mut uses = Vec::new();
+            if self.default_uplink() == Some(&link.name) {
+                uses.push("default route".to_owned());
+            }
+            if self.ssh_address.is_some_and(|own| link.has(own)) {
+                uses.push("your connection".to_owned());
+            }
+            if let Some(master) = &link.master {
+                uses.push(format!("member of {master}"));
+            }
             let addresses = Vec::from_iter(link.addresses().map(|own| own.to_string())).join(" ");
-            let uses = Vec::from_iter(uses.into_iter().flatten()).join(", ");
             table.add_row([
                 link.name.clone(),
                 link.state().to_owned(),
                 link.mac.clone(),
                 addresses,
-                uses,
+                uses.join(", "),
             ]);
         }
         output::rows(&table)
@@ -345,13 +364,15 @@ pub(super) fn address_towards(members: &[SocketAddr]) -> Result<IpAddr, CliError
         let why = "the cluster has only a loopback address; run `bngctl setup --address ADDRESS` there, then `bngctl cluster add` again";
         return Err(CliError::Usage(why.to_owned()));
     }
-    let source = |member: &&SocketAddr| {
-        std::net::TcpStream::connect_timeout(member, TIMEOUT).ok()?.local_addr().ok()
-    };
-    remote.iter().find_map(source).map(|own| own.ip()).ok_or_else(|| {
-        let tried = Vec::from_iter(remote.iter().map(ToString::to_string)).join(", ");
-        CliError::Host(format!(
-            "no member answers at {tried}; check this machine's network. Nothing was changed."
-        ))
-    })
+    for member in &remote {
+        if let Ok(stream) = std::net::TcpStream::connect_timeout(member, TIMEOUT)
+            && let Ok(own) = stream.local_addr()
+        {
+            return Ok(own.ip());
+        }
+    }
+    let tried = Vec::from_iter(remote.iter().map(ToString::to_string)).join(", ");
+    Err(CliError::Host(format!(
+        "no member answers at {tried}; check this machine's network. Nothing was changed."
+    )))
 }

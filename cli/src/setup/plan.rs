@@ -9,7 +9,7 @@ use crate::error::CliError;
 use crate::{login, output};
 use api::model::{Ipv4Range, Secret};
 use api::types::config::{
-    Address, CoaSenderConfig, DhcpLogin, GroupConfig, Ipv6Config, LoginOrder, NatConfig,
+    Address, CoaSenderConfig, DhcpLogin, GroupConfig, Ipv6Config, LoginOrder, NatConfig, Network,
     PoolConfig, RadiusConfig, RadiusServerConfig, RadiusSource, ServiceName,
 };
 use api::types::local_user::host_mac;
@@ -76,24 +76,34 @@ impl Ports {
         }
         let (uplink, own) =
             prompt.ask(question, |name| Ok((name.to_owned(), host.check_uplink(name)?)))?;
+        // A script gets no default, so that it does not start serving whichever network is plugged in.
+        let default = if prompt == Prompt::Script { None } else { host.default_access(&uplink) };
         let question = Question {
             text: "Interface towards the subscribers",
             flag: "--access",
             given: args.access.as_deref(),
-            // Unasked, a script must not start serving whichever network is plugged in.
-            default: host.default_access(&uplink).filter(|_| prompt != Prompt::Script),
+            default,
         };
-        let access = prompt.ask(question, |answer| {
-            let names = Vec::from_iter(items(answer).map(str::to_owned));
-            names.iter().try_for_each(|name| host.check_access(name, &uplink))?;
-            match names.iter().enumerate().find(|(at, name)| names[..*at].contains(name)) {
-                Some((_, name)) => Err(AnswerError::DuplicateInterface(name.clone())),
-                None if names.is_empty() => Err(AnswerError::NoInterface),
-                None => Ok(names),
-            }
-        })?;
+        let access = prompt.ask(question, |answer| parse_access(host, &uplink, answer))?;
         Ok(Self { uplink, own, access })
     }
+}
+
+/// Parses a list of access interfaces, and checks that each can serve subscribers.
+fn parse_access(host: &Host, uplink: &str, answer: &str) -> Result<Vec<String>, AnswerError> {
+    let names = Vec::from_iter(items(answer).map(str::to_owned));
+    if names.is_empty() {
+        return Err(AnswerError::NoInterface);
+    }
+    for name in &names {
+        host.check_access(name, uplink)?;
+    }
+    for (at, name) in names.iter().enumerate() {
+        if names[..at].contains(name) {
+            return Err(AnswerError::DuplicateInterface(name.clone()));
+        }
+    }
+    Ok(names)
 }
 
 impl NodePlan {
@@ -104,10 +114,9 @@ impl NodePlan {
         towards_cluster: Option<IpAddr>,
         prompt: Prompt,
     ) -> Result<Self, CliError> {
-        args.address
-            .map(|address| host.check_address(address))
-            .transpose()
-            .map_err(refused("--address"))?;
+        if let Some(address) = args.address {
+            host.check_address(address).map_err(refused("--address"))?;
+        }
         let ports = match args.role {
             Some(Role::Witness) if args.uplink.is_some() || args.access.is_some() => {
                 return Err(refused("--role")("a witness has no --uplink and no --access"));
@@ -130,7 +139,6 @@ impl NodePlan {
 
     /// Returns the text of `bngd.toml`.
     pub(super) fn file(&self) -> String {
-        let quoted = |text: &str| toml::Value::from(text).to_string();
         let role = if self.ports.is_some() { "data" } else { "witness" };
         let mut text = format!(
             "# Written by `bngctl setup`. All keys: /usr/share/doc/tandem/reference/bngd-toml.md\n\n\
@@ -146,7 +154,8 @@ impl NodePlan {
                 quoted(&ports.uplink)
             );
             for (port, name) in (1..).zip(&ports.access) {
-                let (name, group) = (quoted(name), quoted(&self.group));
+                let name = quoted(name);
+                let group = quoted(&self.group);
                 text += &format!(
                     "\n[[dataplane.access]]\ninterface = {name}\ngroup = {group}\nport = {port}\n"
                 );
@@ -154,6 +163,11 @@ impl NodePlan {
         }
         text
     }
+}
+
+/// Formats text as a TOML string.
+fn quoted(text: &str) -> String {
+    toml::Value::from(text).to_string()
 }
 
 /// A first customer.
@@ -166,40 +180,45 @@ pub(super) struct Customer {
 
 /// Returns a password of groups of four characters, each group worth 19 bits.
 fn generate_password(groups: usize) -> Secret {
-    let group = |_| {
-        String::from_iter(
-            (0..4)
-                .filter_map(|_| PASSWORD_ALPHABET.choose(&mut rand::rng()).map(|c| char::from(*c))),
-        )
-    };
-    Secret::new(Vec::from_iter((0..groups).map(group)).join("-"))
+    Secret::new(Vec::from_iter((0..groups).map(|_| password_group())).join("-"))
+}
+
+/// Returns four random characters.
+fn password_group() -> String {
+    (0..4)
+        .filter_map(|_| PASSWORD_ALPHABET.choose(&mut rand::rng()).map(|c| char::from(*c)))
+        .collect()
 }
 
 /// Parses `NAME`, `NAME=PASSWORD` and MAC addresses.
 pub(super) fn customers(items: &[impl AsRef<str>]) -> Result<Vec<Customer>, AnswerError> {
-    let customer = |item: &str| {
-        let (name, password) =
-            item.split_once('=').map_or((item, None), |(name, password)| (name, Some(password)));
-        if !(1..=253).contains(&name.len()) || name.contains(char::is_control) {
-            return Err(AnswerError::CustomerName);
-        }
-        if password.is_some_and(|password| !(1..=255).contains(&password.len())) {
+    items.iter().map(|item| parse_customer(item.as_ref())).collect()
+}
+
+fn parse_customer(item: &str) -> Result<Customer, AnswerError> {
+    let (name, password) = match item.split_once('=') {
+        Some((name, password)) => (name, Some(password)),
+        None => (item, None),
+    };
+    if !(1..=253).contains(&name.len()) || name.contains(char::is_control) {
+        return Err(AnswerError::CustomerName);
+    }
+    // With a password it is a PPPoE customer, even if the name looks like a MAC address.
+    if let Some(password) = password {
+        if !(1..=255).contains(&password.len()) {
             return Err(AnswerError::CustomerPassword(name.to_owned()));
         }
-        let mac = host_mac(name).filter(|_| password.is_none());
-        if mac.is_none() && password.is_none() && name.matches(':').count() > 2 {
-            return Err(AnswerError::CustomerMac(name.to_owned()));
-        }
-        let is_generated = mac.is_none() && password.is_none();
-        let password =
-            password.map(Secret::new).or_else(|| is_generated.then(|| generate_password(3)));
-        Ok(Customer {
-            name: mac.map_or_else(|| name.to_owned(), |mac| mac.to_string()),
-            password,
-            is_generated,
-        })
-    };
-    items.iter().map(|item| customer(item.as_ref())).collect()
+        let password = Some(Secret::new(password));
+        return Ok(Customer { name: name.to_owned(), password, is_generated: false });
+    }
+    if let Some(mac) = host_mac(name) {
+        return Ok(Customer { name: mac.to_string(), password: None, is_generated: false });
+    }
+    // A mistyped MAC address must not become a PPPoE customer.
+    if name.matches(':').count() > 2 {
+        return Err(AnswerError::CustomerMac(name.to_owned()));
+    }
+    Ok(Customer { name: name.to_owned(), password: Some(generate_password(3)), is_generated: true })
 }
 
 /// Refuses a core address that the router cannot reach on the uplink, or that another host has.
@@ -207,6 +226,7 @@ fn check_core_address(host: &Host, own: Ipv4Net, address: Ipv4Addr) -> Result<()
     if !own.contains(&address) {
         return Err(AnswerError::OutsideUplink { address, network: own.trunc() });
     }
+    // A /31 (RFC 3021) or /32 has no network and broadcast addresses.
     if own.prefix_len() < 31 && [own.network(), own.broadcast()].contains(&address) {
         return Err(AnswerError::NotHostAddress { address, network: own.trunc() });
     }
@@ -221,10 +241,9 @@ fn ask_nat(
     prompt: Prompt,
 ) -> Result<(Ipv4Addr, NatConfig), CliError> {
     let given = args.gateway.core_address;
-    given
-        .map(|address| check_core_address(host, own, address))
-        .transpose()
-        .map_err(refused("--core-address"))?;
+    if let Some(address) = given {
+        check_core_address(host, own, address).map_err(refused("--core-address"))?;
+    }
     let default = given.unwrap_or(own.addr()).to_string();
     let question = Question {
         text: "Public addresses for CGNAT",
@@ -232,35 +251,51 @@ fn ask_nat(
         given: args.gateway.nat.as_deref(),
         default: Some(&default),
     };
-    prompt.ask(question, |answer| {
-        let mut nat = NatConfig::new(answer.to_owned(), 1024);
-        let public = nat.public_range().ok_or_else(|| AnswerError::NatRange(answer.to_owned()))?;
-        if !(1..224).contains(&public.first.octets()[0])
-            || public.last.octets()[0] >= 224
-            || public.first.is_loopback()
-        {
-            return Err(AnswerError::NatNotUnicast(answer.to_owned()));
-        }
-        if let Some(used) = host.address_in(public).filter(|used| *used != own.addr()) {
-            return Err(AnswerError::NatHasLocalAddress(used));
-        }
-        let is_spare = given.is_none() && public.count() == 1 && own.contains(&public.first);
-        if is_spare {
+    prompt.ask(question, |answer| parse_nat(host, own, given, answer))
+}
+
+/// Parses the public addresses, and returns the group's core address and CGNAT. `own` is the machine's address on the
+/// uplink.
+fn parse_nat(
+    host: &Host,
+    own: Ipv4Net,
+    given_core: Option<Ipv4Addr>,
+    answer: &str,
+) -> Result<(Ipv4Addr, NatConfig), AnswerError> {
+    let mut nat = NatConfig::new(answer.to_owned(), 1024);
+    let public = nat.public_range().ok_or_else(|| AnswerError::NatRange(answer.to_owned()))?;
+    let is_unicast = (1..224).contains(&public.first.octets()[0]) && public.last.octets()[0] < 224;
+    if !is_unicast || public.first.is_loopback() {
+        return Err(AnswerError::NatNotUnicast(answer.to_owned()));
+    }
+    if let Some(used) = host.address_in(public)
+        && used != own.addr()
+    {
+        return Err(AnswerError::NatHasLocalAddress(used));
+    }
+    let is_one_on_uplink = public.count() == 1 && own.contains(&public.first);
+    let core = match given_core {
+        Some(core) => core,
+        // In the uplink's network CGNAT can use only the group's address, so the group takes this one.
+        None if is_one_on_uplink => {
             check_core_address(host, own, public.first)?;
+            public.first
         }
-        let core = if is_spare { public.first } else { given.unwrap_or(own.addr()) };
-        if public != core.into() && public.overlaps(Ipv4Range::around(own.addr(), own.prefix_len()))
-        {
-            return Err(AnswerError::NatOverlapsUplink(own.trunc()));
-        }
+        None => own.addr(),
+    };
+    let uplink_network = Ipv4Range::around(own.addr(), own.prefix_len());
+    if public != core.into() && public.overlaps(uplink_network) {
+        return Err(AnswerError::NatOverlapsUplink(own.trunc()));
+    }
+    if public.contains(core) {
+        // All subscribers share one address, so each starts with a small block.
+        nat.ports_per_block = 256;
+        nat.extra_blocks = 3;
+        nat.last_port = Some(LAST_SHARED_PORT);
+    } else {
         nat.extra_blocks = 1;
-        if public.contains(core) {
-            // One address is all there is, so a subscriber starts small.
-            (nat.ports_per_block, nat.extra_blocks) = (256, 3);
-            nat.last_port = Some(LAST_SHARED_PORT);
-        }
-        Ok((core, nat))
-    })
+    }
+    Ok((core, nat))
 }
 
 fn ask_dns(
@@ -278,37 +313,49 @@ fn ask_dns(
         given: args.gateway.dns.as_deref(),
         default,
     };
-    prompt.ask(question, |answer| {
-        let server = |text: &str| match text.parse::<Ipv4Addr>() {
-            Ok(server) if !server.is_loopback() && host.is_behind(uplink, server) => Ok(server),
-            Ok(server) => Err(AnswerError::DnsUnreachable { server, uplink: uplink.to_owned() }),
-            Err(_) => Err(AnswerError::NotIpv4(text.to_owned())),
-        };
-        let servers: Vec<_> = items(answer).map(server).collect::<Result<_, _>>()?;
-        if (1..=4).contains(&servers.len()) { Ok(servers) } else { Err(AnswerError::DnsCount) }
-    })
+    prompt.ask(question, |answer| parse_dns(host, uplink, answer))
+}
+
+/// Parses one to four DNS servers that subscribers can reach.
+fn parse_dns(host: &Host, uplink: &str, answer: &str) -> Result<Vec<Ipv4Addr>, AnswerError> {
+    let mut servers = Vec::new();
+    for text in items(answer) {
+        let server: Ipv4Addr = text.parse().map_err(|_| AnswerError::NotIpv4(text.to_owned()))?;
+        if server.is_loopback() || !host.is_behind(uplink, server) {
+            return Err(AnswerError::DnsUnreachable { server, uplink: uplink.to_owned() });
+        }
+        servers.push(server);
+    }
+    if (1..=4).contains(&servers.len()) { Ok(servers) } else { Err(AnswerError::DnsCount) }
+}
+
+fn has_password_length(password: &str) -> bool {
+    (8..=128).contains(&password.chars().count())
 }
 
 /// Returns the password of `admin`, and whether it is generated.
 fn ask_password(args: &SetupArgs, prompt: Prompt) -> Result<(Secret, bool), CliError> {
     const LENGTH: &str = "the password must have 8 to 128 characters";
-    let fits = |password: &str| (8..=128).contains(&password.chars().count());
     if let Some(given) = &args.admin_password {
-        return if fits(given) {
-            Ok((Secret::new(given.as_str()), false))
-        } else {
-            Err(refused("--admin-password")(LENGTH))
-        };
+        if !has_password_length(given) {
+            return Err(refused("--admin-password")(LENGTH));
+        }
+        return Ok((Secret::new(given.as_str()), false));
     }
     while prompt.is_interactive() {
-        match login::read_secret("password", &format!("Password of {ADMIN} [generate one]: "))? {
-            typed if typed.is_empty() => break,
-            typed if !fits(&typed) => output::notice(format!("  {LENGTH}")),
-            typed if login::read_secret("password", "Repeat it: ")? == typed => {
-                return Ok((Secret::new(typed), false));
-            }
-            _ => output::notice("  the passwords do not match"),
+        let typed =
+            login::read_secret("password", &format!("Password of {ADMIN} [generate one]: "))?;
+        if typed.is_empty() {
+            break;
         }
+        if !has_password_length(&typed) {
+            output::notice(format!("  {LENGTH}"));
+            continue;
+        }
+        if login::read_secret("password", "Repeat it: ")? == typed {
+            return Ok((Secret::new(typed), false));
+        }
+        output::notice("  the passwords do not match");
     }
     Ok((generate_password(4), true))
 }
@@ -322,16 +369,25 @@ fn split_ipv6(host: &Host, prefix: Ipv6Net) -> Result<[Ipv6Config; 2], CliError>
         let why = format!("{prefix} is not a network of /20 to /{IPV6_PREFIX_LEN_MAX}");
         return Err(refused("--ipv6")(why));
     }
-    let part =
-        |bits: u8, n: usize| Some(prefix.subnets(len + bits).ok()?.nth(n)?.to_string().into());
-    let of = |links, delegated| Ipv6Config {
-        links,
+    let pppoe = Ipv6Config {
+        links: subnet(prefix, 3, 0),
         addresses: None,
-        delegated,
+        delegated: subnet(prefix, 1, 1),
         delegated_len: DELEGATED_LEN,
         dns: Vec::new(),
     };
-    Ok([of(part(3, 0), part(1, 1)), of(part(3, 1), part(2, 1))])
+    let dhcp = Ipv6Config {
+        links: subnet(prefix, 3, 1),
+        delegated: subnet(prefix, 2, 1),
+        ..pppoe.clone()
+    };
+    Ok([pppoe, dhcp])
+}
+
+/// Splits a prefix into networks that are `extra_bits` longer, and returns the one at `index`.
+fn subnet(prefix: Ipv6Net, extra_bits: u8, index: usize) -> Option<Network> {
+    let subnet = prefix.subnets(prefix.prefix_len() + extra_bits).ok()?.nth(index)?;
+    Some(subnet.to_string().into())
 }
 
 /// Returns the RADIUS settings. Requests come from the core address, unless that is the node's own.
@@ -350,11 +406,13 @@ fn radius(
         None if prompt.is_interactive() => login::read_secret("secret", "RADIUS secret: ")?,
         None => return Err(refused("--radius")("needs --radius-secret")),
     });
-    (radius.login, radius.dhcp) = (LoginOrder::LocalThenRadius, DhcpLogin::Mac);
+    radius.login = LoginOrder::LocalThenRadius;
+    radius.dhcp = DhcpLogin::Mac;
     radius.nas_address = Some(IpAddr::from(core).into());
     radius.source = if is_own { RadiusSource::Node } else { RadiusSource::NasAddress };
     for (n, address) in (1..).zip(&args.gateway.radius) {
-        let (name, address) = (format!("radius{n}"), Address::from(address.to_string()));
+        let name = format!("radius{n}");
+        let address = Address::from(address.to_string());
         let server =
             RadiusServerConfig { address: address.clone(), port: None, secret: secret.clone() };
         radius.authentication.servers.insert(name.clone(), server.clone());
@@ -373,9 +431,20 @@ fn pool_networks(host: &Host, used: &[Ipv4Range]) -> Result<[Ipv4Net; 2], CliErr
     };
     let mut free =
         all.filter_map(|first| Ipv4Net::new(first.into(), POOL_PREFIX_LEN).ok()).filter(is_free);
-    free.next().zip(free.next()).map(Into::into).ok_or_else(|| {
-        CliError::Host("this machine has routes to all of 100.64.0.0/10 and 10.64.0.0/10; choose the pools by hand, as the install guide shows".to_owned())
-    })
+    let (Some(first), Some(second)) = (free.next(), free.next()) else {
+        let why = "this machine has routes to all of 100.64.0.0/10 and 10.64.0.0/10; choose the pools by hand, as the install guide shows";
+        return Err(CliError::Host(why.to_owned()));
+    };
+    Ok([first, second])
+}
+
+/// Returns a pool that covers a network. The first host address is the gateway, and subscribers get the others.
+fn pool_in(network: Ipv4Net, group: &str, service: ServiceName) -> PoolConfig {
+    let base = network.network().to_bits();
+    let broadcast = network.broadcast().to_bits();
+    let gateway = Ipv4Addr::from(base + 1);
+    let range = Ipv4Range { first: (base + 2).into(), last: (broadcast - 1).into() };
+    PoolConfig::new(group.to_owned(), service, range.into(), POOL_PREFIX_LEN, gateway.into())
 }
 
 /// Returns a VRID that differs between most machines, and from the low ones that examples use.
@@ -414,26 +483,28 @@ impl GatewayPlan {
         };
         let (password, is_password_generated) = ask_password(args, prompt)?;
 
-        let servers =
-            args.gateway.radius.iter().filter_map(|server| server.to_string().parse().ok());
-        let mut used = Vec::from_iter(dns.iter().copied().chain(servers).map(Ipv4Range::from));
-        used.extend(nat.public_range());
+        // The pools must not overlap the DNS servers, the RADIUS servers or the public addresses.
+        let mut used = Vec::from_iter(dns.iter().copied().map(Ipv4Range::from));
+        for server in &args.gateway.radius {
+            if let IpAddr::V4(server) = server {
+                used.push(Ipv4Range::from(*server));
+            }
+        }
+        if let Some(public) = nat.public_range() {
+            used.push(public);
+        }
         let networks = pool_networks(host, &used)?;
         let services = [("pppoe", ServiceName::Pppoe), ("dhcp", ServiceName::Dhcp)];
-        let pools = services.into_iter().zip(networks).enumerate().map(
-            |(n, ((name, service), network))| {
-                let (first, last) = (network.network().to_bits(), network.broadcast().to_bits());
-                let range = Ipv4Range { first: (first + 2).into(), last: (last - 1).into() }.into();
-                let gateway = Ipv4Addr::from(first + 1).into();
-                let pool = PoolConfig {
-                    dns: dns.iter().copied().map(Into::into).collect(),
-                    nat: Some(nat.clone()),
-                    ipv6: ipv6.as_ref().map(|both| both[n].clone()),
-                    ..PoolConfig::new(node.group.clone(), service, range, POOL_PREFIX_LEN, gateway)
-                };
-                (name, pool)
-            },
-        );
+        let mut pools = BTreeMap::new();
+        for (n, (name, service)) in services.into_iter().enumerate() {
+            let pool = PoolConfig {
+                dns: dns.iter().copied().map(Into::into).collect(),
+                nat: Some(nat.clone()),
+                ipv6: ipv6.as_ref().map(|both| both[n].clone()),
+                ..pool_in(networks[n], &node.group, service)
+            };
+            pools.insert(name, pool);
+        }
         let link = host.link(uplink).map_err(refused("--uplink"))?;
         let vrid = args.gateway.vrid.unwrap_or_else(|| vrid_of(&link.mac));
         let core_address = format!("{core}/{}", own.prefix_len().clamp(8, 31));
@@ -444,38 +515,37 @@ impl GatewayPlan {
             services.map(|(_, service)| service).into(),
         );
         let config = json!({
-            "groups": { &node.group: group }, "pools": BTreeMap::from_iter(pools), "radius": radius,
+            "groups": { &node.group: group }, "pools": pools, "radius": radius,
             "dhcp": { "customers_only": true }, "firewall": { "isolate_nat": true },
         });
         let admin = AdminInit { username: ADMIN.to_owned(), password };
-        let (cluster_name, config) = ("tandem".to_owned(), Some(config));
         let request = InitRequest {
-            cluster_name,
+            cluster_name: "tandem".to_owned(),
             admin,
-            config,
+            config: Some(config),
             groups: Vec::new(),
             pools: Vec::new(),
             subscribers: Vec::new(),
         };
         let mut notes = vec![summary(&request, networks)?];
-        notes.extend((core == own.addr() && link.is_leased(core)).then(|| {
-            format!(
+        if core == own.addr() && link.is_leased(core) {
+            notes.push(format!(
                 "{core} comes from a DHCP server. Reserve it there, since subscribers depend on it."
-            )
-        }));
-        notes.extend((node.address == own.addr()).then(|| {
-            format!("The console listens on the uplink. If {} is public, restrict TCP {API_PORT} as /usr/share/doc/tandem/operate/security.md shows.", node.address)
-        }));
-        notes.extend(radius_note(args, &customers));
+            ));
+        }
+        if node.address == own.addr() {
+            notes.push(format!(
+                "The console listens on the uplink. If {} is public, restrict TCP {API_PORT} as /usr/share/doc/tandem/operate/security.md shows.",
+                node.address
+            ));
+        }
+        let has_dhcp_client = customers.iter().any(|customer| customer.password.is_none());
+        if has_dhcp_client && !args.gateway.radius.is_empty() {
+            let note = "RADIUS decides about DHCP clients, so add their MAC addresses there too.";
+            notes.push(note.to_owned());
+        }
         Ok(Self { request, is_password_generated, customers, notes })
     }
-}
-
-fn radius_note(args: &SetupArgs, customers: &[Customer]) -> Option<String> {
-    let has_dhcp_client = customers.iter().any(|customer| customer.password.is_none());
-    (has_dhcp_client && !args.gateway.radius.is_empty()).then(|| {
-        "RADIUS decides about DHCP clients, so add their MAC addresses there too.".to_owned()
-    })
 }
 
 /// Validates the request, and describes its pools.

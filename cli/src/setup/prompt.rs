@@ -50,17 +50,21 @@ impl Prompt {
             return parse(answer.trim()).map_err(refused);
         }
         loop {
-            let shown = default.filter(|text| !text.is_empty()).map(|text| format!(" [{text}]"));
-            write!(std::io::stderr(), "{text}{}: ", shown.unwrap_or_default())?;
+            let shown = match default {
+                Some(default) if !default.is_empty() => format!(" [{default}]"),
+                Some(_) | None => String::new(),
+            };
+            write!(std::io::stderr(), "{text}{shown}: ")?;
             let mut line = Vec::new();
             if std::io::stdin().lock().read_until(b'\n', &mut line)? == 0 {
                 return Err(refused(AnswerError::EndOfInput));
             }
             let line = String::from_utf8_lossy(&line);
-            match Some(line.trim()).filter(|line| !line.is_empty()).or(default).map(&parse) {
-                Some(Ok(answer)) => return Ok(answer),
-                Some(Err(why)) => output::notice(format!("  {why}")),
-                None => {}
+            let answer = if line.trim().is_empty() { default } else { Some(line.trim()) };
+            let Some(answer) = answer else { continue };
+            match parse(answer) {
+                Ok(value) => return Ok(value),
+                Err(why) => output::notice(format!("  {why}")),
             }
         }
     }

@@ -98,20 +98,23 @@ struct Access {
 
 /// Returns the text of a file with another cluster address. An API that listened only there follows it.
 pub(super) fn with_address(text: &str, old: IpAddr, new: IpAddr) -> String {
-    let edit = |line: &str| {
-        let key = line.split('=').next().unwrap_or_default().trim();
-        let value = line.split(['"', '\'']).nth(1).unwrap_or_default();
-        match (key, value.parse::<IpAddr>(), value.parse::<SocketAddr>()) {
-            ("address", Ok(address), _) if address == old => {
-                line.replacen(value, &new.to_string(), 1)
-            }
-            ("listen", _, Ok(listen)) if listen.ip() == old => {
-                line.replacen(value, &SocketAddr::new(new, listen.port()).to_string(), 1)
-            }
-            _ => line.to_owned(),
-        }
-    };
-    text.split_inclusive('\n').map(edit).collect()
+    text.split_inclusive('\n').map(|line| line_with_address(line, old, new)).collect()
+}
+
+/// Returns a line of the file, with `old` replaced if it is the value of `address` or `listen`.
+fn line_with_address(line: &str, old: IpAddr, new: IpAddr) -> String {
+    let key = line.split('=').next().unwrap_or_default().trim();
+    let value = line.split(['"', '\'']).nth(1).unwrap_or_default();
+    if key == "address" && value.parse::<IpAddr>() == Ok(old) {
+        return line.replacen(value, &new.to_string(), 1);
+    }
+    if key == "listen"
+        && let Ok(listen) = value.parse::<SocketAddr>()
+        && listen.ip() == old
+    {
+        return line.replacen(value, &SocketAddr::new(new, listen.port()).to_string(), 1);
+    }
+    line.to_owned()
 }
 
 impl NodeFile {
@@ -176,7 +179,8 @@ impl NodeFile {
 
     /// Returns the file's address, if an earlier run has begun to move the node there.
     pub(super) fn confirmed_address(&self) -> Option<IpAddr> {
-        self.read_data(NEW_ADDRESS).ok()?.parse().ok().filter(|address| *address == self.address())
+        let confirmed: IpAddr = self.read_data(NEW_ADDRESS).ok()?.parse().ok()?;
+        if confirmed == self.address() { Some(confirmed) } else { None }
     }
 
     fn members(&self) -> Option<BTreeMap<String, SocketAddr>> {
@@ -186,10 +190,12 @@ impl NodeFile {
     /// Refuses an address to which another member's packets do not return. The node would be cut off, and could not undo that.
     async fn check_reached_at(&self, address: IpAddr) -> Result<(), CliError> {
         let members = self.members().unwrap_or_default().into_values().map(|member| member.ip());
-        let is_own = |member: &IpAddr| {
-            *member == self.address() || std::net::UdpSocket::bind((*member, 0)).is_ok()
-        };
-        for member in members.filter(|member| !is_own(member)) {
+        for member in members {
+            // A socket can bind only to an address of this machine.
+            let is_own = member == self.address() || std::net::UdpSocket::bind((member, 0)).is_ok();
+            if is_own {
+                continue;
+            }
             let connect = async {
                 let socket =
                     if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
@@ -198,6 +204,7 @@ impl NodeFile {
             };
             match tokio::time::timeout(REACH_TIMEOUT, connect).await {
                 Ok(Ok(_)) => {}
+                // A refusal has also come back from the member.
                 Ok(Err(error)) if error.kind() == std::io::ErrorKind::ConnectionRefused => {}
                 Ok(Err(_)) | Err(_) => {
                     return Err(CliError::Refused(format!(
@@ -209,54 +216,69 @@ impl NodeFile {
         Ok(())
     }
 
+    /// Returns whether a join token is for the cluster that this node belongs to.
+    fn is_own_cluster(&self, token: &str) -> bool {
+        let Ok(ticket) = api::JoinTicket::decode(token) else { return false };
+        // The identity is `node-<id>.<cluster>.tandem`.
+        let identity = self.read_data("identity/identity").unwrap_or_default();
+        identity.contains(&format!(".{}.", ticket.cluster_id))
+    }
+
+    /// Returns the first flag whose value differs from the file.
+    fn differing_flag(&self, args: &SetupArgs) -> Option<&'static str> {
+        let core = self.dataplane.as_ref().and_then(|plane| plane.core.as_ref());
+        let ports = Vec::from_iter(self.dataplane.iter().flat_map(|plane| &plane.access));
+        if args.name.as_ref().is_some_and(|name| name != self.name()) {
+            return Some("--name");
+        }
+        if args.profile.as_ref().is_some_and(|profile| profile != self.profile()) {
+            return Some("--profile");
+        }
+        if args.uplink.as_ref().is_some_and(|uplink| Some(uplink) != core) {
+            return Some("--uplink");
+        }
+        if let Some(names) = &args.access
+            && !items(names).eq(ports.iter().map(|port| port.interface.as_str()))
+        {
+            return Some("--access");
+        }
+        if let Some(group) = &args.group
+            && ports.iter().any(|port| port.group != *group)
+        {
+            return Some("--group");
+        }
+        None
+    }
+
     /// Refuses flags that contradict the file of a member.
     pub(super) fn check_same(&self, args: &SetupArgs) -> Result<(), CliError> {
-        let ports = || self.dataplane.iter().flat_map(|plane| &plane.access);
-        let core = self.dataplane.as_ref().and_then(|plane| plane.core.as_ref());
-        let cluster = args
-            .join
-            .as_deref()
-            .and_then(|token| api::JoinTicket::decode(token).ok())
-            .map(|ticket| ticket.cluster_id);
-        let own_name = self.read_data("identity/identity").unwrap_or_default();
-        if args.join.is_some() && cluster.is_none_or(|id| !own_name.contains(&format!(".{id}."))) {
+        if let Some(token) = &args.join
+            && !self.is_own_cluster(token)
+        {
             let why = format!(
                 "{} belongs to another cluster. To give that up with all its data, run `apt-get purge tandem` and install again.",
                 self.name()
             );
             return Err(CliError::Refused(why));
         }
-        let differs = [
-            ("--name", args.name.as_ref().is_some_and(|name| name != self.name())),
-            ("--profile", args.profile.as_ref().is_some_and(|profile| profile != self.profile())),
-            ("--uplink", args.uplink.as_ref().is_some_and(|uplink| Some(uplink) != core)),
-            (
-                "--access",
-                args.access
-                    .as_ref()
-                    .is_some_and(|names| !items(names).eq(ports().map(|port| &*port.interface))),
-            ),
-            (
-                "--group",
-                args.group.as_ref().is_some_and(|group| ports().any(|port| port.group != *group)),
-            ),
-        ];
-        differs.iter().find(|(_, differs)| *differs).map_or(Ok(()), |(flag, _)| {
-            Err(CliError::Refused(format!(
+        if let Some(flag) = self.differing_flag(args) {
+            return Err(CliError::Refused(format!(
                 "{} is set up with another {flag}. Nothing was changed. Edit {FILE}, then restart bngd.",
                 self.name()
-            )))
-        })
+            )));
+        }
+        Ok(())
     }
 
     /// Gives a member another address, and waits until the cluster uses it.
     pub(super) async fn move_to(&self, client: &Client, address: IpAddr) -> Result<Self, CliError> {
         let text = fs::read_to_string(FILE).map_err(|error| CliError::file(FILE, error))?;
         let text = with_address(&text, self.address(), address);
-        let moved = Some(Self::parse(&text)?).filter(|moved| moved.address() == address);
-        let moved = moved.ok_or_else(|| {
-            CliError::file(FILE, "set cluster.address by hand, then run this again")
-        })?;
+        let moved = Self::parse(&text)?;
+        // `with_address` edits lines, so it misses other TOML notations of the key.
+        if moved.address() != address {
+            return Err(CliError::file(FILE, "set cluster.address by hand, then run this again"));
+        }
         let checked = check(&text)?;
         self.check_reached_at(address).await?;
         let confirmation = self.data(NEW_ADDRESS);
@@ -278,18 +300,22 @@ impl NodeFile {
     }
 }
 
-/// Writes a temporary file, which `bngd` has checked.
+/// Writes a temporary file beside `bngd.toml`, so that a rename can put it in place.
+fn write_temporary(text: &str) -> std::io::Result<NamedTempFile> {
+    fs::create_dir_all(DIRECTORY)?;
+    let mut file = NamedTempFile::with_prefix_in("bngd.toml.", DIRECTORY)?;
+    file.write_all(text.as_bytes())?;
+    file.as_file().set_permissions(Permissions::from_mode(0o644))?;
+    file.as_file().sync_all()?;
+    Ok(file)
+}
+
+/// Writes a temporary file, and returns it if `bngd check-config` accepts it.
 fn check(text: &str) -> Result<NamedTempFile, CliError> {
-    let write = || {
-        fs::create_dir_all(DIRECTORY)?;
-        let mut file = NamedTempFile::with_prefix_in("bngd.toml.", DIRECTORY)?;
-        file.write_all(text.as_bytes())?;
-        file.as_file().set_permissions(Permissions::from_mode(0o644))?;
-        file.as_file().sync_all().map(|()| file)
-    };
-    let file = write().map_err(|error| CliError::file(DIRECTORY, error))?;
+    let file = write_temporary(text).map_err(|error| CliError::file(DIRECTORY, error))?;
     let path = file.path().to_string_lossy().into_owned();
     let said = tool("bngd", &["check-config", "--config", &path]).map_err(|error| {
+        // The operator never sees the temporary file, so its name and the position in it are cut off.
         let why = error.to_string();
         let why = why
             .split_once(&path)
@@ -308,15 +334,25 @@ fn put(checked: NamedTempFile) -> Result<(), CliError> {
         .map_err(|error| CliError::file(DIRECTORY, error))
 }
 
+/// Returns whether the former `bngd.toml` is worth keeping.
+fn needs_backup(old: &str, new: &str) -> bool {
+    // A file from an earlier run starts with the same comment. It must not overwrite the copy of the operator's file.
+    let is_from_setup = old.lines().next() == new.lines().next();
+    if is_from_setup && Path::new(BACKUP).exists() {
+        return false;
+    }
+    let is_sample = fs::read_to_string(SAMPLE).is_ok_and(|sample| sample == old);
+    !is_sample
+}
+
 /// Replaces `bngd.toml`, and returns whether that changed it. One that an operator wrote is kept beside it.
 pub(super) fn install(text: &str) -> Result<bool, CliError> {
-    let (checked, old) = (check(text)?, fs::read_to_string(FILE).ok());
+    let checked = check(text)?;
+    let old = fs::read_to_string(FILE).ok();
     if old.as_deref() == Some(text) {
         return Ok(false);
     }
-    let is_ours =
-        |old: &str| old.lines().next() == text.lines().next() && Path::new(BACKUP).exists();
-    if old.is_some_and(|old| !is_ours(&old) && fs::read_to_string(SAMPLE).ok() != Some(old)) {
+    if old.is_some_and(|old| needs_backup(&old, text)) {
         fs::copy(FILE, BACKUP).map_err(|error| CliError::file(BACKUP, error))?;
         output::notice(format!("The former file is now {BACKUP}"));
     }
@@ -336,13 +372,13 @@ pub(super) async fn start(client: &Client, restarts: bool) -> Result<(), CliErro
         return Err(CliError::Host(why.to_owned()));
     }
     tool("systemctl", &["enable", "bngd"])?;
-    tool("systemctl", &[if restarts { "restart" } else { "start" }, "bngd"]).map(drop).map_err(
-        |_| {
-            let log = tool("journalctl", &["--unit=bngd", "--lines=5", "--output=cat"])
-                .unwrap_or_default();
-            CliError::Host(format!("bngd did not start. The end of its log:\n{}", log.trim_end()))
-        },
-    )?;
+    let action = if restarts { "restart" } else { "start" };
+    if tool("systemctl", &[action, "bngd"]).is_err() {
+        let log =
+            tool("journalctl", &["--unit=bngd", "--lines=5", "--output=cat"]).unwrap_or_default();
+        let why = format!("bngd did not start. The end of its log:\n{}", log.trim_end());
+        return Err(CliError::Host(why));
+    }
     // The listener on loopback opens a moment after the service is ready. The next request reports it if not.
     let wait = async {
         while matches!(client.health().await, Err(client::ClientError::Unreachable { .. })) {

@@ -49,14 +49,23 @@ fn pair(text: &str) -> Result<String, &'static str> {
     Ok(format!("{}={value}", title_key(name)))
 }
 
+/// Joins the values of a repeated flag for the query; `None` if the flag is absent.
+fn joined(pairs: &[String]) -> Option<String> {
+    if pairs.is_empty() { None } else { Some(pairs.join(",")) }
+}
+
 /// Reads a file to import, or standard input for `-`.
 pub(crate) fn read_import(file: &Path) -> Result<Vec<u8>, CliError> {
-    let (name, input): (&Path, std::io::Result<Box<dyn Read>>) = match file.as_os_str() == "-" {
-        true => (Path::new("standard input"), Ok(Box::new(std::io::stdin()))),
-        false => (file, std::fs::File::open(file).map(|file| Box::new(file) as Box<dyn Read>)),
+    let is_stdin = file.as_os_str() == "-";
+    let name = if is_stdin { Path::new("standard input") } else { file };
+    let input: Box<dyn Read> = if is_stdin {
+        Box::new(std::io::stdin())
+    } else {
+        Box::new(std::fs::File::open(file).map_err(|error| CliError::file(name, error))?)
     };
     let mut all = Vec::new();
-    let read = input.and_then(|input| input.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut all));
+    // One byte more than the limit shows that the file is too large.
+    let read = input.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut all);
     if read.map_err(|error| CliError::file(name, error))? > FILE_BYTES_MAX {
         let cause = format!("is larger than {} MiB; split it", FILE_BYTES_MAX >> 20);
         return Err(CliError::file(name, cause));
@@ -66,7 +75,6 @@ pub(crate) fn read_import(file: &Path) -> Result<Vec<u8>, CliError> {
 
 pub(super) async fn run(json: bool, client: &Client, args: ImportArgs) -> Result<(), CliError> {
     let file = read_import(&args.file)?;
-    let joined = |pairs: &[String]| (!pairs.is_empty()).then(|| pairs.join(","));
     let query = ImportQuery {
         dry_run: args.dry_run,
         preview: false,
@@ -100,27 +108,38 @@ fn show(bar: &ProgressBar, progress: &ImportProgress) {
     bar.set_message(message);
 }
 
+/// Formats one list of the report as a line; `None` if the list is empty.
 fn names(label: &str, Sample { count, first }: &Sample) -> Option<String> {
+    if *count == 0 {
+        return None;
+    }
     let shown = &first[..first.len().min(NAMES_SHOWN)];
     let more = count.saturating_sub(shown.len());
     let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-    (*count > 0).then(|| format!("{label}: {}{more}", shown.join(", ")))
+    Some(format!("{label}: {}{more}", shown.join(", ")))
 }
 
 fn summary(report: &ImportReport) -> String {
     let ImportReport { added, changed, unchanged, skipped, encoding, unused, .. } = report;
     let prefix = if report.dry_run { "nothing was written; dry run: " } else { "" };
-    let lines = [
-        Some(format!("{prefix}{added} added, {changed} changed, {unchanged} unchanged")),
-        (*skipped > 0).then(|| format!("rows left out: {skipped}")),
-        names("let in", &report.let_in),
-        names("suspended or restricted", &report.suspended),
-        names("changed", &report.updated),
-        names("plans that are not configured, and so set no rate", &report.unknown_plans),
-        names("warnings", &report.warnings),
-        (encoding != "UTF-8")
-            .then(|| format!("read as {encoding}: check names with accented letters")),
-        (!unused.is_empty()).then(|| format!("ignored columns: {}", unused.join(", "))),
+    let mut lines =
+        vec![format!("{prefix}{added} added, {changed} changed, {unchanged} unchanged")];
+    if *skipped > 0 {
+        lines.push(format!("rows left out: {skipped}"));
+    }
+    let lists = [
+        ("let in", &report.let_in),
+        ("suspended or restricted", &report.suspended),
+        ("changed", &report.updated),
+        ("plans that are not configured, and so set no rate", &report.unknown_plans),
+        ("warnings", &report.warnings),
     ];
-    lines.into_iter().flatten().collect::<Vec<_>>().join("\n")
+    lines.extend(lists.into_iter().filter_map(|(label, sample)| names(label, sample)));
+    if encoding != "UTF-8" {
+        lines.push(format!("read as {encoding}: check names with accented letters"));
+    }
+    if !unused.is_empty() {
+        lines.push(format!("ignored columns: {}", unused.join(", ")));
+    }
+    lines.join("\n")
 }
