@@ -87,27 +87,32 @@ impl Rules {
     /// Adds undocumented operations.
     pub(crate) fn with(mut self, extra: impl Iterator<Item = ExtraRoute>) -> Self {
         for ExtraRoute { method, path, like } in extra {
-            if let Some(&rule) = self.callers.get(like.1).and_then(|methods| methods.get(like.0)) {
+            let (like_method, like_path) = like;
+            if let Some(methods) = self.callers.get(like_path)
+                && let Some(&rule) = methods.get(like_method)
+            {
                 self.callers.entry(path.to_owned()).or_default().insert(method.to_owned(), rule);
             }
         }
         self
     }
 
+    /// Returns the rule of an operation, or the response for an unknown path or method.
     fn find(&self, path: &str, method: &Method) -> Result<Rule, Box<Response>> {
         let Some(methods) = self.callers.get(path) else {
             return Err(Box::new(ApiError::NoSuchPath.into_response()));
         };
         // RFC 9110 §9.3.2: HEAD is GET without the body, and axum serves it so.
         let method = if *method == Method::HEAD { &Method::GET } else { method };
-        methods.get(method.as_str()).copied().ok_or_else(|| {
-            let mut response = ApiError::MethodNotAllowed.into_response();
-            let allowed: Vec<_> = methods.keys().map(String::as_str).collect();
-            if let Ok(value) = HeaderValue::from_str(&allowed.join(",")) {
-                response.headers_mut().insert(header::ALLOW, value);
-            }
-            Box::new(response)
-        })
+        if let Some(&rule) = methods.get(method.as_str()) {
+            return Ok(rule);
+        }
+        let mut response = ApiError::MethodNotAllowed.into_response();
+        let allowed: Vec<_> = methods.keys().map(String::as_str).collect();
+        if let Ok(value) = HeaderValue::from_str(&allowed.join(",")) {
+            response.headers_mut().insert(header::ALLOW, value);
+        }
+        Err(Box::new(response))
     }
 }
 
@@ -130,6 +135,7 @@ fn rule(security: &BTreeMap<String, Vec<String>>) -> Rule {
     }
 }
 
+/// Returns the path pattern of the route that matched, such as `/api/v1/rules/{id}`.
 fn matched(request: &Request) -> String {
     let path = request.extensions().get::<MatchedPath>();
     path.map(|path| path.as_str().to_owned()).unwrap_or_default()
@@ -138,7 +144,8 @@ fn matched(request: &Request) -> String {
 /// Returns an error for a precondition that the operation does not support (RFC 9110 §13.1). Ignoring it could make a
 /// change that the caller wanted to prevent.
 fn unsupported_precondition(rules: &Rules, request: &Request) -> Option<ApiError> {
-    let (headers, method) = (request.headers(), request.method().as_str());
+    let headers = request.headers();
+    let method = request.method().as_str();
     let is_write = !matches!(method, "GET" | "HEAD");
     let why = if headers.contains_key(header::IF_MATCH)
         && !rules.versioned.contains(&(matched(request), method.to_owned()))
@@ -172,30 +179,27 @@ pub(crate) async fn check(State(app): State<App>, request: Request, next: Next) 
         Err(response) => return *response,
     };
     let (mut parts, body) = request.into_parts();
-    match authorize(rule, &app, &mut parts).await {
-        Ok(()) => {
-            let stream = parts.extensions.get::<StreamGrant>().cloned();
-            let urls = match parts.extensions.get::<Caller>() {
-                Some(caller) => UrlVisibility::of(caller.permissions),
-                None => UrlVisibility::Masked,
-            };
-            let response = urls.scope(next.run(Request::from_parts(parts, body))).await;
-            match stream {
-                Some(grant) => grant.limit(response, app.api.clone()),
-                None => response,
-            }
+    if let Err(error) = authorize(rule, &app, &mut parts).await {
+        if error == ApiError::Unauthorized {
+            app.counters.unauthorized.add();
+        } else if error == ApiError::Forbidden {
+            app.counters.forbidden.add();
         }
-        Err(error) => {
-            if error == ApiError::Unauthorized {
-                app.counters.unauthorized.add();
-            } else if error == ApiError::Forbidden {
-                app.counters.forbidden.add();
-            }
-            error.into_response()
-        }
+        return error.into_response();
+    }
+    let stream = parts.extensions.get::<StreamGrant>().cloned();
+    let urls = match parts.extensions.get::<Caller>() {
+        Some(caller) => UrlVisibility::of(caller.permissions),
+        None => UrlVisibility::Masked,
+    };
+    let response = urls.scope(next.run(Request::from_parts(parts, body))).await;
+    match stream {
+        Some(grant) => grant.limit(response, app.api.clone()),
+        None => response,
     }
 }
 
+/// Checks a request against `rule`, and stores the caller in the request's extensions.
 async fn authorize(rule: Rule, shared: &Shared, parts: &mut Parts) -> Result<(), ApiError> {
     let (needs, ticket) = match rule {
         Rule::Open | Rule::Own => return Ok(()),
@@ -244,7 +248,7 @@ async fn authorize(rule: Rule, shared: &Shared, parts: &mut Parts) -> Result<(),
 async fn authenticate(
     shared: &Shared,
     parts: &mut Parts,
-    ticket: bool,
+    accepts_ticket: bool,
 ) -> Result<(Identity, CredentialKind, CredentialRef), ApiError> {
     let api = &shared.api;
     let (Some(key), Some(iss)) = (api.jwt_secret(), api.cluster_id()) else {
@@ -256,30 +260,32 @@ async fn authenticate(
         };
         return match scheme.as_str() {
             "bearer" => {
-                let verify = |now| shared.tokens.verify(text, &iss, now, &key);
-                let claims = match verify(api.now()) {
+                let claims = match shared.tokens.verify(text, &iss, api.now(), &key) {
                     Ok(claims) => claims,
                     // A node that has just started has only its wall clock, which may be wrong.
-                    Err(_) => verify(api.member()?.context.store.confirmed_now().await)?,
+                    Err(_) => {
+                        let now = api.member()?.context.store.confirmed_now().await;
+                        shared.tokens.verify(text, &iss, now, &key)?
+                    }
                 };
                 let presented = Presented::Token(&claims);
-                let (identity, credential_ref) =
-                    (credentials::identify(api, presented)?, presented.credential_ref());
+                let identity = credentials::identify(api, presented)?;
+                let credential_ref = presented.credential_ref();
                 parts.extensions.insert(claims);
                 Ok((identity, CredentialKind::Token, credential_ref))
             }
             "apikey" => {
                 let presented = Presented::ApiKey(text);
-                Ok((
-                    credentials::identify(api, presented)?,
-                    CredentialKind::ApiKey,
-                    presented.credential_ref(),
-                ))
+                let identity = credentials::identify(api, presented)?;
+                Ok((identity, CredentialKind::ApiKey, presented.credential_ref()))
             }
             _ => Err(ApiError::Unauthorized),
         };
     }
-    let Some((text, uri)) = take_ticket(&parts.uri).filter(|_| ticket) else {
+    if !accepts_ticket {
+        return Err(ApiError::Unauthorized);
+    }
+    let Some((text, uri)) = take_ticket(&parts.uri) else {
         return Err(ApiError::Unauthorized);
     };
     let (identity, credential_ref) = credentials::redeem_ticket(api, &text).await?;

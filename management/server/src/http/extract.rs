@@ -32,12 +32,16 @@ pub(crate) fn authorization(headers: &HeaderMap) -> Option<(String, &str)> {
     let value = headers.get(header::AUTHORIZATION)?.to_str().ok()?;
     let (scheme, credential) = value.split_once(' ')?;
     let credential = credential.trim();
-    (!credential.is_empty()).then(|| (scheme.to_ascii_lowercase(), credential))
+    if credential.is_empty() {
+        return None;
+    }
+    Some((scheme.to_ascii_lowercase(), credential))
 }
 
 /// Returns the token of `Authorization: Bearer` (RFC 6750 §2.1).
 fn bearer(headers: &HeaderMap) -> Option<&str> {
-    authorization(headers).filter(|(scheme, _)| scheme == "bearer").map(|(_, token)| token)
+    let (scheme, token) = authorization(headers)?;
+    if scheme == "bearer" { Some(token) } else { None }
 }
 
 /// Returns the `Idempotency-Key` scoped to method and path, since reusing a key for another operation is not a retry.
@@ -48,18 +52,16 @@ pub(crate) fn scoped_idempotency_key(parts: &Parts) -> Result<Option<String>, Ap
 
 fn idempotency_key(headers: &HeaderMap) -> Result<Option<String>, ApiError> {
     let Some(value) = headers.get(IDEMPOTENCY_HEADER) else { return Ok(None) };
-    let key = value.to_str().ok().filter(|key| {
-        (1..=IDEMPOTENCY_KEY_BYTES_MAX).contains(&key.len())
-            && key.bytes().all(|b| b.is_ascii_graphic())
-    });
-    match key {
-        Some(key) => Ok(Some(key.to_owned())),
-        None => Err(ApiError::BadRequest {
-            message: format!(
-                "{IDEMPOTENCY_HEADER} must be 1 to {IDEMPOTENCY_KEY_BYTES_MAX} visible ASCII characters"
-            ),
-        }),
+    let key = value.to_str().unwrap_or_default();
+    let has_valid_length = (1..=IDEMPOTENCY_KEY_BYTES_MAX).contains(&key.len());
+    if has_valid_length && key.bytes().all(|b| b.is_ascii_graphic()) {
+        return Ok(Some(key.to_owned()));
     }
+    Err(ApiError::BadRequest {
+        message: format!(
+            "{IDEMPOTENCY_HEADER} must be 1 to {IDEMPOTENCY_KEY_BYTES_MAX} visible ASCII characters"
+        ),
+    })
 }
 
 /// Parses `If-Match`.
@@ -70,6 +72,7 @@ pub(crate) fn if_match(headers: &HeaderMap) -> Result<IfMatch, ApiError> {
         return Ok(IfMatch::Present);
     }
     let bare = text.strip_prefix('"').and_then(|t| t.strip_suffix('"')).unwrap_or(text);
+    // `parse` alone would accept a leading `+`.
     let digits = !bare.is_empty() && bare.bytes().all(|b| b.is_ascii_digit());
     match bare.parse() {
         Ok(revision) if digits => Ok(IfMatch::Revision(Revision(revision))),
@@ -178,11 +181,10 @@ impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequestParts<S> for PathArg
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
-        let path = Path::<T>::from_request_parts(parts, state).await;
-        let bad = |e: axum::extract::rejection::PathRejection| ApiError::BadRequest {
-            message: e.body_text(),
-        };
-        path.map(|Path(value)| Self(value)).map_err(bad)
+        match Path::<T>::from_request_parts(parts, state).await {
+            Ok(Path(value)) => Ok(Self(value)),
+            Err(rejection) => Err(ApiError::BadRequest { message: rejection.body_text() }),
+        }
     }
 }
 
@@ -218,27 +220,30 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Read<T> {
     }
 }
 
+fn bad_query(message: &str) -> ApiError {
+    ApiError::BadRequest { message: message.to_owned() }
+}
+
 /// Returns the `consistency` parameter of `uri`, and a URI with the rest of its query.
 fn split_consistency(uri: &Uri) -> Result<(ReadLevel, Uri), ApiError> {
-    let bad = |message: String| ApiError::BadRequest { message };
     let mut level = None;
     let mut rest = Vec::new();
     for pair in uri.query().unwrap_or_default().split('&') {
         match pair.strip_prefix("consistency=") {
             None => rest.push(pair),
             Some(_) if level.is_some() => {
-                return Err(bad("consistency is given twice".to_owned()));
+                return Err(bad_query("consistency is given twice"));
             }
             Some("local") => level = Some(ReadLevel::Local),
             Some("linearizable") => level = Some(ReadLevel::Linearizable),
             Some(_) => {
-                return Err(bad("consistency must be local or linearizable".to_owned()));
+                return Err(bad_query("consistency must be local or linearizable"));
             }
         }
     }
     let uri: Uri = format!("/?{}", rest.join("&"))
         .parse()
-        .map_err(|_| bad("the query string is malformed".to_owned()))?;
+        .map_err(|_| bad_query("the query string is malformed"))?;
     Ok((level.unwrap_or_default(), uri))
 }
 
@@ -262,11 +267,13 @@ impl<T: DeserializeOwned + Default, S: Send + Sync> FromRequest<S> for OptionalB
 
     async fn from_request(request: Request, _: &S) -> Result<Self, ApiError> {
         let (json, bytes) = receive(request).await?;
-        match (bytes.is_empty(), json) {
-            (true, _) => Ok(Self(T::default())),
-            (false, true) => Ok(Self(parse::<Option<T>>(&bytes)?.unwrap_or_default())),
-            (false, false) => Err(ApiError::UnsupportedMediaType),
+        if bytes.is_empty() {
+            return Ok(Self(T::default()));
         }
+        if !json {
+            return Err(ApiError::UnsupportedMediaType);
+        }
+        Ok(Self(parse::<Option<T>>(&bytes)?.unwrap_or_default()))
     }
 }
 
@@ -365,9 +372,10 @@ fn with_revision(mut response: Response, meta: Meta) -> Response {
     if let Some(revision) = meta.revision {
         response.headers_mut().insert(REVISION_HEADER, HeaderValue::from(revision.0));
     }
-    // RFC 9110 §8.8.3.
-    let tag = meta.version.map(|version| HeaderValue::from_str(&format!("\"{version}\"")));
-    if let Some(Ok(tag)) = tag {
+    // An entity tag is a quoted string (RFC 9110 §8.8.3).
+    if let Some(version) = meta.version
+        && let Ok(tag) = HeaderValue::from_str(&format!("\"{version}\""))
+    {
         response.headers_mut().insert(header::ETAG, tag);
     }
     response

@@ -98,19 +98,21 @@ impl Lockout {
         now: Tick,
         limits: Limits,
     ) -> Verdict {
+        let concurrent_max = limits.failures_max.saturating_add(PENDING_MAX);
+        let mut longest_wait: Option<Duration> = None;
         let mut is_busy = false;
-        let left = |key: Key| {
-            let entry = self.entries.get(&key)?;
+        for key in keys(username, peer) {
+            let Some(entry) = self.entries.get(&key) else { continue };
             let left = (entry.last_at + limits.lock).since(now);
-            if entry.failures >= limits.failures_max && !left.is_zero() {
-                return Some(left);
-            }
             let concurrent = entry.failures.saturating_add(entry.pending);
-            let max = limits.failures_max.saturating_add(PENDING_MAX);
-            is_busy |= concurrent >= max && entry.pending > 0;
-            None
-        };
-        match keys(username, peer).filter_map(left).max() {
+            if entry.failures >= limits.failures_max && !left.is_zero() {
+                longest_wait = longest_wait.max(Some(left));
+            } else if concurrent >= concurrent_max && entry.pending > 0 {
+                // A busy caller waits for an attempt to complete, so at least one must be pending.
+                is_busy = true;
+            }
+        }
+        match longest_wait {
             Some(wait) => Verdict::Locked(wait),
             None if is_busy => Verdict::Busy,
             None => Verdict::Free,
@@ -128,8 +130,10 @@ impl Lockout {
         for key in keys(username, peer) {
             if let Some(entry) = self.entries.get_mut(&key)
                 && entry.failures >= limits.failures_max
+                && !entry.is_logged
             {
-                is_new |= !std::mem::replace(&mut entry.is_logged, true);
+                entry.is_logged = true;
+                is_new = true;
             }
         }
         is_new
@@ -155,7 +159,8 @@ impl Lockout {
             let new = Entry { failures: 0, pending: 0, last_at: now, is_logged: false };
             let entry = self.entries.entry(key).or_insert(new);
             if now.since(entry.last_at) >= limits.lock {
-                (entry.failures, entry.is_logged) = (0, false);
+                entry.failures = 0;
+                entry.is_logged = false;
             }
             entry.pending = entry.pending.saturating_add(1);
         }
@@ -187,6 +192,7 @@ impl Lockout {
         self.settled.notify_waiters();
     }
 
+    /// Removes the expired entries, and the one that has been idle longest if the table is still full.
     fn make_room(&mut self, now: Tick, limits: Limits) {
         self.entries.retain(|_, e| now.since(e.last_at) < limits.lock);
         if self.entries.len() >= ENTRIES_MAX {

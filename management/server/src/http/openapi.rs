@@ -95,10 +95,6 @@ struct Common;
 impl Modify for Common {
     fn modify(&self, document: &mut utoipa::openapi::OpenApi) {
         let components = document.components.get_or_insert_default();
-        let bearer = |format: &str, text: &str| {
-            let scheme = HttpBuilder::new().scheme(HttpAuthScheme::Bearer).bearer_format(format);
-            SecurityScheme::Http(scheme.description(Some(text)).build())
-        };
         components.add_security_scheme("jwt", bearer("JWT", "From `POST /api/v1/auth/login`"));
         components.add_security_scheme(
             "bootstrap",
@@ -136,6 +132,13 @@ impl Modify for Common {
     }
 }
 
+/// Returns a security scheme for `Authorization: Bearer`.
+fn bearer(format: &str, description: &str) -> SecurityScheme {
+    let scheme = HttpBuilder::new().scheme(HttpAuthScheme::Bearer).bearer_format(format);
+    SecurityScheme::Http(scheme.description(Some(description)).build())
+}
+
+/// Returns the operations of a path, each with whether it is a write.
 fn operations(item: &mut PathItem) -> impl Iterator<Item = (&mut Operation, bool)> {
     let reads = item.get.iter_mut().map(|o| (o, false));
     let writes = [&mut item.post, &mut item.put, &mut item.delete, &mut item.patch];
@@ -144,6 +147,7 @@ fn operations(item: &mut PathItem) -> impl Iterator<Item = (&mut Operation, bool
 
 /// Returns the security schemes that an operation accepts, with their required scopes.
 pub(crate) fn security_of(operation: &Operation) -> BTreeMap<String, Vec<String>> {
+    // utoipa keeps the contents of a requirement private, so they are read from its JSON form.
     let all = operation.security.as_ref().and_then(|all| serde_json::to_value(all).ok());
     let all = all.and_then(|all| serde_json::from_value::<Vec<BTreeMap<_, _>>>(all).ok());
     all.unwrap_or_default().into_iter().flatten().collect()
@@ -154,12 +158,16 @@ pub(crate) fn is_versioned(operation: &Operation) -> bool {
     operation.responses.responses.contains_key("412")
 }
 
+fn schema_of(kind: Type) -> utoipa::openapi::Object {
+    ObjectBuilder::new().schema_type(kind).build()
+}
+
+/// Adds the parameters, headers and error responses that follow from an operation's method and security.
 fn complete(operation: &mut Operation, is_write: bool) {
     let security = security_of(operation);
     let scopes = security.get("jwt");
     let jwt = scopes.is_some();
     let bootstrap = ["bootstrap", "local"].iter().any(|own| security.contains_key(*own));
-    let text = |kind| ObjectBuilder::new().schema_type(kind).build();
     if let Some(scopes) = scopes {
         let all = operation.security.get_or_insert_default();
         all.push(SecurityRequirement::new("api_key", scopes));
@@ -167,9 +175,10 @@ fn complete(operation: &mut Operation, is_write: bool) {
             [] => "Any valid credential.".to_owned(),
             needed => format!("Needs `{}`.", needed.join("`, `")),
         };
-        let description = operation.description.take().filter(|d| !d.is_empty());
-        operation.description =
-            Some(description.map_or(requirement.clone(), |d| format!("{d}\n\n{requirement}")));
+        operation.description = match operation.description.take() {
+            Some(text) if !text.is_empty() => Some(format!("{text}\n\n{requirement}")),
+            Some(_) | None => Some(requirement),
+        };
     }
     let declined = operation.tags.iter().flatten().any(|tag| tag == dialects::DECLINED);
     if jwt && !is_write && !declined {
@@ -177,27 +186,29 @@ fn complete(operation: &mut Operation, is_write: bool) {
             .schema_type(Type::String)
             .enum_values(Some(["linearizable", "local"]))
             .default(Some("linearizable".into()));
-        let description =
-            if operation.tags.iter().flatten().any(|t| REPLICATED.contains(&t.as_str())) {
-                "`local` reads this node's state without contacting the leader, and may be stale"
-            } else {
-                "No effect: the response is always the responding node's own view"
-            };
+        let is_replicated =
+            operation.tags.iter().flatten().any(|t| REPLICATED.contains(&t.as_str()));
+        let description = if is_replicated {
+            "`local` reads this node's state without contacting the leader, and may be stale"
+        } else {
+            "No effect: the response is always the responding node's own view"
+        };
         push_parameter(operation, "consistency", ParameterIn::Query, description, levels.build());
     }
     if is_write && (jwt || bootstrap) && !declined {
         let description = "Requests from one caller with the same key are applied only once";
         let at = ParameterIn::Header;
-        push_parameter(operation, IDEMPOTENCY_HEADER, at, description, text(Type::String));
+        push_parameter(operation, IDEMPOTENCY_HEADER, at, description, schema_of(Type::String));
     }
     if is_versioned(operation) {
         let description =
             "Apply only if the resource has this version: the `ETag` of a read, or `*`";
-        push_parameter(operation, "If-Match", ParameterIn::Header, description, text(Type::String));
+        let at = ParameterIn::Header;
+        push_parameter(operation, "If-Match", at, description, schema_of(Type::String));
     }
     if jwt {
         let revision = HeaderBuilder::new()
-            .schema(text(Type::Integer))
+            .schema(schema_of(Type::Integer))
             .description(Some("Revision that the response reflects or the write created"))
             .build();
         for good in ["200", "201"] {

@@ -197,7 +197,10 @@ fn hide_credential(request: &mut Request) {
     let (found, rest): (Vec<_>, Vec<_>) =
         url.query_pairs().into_owned().partition(|(name, _)| name == parameter);
     url.query_pairs_mut().clear().extend_pairs(rest);
-    let query = url.query().filter(|q| !q.is_empty()).map_or_else(String::new, |q| format!("?{q}"));
+    let query = match url.query() {
+        None | Some("") => String::new(),
+        Some(query) => format!("?{query}"),
+    };
     let mut parts = request.uri().clone().into_parts();
     parts.path_and_query = format!("{}{query}", request.uri().path()).parse().ok();
     // Cannot fail: the path came from a URI and the query was just encoded.
@@ -210,11 +213,12 @@ fn hide_credential(request: &mut Request) {
     }
 }
 
+/// Returns the request ID that the client sent, if it is well-formed.
 fn given_id(headers: &HeaderMap) -> Option<String> {
     let id = headers.get(REQUEST_ID_HEADER)?.to_str().ok()?;
-    let fits = (1..=REQUEST_ID_BYTES_MAX).contains(&id.len())
-        && id.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_.".contains(&b));
-    fits.then(|| id.to_owned())
+    let has_valid_length = (1..=REQUEST_ID_BYTES_MAX).contains(&id.len());
+    let is_plain = id.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_.".contains(&b));
+    if has_valid_length && is_plain { Some(id.to_owned()) } else { None }
 }
 
 async fn limit_time(limit: Duration, request: Request, next: Next) -> Response {

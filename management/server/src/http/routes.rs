@@ -56,7 +56,7 @@ where
 {
     BoxedHandler(Arc::new(move |request, app| {
         let handler = handler.clone();
-        // `Box::pin` would have the same proof repeated for its coercion.
+        // With `Box::pin`, the coercion would make the compiler prove again that the future is `Send`.
         let response: Box<dyn Future<Output = Response> + Send> = Box::new(async move {
             let args = match Args::from_request(request, &app).await {
                 Ok(args) => args,

@@ -25,8 +25,12 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) fn json_lines(items: impl Stream<Item = impl Serialize> + Send + 'static) -> Response {
     let lines = items.map(|item| serde_json::to_string(&item)).boxed();
     let lines = stream::unfold(lines, async |mut lines| {
-        let next = tokio::time::timeout(KEEPALIVE_INTERVAL, lines.next()).await;
-        Some((next.unwrap_or(Some(Ok(String::new())))?.map(|line| line + "\n"), lines))
+        let line = match tokio::time::timeout(KEEPALIVE_INTERVAL, lines.next()).await {
+            Ok(Some(line)) => line,
+            Ok(None) => return None,
+            Err(_elapsed) => Ok(String::new()),
+        };
+        Some((line.map(|line| line + "\n"), lines))
     });
     ([(header::CONTENT_TYPE, api::JSON_LINES)], Body::from_stream(lines)).into_response()
 }
@@ -44,10 +48,11 @@ impl StreamGrant {
     pub(crate) async fn revoked(self, api: Arc<Api>) {
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
-            let permissions = credentials::stream_permissions(&api, &self.credential_ref);
-            if !permissions
-                .is_ok_and(|permissions| self.needs.is_none_or(|needs| permissions.contains(needs)))
-            {
+            let is_authorized = match credentials::stream_permissions(&api, &self.credential_ref) {
+                Ok(permissions) => self.needs.is_none_or(|needs| permissions.contains(needs)),
+                Err(_) => false,
+            };
+            if !is_authorized {
                 tracing::info!(
                     event = "TANDEM-STREAM-ENDED",
                     user = self.username,

@@ -44,7 +44,10 @@ impl Tokens {
 
     fn find(&self, token: &str, iss: &ClusterId, key: &Secret) -> Option<Claims> {
         let cache = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        (cache.key == *key && cache.iss == *iss).then(|| cache.claims.get(token).cloned())?
+        if cache.key != *key || cache.iss != *iss {
+            return None;
+        }
+        cache.claims.get(token).cloned()
     }
 }
 
