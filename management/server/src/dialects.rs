@@ -17,5 +17,11 @@ pub(crate) fn own_credentials() -> Routes {
 
 /// Returns the query parameter that may carry the credential, if `path` belongs to such a dialect.
 pub(crate) fn query_credential(path: &str) -> Option<&'static str> {
-    if purenas::is_path(path) { Some("key") } else { freeradius::is_path(path).then_some("token") }
+    if purenas::is_path(path) {
+        Some("key")
+    } else if freeradius::is_path(path) {
+        Some("token")
+    } else {
+        None
+    }
 }

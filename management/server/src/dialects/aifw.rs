@@ -232,7 +232,8 @@ pub(crate) fn router(app: App) -> Router {
         vpn::routes(),
     ];
     let routes = served.into_iter().fold(declined_except(&IMPLEMENTED).router, Router::merge);
-    // `*` would leave out `Authorization` (Fetch Standard, CORS-preflight fetch).
+    // The allowed headers mirror the request, because `*` would leave out `Authorization` (Fetch Standard,
+    // CORS-preflight fetch).
     let cors = CorsLayer::new().allow_origin(Any).allow_methods(Any);
     router::serve(app, routes)
         .layer(map_response(async |response: Response| error_as_plain_text(response)))

@@ -43,9 +43,10 @@ pub(crate) fn routes() -> Routes {
 /// Like [`routes`], without the paths in `implemented`.
 pub(crate) fn routes_except(implemented: &[&str]) -> Routes {
     let mut routes = Routes::default();
-    for Declined { what, needs, path } in
-        DECLINED.into_iter().filter(|one| !implemented.contains(&one.path))
-    {
+    for Declined { what, needs, path } in DECLINED {
+        if implemented.contains(&path) {
+            continue;
+        }
         let body = Content::new(Some(Ref::from_schema_name("ErrorBody")));
         let operation = OperationBuilder::new()
             .tag(TAG)

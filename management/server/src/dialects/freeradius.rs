@@ -112,8 +112,10 @@ impl IntoResponse for DialectError {
 /// Returns a request's token. Any authorization scheme is accepted, as in django-freeradius.
 fn token(parts: &Parts) -> Result<Secret, DialectError> {
     let Some(header) = parts.headers.get(header::AUTHORIZATION) else {
-        let given = parts.extensions.get::<QueryCredential>();
-        return Ok(given.map_or_else(|| Secret::new(""), |given| given.0.clone()));
+        return Ok(match parts.extensions.get::<QueryCredential>() {
+            Some(QueryCredential(token)) => token.clone(),
+            None => Secret::new(""),
+        });
     };
     let first = header.to_str().unwrap_or_default().split(',').next().unwrap_or_default();
     match first.split(' ').nth(1) {
@@ -122,20 +124,22 @@ fn token(parts: &Parts) -> Result<Secret, DialectError> {
     }
 }
 
+/// Returns whether `token` is the one that is configured in `state`.
+fn is_configured_token(state: &raft_store::State, token: &Secret) -> bool {
+    let running = running(state);
+    let configured = running.config.api.freeradius.token.as_ref();
+    configured.is_some_and(|expected| same_secret(token.expose(), expected.expose()))
+}
+
 /// Returns whether `token` is the configured one. Rejects it only after catching up with the leader.
 async fn is_valid_token(api: &Api, token: &Secret) -> Result<bool, ApiError> {
     let store = &api.member()?.context.store;
-    let is_configured = || {
-        let running = running(&store.state());
-        let configured = running.config.api.freeradius.token.as_ref();
-        configured.is_some_and(|expected| same_secret(token.expose(), expected.expose()))
-    };
-    if is_configured() {
+    if is_configured_token(&store.state(), token) {
         return Ok(true);
     }
     // This node may be lagging, and a false rejection would lock subscribers out.
     store.read_index().await.map_err(|e| propose_error(&e))?;
-    Ok(is_configured())
+    Ok(is_configured_token(&store.state(), token))
 }
 
 /// Extractor that requires the configured token.
@@ -190,26 +194,26 @@ pub(crate) async fn freeradius_authorize(
     State(api): State<Arc<Api>>,
     fields: Fields,
 ) -> Result<Response, DialectError> {
-    let offered = proof(&fields).and_then(|proof| {
-        let username = fields.get("username")?.to_owned();
-        Some(radius::credentials(AccessRequest { username, proof }))
-    });
+    let offered = match (proof(&fields), fields.get("username")) {
+        (Some(proof), Some(username)) => {
+            Some(radius::credentials(AccessRequest { username: username.to_owned(), proof }))
+        }
+        _ => None,
+    };
     let state = api.read(ReadLevel::Linearizable).await?;
     let now = api.member()?.context.store.now();
-    let accept = offered.and_then(|offered| {
-        let account = users::account(&state, offered.username(), now)?;
-        offered.verify(account.password.expose()).then_some(account.accept)
-    });
-    let response_body =
-        |auth_type: &str, reply| Authorized { auth_type: auth_type.to_owned(), reply };
-    Ok(match accept {
-        Some(reply) => Json(response_body("Accept", reply)).into_response(),
-        None if running(&state).config.api.freeradius.authorize_reject => {
-            let body = response_body("Reject", AccessAccept::default());
-            (StatusCode::UNAUTHORIZED, Json(body)).into_response()
-        }
-        None => StatusCode::OK.into_response(),
-    })
+    if let Some(offered) = offered
+        && let Some(account) = users::account(&state, offered.username(), now)
+        && offered.verify(account.password.expose())
+    {
+        let body = Authorized { auth_type: "Accept".to_owned(), reply: account.accept };
+        return Ok(Json(body).into_response());
+    }
+    if running(&state).config.api.freeradius.authorize_reject {
+        let body = Authorized { auth_type: "Reject".to_owned(), reply: AccessAccept::default() };
+        return Ok((StatusCode::UNAUTHORIZED, Json(body)).into_response());
+    }
+    Ok(StatusCode::OK.into_response())
 }
 
 /// Fields of an authentication request.
@@ -258,12 +262,16 @@ pub(crate) async fn freeradius_postauth(
     Ok(StatusCode::CREATED)
 }
 
-/// Tells the kind of a report without `status_type` from the fields that only later reports have.
+/// Returns whether a field has a value other than 0.
+fn is_set(fields: &Fields, name: &str) -> bool {
+    fields.get(name).is_some_and(|text| !matches!(text, "" | "0"))
+}
+
+/// Infers the kind of a report without `status_type` from the fields that only later reports have.
 fn implied_status(fields: &Fields) -> AccountingStatus {
-    let has = |name| fields.get(name).is_some_and(|text| !matches!(text, "" | "0"));
-    if has("stop_time") || has("terminate_cause") {
+    if is_set(fields, "stop_time") || is_set(fields, "terminate_cause") {
         AccountingStatus::Stop
-    } else if has("update_time") || has("session_time") {
+    } else if is_set(fields, "update_time") || is_set(fields, "session_time") {
         AccountingStatus::Interim
     } else {
         AccountingStatus::Start
@@ -388,19 +396,23 @@ fn links(host: &str, target: &str, page: usize, pages: usize) -> Option<HeaderVa
     let mut url = reqwest::Url::parse(&format!("https://{host}{target}")).ok()?;
     let others = url.query_pairs().into_owned().filter(|(name, _)| name != "page");
     let others: Vec<_> = others.collect();
-    let mut link = |relation: &str, page: usize| {
-        let page = page.to_string();
-        url.query_pairs_mut().clear().extend_pairs(&others).append_pair("page", &page);
-        format!("<{url}>; rel=\"{relation}\"")
-    };
-    let mut all = Vec::new();
+    let mut relations: Vec<(&str, usize)> = Vec::new();
     if page > 1 {
-        all.extend([link("first", 1), link("prev", page - 1)]);
+        relations.extend([("first", 1), ("prev", page - 1)]);
     }
     if page < pages {
-        all.extend([link("next", page + 1), link("last", pages)]);
+        relations.extend([("next", page + 1), ("last", pages)]);
     }
-    HeaderValue::from_str(&all.join(", ")).ok().filter(|_| !all.is_empty())
+    if relations.is_empty() {
+        return None;
+    }
+    let mut links = Vec::new();
+    for (relation, number) in relations {
+        let number = number.to_string();
+        url.query_pairs_mut().clear().extend_pairs(&others).append_pair("page", &number);
+        links.push(format!("<{url}>; rel=\"{relation}\""));
+    }
+    HeaderValue::from_str(&links.join(", ")).ok()
 }
 
 /// List accounting sessions
@@ -432,7 +444,8 @@ pub(crate) async fn freeradius_accounting(
     uri: Uri,
 ) -> Result<Response, DialectError> {
     let query = query(&Fields::of_query(&uri))?;
-    let (page, size) = (query.page, query.page_size);
+    let page = query.page;
+    let size = query.page_size;
     let state = api.read(ReadLevel::Linearizable).await?;
     let found = scan(move || radius::page(&state, &query)).await?;
     let pages = found.count.div_ceil(size).max(1);
@@ -440,6 +453,7 @@ pub(crate) async fn freeradius_accounting(
         return Err(DialectError::Detail(StatusCode::NOT_FOUND, "Invalid page.".to_owned()));
     }
     let mut response = Json(found.records).into_response();
+    // An HTTP/2 request has its host in the URI instead of a `Host` header.
     let named = headers.get(header::HOST).and_then(|host| host.to_str().ok());
     let host = named.or_else(|| uri.authority().map(|a| a.as_str())).unwrap_or_default();
     let target = uri.path_and_query().map_or("/", |target| target.as_str());

@@ -104,7 +104,8 @@ impl IntoResponse for DialectError {
                 | ApiError::Conflict { .. }
                 | ApiError::AlreadyInitialised
                 | ApiError::NotEligible { .. } => {
-                    let (output, error) = (format!("Error: {error}"), Some(error.to_string()));
+                    let output = format!("Error: {error}");
+                    let error = Some(error.to_string());
                     return Json(PureNasOutput { success: false, output, error }).into_response();
                 }
             },
@@ -119,9 +120,13 @@ fn address(text: &str) -> Result<Ipv4Addr, DialectError> {
     text.parse().map_err(|_| DialectError::Request(BAD_ADDRESS))
 }
 
+/// Parses a rate in kbit/s and returns it in bit/s.
 fn kbits(text: &str, error: &'static str) -> Result<u64, DialectError> {
     let bps = text.parse::<u64>().ok().and_then(|kbits| kbits.checked_mul(1000));
-    bps.filter(|bps| (1..=RATE_BPS_MAX).contains(bps)).ok_or(DialectError::Request(error))
+    match bps {
+        Some(bps) if (1..=RATE_BPS_MAX).contains(&bps) => Ok(bps),
+        Some(_) | None => Err(DialectError::Request(error)),
+    }
 }
 
 /// Returns the success message if the action succeeded.
@@ -207,10 +212,14 @@ async fn shape(
 ) -> Done<PureNasOutput> {
     let ip = address(ip)?;
     let rate_down = kbits(down, BAD_DOWN)?;
-    let rate_up = up.map_or(Ok(rate_down), |up| kbits(up, BAD_UP))?;
+    let rate_up = match up {
+        Some(up) => kbits(up, BAD_UP)?,
+        None => rate_down,
+    };
     let request = RateRequest { rate_down, rate_up };
     let done = shape_address(caller, api, PathArg(ip), Body(request)).await;
-    let (down, up) = (rate_down / 1000, rate_up / 1000);
+    let down = rate_down / 1000;
+    let up = rate_up / 1000;
     output(done, &format!("SHAPED: {ip} down {down} Kbit up {up} Kbit"))
 }
 
@@ -410,12 +419,18 @@ fn unspecified(noun: &str, rest: &str) -> DialectError {
     let action = parts.next().unwrap_or_default();
     let takes_address =
         WITH_ADDRESS.iter().any(|(of, actions)| *of == noun && actions.contains(&action));
-    DialectError::Request(match (takes_address, parts.next(), action) {
-        (true, None, _) => NO_ADDRESS,
-        (true, Some(ip), _) if ip.parse::<Ipv4Addr>().is_err() => BAD_ADDRESS,
-        (true, Some(_), "shape") => BAD_DOWN,
-        (true, Some(_), "mac") => BAD_MAC,
-        (true | false, _, _) => NO_ACTION,
+    if !takes_address {
+        return DialectError::Request(NO_ACTION);
+    }
+    let Some(ip) = parts.next() else { return DialectError::Request(NO_ADDRESS) };
+    if ip.parse::<Ipv4Addr>().is_err() {
+        return DialectError::Request(BAD_ADDRESS);
+    }
+    // The address is valid, so the route failed to match because of what follows it.
+    DialectError::Request(match action {
+        "shape" => BAD_DOWN,
+        "mac" => BAD_MAC,
+        _ => NO_ACTION,
     })
 }
 

@@ -8,6 +8,7 @@ use crate::http::router::App;
 use crate::http::routes::{get, post, put};
 use crate::operations::ai::{self, ProviderQuery, SETTINGS};
 use api::ReadLevel;
+use api::types::ids::AiLogEntry;
 use axum::Router;
 use management::auth::caller::Caller;
 use serde_json::{Value, json};
@@ -24,34 +25,44 @@ async fn current(api: &Node) -> AifwResult<Value> {
     Ok(SETTINGS.view(&*api.read(ReadLevel::default()).await?).into())
 }
 
+/// Returns a provider's row. `provider` is `null` if it is not configured.
+fn provider_row(name: &str, provider: &Value) -> Value {
+    json!({
+        "provider": name,
+        "enabled": !provider.is_null(),
+        "api_key_set": !provider["api_key"].is_null(),
+        "endpoint": provider["endpoint"].as_str().unwrap_or_default(),
+        "model": provider["model"].as_str().unwrap_or_default(),
+    })
+}
+
+/// Returns the settings of a provider that is not configured yet.
+fn new_provider(name: &str) -> Value {
+    let usual = USUAL.into_iter().find(|(known, _)| *known == name);
+    let endpoint = usual.map_or("", |(_, endpoint)| endpoint);
+    json!({ "endpoint": endpoint })
+}
+
 async fn settings(api: Node) -> AifwResult<Bare<Value>> {
     let mut all = current(&api).await?;
     let mut providers: Form =
         USUAL.into_iter().map(|(name, _)| (name.to_owned(), Value::Null)).collect();
     providers.extend(fields(all["providers"].take()));
-    let row = |(name, one): (&String, &Value)| {
-        let text = |key: &str| one[key].as_str().unwrap_or_default();
-        json!({ "provider": name, "enabled": !one.is_null(), "api_key_set": !one["api_key"].is_null(), "endpoint": text("endpoint"), "model": text("model") })
-    };
-    all["providers"] = providers.iter().map(row).collect();
+    all["providers"] = providers.iter().map(|(name, one)| provider_row(name, one)).collect();
     Ok(Bare(all))
 }
 
 /// Saves the settings. A provider is enabled by being configured, so disabling one deletes it.
 async fn set_settings(caller: Caller, api: Node, Json(form): Json<Form>) -> AifwResult<Done> {
-    let (mut changes, name) =
-        (copied(&form, &["enabled", "active_provider"], Value::Null), text(&form, "provider"));
+    let mut changes = copied(&form, &["enabled", "active_provider"], Value::Null);
+    let name = text(&form, "provider");
     if !name.is_empty() {
         let mut providers = fields(current(&api).await?["providers"].take());
-        let usual = json!({ "endpoint": USUAL.iter().find(|(known, _)| *known == name).map_or("", |(_, endpoint)| endpoint) });
-        let provider = copied(
-            &form,
-            &["api_key", "endpoint", "model"],
-            providers.remove(&name).unwrap_or(usual),
-        );
-        providers.extend(
-            (form.get("provider_enabled") != Some(&json!(false))).then_some((name, provider)),
-        );
+        let provider = providers.remove(&name).unwrap_or_else(|| new_provider(&name));
+        let is_disabled = form.get("provider_enabled") == Some(&json!(false));
+        if !is_disabled {
+            providers.insert(name, copied(&form, &["api_key", "endpoint", "model"], provider));
+        }
         changes["providers"] = providers.into();
     }
     SETTINGS.change(&api, &caller, fields(changes)).await?;
@@ -88,15 +99,16 @@ async fn analyze(caller: Caller, api: Node) -> Bare<Value> {
     })
 }
 
+fn log_row(entry: &AiLogEntry) -> Value {
+    let mut row = json!(entry);
+    row["id"] = json!(format!("{}-{}", entry.alert_id, entry.at));
+    row["created_at"] = json!(time(entry.at));
+    row
+}
+
 async fn log(api: Node) -> AifwResult<Bare<Value>> {
     let entries = ai::ai_log(api, read(NoQuery {})).await?.0.entries;
-    let row = |entry: &api::types::ids::AiLogEntry| {
-        let mut row = json!(entry);
-        (row["id"], row["created_at"]) =
-            (json!(format!("{}-{}", entry.alert_id, entry.at)), json!(time(entry.at)));
-        row
-    };
-    Ok(Bare(json!({ "entries": entries.iter().map(row).collect::<Vec<_>>() })))
+    Ok(Bare(json!({ "entries": entries.iter().map(log_row).collect::<Vec<_>>() })))
 }
 
 pub(super) fn routes() -> Router<App> {

@@ -24,16 +24,20 @@ fn optional<T>(result: Result<T, ApiError>) -> Result<Option<T>, ApiError> {
     }
 }
 
+/// Converts the CA. Without one, all texts are empty.
 fn authority(ca: Option<&Ca>) -> Bare<Value> {
-    let text = |field: fn(&Ca) -> String| ca.map(field).unwrap_or_default();
-    let with_colons = |ca: &Ca| {
-        let bytes = hex::decode(&ca.fingerprint).unwrap_or_default();
-        Vec::from_iter(bytes.iter().map(|byte| format!("{byte:02X}"))).join(":")
+    let Some(ca) = ca else {
+        return Bare(json!({
+            "initialized": false, "subject": "", "serial": "", "not_before": "", "not_after": "",
+            "fingerprint": "", "algorithm": "",
+        }));
     };
+    let bytes = hex::decode(&ca.fingerprint).unwrap_or_default();
+    let fingerprint: Vec<_> = bytes.iter().map(|byte| format!("{byte:02X}")).collect();
     Bare(json!({
-        "initialized": ca.is_some(), "subject": text(|ca| ca.subject.clone()), "serial": text(|ca| ca.serial.clone()),
-        "not_before": text(|ca| time(ca.not_before)), "not_after": text(|ca| time(ca.not_after)),
-        "fingerprint": text(with_colons), "algorithm": text(|_| "ECDSA P-256".to_owned()),
+        "initialized": true, "subject": ca.subject, "serial": ca.serial,
+        "not_before": time(ca.not_before), "not_after": time(ca.not_after),
+        "fingerprint": fingerprint.join(":"), "algorithm": "ECDSA P-256",
     }))
 }
 
@@ -66,7 +70,8 @@ async fn create(
 
 async fn list(api: State<Arc<Api>>) -> AifwResult<Data<Vec<Value>>> {
     let found = optional(ca::list_certificates(api, read(NoQuery {})).await)?;
-    Ok(Data(found.iter().flat_map(|list| &list.0.certificates).map(certificate).collect()))
+    let Some(list) = found else { return Ok(Data(Vec::new())) };
+    Ok(Data(list.0.certificates.iter().map(certificate).collect()))
 }
 
 /// Splits the text that the UI sends, such as `dns:a.example, ip:192.0.2.1`.

@@ -78,15 +78,35 @@ impl View {
     }
 
     /// Describes why a node could not take over.
-    fn problems<'a>(&'a self, node: &'a NodeStatus) -> impl Iterator<Item = String> + 'a {
+    fn problems(&self, node: &NodeStatus) -> Vec<String> {
         let name = &node.name;
-        let ineligible = self.status.groups.iter().filter_map(move |group| {
-            let one = group.nodes.iter().find(|one| one.name == *name && !one.eligible)?;
-            let reason = one.reason.as_deref().unwrap_or("unknown");
-            Some(format!("{name} cannot be active for {}: {reason}", group.name))
-        });
-        let down = (!node.reachable).then(|| format!("{name} is unreachable"));
-        down.into_iter().chain(ineligible.filter(|_| node.reachable))
+        if !node.reachable {
+            return vec![format!("{name} is unreachable")];
+        }
+        let mut problems = Vec::new();
+        for group in &self.status.groups {
+            if let Some(one) = group.nodes.iter().find(|one| one.name == *name && !one.eligible) {
+                let reason = one.reason.as_deref().unwrap_or("unknown");
+                problems.push(format!("{name} cannot be active for {}: {reason}", group.name));
+            }
+        }
+        problems
+    }
+
+    /// Returns a node's row in the list of nodes.
+    fn node_row(&self, node: &NodeStatus, now: &str) -> Value {
+        let health = if !node.reachable {
+            "unreachable"
+        } else if self.problems(node).is_empty() {
+            "healthy"
+        } else {
+            "degraded"
+        };
+        let last_seen = if node.reachable { Some(now) } else { None };
+        json!({
+            "id": node.id.to_string(), "name": node.name, "address": node.api_addr.ip(),
+            "role": self.role(&node.name), "health": health, "last_seen": last_seen,
+        })
     }
 }
 
@@ -106,32 +126,24 @@ async fn status(api: State<Arc<Api>>) -> AifwResult<Bare<Value>> {
 
 /// Lists the data nodes. The web interface takes any node with another role for the peer, so witnesses are left out.
 async fn nodes(api: State<Arc<Api>>) -> AifwResult<Bare<Vec<Value>>> {
-    let (view, now) = (View::of(&api).await?, time(clock::wall().as_secs()));
-    let node = |node: &NodeStatus| {
-        let health = match (node.reachable, view.problems(node).next()) {
-            (false, _) => "unreachable",
-            (true, Some(_)) => "degraded",
-            (true, None) => "healthy",
-        };
-        json!({
-            "id": node.id.to_string(), "name": node.name, "address": node.api_addr.ip(),
-            "role": view.role(&node.name), "health": health, "last_seen": node.reachable.then_some(&now),
-        })
-    };
-    Ok(Bare(view.data_nodes().map(node).collect()))
+    let view = View::of(&api).await?;
+    let now = time(clock::wall().as_secs());
+    Ok(Bare(view.data_nodes().map(|node| view.node_row(node, &now)).collect()))
 }
 
 async fn virtual_addresses(api: State<Arc<Api>>) -> AifwResult<Bare<Vec<Value>>> {
-    let (view, state) = (View::of(&api).await?, api.member()?.context.store.state());
-    let address = |group: &GroupStatus| {
-        let record = state.group_by_name(&group.name)?;
-        Some(json!({
+    let view = View::of(&api).await?;
+    let state = api.member()?.context.store.state();
+    let mut addresses = Vec::new();
+    for group in &view.status.groups {
+        let Some(record) = state.group_by_name(&group.name) else { continue };
+        addresses.push(json!({
             "id": group.name, "vhid": group.vrid, "virtual_ip": record.core_address,
             "prefix": record.core_prefix_len, "interface": "core", "password": "",
             "status": if is_active(group, &view.me) { "master" } else { "backup" },
-        }))
-    };
-    Ok(Bare(view.status.groups.iter().filter_map(address).collect()))
+        }));
+    }
+    Ok(Bare(addresses))
 }
 
 /// Returns null on a node without a peer.
@@ -141,13 +153,13 @@ async fn replication(api: State<Arc<Api>>) -> AifwResult<Bare<Option<Value>>> {
         Profile::Default => "tight",
         Profile::Wan => "conservative",
     };
-    Ok(Bare(View::of(&api).await?.peers().next().map(|peer| {
-        json!({
-            "id": "raft", "sync_interface": "cluster", "sync_peer": peer.api_addr.ip(), "enabled": true,
-            "defer": false, "latency_profile": profile, "dhcp_link": true,
-            "heartbeat_iface": null, "heartbeat_interval_ms": null,
-        })
-    })))
+    let view = View::of(&api).await?;
+    let Some(peer) = view.peers().next() else { return Ok(Bare(None)) };
+    Ok(Bare(Some(json!({
+        "id": "raft", "sync_interface": "cluster", "sync_peer": peer.api_addr.ip(), "enabled": true,
+        "defer": false, "latency_profile": profile, "dhcp_link": true,
+        "heartbeat_iface": null, "heartbeat_interval_ms": null,
+    }))))
 }
 
 async fn health_summary(api: State<Arc<Api>>) -> AifwResult<Bare<Value>> {
@@ -163,19 +175,22 @@ async fn history(api: State<Arc<Api>>) -> AifwResult<Bare<Vec<Value>>> {
     let me = api.member()?.context.config.name.clone();
     let since = clock::wall().as_secs().saturating_sub(HISTORY_S);
     let Enveloped(all, _) = groups::list_takeovers(api, read(TakeoverQuery::default())).await?;
-    let role = |is_active| if is_active { "primary" } else { "secondary" };
-    let events = all.takeovers.into_iter().filter(|one| one.at >= since).filter_map(|one| {
-        let (was_active, is_active) = (one.from.as_ref() == Some(&me), one.to == me);
-        (was_active != is_active).then(|| {
-            json!({
-                "id": format!("{}-{}", one.group, one.epoch), "ts": time(one.at),
-                "from_role": role(was_active), "to_role": role(is_active),
-                "cause": one.reason.as_deref().unwrap_or("unknown"),
-                "detail": format!("{} moved to {}", one.group, one.to),
-            })
-        })
-    });
-    Ok(Bare(events.collect()))
+    let mut events = Vec::new();
+    for one in all.takeovers {
+        let was_active = one.from.as_ref() == Some(&me);
+        let is_active = one.to == me;
+        if one.at < since || was_active == is_active {
+            continue;
+        }
+        events.push(json!({
+            "id": format!("{}-{}", one.group, one.epoch), "ts": time(one.at),
+            "from_role": if was_active { "primary" } else { "secondary" },
+            "to_role": if is_active { "primary" } else { "secondary" },
+            "cause": one.reason.as_deref().unwrap_or("unknown"),
+            "detail": format!("{} moved to {}", one.group, one.to),
+        }));
+    }
+    Ok(Bare(events))
 }
 
 /// Waits until this node has applied all that is committed, as every linearizable read does.
@@ -187,21 +202,18 @@ async fn catch_up(api: State<Arc<Api>>) -> AifwResult<Done> {
 /// Moves every group that this node can serve to it, or every group away from it. Stops at the first refusal.
 async fn move_groups(caller: Caller, api: State<Arc<Api>>, to_here: bool) -> AifwResult<Done> {
     let View { me, status } = View::of(&api).await?;
-    let is_served = |group: &&GroupStatus| group.nodes.iter().any(|node| node.name == me);
     let mut moved = 0;
-    for group in status.groups.iter().filter(is_served) {
-        if is_active(group, &me) != to_here {
-            let request =
-                OptionalBody(FailoverRequest { to: to_here.then(|| me.clone()), force: false });
-            groups::failover_group(
-                caller.clone(),
-                api.clone(),
-                PathArg(group.name.clone()),
-                request,
-            )
-            .await?;
-            moved += 1;
+    for group in &status.groups {
+        let can_serve = group.nodes.iter().any(|node| node.name == me);
+        let is_in_place = is_active(group, &me) == to_here;
+        if !can_serve || is_in_place {
+            continue;
         }
+        let to = if to_here { Some(me.clone()) } else { None };
+        let request = OptionalBody(FailoverRequest { to, force: false });
+        let name = PathArg(group.name.clone());
+        groups::failover_group(caller.clone(), api.clone(), name, request).await?;
+        moved += 1;
     }
     Ok(Done(format!("Groups moved: {moved}")))
 }

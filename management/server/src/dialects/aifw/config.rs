@@ -101,13 +101,18 @@ struct Counts {
     v2_count: usize,
 }
 
+/// Returns the IDs of the rules in the section of a tree at `pointer`.
+fn rule_ids(tree: &Value, pointer: &str) -> BTreeSet<String> {
+    match tree.pointer(pointer).and_then(Value::as_object) {
+        Some(rules) => rules.keys().cloned().collect(),
+        None => BTreeSet::new(),
+    }
+}
+
 impl Counts {
     fn of(v1: &Value, v2: &Value, pointer: &str) -> Self {
-        let ids = |tree: &Value| -> BTreeSet<String> {
-            let rules = tree.pointer(pointer).and_then(Value::as_object);
-            rules.into_iter().flat_map(Map::keys).cloned().collect()
-        };
-        let (v1, v2) = (ids(v1), ids(v2));
+        let v1 = rule_ids(v1, pointer);
+        let v2 = rule_ids(v2, pointer);
         Self {
             added: v2.difference(&v1).count(),
             removed: v1.difference(&v2).count(),
@@ -148,6 +153,11 @@ fn with_rules_on_top(mut tree: Value) -> Value {
     tree
 }
 
+/// Returns the number of objects in a version, or 0 if it is not among `all`.
+fn resource_count(all: &[HistoryEntry], version: u64) -> usize {
+    all.iter().find(|entry| entry.version == version).map_or(0, |entry| entry.resource_count)
+}
+
 async fn compare(
     api: State<Arc<Api>>,
     Query(VersionPair { v1, v2 }): Query<VersionPair>,
@@ -155,10 +165,8 @@ async fn compare(
     let query = DiffQuery { v1: Some(v1), v2: Some(v2), from: None, to: None };
     let Enveloped(diff, _) = history::diff_versions(api.clone(), read(query)).await?;
     let all = versions(api.clone()).await?;
-    let total = |version: u64| {
-        all.iter().find(|entry| entry.version == version).map_or(0, |entry| entry.resource_count)
-    };
-    let (old, new) = (tree(api.clone(), v1).await?, tree(api, v2).await?);
+    let old = tree(api.clone(), v1).await?;
+    let new = tree(api, v2).await?;
     Ok(Data(Difference {
         v1,
         v2,
@@ -166,8 +174,8 @@ async fn compare(
         v2_hash: diff.v2_hash,
         rules_diff: Counts::of(&old, &new, RULES[0]),
         nat_diff: Counts::of(&old, &new, RULES[1]),
-        total_v1: total(v1),
-        total_v2: total(v2),
+        total_v1: resource_count(&all, v1),
+        total_v2: resource_count(&all, v2),
         identical: diff.identical,
         v1_json: with_rules_on_top(old),
         v2_json: with_rules_on_top(new),
@@ -273,8 +281,8 @@ async fn restore(
     api: State<Arc<Api>>,
     Json(Restore { version, interface_map }): Json<Restore>,
 ) -> AifwResult<Done> {
-    let is_unmapped = |(old, new): (&String, &Option<String>)| new.as_ref() == Some(old);
-    let WithMessage(message, ..) = if interface_map.iter().all(is_unmapped) {
+    let keeps_all_names = interface_map.iter().all(|(old, new)| new.as_ref() == Some(old));
+    let WithMessage(message, ..) = if keeps_all_names {
         let request = RestoreRequest { version, interface_map: BTreeMap::new() };
         history::restore_config(caller, api, Body(request)).await?
     } else {
@@ -341,13 +349,12 @@ async fn preview(api: State<Arc<Api>>, tree: &Value) -> AifwResult<Bare<Preview>
     let is_here = |name: &String| here.interfaces.iter().any(|i| i.interface.name == *name);
     let missing: BTreeSet<String> =
         found.iter().filter(|name| !is_cluster_wide(name) && !is_here(name)).cloned().collect();
-    let remaining =
-        mapped(tree.clone(), &missing.iter().map(|name| (name.clone(), None)).collect());
-    let dropped = |pointer: &str| Counts::of(tree, &remaining, pointer).removed;
+    let drop_missing: InterfaceMap = missing.iter().map(|name| (name.clone(), None)).collect();
+    let remaining = mapped(tree.clone(), &drop_missing);
     Ok(Bare(Preview {
         drop_summary_if_unmapped: Dropped {
-            rules: dropped(RULES[0]),
-            nat: dropped(RULES[1]),
+            rules: Counts::of(tree, &remaining, RULES[0]).removed,
+            nat: Counts::of(tree, &remaining, RULES[1]).removed,
             ..Dropped::default()
         },
         interfaces_found: found,

@@ -69,13 +69,15 @@ fn record(DdnsRecord { id, record, outcome }: DdnsRecord) -> Form {
     let status =
         outcome.as_ref().map(|outcome| if outcome.error.is_none() { "ok" } else { "error" });
     let outcome = outcome.unwrap_or_default();
-    let last = |is_family: fn(&IpAddr) -> bool| outcome.addresses.iter().copied().find(is_family);
+    let last_ipv4 = outcome.addresses.iter().copied().find(IpAddr::is_ipv4);
+    let last_ipv6 = outcome.addresses.iter().copied().find(IpAddr::is_ipv6);
     let more = json!({
         "id": id, "provider_id": number(&json!(record.provider)).unwrap_or(DDNS_SERVER),
         "provider_name": record.provider.as_deref().unwrap_or("RFC 2136"),
-        "last_ip": last(IpAddr::is_ipv4), "last_ipv6": last(IpAddr::is_ipv6),
+        "last_ip": last_ipv4, "last_ipv6": last_ipv6,
         "last_updated": outcome.updated_at.map(time), "last_status": status, "last_error": outcome.error,
     });
+    // The first field, `provider`, appears as `provider_id` and `provider_name` instead.
     to_form(&record, &RECORD[1..], fields(more))
 }
 
@@ -87,8 +89,9 @@ async fn list(api: State<Arc<Api>>) -> AifwResult<Bare<Vec<Form>>> {
 /// Converts a form. The UI sends empty fields for settings that the record's source does not use.
 fn record_of(api: &Api, mut form: Form) -> AifwResult<Body<DdnsRecordConfig>> {
     form.retain(|name, value| value != "" && name != "provider");
-    if let Some(id) =
-        form.get("provider_id").and_then(Value::as_u64).filter(|id| *id != DDNS_SERVER)
+    // A record without a provider uses the server in the section `ddns`.
+    if let Some(id) = form.get("provider_id").and_then(Value::as_u64)
+        && id != DDNS_SERVER
     {
         let name = name_of(&PROVIDERS, &api.member()?.context.store.state(), &id.to_string())?;
         form.insert("provider".to_owned(), json!(name));

@@ -120,38 +120,43 @@ impl From<DhcpV4Config> for Settings {
     }
 }
 
+/// Returns the submitted value if it differs from the current one.
+fn changed<T: PartialEq>(submitted: T, current: &T) -> Option<T> {
+    if submitted == *current { None } else { Some(submitted) }
+}
+
+/// Like [`changed`], for a text where `null` and empty mean the same.
+fn changed_text(submitted: Option<String>, current: Option<&str>) -> Option<String> {
+    let submitted = submitted.unwrap_or_default();
+    if submitted == current.unwrap_or_default() { None } else { Some(submitted) }
+}
+
 impl Settings {
     /// Returns a request with only the fields that differ from `current`, so that per-pool values are not overwritten.
     fn request(self, current: &Self) -> DhcpV4Config {
-        fn new<T: PartialEq>(submitted: T, current: &T) -> Option<T> {
-            (submitted != *current).then_some(submitted)
-        }
-        let text = |submitted: Option<String>, current: &Option<String>| {
-            new(submitted.unwrap_or_default(), &current.clone().unwrap_or_default())
-        };
         DhcpV4Config {
-            enabled: new(self.enabled, &current.enabled),
-            interfaces: new(self.interfaces, &current.interfaces),
-            authoritative: new(self.authoritative, &current.authoritative),
-            accept_relayed: new(self.accept_relayed, &current.accept_relayed),
-            relay_rate_limit_burst: new(
+            enabled: changed(self.enabled, &current.enabled),
+            interfaces: changed(self.interfaces, &current.interfaces),
+            authoritative: changed(self.authoritative, &current.authoritative),
+            accept_relayed: changed(self.accept_relayed, &current.accept_relayed),
+            relay_rate_limit_burst: changed(
                 self.relay_rate_limit_burst,
                 &current.relay_rate_limit_burst,
             ),
-            relay_rate_limit_pps: new(self.relay_rate_limit_pps, &current.relay_rate_limit_pps),
-            default_lease_time: new(self.default_lease_time, &current.default_lease_time),
-            max_lease_time: new(self.max_lease_time, &current.max_lease_time),
-            dns_servers: new(self.dns_servers, &current.dns_servers),
-            domain_name: new(self.domain_name, &current.domain_name),
-            domain_search: new(self.domain_search, &current.domain_search),
-            ntp_servers: new(self.ntp_servers, &current.ntp_servers),
-            wins_servers: new(self.wins_servers, &current.wins_servers),
-            next_server: text(self.next_server, &current.next_server),
-            boot_filename: text(self.boot_filename, &current.boot_filename),
-            log_level: new(self.log_level, &current.log_level),
-            log_format: new(self.log_format, &current.log_format),
-            api_port: new(self.api_port, &current.api_port),
-            workers: new(self.workers, &current.workers),
+            relay_rate_limit_pps: changed(self.relay_rate_limit_pps, &current.relay_rate_limit_pps),
+            default_lease_time: changed(self.default_lease_time, &current.default_lease_time),
+            max_lease_time: changed(self.max_lease_time, &current.max_lease_time),
+            dns_servers: changed(self.dns_servers, &current.dns_servers),
+            domain_name: changed(self.domain_name, &current.domain_name),
+            domain_search: changed(self.domain_search, &current.domain_search),
+            ntp_servers: changed(self.ntp_servers, &current.ntp_servers),
+            wins_servers: changed(self.wins_servers, &current.wins_servers),
+            next_server: changed_text(self.next_server, current.next_server.as_deref()),
+            boot_filename: changed_text(self.boot_filename, current.boot_filename.as_deref()),
+            log_level: changed(self.log_level, &current.log_level),
+            log_format: changed(self.log_format, &current.log_format),
+            api_port: changed(self.api_port, &current.api_port),
+            workers: changed(self.workers, &current.workers),
         }
     }
 }
@@ -254,7 +259,8 @@ async fn apply(api: State<Arc<Api>>) -> AifwResult<Done> {
 async fn list_leases(api: State<Arc<Api>>) -> AifwResult<Data<Vec<Lease>>> {
     let pools = pools(api.clone()).await?.into_iter();
     let networks = pools.map(|pool| (pool.id, pool.subnet)).collect();
-    let (mut leases, mut after) = (Vec::new(), None);
+    let mut leases = Vec::new();
+    let mut after = None;
     loop {
         let page = read(PageQuery { limit: Some(PageQuery::LIMIT_MAX), after });
         let Enveloped(page, _) = dhcp::list_leases(api.clone(), page).await?;

@@ -89,8 +89,15 @@ struct Forwarding {
 const FORWARDING: [&str; 4] =
     ["forwarding_enabled", "forwarding_servers", "dot_enabled", "dot_upstream"];
 
+/// Returns the texts in a form's list.
+fn text_list(form: &Form, name: &str) -> Vec<String> {
+    let Some(Value::Array(items)) = form.get(name) else { return Vec::new() };
+    items.iter().filter_map(Value::as_str).map(str::to_owned).collect()
+}
+
 impl Forwarding {
     fn of(servers: Vec<String>) -> Self {
+        // A server for DNS over TLS has its name after `#`, as in `192.0.2.53@853#dns.example`.
         let (by_tls, plain): (Vec<_>, Vec<_>) = servers.into_iter().partition(|s| s.contains('#'));
         Self {
             forwarding_enabled: !(by_tls.is_empty() && plain.is_empty()),
@@ -102,16 +109,12 @@ impl Forwarding {
 
     /// Returns the upstream servers of a form; `None` if it has no forwarding fields.
     fn servers(form: &Form) -> Option<Vec<String>> {
-        let on = |name: &str| form.get(name).and_then(Value::as_bool);
-        let list = |name: &str| -> Vec<String> {
-            let items = form.get(name).and_then(Value::as_array).into_iter().flatten();
-            items.filter_map(|item| item.as_str()).map(str::to_owned).collect()
-        };
-        match (on("forwarding_enabled")?, on("dot_enabled").unwrap_or(false)) {
-            (false, _) => Some(Vec::new()),
-            (true, true) => Some(list("dot_upstream")),
-            (true, false) => Some(list("forwarding_servers")),
+        let is_enabled = form.get("forwarding_enabled")?.as_bool()?;
+        if !is_enabled {
+            return Some(Vec::new());
         }
+        let uses_tls = form.get("dot_enabled").and_then(Value::as_bool).unwrap_or(false);
+        Some(text_list(form, if uses_tls { "dot_upstream" } else { "forwarding_servers" }))
     }
 }
 
@@ -196,7 +199,8 @@ async fn socket(
 async fn settings(api: State<Arc<Api>>) -> AifwResult<Bare<Form>> {
     let Enveloped(current, _) = dns::dns_config(api, read(NoQuery {})).await?;
     let forwarding = Forwarding::of(current.forwarding_servers.clone().unwrap_or_default());
-    Ok(Bare(to_form(&current, &SETTINGS, to_form(&forwarding, &FORWARDING, fixed()))))
+    let form = to_form(&forwarding, &FORWARDING, fixed());
+    Ok(Bare(to_form(&current, &SETTINGS, form)))
 }
 
 async fn change(caller: Caller, api: State<Arc<Api>>, Json(form): Json<Form>) -> AifwResult<Done> {

@@ -28,16 +28,14 @@ pub(super) fn extract<T: DeserializeOwned>(mut form: Form, names: &[&str]) -> Ai
 /// Rejects changes to the read-only fields in `fixed`. Unchanged values pass, because the UI sends back everything that
 /// it read.
 pub(super) fn check(form: &Form, fixed: &Form) -> AifwResult<()> {
-    let changed = fixed.iter().find(|(name, fixed_value)| {
-        form.get(*name)
-            .is_some_and(|sent| sent != *fixed_value && !(is_empty(sent) && is_empty(fixed_value)))
-    });
-    match changed {
-        Some((name, fixed_value)) => {
-            Err(bad_request(format!("{name} cannot be changed: it is {fixed_value}")))
+    for (name, fixed_value) in fixed {
+        let Some(sent) = form.get(name) else { continue };
+        let both_empty = is_empty(sent) && is_empty(fixed_value);
+        if sent != fixed_value && !both_empty {
+            return Err(bad_request(format!("{name} cannot be changed: it is {fixed_value}")));
         }
-        None => Ok(()),
     }
+    Ok(())
 }
 
 /// Builds a form from the fields `names` of `settings` and the read-only fields.
@@ -60,7 +58,8 @@ pub(super) fn comma_separated(text: &str) -> impl Iterator<Item = &str> {
 /// Returns a secret field. `null` keeps the `current` secret, and an empty text removes it.
 pub(super) fn secret(form: &Form, name: &str, current: Option<Secret>) -> Option<Secret> {
     match form.get(name).and_then(Value::as_str) {
-        Some(text) => (!text.is_empty()).then(|| Secret::new(text)),
+        Some("") => None,
+        Some(text) => Some(Secret::new(text)),
         None => current,
     }
 }

@@ -2,6 +2,7 @@
 
 use super::forms::{Form, check, extract, fields, text};
 use super::rows::{Node, Style, Table, copied, shown, time_of};
+use super::rules::non_empty;
 use super::{AifwResult, Bare, Data, Done, Json, bad_request, read, time};
 use crate::http::extract::{Body, NoQuery, PathArg, Read};
 use crate::http::router::App;
@@ -21,33 +22,40 @@ const DAY_S: u64 = 86_400;
 const RULESET: [&str; 4] = ["source_url", "enabled", "auto_update", "update_interval_hours"];
 const SUPPRESSION: [&str; 3] = ["sid", "suppress_type", "ip_cidr"];
 
-static RULESETS: Table = Table {
-    kind: &ids::RULESETS,
-    style: Style::Data,
-    row: |one| {
-        let downloads =
-            one["status"]["downloads"].as_object().into_iter().flat_map(|all| all.values());
-        let latest = downloads
-            .max_by_key(|download| download["updated_at"].as_u64())
-            .unwrap_or(&Value::Null);
-        let count = latest["rules"].as_u64().unwrap_or(0)
-            + one["rules"].as_array().map_or(0, Vec::len) as u64;
-        let name = if one["description"] == "" { &one["id"] } else { &one["description"] };
-        shown(
-            one,
-            &RULESET,
-            json!({ "name": name, "rule_format": "suricata", "last_updated": time_of(&latest["updated_at"]), "rule_count": count }),
-        )
-    },
-    object: |form, current, _| {
-        check(form, &fields(json!({ "rule_format": "suricata" })))?;
-        let mut object = copied(form, &RULESET, current);
-        if form.contains_key("name") {
-            object["description"] = json!(text(form, "name"));
-        }
-        Ok(object)
-    },
-};
+static RULESETS: Table =
+    Table { kind: &ids::RULESETS, style: Style::Data, row: ruleset_row, object: ruleset_object };
+
+/// Returns the status of each download of a rule set.
+fn downloads(ruleset: &Value) -> Vec<&Value> {
+    match ruleset["status"]["downloads"].as_object() {
+        Some(all) => all.values().collect(),
+        None => Vec::new(),
+    }
+}
+
+fn ruleset_row(one: &Value) -> Value {
+    let latest = downloads(one).into_iter().max_by_key(|download| download["updated_at"].as_u64());
+    let latest = latest.unwrap_or(&Value::Null);
+    let downloaded_rules = latest["rules"].as_u64().unwrap_or(0);
+    let own_rules = one["rules"].as_array().map_or(0, Vec::len) as u64;
+    let name = if one["description"] == "" { &one["id"] } else { &one["description"] };
+    let row = json!({
+        "name": name,
+        "rule_format": "suricata",
+        "last_updated": time_of(&latest["updated_at"]),
+        "rule_count": downloaded_rules + own_rules,
+    });
+    shown(one, &RULESET, row)
+}
+
+fn ruleset_object(form: &Form, current: Value, _: &raft_store::State) -> AifwResult<Value> {
+    check(form, &fields(json!({ "rule_format": "suricata" })))?;
+    let mut object = copied(form, &RULESET, current);
+    if form.contains_key("name") {
+        object["description"] = json!(text(form, "name"));
+    }
+    Ok(object)
+}
 
 static SUPPRESSIONS: Table = Table {
     kind: &ids::SUPPRESSIONS,
@@ -55,11 +63,12 @@ static SUPPRESSIONS: Table = Table {
     row: |one| shown(one, &SUPPRESSION, json!({})),
     object: |form, _, _| {
         let mut object = copied(form, &SUPPRESSION, Value::Null);
-        object["ip_cidr"] = json!(Some(text(form, "ip_cidr")).filter(|text| !text.is_empty()));
+        object["ip_cidr"] = json!(non_empty(text(form, "ip_cidr")));
         Ok(object)
     },
 };
 
+/// Read-only fields of the form.
 fn fixed() -> Form {
     fields(json!({
         "external_net": ["!$HOME_NET"], "interfaces": [], "eve_log_enabled": false, "eve_log_path": null, "syslog_target": null,
@@ -99,19 +108,20 @@ async fn set_settings(
         form.remove("eve_log_path");
     }
     check(&form, &fixed())?;
-    let (mut changes, current) = (copied(&form, &["home_net"], Value::Null), config(&api).await?);
+    let mut changes = copied(&form, &["home_net"], Value::Null);
+    let current = config(&api).await?;
     match text(&form, "mode").as_str() {
         "" => {}
         "disabled" => changes["enabled"] = json!(false),
         mode @ ("ids" | "ips") => {
-            (changes["enabled"], changes["block"]) = (json!(true), json!(mode == "ips"))
+            changes["enabled"] = json!(true);
+            changes["block"] = json!(mode == "ips");
         }
         _ => return Err(bad_request("mode: must be ids, ips or disabled")),
     }
-    if let Some(days) = form
-        .get("alert_retention_days")
-        .and_then(Value::as_u64)
-        .filter(|days| *days != retention_days(&current))
+    // The form shows the retention rounded up to days, so an unchanged number must not overwrite the exact value.
+    if let Some(days) = form.get("alert_retention_days").and_then(Value::as_u64)
+        && days != retention_days(&current)
     {
         changes["alert_retention_s"] = json!(days.saturating_mul(DAY_S));
     }
@@ -120,23 +130,33 @@ async fn set_settings(
 }
 
 fn statistics(config: &IdsConfig, stats: &IdsStats) -> Value {
-    let sum = |of: fn(&IdsEngine) -> u64| stats.nodes.values().map(of).sum::<u64>();
-    let max = |of: fn(&IdsEngine) -> u64| stats.nodes.values().map(of).max().unwrap_or(0);
+    let nodes: Vec<&IdsEngine> = stats.nodes.values().collect();
     json!({
-        "mode": mode(config), "running": stats.nodes.values().any(|node| node.running), "loaded_rules": max(|node| node.loaded_rules),
-        "enabled_rulesets": config.rulesets.values().filter(|set| set.enabled).count(), "total_rulesets": config.rulesets.len(),
-        "packets_inspected": sum(|node| node.packets), "alerts_total": stats.alerts_total, "flow_count": sum(|node| node.flows),
-        "flow_reassembly_bytes": sum(|node| node.reassembly_bytes), "uptime_secs": max(|node| node.uptime_s),
-        "severity_counts": stats.severity_counts, "top_signatures": stats.top_signatures, "top_sources": stats.top_sources,
+        "mode": mode(config),
+        "running": nodes.iter().any(|node| node.running),
+        "loaded_rules": nodes.iter().map(|node| node.loaded_rules).max().unwrap_or(0),
+        "enabled_rulesets": config.rulesets.values().filter(|set| set.enabled).count(),
+        "total_rulesets": config.rulesets.len(),
+        "packets_inspected": nodes.iter().map(|node| node.packets).sum::<u64>(),
+        "alerts_total": stats.alerts_total,
+        "flow_count": nodes.iter().map(|node| node.flows).sum::<u64>(),
+        "flow_reassembly_bytes": nodes.iter().map(|node| node.reassembly_bytes).sum::<u64>(),
+        "uptime_secs": nodes.iter().map(|node| node.uptime_s).max().unwrap_or(0),
+        "severity_counts": stats.severity_counts,
+        "top_signatures": stats.top_signatures,
+        "top_sources": stats.top_sources,
     })
 }
 
 async fn stats(api: Node) -> AifwResult<Data<Value>> {
-    Ok(Data(statistics(&config(&api).await?, &ids::ids_stats(api, read(NoQuery {})).await?.0)))
+    let config = config(&api).await?;
+    let stats = ids::ids_stats(api, read(NoQuery {})).await?.0;
+    Ok(Data(statistics(&config, &stats)))
 }
 
 async fn buffer(api: Node) -> AifwResult<Bare<Value>> {
-    Ok(Bare(shown(&stats(api).await?.0, &["alerts_total", "running", "uptime_secs"], json!({}))))
+    let Data(all) = stats(api).await?;
+    Ok(Bare(shown(&all, &["alerts_total", "running", "uptime_secs"], json!({}))))
 }
 
 fn alert_row(alert: &IdsAlert) -> Value {
@@ -171,7 +191,8 @@ async fn alerts(api: Node, uri: Uri) -> AifwResult<Data<Vec<Value>>> {
     let Query(mut query) =
         Query::<AlertQuery>::try_from_uri(&uri).map_err(|error| bad_request(error.body_text()))?;
     query.limit = query.limit.map(|limit| limit.min(ids::PAGE_MAX));
-    Ok(Data(ids::list_ids_alerts(api, read(query)).await?.0.alerts.iter().map(alert_row).collect()))
+    let list = ids::list_ids_alerts(api, read(query)).await?.0;
+    Ok(Data(list.alerts.iter().map(alert_row).collect()))
 }
 
 async fn alert(api: Node, id: PathArg<String>) -> AifwResult<Data<Value>> {
@@ -179,10 +200,8 @@ async fn alert(api: Node, id: PathArg<String>) -> AifwResult<Data<Value>> {
 }
 
 async fn purge(caller: Caller, api: Node) -> AifwResult<Done> {
-    Ok(Done(format!(
-        "Deleted {} alerts",
-        ids::delete_ids_alerts(caller, api).await?.0.alerts_total
-    )))
+    let deleted = ids::delete_ids_alerts(caller, api).await?.0.alerts_total;
+    Ok(Done(format!("Deleted {deleted} alerts")))
 }
 
 async fn acknowledge(caller: Caller, api: Node, id: PathArg<String>) -> AifwResult<Done> {
@@ -196,16 +215,18 @@ async fn classify(
     id: PathArg<String>,
     Json(form): Json<Form>,
 ) -> AifwResult<Done> {
-    ids::classify_ids_alert(caller, api, id, Body(extract(form, &["classification", "notes"])?))
-        .await?;
+    let request = Body(extract(form, &["classification", "notes"])?);
+    ids::classify_ids_alert(caller, api, id, request).await?;
     Ok(Done("Classified".to_owned()))
 }
 
 fn rule_row(rule: &IdsRule) -> Value {
     let mut row = json!(rule);
+    row["id"] = json!(rule.sid.to_string());
     // Suricata derives the severity from the rule's class when it loads the rule, and 3 is its default.
-    (row["id"], row["severity"]) = (json!(rule.sid.to_string()), json!(3));
-    (row["last_hit"], row["created_at"]) = (json!(rule.last_hit.map(time)), json!(time(0)));
+    row["severity"] = json!(3);
+    row["last_hit"] = json!(rule.last_hit.map(time));
+    row["created_at"] = json!(time(0));
     row
 }
 
@@ -225,30 +246,20 @@ async fn change_rule(
 ) -> AifwResult<Done> {
     let mut change = copied(&form, &["enabled"], json!(config(&api).await?.override_of(id.0)));
     if form.contains_key("action_override") {
-        change["action"] =
-            json!(Some(text(&form, "action_override")).filter(|action| !action.is_empty()));
+        change["action"] = json!(non_empty(text(&form, "action_override")));
     }
-    ids::override_ids_rule(
-        caller,
-        api,
-        id,
-        Body(extract::<IdsOverrideConfig>(fields(change), &["enabled", "action"])?),
-    )
-    .await?;
+    let request: IdsOverrideConfig = extract(fields(change), &["enabled", "action"])?;
+    ids::override_ids_rule(caller, api, id, Body(request)).await?;
     Ok(Done("Saved".to_owned()))
 }
 
 async fn reload(caller: Caller, api: Node) -> AifwResult<Done> {
     let sets = ids::reload_ids(caller, api).await?.0.items;
-    let mut downloads = sets
-        .iter()
-        .filter_map(|set| set["status"]["downloads"].as_object())
-        .flat_map(|all| all.values());
-    Ok(Done(
-        downloads
-            .find_map(|one| one["error"].as_str())
-            .map_or_else(|| "Reloaded".to_owned(), |why| format!("A download failed: {why}")),
-    ))
+    let error = sets.iter().flat_map(downloads).find_map(|download| download["error"].as_str());
+    Ok(Done(match error {
+        Some(why) => format!("A download failed: {why}"),
+        None => "Reloaded".to_owned(),
+    }))
 }
 
 pub(super) fn routes() -> Router<App> {

@@ -229,10 +229,15 @@ async fn assign_role(
     let current =
         interfaces::interface_role(api.clone(), PathArg(name.clone()), read(NodeQuery::default()));
     let Enveloped(current, _) = current.await?;
-    let role = match requested.to_lowercase() {
-        _ if role(&current.role).as_deref() == Some(requested) => current.role,
-        label if label == "wan" => "upstream".to_owned(),
-        label => label,
+    // WAN stands for two roles, so an unchanged label keeps the current role.
+    let is_unchanged = role(&current.role).as_deref() == Some(requested);
+    let label = requested.to_lowercase();
+    let role = if is_unchanged {
+        current.role
+    } else if label == "wan" {
+        "upstream".to_owned()
+    } else {
+        label
     };
     let request = Body(RoleRequest { role });
     let query = read(NodeQuery::default());
@@ -269,22 +274,24 @@ async fn configure(
     let addresses = all.into_iter().filter(|detail| detail.interface.name == name);
     let existing: Vec<_> = addresses.flat_map(|detail| detail.interface.addresses).collect();
     // The form has the address without a prefix length; skip an existing address so that it keeps its own.
-    let is_new = |address_text: &String| {
-        !address_text.is_empty() && existing.iter().all(|text| bare(text) != *address_text)
+    let ipv6_address = match form.ipv6_address.as_deref() {
+        None | Some("") => None,
+        Some(address) if existing.iter().any(|text| bare(text) == address) => None,
+        Some(address) => Some(with_prefix_len(address)),
     };
     let request = InterfaceRequest {
         ipv4_mode: form.ipv4_mode,
         ipv4_address: form.ipv4_address,
         gateway: form.gateway,
-        ipv6_address: form.ipv6_address.filter(is_new).as_deref().map(with_prefix_len),
+        ipv6_address,
         mtu: form.mtu,
         enabled: form.enabled,
         description: form.description,
         ..InterfaceRequest::default()
     };
-    let (query, request) = (read(NodeQuery::default()), Body(request));
+    let query = read(NodeQuery::default());
     let WithMessage(message, ..) =
-        interfaces::set_interface(caller, api, PathArg(name), query, request).await?;
+        interfaces::set_interface(caller, api, PathArg(name), query, Body(request)).await?;
     Ok(Done(message))
 }
 

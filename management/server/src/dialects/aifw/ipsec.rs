@@ -50,7 +50,9 @@ async fn merged(
         bad_request("Set vpn.address in the configuration first: it is the tunnel's local address")
     })?;
     check(&form, &fields(json!({ "local_addr": own, "protocol": "esp", "mode": "tunnel" })))?;
-    extract(fields(json!(current)).into_iter().chain(form).collect(), &FIELDS)
+    let mut all = fields(json!(current));
+    all.extend(form);
+    extract(all, &FIELDS)
 }
 
 async fn all(api: Node) -> AifwResult<Vec<IpsecTunnel>> {
@@ -63,7 +65,8 @@ async fn list(api: Node) -> AifwResult<Data<Vec<Value>>> {
 
 async fn add(caller: Caller, api: Node, Json(form): Json<Form>) -> AifwResult<Created<Value>> {
     let new = merged(&api, &IpsecTunnelConfig::default(), form).await?;
-    Ok(Created(to_form(ipsec::create_ipsec_tunnel(caller, api, Body(new)).await?.1.0)))
+    let (_, created) = ipsec::create_ipsec_tunnel(caller, api, Body(new)).await?;
+    Ok(Created(to_form(created.0)))
 }
 
 async fn change(

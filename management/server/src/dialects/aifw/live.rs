@@ -64,17 +64,24 @@ fn percent(part: u64, whole: u64) -> f64 {
     100.0 * part as f64 / whole.max(1) as f64
 }
 
+impl Disk {
+    /// Reads the usage of the file system at `mount`.
+    fn read(mount: String, filesystem: String) -> Option<Self> {
+        let (total, free) = dataplane::host::disk(Path::new(&mount))?;
+        let used = total.saturating_sub(free);
+        Some(Self { mount, filesystem, total, used, pct: percent(used, total) })
+    }
+}
+
 impl SlowData {
     async fn current(api: &Arc<Api>) -> Self {
-        let disk = |(mount, filesystem): (String, String)| {
-            let (total, free) = dataplane::host::disk(Path::new(&mount))?;
-            let used = total.saturating_sub(free);
-            Some(Disk { mount, filesystem, total, used, pct: percent(used, total) })
-        };
         let routes = dataplane::host::routes().await.unwrap_or_default();
         let default = routes.iter().find(|route| route.destination == "default");
         Self {
-            disks: host::file_systems().into_iter().filter_map(disk).collect(),
+            disks: host::file_systems()
+                .into_iter()
+                .filter_map(|(mount, filesystem)| Disk::read(mount, filesystem))
+                .collect(),
             dns_servers: host::name_servers(),
             default_gateway: default
                 .and_then(|route| Some(route.gateway?.to_string()))
@@ -94,11 +101,16 @@ struct DiskIo {
     write_kbps: f64,
 }
 
+/// Returns how much a counter has grown.
+fn delta(before: u64, current: u64) -> f64 {
+    current.saturating_sub(before) as f64
+}
+
 impl DiskIo {
     /// Computes the rates from two samples one second apart.
     fn between(before: &Trace, current: &Trace) -> Self {
-        let (before, current) = (before.disks, current.disks);
-        let delta = |before: u64, current: u64| current.saturating_sub(before) as f64;
+        let before = before.disks;
+        let current = current.disks;
         Self {
             reads_per_sec: delta(before.reads, current.reads),
             writes_per_sec: delta(before.writes, current.writes),
@@ -265,10 +277,9 @@ impl UpdateBuilder {
         let [newest, before] = self.api.process.live.newest_traces();
         let mut update = Update::of(current, DiskIo::between(&before, &newest), self.slow.clone());
         if self.sent.is_multiple_of(CONNECTIONS_PERIOD) {
-            update.connections = conntrack_entries(&self.api, 0, CONNECTIONS_MAX)
-                .await
-                .ok()
-                .map(|all| all.into_iter().map(Into::into).collect());
+            if let Ok(all) = conntrack_entries(&self.api, 0, CONNECTIONS_MAX).await {
+                update.connections = Some(all.into_iter().map(Into::into).collect());
+            }
             if let Some(vpn) = &mut self.vpn {
                 *vpn = tunnels(State(self.api.clone())).await.unwrap_or_default();
             }
@@ -295,9 +306,9 @@ async fn socket(
     let frames = follow(&app.api.process.live, &app.api.process.phase);
     let permissions =
         credentials::stream_permissions(&app.api, &grant.credential_ref).unwrap_or_default();
-    let if_permitted = |needs| permissions.contains(needs).then(Vec::new);
-    let (blocked, vpn) =
-        (if_permitted(Permission::ConnectionsView), if_permitted(Permission::VpnRead));
+    let blocked =
+        if permissions.contains(Permission::ConnectionsView) { Some(Vec::new()) } else { None };
+    let vpn = if permissions.contains(Permission::VpnRead) { Some(Vec::new()) } else { None };
     let mut builder =
         UpdateBuilder { api: app.api.clone(), slow: SlowData::default(), blocked, vpn, sent: 0 };
     let current = builder.update(status(&app.api).await?).await;
@@ -310,7 +321,7 @@ async fn socket(
                     let update = builder.update(StatusUpdate::clone(current)).await;
                     text(&Frame::StatusUpdate(Box::new(update)))
                 }
-                // The Cluster dashboard reloads at these.
+                // The Cluster dashboard reloads when it receives one of these events.
                 LiveFrame::Cluster(event) => serde_json::to_string(event).unwrap_or_default(),
                 LiveFrame::Node(_) => continue,
             };

@@ -1,6 +1,7 @@
 //! The SMTP section of the settings page.
 
 use super::forms::{Form, extract, fields, secret, text, to_form};
+use super::rules::non_empty;
 use super::{AifwResult, Bare, Json, bad_request, read};
 use crate::http::extract::{Body, NoQuery, OptionalBody};
 use crate::http::router::App;
@@ -26,7 +27,7 @@ const EVENTS: [(&str, MailEvent); 4] = [
 fn form_of(config: &MailConfig) -> Bare<Form> {
     let events = EVENTS.iter().filter(|(_, event)| config.events.contains(event));
     let more = json!({
-        "username": Some(&config.username).filter(|name| !name.is_empty()),
+        "username": non_empty(config.username.clone()),
         "has_password": config.password.is_some(),
         "from_address": config.from,
         "recipients": config.to.join(", "),
@@ -39,13 +40,18 @@ async fn current(api: State<Arc<Api>>) -> AifwResult<MailConfig> {
     Ok(mail::show_mail(api, read(NoQuery {})).await?.0)
 }
 
+/// Returns the event that the UI calls `name`.
+fn event(name: &Value) -> AifwResult<MailEvent> {
+    let known = EVENTS.iter().find(|(known, _)| name == known).map(|(_, event)| *event);
+    known.ok_or_else(|| bad_request(format!("enabled_events: there is no email for {name}")))
+}
+
 async fn settings_of(form: Form, api: State<Arc<Api>>) -> AifwResult<MailConfig> {
     let current = current(api).await?;
-    let event = |name: &Value| {
-        let known = EVENTS.iter().find(|(known, _)| name == known).map(|(_, event)| *event);
-        known.ok_or_else(|| bad_request(format!("enabled_events: there is no email for {name}")))
+    let events = match form.get("enabled_events").and_then(Value::as_array) {
+        Some(names) => names.iter().map(event).collect::<AifwResult<_>>()?,
+        None => current.events,
     };
-    let names = form.get("enabled_events").and_then(Value::as_array);
     let recipients = text(&form, "recipients");
     let recipients = recipients.split([',', ';', ' ', '\n']).filter(|one| !one.is_empty());
     Ok(MailConfig {
@@ -54,7 +60,7 @@ async fn settings_of(form: Form, api: State<Arc<Api>>) -> AifwResult<MailConfig>
         password: secret(&form, "password", current.password),
         from: text(&form, "from_address"),
         to: recipients.map(str::to_owned).collect(),
-        events: names.map_or(Ok(current.events), |names| names.iter().map(event).collect())?,
+        events,
         ..extract(form, &SAME)?
     })
 }

@@ -94,11 +94,14 @@ impl Form {
             _ => return Err(bad_request("nat_type must be snat, dnat, masquerade or binat")),
         };
         let port = ports(self.redirect_port_start.as_ref(), self.redirect_port_end.as_ref());
-        let redirect = match (nat_type, address(Some(&self.redirect_addr))) {
+        let address = address(Some(&self.redirect_addr));
+        let redirect = if nat_type == NatType::Masquerade {
             // Masquerading always uses the interface's address, whatever the form contains.
-            (NatType::Masquerade, _) => (String::new(), String::new()),
-            (_, any) if any == "any" => (String::new(), port),
-            (_, address) => (address, port),
+            NatRedirectRequest { address: Some(String::new()), port: Some(String::new()) }
+        } else if address == "any" {
+            NatRedirectRequest { address: Some(String::new()), port: Some(port) }
+        } else {
+            NatRedirectRequest { address: Some(address), port: Some(port) }
         };
         let endpoints = self.endpoints.request();
         Ok(NatRequest {
@@ -109,10 +112,7 @@ impl Form {
             src_port: endpoints.src_port,
             dst_addr: endpoints.dst_addr,
             dst_port: endpoints.dst_port,
-            redirect: Some(NatRedirectRequest {
-                address: Some(redirect.0),
-                port: Some(redirect.1),
-            }),
+            redirect: Some(redirect),
             label: Some(self.label.unwrap_or_default()),
             status: self.status,
             ..NatRequest::default()
@@ -120,22 +120,25 @@ impl Form {
     }
 }
 
+/// Returns whether the form left out the ports `before`, or all but the first of them.
+fn is_omitted(before: Option<&String>, current: Option<&String>) -> bool {
+    current.is_none() || is_same_or_first_port(before, current)
+}
+
 /// Keeps the ports of a rule that is only enabled or disabled. For a toggle, the UI omits them or sends only the first.
 fn keep_ports(before: NatRuleConfig, rule: &mut NatRuleConfig) {
-    let is_omitted = |before: &Option<String>, current: &Option<String>| {
-        current.is_none() || is_same_or_first_port(before.as_ref(), current.as_ref())
-    };
-    let ports_omitted = is_omitted(&before.src_port, &rule.src_port)
-        && is_omitted(&before.dst_port, &rule.dst_port)
-        && is_omitted(&before.redirect_port, &rule.redirect_port);
+    let ports_omitted = is_omitted(before.src_port.as_ref(), rule.src_port.as_ref())
+        && is_omitted(before.dst_port.as_ref(), rule.dst_port.as_ref())
+        && is_omitted(before.redirect_port.as_ref(), rule.redirect_port.as_ref());
     let toggled = NatRuleConfig { enabled: rule.enabled, ..before.clone() };
-    let current = NatRuleConfig {
+    let with_old_ports = NatRuleConfig {
         src_port: before.src_port,
         dst_port: before.dst_port,
         redirect_port: before.redirect_port,
         ..rule.clone()
     };
-    if ports_omitted && rule.enabled != before.enabled && current == toggled {
+    let is_only_toggled = rule.enabled != before.enabled && with_old_ports == toggled;
+    if ports_omitted && is_only_toggled {
         *rule = toggled;
     }
 }

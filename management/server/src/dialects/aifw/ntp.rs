@@ -62,9 +62,11 @@ struct Status {
 
 async fn status(api: State<Arc<Api>>) -> AifwResult<Bare<Status>> {
     let Enveloped(current, _) = time::time_status(api, read(NoQuery {})).await?;
-    let (running, version, sources_count) =
-        (current.running, current.version, current.sources_count);
-    Ok(Bare(Status { running, version, sources_count }))
+    Ok(Bare(Status {
+        running: current.running,
+        version: current.version,
+        sources_count: current.sources_count,
+    }))
 }
 
 async fn settings(api: State<Arc<Api>>) -> AifwResult<Bare<Form>> {

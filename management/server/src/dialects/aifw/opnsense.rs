@@ -21,27 +21,60 @@ fn traffic(one: &Value, mut row: Value) -> Value {
     shown(one, &["src_port", "dst_port", "label"], row)
 }
 
-/// Returns the objects that are taken, in the form of the preview's tables.
-fn plan(import: &OpnsenseImport) -> Value {
-    let rows = |prefix: &str, row: fn(&str, &Value) -> Value| {
-        let new = import.changes.iter().filter(|(_, value)| !value.is_null());
-        new.filter_map(|(path, value)| {
-            Some(row(path.strip_prefix(prefix)?.trim_matches('"'), value))
-        })
-        .collect::<Vec<_>>()
-    };
+fn rule_row(one: &Value) -> Value {
+    let row = json!({
+        "action": one["action"],
+        "direction": one["direction"].as_str().unwrap_or("any"),
+        "interface": one["interface"],
+        "ip_version": one["ip_version"].as_str().unwrap_or("both"),
+        "disabled": one["enabled"] == false,
+        "log": one["log"] == true,
+    });
+    traffic(one, row)
+}
+
+fn nat_row(one: &Value) -> Value {
+    let row = json!({
+        "kind": one["nat_type"],
+        "interface": one["interface"].as_str().unwrap_or("core"),
+        "redirect": one["redirect_addr"].as_str().unwrap_or_default(),
+    });
+    traffic(one, row)
+}
+
+fn alias_row(name: &str, one: &Value) -> Value {
+    json!({ "name": name, "kind": one["alias_type"], "entries": one["entries"] })
+}
+
+fn route_row(network: &str, one: &Value) -> Value {
     json!({
-        "rules": rows("firewall.rules.", |_, one| traffic(one, json!({
-            "action": one["action"], "direction": one["direction"].as_str().unwrap_or("any"), "interface": one["interface"],
-            "ip_version": one["ip_version"].as_str().unwrap_or("both"), "disabled": one["enabled"] == false, "log": one["log"] == true,
-        }))),
-        "nat": rows("firewall.nat.", |_, one| traffic(one, json!({
-            "kind": one["nat_type"], "interface": one["interface"].as_str().unwrap_or("core"), "redirect": one["redirect_addr"].as_str().unwrap_or_default(),
-        }))),
-        "aliases": rows("firewall.aliases.", |name, one| json!({ "name": name, "kind": one["alias_type"], "entries": one["entries"] })),
-        "routes": rows("routes.", |network, one| {
-            json!({ "network": network, "gateway": one["gateway"], "gateway_name": one["gateway"], "disabled": one["enabled"] == false })
-        }),
+        "network": network,
+        "gateway": one["gateway"],
+        "gateway_name": one["gateway"],
+        "disabled": one["enabled"] == false,
+    })
+}
+
+/// Returns a row for each object that the import sets under `prefix`. `row` gets the object's name and value.
+fn rows(import: &OpnsenseImport, prefix: &str, row: fn(&str, &Value) -> Value) -> Vec<Value> {
+    let mut rows = Vec::new();
+    for (path, value) in &import.changes {
+        if let Some(name) = path.strip_prefix(prefix)
+            && !value.is_null()
+        {
+            rows.push(row(name.trim_matches('"'), value));
+        }
+    }
+    rows
+}
+
+/// Returns the objects that are imported, in the form of the preview's tables.
+fn plan(import: &OpnsenseImport) -> Value {
+    json!({
+        "rules": rows(import, "firewall.rules.", |_, one| rule_row(one)),
+        "nat": rows(import, "firewall.nat.", |_, one| nat_row(one)),
+        "aliases": rows(import, "firewall.aliases.", alias_row),
+        "routes": rows(import, "routes.", route_row),
     })
 }
 
@@ -53,7 +86,8 @@ async fn preview(api: Node, Json(request): Json<OpnsenseRequest>) -> AifwResult<
         other => (other?.0, None),
     };
     let mut counts = json!(import.counts);
-    (counts["gateways"], counts["dns_servers"]) = (json!(0), json!(0));
+    counts["gateways"] = json!(0);
+    counts["dns_servers"] = json!(0);
     Ok(Bare(json!({
         "valid": error.is_none(), "error": error, "kind": import.kind, "version": null, "counts": counts,
         "system": { "hostname": import.hostname, "domain": null, "dns_servers": [], "timezone": import.changes.get("system.timezone") },
@@ -71,8 +105,8 @@ async fn import(
 ) -> AifwResult<Bare<Value>> {
     let import = opnsense::import_opnsense(caller, api, Body(request)).await?.0;
     let mut applied = json!(import.counts);
-    (applied["dns_servers"], applied["hostname"]) =
-        (json!(0), json!(import.changes.contains_key("system.name")));
+    applied["dns_servers"] = json!(0);
+    applied["hostname"] = json!(import.changes.contains_key("system.name"));
     let message =
         format!("Imported {} changes; {} notes", import.changes.len(), import.skipped.len());
     Ok(Bare(shown(

@@ -64,10 +64,10 @@ async fn log(api: Node, PathArg(name): PathArg<String>) -> AifwResult<Bare<Value
         plugins::plugin_log(api.clone(), PathArg(name.clone()), read(NoQuery {})).await?.0.entries;
     let lines: Vec<_> =
         entries.iter().map(|entry| format!("{} {}", time(entry.at), entry.message)).collect();
-    let (all, message) = (list(api).await?.0, lines.last().map_or("No entries", String::as_str));
-    Ok(Bare(
-        json!({ "name": name, "message": message, "entries": lines, "stats": { "total_plugins": all["total"], "running": all["running"] } }),
-    ))
+    let Bare(all) = list(api).await?;
+    let message = lines.last().map_or("No entries", String::as_str);
+    let stats = json!({ "total_plugins": all["total"], "running": all["running"] });
+    Ok(Bare(json!({ "name": name, "message": message, "entries": lines, "stats": stats })))
 }
 
 pub(super) fn routes() -> Router<App> {

@@ -41,15 +41,18 @@ fn row(object: &Value) -> Value {
     if !object["users"].is_null() {
         object["config"]["users"] = json!([MASK]);
     }
-    for (theirs, ours) in AS_TEXT.into_iter().filter(|(_, ours)| !object[ours].is_null()) {
-        row[theirs] = json!(object[ours].to_string());
+    for (theirs, ours) in AS_TEXT {
+        if !object[ours].is_null() {
+            row[theirs] = json!(object[ours].to_string());
+        }
     }
     if let Some(port) = object["port"].as_u64() {
-        row["address"] =
-            json!(format!(":{port}{}", if object["udp"] == true { "/udp" } else { "" }));
+        let suffix = if object["udp"] == true { "/udp" } else { "" };
+        row["address"] = json!(format!(":{port}{suffix}"));
     }
-    if !object["rule"].is_null() {
-        row["tls_json"] = row["tls_json"].take();
+    // The row of a router with a rule has `tls_json` even without TLS.
+    if !object["rule"].is_null() && row.get("tls_json").is_none() {
+        row["tls_json"] = Value::Null;
     }
     if !object["cert_file"].is_null() {
         row["stores_json"] = json!("[]");
@@ -59,16 +62,32 @@ fn row(object: &Value) -> Value {
 
 /// Removes the empty texts, lists and nulls that the UI sends for options that are not set.
 fn prune(value: &mut Value) {
-    if let Value::Object(object) = value {
-        object.retain(|key, value| {
-            key == "replacement" || !(value.is_null() || value == "" || *value == json!([]))
-        });
-        // An empty header value deletes that header.
-        object
-            .iter_mut()
-            .filter(|(key, _)| !key.ends_with("Headers"))
-            .for_each(|(_, value)| prune(value));
+    let Value::Object(object) = value else { return };
+    object.retain(|key, value| {
+        let is_empty = value.is_null() || value == "" || *value == json!([]);
+        key == "replacement" || !is_empty
+    });
+    for (key, value) in object {
+        // An empty header value deletes that header, so it must stay.
+        if !key.ends_with("Headers") {
+            prune(value);
+        }
     }
+}
+
+/// Sets the port and protocol of an entry point from an address such as `:443` or `0.0.0.0:5353/udp`.
+fn set_address(object: &mut Value, address: &str) -> AifwResult<()> {
+    let address = address.trim_start_matches("0.0.0.0");
+    let (port, protocol) = address.split_once('/').unwrap_or((address, "tcp"));
+    let port = port.strip_prefix(':').and_then(|port| port.parse::<u16>().ok());
+    if port.is_none() || !matches!(protocol, "tcp" | "udp") {
+        return Err(bad_request(
+            "address: give only a port, such as :443 or :5353/udp; the address is proxy.address",
+        ));
+    }
+    object["port"] = json!(port);
+    object["udp"] = json!(protocol == "udp");
+    Ok(())
 }
 
 fn object(form: &Form, mut current: Value, _: &raft_store::State) -> AifwResult<Value> {
@@ -84,7 +103,9 @@ fn object(form: &Form, mut current: Value, _: &raft_store::State) -> AifwResult<
         };
         prune(&mut object[ours]);
     }
-    if let Some(inner) = object["service_type"].as_str().and_then(|kind| object["config"].get(kind))
+    // The UI may nest a service's options under its type.
+    if let Some(kind) = object["service_type"].as_str()
+        && let Some(inner) = object["config"].get(kind)
     {
         object["config"] = inner.clone();
     }
@@ -92,6 +113,7 @@ fn object(form: &Form, mut current: Value, _: &raft_store::State) -> AifwResult<
         // In Traefik this only reports the health of the two services, which have their own checks.
         object["config"]["healthCheck"] = json!({});
     }
+    // The users are a secret, so the object keeps them outside `config`.
     if let Some(Value::Array(users)) =
         object["config"].as_object_mut().and_then(|config| config.remove("users"))
     {
@@ -104,15 +126,7 @@ fn object(form: &Form, mut current: Value, _: &raft_store::State) -> AifwResult<
             json!(users.iter().filter_map(Value::as_str).collect::<Vec<_>>().join("\n"));
     }
     if form.contains_key("address") {
-        let address = text(form, "address");
-        let address = address.trim_start_matches("0.0.0.0");
-        let (port, protocol) = address.split_once('/').unwrap_or((address, "tcp"));
-        let port = port
-            .strip_prefix(':')
-            .and_then(|port| port.parse::<u16>().ok())
-            .filter(|_| ["tcp", "udp"].contains(&protocol));
-        let port = port.ok_or_else(|| bad_request("address: give only a port, such as :443 or :5353/udp; the address is proxy.address"))?;
-        (object["port"], object["udp"]) = (json!(port), json!(protocol == "udp"));
+        set_address(&mut object, &text(form, "address"))?;
     }
     Ok(object)
 }
@@ -133,9 +147,9 @@ fn fixed() -> Form {
 }
 
 async fn settings(api: Node) -> AifwResult<Bare<Form>> {
-    Ok(Bare(
-        SETTINGS.view(&*api.read(ReadLevel::default()).await?).into_iter().chain(fixed()).collect(),
-    ))
+    let mut form = SETTINGS.view(&*api.read(ReadLevel::default()).await?);
+    form.extend(fixed());
+    Ok(Bare(form))
 }
 
 async fn set_settings(caller: Caller, api: Node, Json(form): Json<Form>) -> AifwResult<Done> {
@@ -146,6 +160,7 @@ async fn set_settings(caller: Caller, api: Node, Json(form): Json<Form>) -> Aifw
 
 async fn status(api: Node) -> AifwResult<Bare<Value>> {
     let nodes = proxy::proxy_status(api.clone(), read(NoQuery {})).await?.0.nodes;
+    // The proxy counts as running if it runs on any node.
     let own = nodes
         .into_iter()
         .flat_map(|node| node.services)
@@ -167,19 +182,16 @@ struct LogQuery {
     log_type: Option<String>,
 }
 
+/// Returns whether a line is from Traefik's access log, in its text or JSON format.
+fn is_access_line(line: &str) -> bool {
+    line.contains(" HTTP/") || line.contains("\"RequestProtocol\"")
+}
+
 async fn log(api: Node, Read { query, .. }: Read<LogQuery>) -> AifwResult<Bare<Vec<String>>> {
-    let lines =
-        proxy::proxy_log(api, read(ServiceLogQuery { lines: query.lines, search: query.search }))
-            .await?
-            .0
-            .lines;
-    let is_access = |line: &str| line.contains(" HTTP/") || line.contains("\"RequestProtocol\"");
-    Ok(Bare(
-        lines
-            .into_iter()
-            .filter(|line| is_access(line) != (query.log_type.as_deref() == Some("server")))
-            .collect(),
-    ))
+    let wants_access_log = query.log_type.as_deref() != Some("server");
+    let query = read(ServiceLogQuery { lines: query.lines, search: query.search });
+    let lines = proxy::proxy_log(api, query).await?.0.lines;
+    Ok(Bare(lines.into_iter().filter(|line| is_access_line(line) == wants_access_log).collect()))
 }
 
 /// Reports a service action, which is 200 even for a failure.
@@ -187,26 +199,27 @@ fn done(result: Result<String, ApiError>) -> Done {
     Done(result.unwrap_or_else(|error| format!("Failed: {error}")))
 }
 
+async fn start(caller: Caller, api: Node) -> Done {
+    done(proxy::start_proxy(caller, api).await.map(|done| done.0))
+}
+
+async fn stop(caller: Caller, api: Node) -> Done {
+    done(proxy::stop_proxy(caller, api).await.map(|done| done.0))
+}
+
+async fn restart(caller: Caller, api: Node) -> Done {
+    done(proxy::restart_proxy(caller, api).await.map(|done| done.0))
+}
+
+async fn validate(api: Node) -> Done {
+    done(proxy::validate_proxy(api).await.map(|_| "Traefik accepts the configuration".to_owned()))
+}
+
+async fn apply(api: Node) -> Done {
+    done(proxy::apply_proxy(api).await.map(|_| "Applied on every data node".to_owned()))
+}
+
 pub(super) fn routes() -> Router<App> {
-    let start = async |caller: Caller, api: Node| {
-        done(proxy::start_proxy(caller, api).await.map(|done| done.0))
-    };
-    let stop = async |caller: Caller, api: Node| {
-        done(proxy::stop_proxy(caller, api).await.map(|done| done.0))
-    };
-    let restart = async |caller: Caller, api: Node| {
-        done(proxy::restart_proxy(caller, api).await.map(|done| done.0))
-    };
-    let validate = async |api: Node| {
-        done(
-            proxy::validate_proxy(api)
-                .await
-                .map(|_| "Traefik accepts the configuration".to_owned()),
-        )
-    };
-    let apply = async |api: Node| {
-        done(proxy::apply_proxy(api).await.map(|_| "Applied on every data node".to_owned()))
-    };
     let actions = Router::new()
         .route("/api/v1/reverse-proxy/config", get(settings).merge(put(set_settings)))
         .route("/api/v1/reverse-proxy/status", get(status))

@@ -41,12 +41,9 @@ pub(super) struct Table {
 
 /// Returns the number that stands for a name. It is exact in JavaScript, and above 1.
 pub(super) fn number(name: &Value) -> Option<u64> {
-    Some(
-        Sha256::digest(name.as_str()?)
-            .iter()
-            .take(6)
-            .fold(1, |number, byte| number << 8 | u64::from(*byte)),
-    )
+    let digest = Sha256::digest(name.as_str()?);
+    // A leading 1 and six bytes of the digest make 49 bits, and JavaScript's numbers are exact up to 53.
+    Some(digest.iter().take(6).fold(1, |number, byte| number << 8 | u64::from(*byte)))
 }
 
 /// Returns the name that an ID from the UI stands for.
@@ -71,17 +68,19 @@ pub(super) fn plain_name(text: &str) -> String {
 
 /// Returns `object` with those of the fields `names` that the form has.
 pub(super) fn copied(form: &Form, names: &[&str], mut object: Value) -> Value {
-    for (name, value) in
-        form.iter().filter(|(name, value)| names.contains(&name.as_str()) && !value.is_null())
-    {
-        object[name] = value.clone();
+    for (name, value) in form {
+        if names.contains(&name.as_str()) && !value.is_null() {
+            object[name] = value.clone();
+        }
     }
     if object.is_null() { json!({}) } else { object }
 }
 
 /// Returns `row` with the fields `names` of an object.
 pub(super) fn shown(object: &Value, names: &[&str], mut row: Value) -> Value {
-    names.iter().for_each(|name| row[name] = object[name].clone());
+    for name in names {
+        row[name] = object[name].clone();
+    }
     row
 }
 
@@ -104,12 +103,10 @@ pub(super) fn parsed(form: &Form, name: &str) -> AifwResult<Value> {
 impl Table {
     pub(super) fn row_of(&self, object: &Value) -> Value {
         let mut row = (self.row)(object);
-        row["id"] = if self.style == Style::Numbered {
-            json!(number(&object["id"]))
+        if self.style == Style::Numbered {
+            row["id"] = json!(number(&object["id"]));
         } else {
-            object["id"].clone()
-        };
-        if self.style != Style::Numbered {
+            row["id"] = object["id"].clone();
             row["created_at"] = json!(time(0));
         }
         row
@@ -120,11 +117,12 @@ impl Table {
         Ok(self.kind.all(api, &state).iter().map(|object| self.row_of(object)).collect())
     }
 
-    /// Returns the object with an ID from the UI, and its name.
+    /// Returns the name and the object that an ID from the UI stands for.
     pub(super) async fn find(&self, api: &Api, id: &str) -> AifwResult<(String, Value)> {
         let state = api.read(ReadLevel::default()).await?;
         let name = name_of(self.kind, &state, id)?;
-        Ok((name.clone(), self.kind.one(api, &state, &name)?))
+        let object = self.kind.one(api, &state, &name)?;
+        Ok((name, object))
     }
 
     /// Creates a row, or changes the one with this `id`.
@@ -136,12 +134,15 @@ impl Table {
         form: &Form,
     ) -> AifwResult<Response> {
         let (name, current) = match id {
-            Some(id) => self.find(api, id).await.map(|(name, current)| (Some(name), current))?,
+            Some(id) => {
+                let (name, current) = self.find(api, id).await?;
+                (Some(name), current)
+            }
             None => (None, Value::Null),
         };
         let object = (self.object)(form, current, &*api.read(ReadLevel::default()).await?)?;
-        let row =
-            self.row_of(&self.kind.write(api, caller, name.as_deref(), fields(object)).await?.0);
+        let written = self.kind.write(api, caller, name.as_deref(), fields(object)).await?.0;
+        let row = self.row_of(&written);
         Ok(match (self.style, id) {
             (Style::Data, None) => Created(row).into_response(),
             (Style::Data, Some(_)) => Data(row).into_response(),
@@ -156,7 +157,8 @@ impl Table {
         caller: &Caller,
         id: &str,
     ) -> AifwResult<Response> {
-        self.kind.remove(api, caller, self.find(api, id).await?.0).await?;
+        let (name, _) = self.find(api, id).await?;
+        self.kind.remove(api, caller, name).await?;
         Ok(if self.style == Style::Numbered {
             StatusCode::NO_CONTENT.into_response()
         } else {

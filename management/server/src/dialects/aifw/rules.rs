@@ -27,7 +27,7 @@ use std::sync::Arc;
 
 /// Converts an empty string to `None`.
 pub(super) fn non_empty(text: String) -> Option<String> {
-    Some(text).filter(|text| !text.is_empty())
+    if text.is_empty() { None } else { Some(text) }
 }
 
 #[derive(Deserialize)]
@@ -46,7 +46,9 @@ pub(super) async fn change_item<I: Item>(
     let edit = |firewall: &mut FirewallConfig| {
         let before = I::all(firewall).get(id).cloned();
         api::types::firewall::change_item::<I>(firewall, id, request.clone())?;
-        if let Some((before, item)) = before.zip(I::all_mut(firewall).get_mut(id)) {
+        if let Some(item) = I::all_mut(firewall).get_mut(id)
+            && let Some(before) = before
+        {
             keep(before, item);
         }
         item::<I>(firewall, id)
@@ -59,11 +61,17 @@ pub(super) async fn change_item<I: Item>(
 /// rules.
 fn full_order(all: impl Iterator<Item = String>, subset: &[String]) -> Vec<String> {
     let mut reordered = subset.iter();
-    let order = all.map(|id| {
-        let other = if subset.contains(&id) { reordered.next() } else { None };
-        other.cloned().unwrap_or(id)
-    });
-    order.collect()
+    let mut order = Vec::new();
+    for id in all {
+        if subset.contains(&id)
+            && let Some(next) = reordered.next()
+        {
+            order.push(next.clone());
+        } else {
+            order.push(id);
+        }
+    }
+    order
 }
 
 pub(super) async fn reorder<I: Item>(
@@ -249,11 +257,10 @@ fn keep_ranges(before: RuleConfig, rule: &mut RuleConfig) {
     let ports_match = is_same_or_first_port(before.src_port.as_ref(), rule.src_port.as_ref())
         && is_same_or_first_port(before.dst_port.as_ref(), rule.dst_port.as_ref());
     let toggled = RuleConfig { enabled: rule.enabled, ..before.clone() };
-    let (src_port, dst_port) = (before.src_port, before.dst_port);
-    if ports_match
-        && rule.enabled != before.enabled
-        && toggled == (RuleConfig { src_port, dst_port, ..rule.clone() })
-    {
+    let with_old_ports =
+        RuleConfig { src_port: before.src_port, dst_port: before.dst_port, ..rule.clone() };
+    let is_only_toggled = rule.enabled != before.enabled && with_old_ports == toggled;
+    if ports_match && is_only_toggled {
         *rule = toggled;
     }
 }
@@ -321,7 +328,10 @@ async fn log_blocked(
     Json(Logging { enabled }): Json<Logging>,
 ) -> AifwResult<Done> {
     let edit = |firewall: &mut FirewallConfig| {
-        firewall.block_logging &= enabled;
+        // `block_logging` logs for every block rule, so it must be off too when their logging is disabled.
+        if !enabled {
+            firewall.block_logging = false;
+        }
         change_all(firewall, |rule: &mut RuleConfig| {
             if rule.action != RuleAction::Pass {
                 rule.log = enabled;

@@ -77,7 +77,8 @@ async fn test(
     ))
 }
 
-/// Every version in the archive has run, so the backup becomes the candidate and `version` stays the running one.
+/// Loads a backup as the candidate. AiFw adds a version instead, but our archive holds only configurations that have
+/// run, so `version` in the response is still the running one.
 async fn import(
     caller: Caller,
     api: State<Arc<Api>>,

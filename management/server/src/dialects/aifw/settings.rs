@@ -28,13 +28,9 @@ async fn change(
     section: &Section,
     changes: Value,
 ) -> AifwResult<Done> {
-    section
-        .change(
-            api,
-            caller,
-            fields(changes).into_iter().filter(|(_, value)| !value.is_null()).collect(),
-        )
-        .await?;
+    let mut changes = fields(changes);
+    changes.retain(|_, value| !value.is_null());
+    section.change(api, caller, changes).await?;
     Ok(Done("Settings applied".to_owned()))
 }
 
@@ -44,7 +40,9 @@ fn fixed_tls() -> Form {
 }
 
 async fn tls(api: Node) -> AifwResult<Bare<Form>> {
-    Ok(Bare(fields(view(&api, &TLS).await?).into_iter().chain(fixed_tls()).collect()))
+    let mut form = fields(view(&api, &TLS).await?);
+    form.extend(fixed_tls());
+    Ok(Bare(form))
 }
 
 async fn set_tls(caller: Caller, api: Node, Json(form): Json<Form>) -> AifwResult<Done> {
@@ -54,10 +52,9 @@ async fn set_tls(caller: Caller, api: Node, Json(form): Json<Form>) -> AifwResul
 
 async fn valkey(api: Node) -> AifwResult<Bare<Value>> {
     let own = view(&api, &VALKEY).await?;
-    let status = match (
-        own["valkey_enabled"] == true,
-        api.process.live.is_in_valkey.load(Ordering::Relaxed),
-    ) {
+    let is_enabled = own["valkey_enabled"] == true;
+    let is_connected = api.process.live.is_in_valkey.load(Ordering::Relaxed);
+    let status = match (is_enabled, is_connected) {
         (false, _) => "disabled",
         (true, false) => "disconnected",
         (true, true) => "connected",
@@ -73,8 +70,12 @@ async fn set_valkey(caller: Caller, api: Node, Json(form): Json<Form>) -> AifwRe
         .get("retention_minutes")
         .and_then(Value::as_u64)
         .map(|minutes| minutes.saturating_mul(60));
-    let done = change(&api, &caller, &VALKEY, json!({ "valkey_enabled": form.get("enabled"), "valkey_url": form.get("url"), "history_s": seconds })).await?;
-    Ok(Bare(json!({ "message": done.0, "status": valkey(api).await?.0["status"] })))
+    let changes = json!({
+        "valkey_enabled": form.get("enabled"), "valkey_url": form.get("url"), "history_s": seconds,
+    });
+    let Done(message) = change(&api, &caller, &VALKEY, changes).await?;
+    let Bare(now) = valkey(api).await?;
+    Ok(Bare(json!({ "message": message, "status": now["status"] })))
 }
 
 async fn history(api: Node) -> AifwResult<Bare<Value>> {
@@ -103,23 +104,24 @@ async fn alerts(api: Node) -> AifwResult<Bare<Value>> {
 }
 
 async fn set_alerts(caller: Caller, api: Node, Json(form): Json<Form>) -> AifwResult<Done> {
-    change(&api, &caller, &ALERTS, json!({ "alerts_max_mb": form.get("max_mb"), "alert_retention_s": form.get("max_age_secs") })).await
+    let changes = json!({
+        "alerts_max_mb": form.get("max_mb"), "alert_retention_s": form.get("max_age_secs"),
+    });
+    change(&api, &caller, &ALERTS, changes).await
 }
 
 /// Returns a section with its values as texts. An unknown one is empty.
 async fn section(api: Node, name: PathArg<String>) -> AifwResult<Bare<Form>> {
-    let values = match settings::show_section(api, name, read(NoQuery {})).await {
+    let mut values = match settings::show_section(api, name, read(NoQuery {})).await {
         Err(ApiError::NotFound { .. }) => Form::new(),
         other => fields(other?.0),
     };
-    Ok(Bare(
-        values
-            .into_iter()
-            .map(|(key, value)| {
-                (key, if value.is_string() { value } else { json!(value.to_string()) })
-            })
-            .collect(),
-    ))
+    for value in values.values_mut() {
+        if !value.is_string() {
+            *value = Value::String(value.to_string());
+        }
+    }
+    Ok(Bare(values))
 }
 
 async fn set_section(
@@ -130,7 +132,8 @@ async fn set_section(
 ) -> AifwResult<Done> {
     match settings::change_section(caller, api, name, Body(form)).await {
         Err(error @ ApiError::NotFound { .. }) => Err(bad_request(error.to_string())),
-        other => Ok(other.map(|_| Done("Settings applied".to_owned()))?),
+        Err(error) => Err(error.into()),
+        Ok(_) => Ok(Done("Settings applied".to_owned())),
     }
 }
 

@@ -97,7 +97,7 @@ impl From<RouteInfo> for Line {
             (matches!(route.kind.as_str(), "unreachable" | "prohibit"), 'R'),
         ];
         Self {
-            flags: flags.into_iter().filter_map(|(has, flag)| has.then_some(flag)).collect(),
+            flags: flags.into_iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| flag).collect(),
             destination: route.destination,
             gateway: route.gateway.unwrap_or_else(|| "link".to_owned()),
             interface: route.interface.unwrap_or_default(),

@@ -141,8 +141,12 @@ async fn series(
         limit: limit.map(|limit| limit.clamp(1, SeriesQuery::LIMIT_MAX)),
     };
     let Enveloped(found, _) = status::metric_series(api, read(query)).await?;
-    let (name, tier, interval_secs) = (found.name, found.tier, found.interval_secs);
-    Ok(Bare(Series { name, tier, interval_secs, points: found.points }))
+    Ok(Bare(Series {
+        name: found.name,
+        tier: found.tier,
+        interval_secs: found.interval_secs,
+        points: found.points,
+    }))
 }
 
 /// Memory usage in MiB. This product is a single process without IDS or ZFS, so those fields are 0.
@@ -197,8 +201,12 @@ async fn about(api: State<Arc<Api>>) -> AifwResult<Bare<About>> {
         ..Memory::default()
     };
     let built_at = about.built_at.map(time);
-    let (version, git_commit) = (about.version.version, about.git_commit);
-    Ok(Bare(About { version, git_commit, built_at, memory }))
+    Ok(Bare(About {
+        version: about.version.version,
+        git_commit: about.git_commit,
+        built_at,
+        memory,
+    }))
 }
 
 /// A conntrack entry. Missing counters are 0, as is the age, which the kernel does not track.

@@ -43,8 +43,11 @@ impl From<SettingsChanged> for Report {
 
 async fn general(api: State<Arc<Api>>) -> AifwResult<Bare<General>> {
     let Enveloped(current, _) = machine::show_general(api, read(NoQuery {})).await?;
-    let (hostname, domain, timezone) = (current.hostname, current.domain, current.timezone);
-    Ok(Bare(General { hostname, domain, timezone }))
+    Ok(Bare(General {
+        hostname: current.hostname,
+        domain: current.domain,
+        timezone: current.timezone,
+    }))
 }
 
 async fn set_general(

@@ -38,23 +38,16 @@ async fn status(api: Node) -> AifwResult<Bare<Value>> {
     })))
 }
 
+fn job_row(index: usize, job: &MachineJob) -> Value {
+    json!({
+        "id": format!("{}-{index}", job.at), "action": job.action, "details": job.details,
+        "status": if job.is_done { "success" } else { "error" }, "created_at": time(job.at),
+    })
+}
+
 async fn history(api: Node) -> AifwResult<Data<Vec<Value>>> {
-    let job = |(n, job): (usize, MachineJob)| {
-        json!({
-            "id": format!("{}-{n}", job.at), "action": job.action, "details": job.details,
-            "status": if job.is_done { "success" } else { "error" }, "created_at": time(job.at),
-        })
-    };
-    Ok(Data(
-        updates::update_history(api, read(NoQuery {}))
-            .await?
-            .0
-            .jobs
-            .into_iter()
-            .enumerate()
-            .map(job)
-            .collect(),
-    ))
+    let jobs = updates::update_history(api, read(NoQuery {})).await?.0.jobs;
+    Ok(Data(jobs.iter().enumerate().map(|(index, job)| job_row(index, job)).collect()))
 }
 
 /// Read-only fields. Tandem never upgrades itself automatically: an operator must read the changelog first.
@@ -91,7 +84,8 @@ async fn check_product(caller: Caller, api: Node) -> AifwResult<Bare<Value>> {
 }
 
 fn installed(result: JobResult) -> AifwResult<Bare<Value>> {
-    let (message, is_replaced) = (result?.0, management::system::machine::packages::is_replaced());
+    let WithMessage(message, ..) = result?;
+    let is_replaced = management::system::machine::packages::is_replaced();
     Ok(Bare(
         json!({ "message": message, "restart_required": is_replaced, "reboot_recommended": false, "reboot_reason": null }),
     ))
@@ -99,7 +93,7 @@ fn installed(result: JobResult) -> AifwResult<Bare<Value>> {
 
 fn report(result: JobResult, requires_reboot: bool) -> AifwResult<Bare<Value>> {
     let WithMessage(message, order, _) = result?;
-    let warning = (!order.is_over).then_some(message);
+    let warning = if order.is_over { None } else { Some(message) };
     Ok(Bare(
         json!({ "ok": true, "requires_reboot": requires_reboot, "requires_service_restart": null, "warning": warning }),
     ))
@@ -131,24 +125,38 @@ pub(super) async fn set_name_servers(
     done(updates::set_name_servers(caller, api, Body(new)).await)
 }
 
+async fn reboot(caller: Caller, api: Node) -> AifwResult<Done> {
+    done(updates::reboot(caller, api, NOT_FORCED).await)
+}
+
+async fn shut_down(caller: Caller, api: Node) -> AifwResult<Done> {
+    done(updates::shut_down(caller, api, NOT_FORCED).await)
+}
+
+async fn restart(caller: Caller, api: Node) -> AifwResult<Done> {
+    done(updates::restart_product(caller, api, NOT_FORCED).await)
+}
+
+async fn check_updates(caller: Caller, api: Node) -> AifwResult<Done> {
+    done(updates::check_updates(caller, api).await)
+}
+
+async fn install(caller: Caller, api: Node) -> AifwResult<Done> {
+    done(updates::install_updates(caller, api).await)
+}
+
+async fn upgrade(caller: Caller, api: Node) -> AifwResult<Bare<Value>> {
+    installed(updates::install_product(caller, api).await)
+}
+
+async fn roll_back(caller: Caller, api: Node) -> AifwResult<Bare<Value>> {
+    installed(updates::roll_product_back(caller, api).await)
+}
+
 pub(super) fn routes() -> Router<App> {
-    let reboot =
-        async |caller: Caller, api: Node| done(updates::reboot(caller, api, NOT_FORCED).await);
-    let shut_down =
-        async |caller: Caller, api: Node| done(updates::shut_down(caller, api, NOT_FORCED).await);
-    let restart = async |caller: Caller, api: Node| {
-        done(updates::restart_product(caller, api, NOT_FORCED).await)
-    };
-    let check = async |caller: Caller, api: Node| done(updates::check_updates(caller, api).await);
-    let install =
-        async |caller: Caller, api: Node| done(updates::install_updates(caller, api).await);
-    let upgrade =
-        async |caller: Caller, api: Node| installed(updates::install_product(caller, api).await);
-    let roll_back =
-        async |caller: Caller, api: Node| installed(updates::roll_product_back(caller, api).await);
     Router::new()
         .route("/api/v1/updates/status", get(status))
-        .route("/api/v1/updates/check", post(check))
+        .route("/api/v1/updates/check", post(check_updates))
         .route("/api/v1/updates/install", post(install))
         .route("/api/v1/updates/history", get(history))
         .route("/api/v1/updates/schedule", get(schedule).merge(put(set_schedule)))

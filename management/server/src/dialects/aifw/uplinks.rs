@@ -51,9 +51,14 @@ macro_rules! pages {
             const KIND: &str = stringify!($kind);
 
             pub(super) async fn list(api: Node) -> AifwResult<Data<Vec<Value>>> {
-                let (all, items) = (settings(&api).await?, kinds::$list(api, read(NoQuery {})).await?.0.$kind);
-                let first = (KIND == "instances").then(default_instance);
-                Ok(Data(first.into_iter().chain(items.iter().map(|one| record(KIND, one, &all))).collect()))
+                let all = settings(&api).await?;
+                let items = kinds::$list(api, read(NoQuery {})).await?.0.$kind;
+                let mut records = Vec::new();
+                if KIND == "instances" {
+                    records.push(default_instance());
+                }
+                records.extend(items.iter().map(|one| record(KIND, one, &all)));
+                Ok(Data(records))
             }
 
             async fn show(api: Node, id: Id) -> AifwResult<Data<Value>> {
@@ -66,15 +71,17 @@ macro_rules! pages {
 
             async fn add(caller: Caller, api: Node, Json(form): Json<Form>) -> AifwResult<Created<Value>> {
                 let new = Body(item(KIND, &Default::default(), form)?);
-                let created = kinds::$create(caller, api.clone(), new).await?.1.0;
-                Ok(Created(record(KIND, &created, &settings(&api).await?)))
+                let (_, created) = kinds::$create(caller, api.clone(), new).await?;
+                Ok(Created(record(KIND, &created.0, &settings(&api).await?)))
             }
 
             async fn change(caller: Caller, api: Node, id: Id, Json(form): Json<Form>) -> AifwResult<Data<Value>> {
                 check_writable(&id.0)?;
                 let all = settings(&api).await?;
-                let new = Body(item(KIND, &all.$kind.get(&id.0).cloned().unwrap_or_default(), form)?);
-                Ok(Data(record(KIND, &kinds::$update(caller, api, id, new).await?.0, &all)))
+                let current = all.$kind.get(&id.0).cloned().unwrap_or_default();
+                let new = Body(item(KIND, &current, form)?);
+                let changed = kinds::$update(caller, api, id, new).await?.0;
+                Ok(Data(record(KIND, &changed, &all)))
             }
 
             async fn remove(caller: Caller, api: Node, id: Id) -> AifwResult<Done> {
@@ -201,21 +208,26 @@ fn items<T: Clone + Default + Serialize + DeserializeOwned>(
     records: Vec<Form>,
     main: Option<&Value>,
 ) -> AifwResult<BTreeMap<String, T>> {
-    let one = |(n, mut form): (usize, Form)| {
-        form.values_mut()
-            .filter(|value| Some(&**value) == main)
-            .for_each(|value| *value = json!(DEFAULT_INSTANCE));
-        let id = form
-            .get("id")
-            .and_then(Value::as_str)
-            .map_or_else(|| format!("{kind}-{n}"), str::to_owned);
-        Ok((id.clone(), item(kind, &current.get(&id).cloned().unwrap_or_default(), form)?))
-    };
-    records.into_iter().enumerate().map(one).collect()
+    let mut items = BTreeMap::new();
+    for (index, mut form) in records.into_iter().enumerate() {
+        for value in form.values_mut() {
+            if main == Some(&*value) {
+                *value = json!(DEFAULT_INSTANCE);
+            }
+        }
+        let id = match form.get("id").and_then(Value::as_str) {
+            Some(id) => id.to_owned(),
+            None => format!("{kind}-{index}"),
+        };
+        let old = current.get(&id).cloned().unwrap_or_default();
+        items.insert(id, item(kind, &old, form)?);
+    }
+    Ok(items)
 }
 
 async fn import(caller: Caller, api: Node, Json(all): Json<Records>) -> AifwResult<Done> {
     let current = settings(&api).await?;
+    // The instance with routing table 0 is the default instance, which the configuration does not store.
     let (main, others): (Vec<_>, _) =
         all.instances.into_iter().partition(|one| one.get("fib_number") == Some(&json!(0)));
     let main = main.first().and_then(|one| one.get("id"));

@@ -94,8 +94,11 @@ async fn change(
     Json(ChangedUser { username, password, role, enabled }): Json<ChangedUser>,
 ) -> Result<Data<User>, MessageError> {
     let request = UserUpdate { username, password, role, enabled, ..UserUpdate::default() };
-    let own = claims.filter(|_| caller.username == id).and_then(|claims| claims.fam);
-    let changed = users::change_account(&caller, &api, &id, request, own.as_deref());
+    let own_login = match claims {
+        Some(claims) if caller.username == id => claims.fam,
+        Some(_) | None => None,
+    };
+    let changed = users::change_account(&caller, &api, &id, request, own_login.as_deref());
     let Enveloped(user, _) = changed.await?;
     Ok(Data(user.into()))
 }

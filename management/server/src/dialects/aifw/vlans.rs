@@ -73,7 +73,7 @@ impl From<Form> for VlanRequest {
         Self {
             vlan_id: form.vlan_id,
             parent: form.parent.trim().to_owned(),
-            ipv4_address: form.ipv4_address.filter(|_| mode == "static"),
+            ipv4_address: if mode == "static" { form.ipv4_address } else { None },
             ipv4_mode: Some(mode),
             ipv6_address: Some(ipv6.as_deref().map(with_prefix_len).unwrap_or_default()),
             mtu: form.mtu,
@@ -101,7 +101,8 @@ async fn add(
     api: State<Arc<Api>>,
     Json(form): Json<Form>,
 ) -> Result<Created<Record>, MessageError> {
-    let (query, request) = (read(NodeQuery::default()), Body(form.into()));
+    let query = read(NodeQuery::default());
+    let request = Body(form.into());
     let (_, Enveloped(created, _)) =
         vlans::create_vlan(caller, api.clone(), query, request).await?;
     Ok(Created(Record::new(created, &mtus(api).await?)))
@@ -113,7 +114,8 @@ async fn change(
     id: PathArg<String>,
     Json(form): Json<Form>,
 ) -> Result<Data<Record>, MessageError> {
-    let (query, request) = (read(NodeQuery::default()), Body(form.into()));
+    let query = read(NodeQuery::default());
+    let request = Body(form.into());
     let Enveloped(current, _) = vlans::update_vlan(caller, api.clone(), id, query, request).await?;
     Ok(Data(Record::new(current, &mtus(api).await?)))
 }

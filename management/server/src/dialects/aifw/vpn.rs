@@ -37,7 +37,10 @@ fn normalized(mut form: Form) -> Form {
 }
 
 fn commas<T: ToString>(all: &[T]) -> Option<String> {
-    (!all.is_empty()).then(|| all.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "))
+    if all.is_empty() {
+        return None;
+    }
+    Some(all.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "))
 }
 
 fn tunnel(Tunnel { id, public_key, tunnel, .. }: Tunnel) -> Value {
@@ -67,9 +70,8 @@ fn state(peer: &PeerState) -> Value {
 }
 
 async fn list(api: Node) -> AifwResult<Data<Vec<Value>>> {
-    Ok(Data(
-        vpn::list_tunnels(api, read(NoQuery {})).await?.0.tunnels.into_iter().map(tunnel).collect(),
-    ))
+    let all = vpn::list_tunnels(api, read(NoQuery {})).await?.0.tunnels;
+    Ok(Data(all.into_iter().map(tunnel).collect()))
 }
 
 async fn one(api: &Node, id: &str) -> AifwResult<Tunnel> {
@@ -83,7 +85,8 @@ async fn show(api: Node, PathArg(id): PathArg<String>) -> AifwResult<Data<Value>
 /// Creates a tunnel, which stays down until it is started.
 async fn add(caller: Caller, api: Node, Json(form): Json<Form>) -> AifwResult<Created<Value>> {
     let new = TunnelConfig { enabled: false, ..extract(normalized(form), &TUNNEL)? };
-    Ok(Created(tunnel(vpn::create_tunnel(caller, api, Body(new)).await?.1.0)))
+    let (_, created) = vpn::create_tunnel(caller, api, Body(new)).await?;
+    Ok(Created(tunnel(created.0)))
 }
 
 async fn change(
@@ -164,7 +167,8 @@ async fn next_address(api: Node, id: PathArg<String>) -> AifwResult<Bare<Value>>
 }
 
 async fn show_peer(api: Node, PathArg(ids): IdPair) -> AifwResult<Data<Value>> {
-    Ok(Data(peer(&ids.0, peers::show_peer(api, PathArg(ids.clone()), read(NoQuery {})).await?.0)))
+    let found = peers::show_peer(api, PathArg(ids.clone()), read(NoQuery {})).await?.0;
+    Ok(Data(peer(&ids.0, found)))
 }
 
 /// Updates a peer. Omitted fields keep their values and empty ones are cleared, except the preshared key, which the
@@ -181,7 +185,8 @@ async fn change_peer(
     let mut all = fields(json!(current));
     all.extend(form);
     let new = Body(extract(normalized(all), &PEER)?);
-    Ok(Data(peer(&ids.0, peers::update_peer(caller, api, PathArg(ids.clone()), new).await?.0)))
+    let changed = peers::update_peer(caller, api, PathArg(ids.clone()), new).await?.0;
+    Ok(Data(peer(&ids.0, changed)))
 }
 
 async fn remove_peer(caller: Caller, api: Node, ids: IdPair) -> AifwResult<Done> {

@@ -56,17 +56,20 @@ fn password(cell: &str) -> Result<Option<Secret>, String> {
 /// CSV columns, in the order expected in a file without a header row.
 const COLUMNS: [&str; 5] = ["username", "password", "email", "firstname", "lastname"];
 
+/// Returns whether a cell can be stored as a name or an email address.
+fn is_short_text(text: &str) -> bool {
+    text.len() <= 150 && !text.contains(char::is_control)
+}
+
 /// Parses a row. `columns` has the column positions from the header row, if there is one.
 fn user(row: &Row, columns: Option<[Option<usize>; 5]>) -> Result<NewRadiusUser, String> {
-    let cell = |at: usize| row.cell(at);
     let cells = match columns {
-        Some(columns) => columns.map(|at| at.map_or("", cell)),
-        None if row.cells().len() == COLUMNS.len() => std::array::from_fn(cell),
+        Some(columns) => columns.map(|at| at.map_or("", |at| row.cell(at))),
+        None if row.cells().len() == COLUMNS.len() => std::array::from_fn(|at| row.cell(at)),
         None => return Err("Improper CSV format.".to_owned()),
     };
     let [username, secret, email, first_name, last_name] = cells;
-    let short = |text: &str| text.len() <= 150 && !text.contains(char::is_control);
-    if ![username, email, first_name, last_name].into_iter().all(short) {
+    if ![username, email, first_name, last_name].into_iter().all(is_short_text) {
         return Err("a field must be at most 150 bytes, without control characters".to_owned());
     }
     let local = email.split_once('@').map(|(local, _)| local);
@@ -93,6 +96,7 @@ fn rows(bytes: &[u8]) -> Result<Vec<NewRadiusUser>, String> {
         Err(TableError::Empty) => return Err("The submitted file is empty.".to_owned()),
         Err(error) => return Err(error.to_string()),
     };
+    // A header row is one that names both the username and the password column.
     let titles = table
         .take_titles(|keys| COLUMNS[..2].iter().all(|title| keys.iter().any(|key| key == title)));
     let columns = titles.map(|titles| {
@@ -105,15 +109,19 @@ fn rows(bytes: &[u8]) -> Result<Vec<NewRadiusUser>, String> {
     if table.rows.is_empty() {
         return Err("The submitted file is empty.".to_owned());
     }
-    let read = |row: &Row| {
-        user(row, columns).map_err(|why| {
-            format!(
-                "The CSV contains a line with invalid data, line number {} triggered the following error: {why}",
-                row.line
-            )
-        })
-    };
-    table.rows.iter().map(read).collect()
+    let mut users = Vec::new();
+    for row in &table.rows {
+        match user(row, columns) {
+            Ok(user) => users.push(user),
+            Err(why) => {
+                return Err(format!(
+                    "The CSV contains a line with invalid data, line number {} triggered the following error: {why}",
+                    row.line
+                ));
+            }
+        }
+    }
+    Ok(users)
 }
 
 /// Parses a batch request.
@@ -130,13 +138,15 @@ pub(super) fn request(fields: &Fields) -> Result<BatchRequest, DialectError> {
     }
     let users = match validator.required("strategy").as_str() {
         "csv" => {
-            let text = fields.get("csvfile").unwrap_or_default().as_bytes();
-            let bytes = fields.file.as_ref().map_or(text, |(_, bytes)| bytes);
+            // The rows are either an uploaded file or the text of an ordinary field.
+            let (file, bytes) = match &fields.file {
+                Some((file, bytes)) => (file.as_str(), &bytes[..]),
+                None => ("users.csv", fields.get("csvfile").unwrap_or_default().as_bytes()),
+            };
             let rows = rows(bytes).unwrap_or_else(|why| {
                 validator.reject("csvfile", why);
                 Vec::new()
             });
-            let file = fields.file.as_ref().map_or("users.csv", |(file, _)| file);
             BatchUsers::Csv { file: file.chars().take(100).collect(), rows }
         }
         "prefix" => {
@@ -156,6 +166,7 @@ pub(super) fn request(fields: &Fields) -> Result<BatchRequest, DialectError> {
             BatchUsers::Prefix { prefix, count: count.unwrap_or(1) }
         }
         other => {
+            // `required` has already reported a missing strategy.
             if !other.is_empty() {
                 validator.reject("strategy", format!("\"{other:.40}\" is not a valid choice."));
             }

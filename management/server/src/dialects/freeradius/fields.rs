@@ -27,11 +27,23 @@ fn bad(detail: impl std::fmt::Display) -> DialectError {
     DialectError::Detail(StatusCode::BAD_REQUEST, detail.to_string())
 }
 
+fn multipart_error(error: &multer::Error) -> DialectError {
+    bad(format!("Multipart form parse error - {error}"))
+}
+
+/// Returns the error for a body that axum rejected with `status`.
+fn unreadable(status: StatusCode) -> DialectError {
+    let reason = status.canonical_reason().unwrap_or("The body cannot be read");
+    DialectError::Detail(status, reason.to_owned())
+}
+
 impl Fields {
     /// Returns the fields of a URI's query.
     pub(super) fn of_query(uri: &Uri) -> Self {
-        let pairs = Query::<Vec<(String, String)>>::try_from_uri(uri);
-        let texts = pairs.map_or_else(|_| BTreeMap::new(), |Query(all)| all.into_iter().collect());
+        let texts = match Query::<Vec<(String, String)>>::try_from_uri(uri) {
+            Ok(Query(pairs)) => pairs.into_iter().collect(),
+            Err(_) => BTreeMap::new(),
+        };
         Self { texts, file: None }
     }
 
@@ -67,18 +79,19 @@ impl Fields {
     }
 
     async fn of_multipart(kind: &str, body: Bytes) -> Result<Self, DialectError> {
-        let parse_error = |e: multer::Error| bad(format!("Multipart form parse error - {e}"));
-        let boundary = multer::parse_boundary(kind).map_err(parse_error)?;
+        let boundary = multer::parse_boundary(kind).map_err(|e| multipart_error(&e))?;
         let whole = futures::stream::iter([Ok::<_, Infallible>(body)]);
         let mut parts = multer::Multipart::new(whole, boundary);
         let mut fields = Self::default();
-        while let Some(part) = parts.next_field().await.map_err(parse_error)? {
+        while let Some(part) = parts.next_field().await.map_err(|e| multipart_error(&e))? {
             let Some(name) = part.name().map(str::to_owned) else { continue };
             let file = part.file_name().map(str::to_owned);
-            let bytes = part.bytes().await.map_err(parse_error)?;
+            let bytes = part.bytes().await.map_err(|e| multipart_error(&e))?;
             fields.texts.insert(name, String::from_utf8_lossy(&bytes).into_owned());
             // Keep the raw bytes; the CSV reader detects the encoding.
-            fields.file = file.map(|file| (file, bytes)).or(fields.file);
+            if let Some(file) = file {
+                fields.file = Some((file, bytes));
+            }
         }
         Ok(fields)
     }
@@ -91,20 +104,17 @@ impl<S: Send + Sync> FromRequest<S> for Fields {
         let kind = request.headers().get(header::CONTENT_TYPE).and_then(|v| v.to_str().ok());
         let kind = kind.unwrap_or_default().to_owned();
         let essence = kind.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
-        let refuse = |response: axum::response::Response| {
-            let status = response.status();
-            let reason = status.canonical_reason().unwrap_or("The body cannot be read");
-            DialectError::Detail(status, reason.to_owned())
-        };
         if essence == "application/x-www-form-urlencoded" {
             let form = Form::<Vec<(String, String)>>::from_request(request, state).await;
-            let Form(pairs) = form.map_err(|e| refuse(e.into_response()))?;
+            let Form(pairs) = form.map_err(|e| unreadable(e.into_response().status()))?;
             return Ok(Self { texts: pairs.into_iter().collect(), file: None });
         }
         let body = Bytes::from_request(request, state).await;
-        let body = body.map_err(|e| refuse(e.into_response()))?;
+        let body = body.map_err(|e| unreadable(e.into_response().status()))?;
+        if body.is_empty() {
+            return Ok(Self::default());
+        }
         match essence.as_str() {
-            _ if body.is_empty() => Ok(Self::default()),
             "application/json" => Self::of_json(&body),
             "multipart/form-data" => Self::of_multipart(&kind, body).await,
             _ => {

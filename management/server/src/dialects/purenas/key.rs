@@ -47,11 +47,14 @@ fn check(config: &PurenasConfig, given: &Secret, from: Option<IpAddr>) -> Result
     if !same_secret(given.expose(), key.expose()) {
         return Err(WRONG_KEY);
     }
-    let matches_source = |network: &Network| {
-        network.get().zip(from).is_some_and(|(network, from)| network.contains(&from))
-    };
-    let open = allowed.is_empty() || allowed.iter().any(matches_source);
-    if open { Ok(()) } else { Err(UNAUTHORIZED) }
+    if allowed.is_empty() {
+        return Ok(());
+    }
+    let Some(from) = from else { return Err(UNAUTHORIZED) };
+    let is_allowed = allowed
+        .iter()
+        .any(|network: &Network| network.get().is_some_and(|network| network.contains(&from)));
+    if is_allowed { Ok(()) } else { Err(UNAUTHORIZED) }
 }
 
 #[cfg(test)]

@@ -46,6 +46,11 @@ fn joined(servers: &[Ipv4Addr]) -> Option<String> {
     non_empty(servers.iter().map(ToString::to_string).collect::<Vec<_>>().join(","))
 }
 
+/// Returns a timer unless it is the one that is `derived` from the lease time.
+fn unless_derived(seconds: u32, derived: u32) -> Option<u32> {
+    if seconds == derived { None } else { Some(seconds) }
+}
+
 impl From<DhcpSubnet> for Record {
     fn from(subnet: DhcpSubnet) -> Self {
         let (renewal, rebinding) = lease_timers(subnet.lease_time);
@@ -59,8 +64,8 @@ impl From<DhcpSubnet> for Record {
             domain_name: subnet.domain_name.and_then(non_empty),
             lease_time: subnet.lease_time,
             max_lease_time: None,
-            renewal_time: Some(subnet.renewal_time).filter(|s| *s != renewal),
-            rebinding_time: Some(subnet.rebinding_time).filter(|s| *s != rebinding),
+            renewal_time: unless_derived(subnet.renewal_time, renewal),
+            rebinding_time: unless_derived(subnet.rebinding_time, rebinding),
             preferred_time: None,
             subnet_type: subnet.subnet_type,
             delegated_length: None,

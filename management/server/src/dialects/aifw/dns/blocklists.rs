@@ -130,18 +130,22 @@ fn cron(hours: u32) -> String {
     if hours < 24 { format!("0 0 */{hours} * * *") } else { format!("0 0 0 */{} * *", hours / 24) }
 }
 
+/// Returns the `n` of a cron field `*/n`.
+fn step(field: &str) -> Option<u32> {
+    field.strip_prefix("*/")?.parse().ok()
+}
+
 /// Converts a cron expression to an interval in hours; `None` if it is not a simple interval.
 fn hours(cron: &str) -> Option<u32> {
     let words: Vec<_> = cron.split_whitespace().collect();
     let [_, _, hour, day, "*", "*"] = words.as_slice() else { return None };
-    let every = |word: &str| word.strip_prefix("*/")?.parse().ok();
+    let is_fixed_hour = hour.parse::<u32>().is_ok();
     match (*hour, *day) {
         ("*", "*") => Some(1),
-        (hour, "*") => every(hour).or_else(|| hour.parse::<u32>().is_ok().then_some(24)),
-        (hour, day) => {
-            hour.parse::<u32>().ok()?;
-            every(day)?.checked_mul(24)
-        }
+        (_, "*") if is_fixed_hour => Some(24),
+        (hour, "*") => step(hour),
+        (_, day) if is_fixed_hour => step(day)?.checked_mul(24),
+        _ => None,
     }
 }
 
@@ -183,8 +187,9 @@ async fn block(
     api: State<Arc<Api>>,
     Json(form): Json<Form>,
 ) -> AifwResult<Bare<DnsPattern>> {
-    let created = blocklists::create_customblock(caller, api, pattern(form)?).await?;
-    Ok(Bare(created.1.0))
+    let (_, Enveloped(created, _)) =
+        blocklists::create_customblock(caller, api, pattern(form)?).await?;
+    Ok(Bare(created))
 }
 
 async fn unblock(
@@ -206,8 +211,9 @@ async fn allow(
     api: State<Arc<Api>>,
     Json(form): Json<Form>,
 ) -> AifwResult<Bare<DnsPattern>> {
-    let created = blocklists::create_allowed_domain(caller, api, pattern(form)?).await?;
-    Ok(Bare(created.1.0))
+    let (_, Enveloped(created, _)) =
+        blocklists::create_allowed_domain(caller, api, pattern(form)?).await?;
+    Ok(Bare(created))
 }
 
 async fn remove_allowed(

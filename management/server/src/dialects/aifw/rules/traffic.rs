@@ -32,10 +32,9 @@ pub(crate) struct Ports {
 impl Ports {
     /// Parses a port, range or alias in configuration syntax.
     pub(crate) fn of(text: &str) -> Self {
-        let number = |text: &str| text.trim().parse().ok().map(Port::Number);
         let (start, end) = text.split_once('-').unwrap_or((text, text));
-        match (number(start), number(end)) {
-            (Some(start), Some(end)) => Self { start, end },
+        match (start.trim().parse(), end.trim().parse()) {
+            (Ok(start), Ok(end)) => Self { start: Port::Number(start), end: Port::Number(end) },
             _ => Self { start: Port::Alias(text.to_owned()), end: Port::Alias(text.to_owned()) },
         }
     }
@@ -76,18 +75,19 @@ impl Endpoints {
 /// Converts an address from a form: strips an alias's angle brackets and clears a network's host bits.
 pub(crate) fn address(text: Option<&str>) -> String {
     let text = text.unwrap_or_default().trim();
-    let alias = text.strip_prefix('<').and_then(|text| text.strip_suffix('>'));
-    match text.to_lowercase().as_str() {
-        "" | "any" | "interface" | "interface address" => "any".to_owned(),
-        _ => text.parse::<Ipv4Net>().map_or_else(
-            |_| alias.unwrap_or(text).to_owned(),
-            |network| network.trunc().to_string(),
-        ),
+    if matches!(text.to_lowercase().as_str(), "" | "any" | "interface" | "interface address") {
+        return "any".to_owned();
     }
+    if let Ok(network) = text.parse::<Ipv4Net>() {
+        return network.trunc().to_string();
+    }
+    let alias = text.strip_prefix('<').and_then(|text| text.strip_suffix('>'));
+    alias.unwrap_or(text).to_owned()
 }
 
 /// Converts an address to AiFw's syntax.
 pub(crate) fn aifw_address(text: String) -> String {
+    // An IPv6 address can start with a letter too, but it contains a colon.
     let is_alias = text.starts_with(|c: char| c.is_ascii_alphabetic()) && !text.contains(':');
     if is_alias && text != "any" && text != "self" { format!("<{text}>") } else { text }
 }

@@ -19,39 +19,39 @@ use management::auth::caller::Caller;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
+fn sample_row(gateway: &str, one: &GatewaySample) -> Value {
+    json!({
+        "gateway_id": gateway, "bucket_ts": time(one.at), "samples": one.samples,
+        "rtt_avg": one.rtt_avg, "rtt_p95": one.rtt_p95, "rtt_p99": one.rtt_p99,
+        "jitter_avg": one.jitter_avg, "loss_pct": one.loss_pct, "up_seconds": one.up_seconds,
+        "mos_avg": mos(one.rtt_avg, one.jitter_avg, one.loss_pct),
+    })
+}
+
 async fn sla(api: Node, id: Id, query: Read<SlaQuery>) -> AifwResult<Data<Vec<Value>>> {
     let gateway = id.0.clone();
-    let sample = |one: GatewaySample| {
-        json!({
-            "gateway_id": gateway, "bucket_ts": time(one.at), "samples": one.samples, "rtt_avg": one.rtt_avg, "rtt_p95": one.rtt_p95,
-            "rtt_p99": one.rtt_p99, "jitter_avg": one.jitter_avg, "loss_pct": one.loss_pct, "up_seconds": one.up_seconds,
-            "mos_avg": mos(one.rtt_avg, one.jitter_avg, one.loss_pct),
-        })
-    };
-    Ok(Data(
-        uplinks::gateway_sla(api, id, query).await?.0.samples.into_iter().map(sample).collect(),
-    ))
+    let samples = uplinks::gateway_sla(api, id, query).await?.0.samples;
+    Ok(Data(samples.iter().map(|one| sample_row(&gateway, one)).collect()))
+}
+
+fn event_row(gateway: &str, index: usize, one: &GatewayEvent) -> Value {
+    json!({
+        "id": index, "gateway_id": gateway, "ts": time(one.at), "from_state": one.from,
+        "to_state": one.to, "reason": one.reason, "probe_snapshot_json": null,
+    })
 }
 
 async fn events(api: Node, id: Id) -> AifwResult<Data<Vec<Value>>> {
     let gateway = id.0.clone();
-    let event = |(n, one): (usize, GatewayEvent)| {
-        json!({
-            "id": n, "gateway_id": gateway, "ts": time(one.at), "from_state": one.from, "to_state": one.to, "reason": one.reason,
-            "probe_snapshot_json": null,
-        })
-    };
     let all = uplinks::gateway_events(api, id, read(NoQuery {})).await?.0.events;
-    Ok(Data(all.into_iter().enumerate().map(event).collect()))
+    Ok(Data(all.iter().enumerate().map(|(index, one)| event_row(&gateway, index, one)).collect()))
 }
 
 /// Runs a real probe, and ignores the result that AiFw's buttons send along.
 async fn probe(api: Node, id: Id) -> AifwResult<Data<Value>> {
-    Ok(Data(record(
-        "gateways",
-        &uplinks::probe_gateway(api, id).await?.0,
-        &UplinksConfig::default(),
-    )))
+    let gateway = uplinks::probe_gateway(api, id).await?.0;
+    // Only the record of a policy depends on the other settings.
+    Ok(Data(record("gateways", &gateway, &UplinksConfig::default())))
 }
 
 async fn active(api: Node, id: Id) -> AifwResult<Data<Value>> {
@@ -73,76 +73,81 @@ async fn active(api: Node, id: Id) -> AifwResult<Data<Value>> {
 
 /// Returns the names of a flow's gateways. They replace the interface name, because uplinks share one interface.
 fn names(way: &FlowWay, all: &UplinksConfig) -> Option<String> {
-    let name = |id: &String| {
-        all.gateways.get(id).map(|one| one.name.clone()).filter(|name| !name.is_empty())
-    };
-    let names: Vec<_> =
-        way.gateways.iter().map(|id| name(id).unwrap_or_else(|| id.clone())).collect();
-    (!names.is_empty()).then(|| names.join(", "))
+    let mut names = Vec::new();
+    for id in &way.gateways {
+        match all.gateways.get(id) {
+            Some(gateway) if !gateway.name.is_empty() => names.push(gateway.name.as_str()),
+            Some(_) | None => names.push(id.as_str()),
+        }
+    }
+    if names.is_empty() { None } else { Some(names.join(", ")) }
+}
+
+fn flow_row(index: usize, one: &UplinkFlow, all: &UplinksConfig) -> Value {
+    json!({
+        "id": index, "protocol": one.protocol, "src": one.src, "dst": one.dst,
+        "iface": names(&one.way, all), "rtable": one.way.fib_number,
+        "bytes": one.bytes.unwrap_or(0), "age_secs": 0,
+    })
 }
 
 async fn flows(api: Node) -> AifwResult<Data<Vec<Value>>> {
     let all = settings(&api).await?;
-    let flow = |(n, one): (usize, UplinkFlow)| {
-        json!({
-            "id": n, "protocol": one.protocol, "src": one.src, "dst": one.dst, "iface": names(&one.way, &all),
-            "rtable": one.way.fib_number, "bytes": one.bytes.unwrap_or(0), "age_secs": 0,
-        })
-    };
-    Ok(Data(
-        uplinks::uplink_flows(api, read(NoQuery {}))
-            .await?
-            .0
-            .flows
-            .into_iter()
-            .enumerate()
-            .map(flow)
-            .collect(),
-    ))
+    let flows = uplinks::uplink_flows(api, read(NoQuery {})).await?.0.flows;
+    Ok(Data(flows.iter().enumerate().map(|(index, one)| flow_row(index, one, &all)).collect()))
+}
+
+/// Formats the source or the destination of a policy.
+fn endpoint(address: &str, port: Option<&str>) -> String {
+    match port {
+        Some(port) => format!("{address} port {port}"),
+        None => address.to_owned(),
+    }
+}
+
+fn policy_line(one: &UplinkPolicyConfig) -> String {
+    let from = endpoint(&one.src_addr, one.src_port.as_deref());
+    let to = endpoint(&one.dst_addr, one.dst_port.as_deref());
+    let protocol = json!(one.protocol);
+    let protocol = protocol.as_str().unwrap_or_default();
+    let interface = one.iface_in.as_deref().unwrap_or("access");
+    format!("{}: {protocol} on {interface} from {from} to {to} by {}", one.priority, one.target_id)
 }
 
 /// Formats each enabled policy as one line.
 fn lines(policies: &BTreeMap<String, UplinkPolicyConfig>) -> BTreeSet<String> {
-    let line = |one: &UplinkPolicyConfig| {
-        let end = |address: &str, port: &Option<String>| {
-            port.iter().fold(address.to_owned(), |end, port| format!("{end} port {port}"))
-        };
-        let (from, to) = (end(&one.src_addr, &one.src_port), end(&one.dst_addr, &one.dst_port));
-        let (protocol, by) = (json!(one.protocol), one.iface_in.as_deref().unwrap_or("access"));
-        format!(
-            "{}: {} on {by} from {from} to {to} by {}",
-            one.priority,
-            protocol.as_str().unwrap_or_default(),
-            one.target_id
-        )
-    };
-    policies.values().filter(|one| one.enabled).map(line).collect()
+    policies.values().filter(|one| one.enabled).map(policy_line).collect()
+}
+
+/// Returns the row of a flow that the new policies would move.
+fn moved_row(one: &UplinkFlow, all: &UplinksConfig) -> Value {
+    json!({
+        "src": one.src, "dst": one.dst, "protocol": one.protocol, "bytes": one.bytes.unwrap_or(0),
+        "current_iface": names(&one.way, all),
+        "future_iface": one.future_way.as_ref().and_then(|way| names(way, all)),
+    })
 }
 
 async fn preview(api: Node, Json(new): Json<Records>) -> AifwResult<Data<Value>> {
     let all = settings(&api).await?;
     let policies = items("policies", &BTreeMap::new(), new.policies, None)?;
-    let (current, planned) = (lines(&all.policies), lines(&policies));
-    let note =
-        |severity: &str, message: String| json!({ "severity": severity, "message": message });
-    let (preview, mut notes) =
-        match uplinks::preview_uplinks(api, Body(PreviewRequest { policies })).await {
-            Err(error @ ApiError::Invalid { .. }) => {
-                (UplinkFlowList::default(), vec![note("error", error.to_string())])
-            }
-            preview => (preview?.0, Vec::new()),
-        };
-    notes.extend(
-        preview.is_partial.then(|| note("info", "More flows may move than are listed".to_owned())),
-    );
-    let moved = |one: &UplinkFlow| {
-        json!({
-            "src": one.src, "dst": one.dst, "protocol": one.protocol, "bytes": one.bytes.unwrap_or(0),
-            "current_iface": names(&one.way, &all), "future_iface": one.future_way.as_ref().and_then(|way| names(way, &all)),
-        })
+    let current = lines(&all.policies);
+    let planned = lines(&policies);
+    let mut notes = Vec::new();
+    let preview = match uplinks::preview_uplinks(api, Body(PreviewRequest { policies })).await {
+        Ok(preview) => preview.0,
+        Err(error @ ApiError::Invalid { .. }) => {
+            notes.push(json!({ "severity": "error", "message": error.to_string() }));
+            UplinkFlowList::default()
+        }
+        Err(error) => return Err(error.into()),
     };
+    if preview.is_partial {
+        notes.push(json!({ "severity": "info", "message": "More flows may move than are listed" }));
+    }
+    let moved: Vec<_> = preview.flows.iter().map(|one| moved_row(one, &all)).collect();
     Ok(Data(json!({
-        "affected_flows": preview.flows.iter().map(moved).collect::<Vec<_>>(), "would_strand_mgmt": false, "validation": notes,
+        "affected_flows": moved, "would_strand_mgmt": false, "validation": notes,
         "new_rules": Vec::from_iter(planned.difference(&current)), "removed_rules": Vec::from_iter(current.difference(&planned)),
     })))
 }
@@ -166,15 +171,18 @@ async fn migrate(caller: Caller, api: Node, label: PathArg<String>) -> AifwResul
     }
 }
 
+async fn enable_fibs() -> Data<Value> {
+    Data(json!({
+        "message": "All routing tables are always available on Linux", "net_fibs": FIBS,
+        "already_enabled": true, "reboot_scheduled": false,
+    }))
+}
+
+async fn seed_management_leak() -> Done {
+    Done("No leak is needed: a node's own traffic always uses the host's routes".to_owned())
+}
+
 pub(super) fn routes() -> Router<App> {
-    let enable = async || {
-        Data(
-            json!({ "message": "All routing tables are always available on Linux", "net_fibs": FIBS, "already_enabled": true, "reboot_scheduled": false }),
-        )
-    };
-    let seed = async || {
-        Done("No leak is needed: a node's own traffic always uses the host's routes".to_owned())
-    };
     Router::new()
         .route("/api/v1/multiwan/gateways/{id}/sla", get(sla))
         .route("/api/v1/multiwan/gateways/{id}/events", get(events))
@@ -185,6 +193,6 @@ pub(super) fn routes() -> Router<App> {
         .route("/api/v1/multiwan/preview", post(preview))
         .route("/api/v1/multiwan/apply", post(apply))
         .route("/api/v1/multiwan/fibs", get(fibs))
-        .route("/api/v1/multiwan/enable-fibs", post(enable))
-        .route("/api/v1/multiwan/leaks/seed-mgmt", post(seed))
+        .route("/api/v1/multiwan/enable-fibs", post(enable_fibs))
+        .route("/api/v1/multiwan/leaks/seed-mgmt", post(seed_management_leak))
 }

@@ -43,16 +43,20 @@ pub(super) fn default_instance() -> Value {
     })
 }
 
+/// Returns a text field of a record; empty if it has none.
+fn text_of<'a>(record: &'a Form, name: &str) -> &'a str {
+    record.get(name).and_then(Value::as_str).unwrap_or_default()
+}
+
 /// Converts an item from a native operation to an AiFw record.
 pub(super) fn record(kind: &str, item: &impl Serialize, all: &UplinksConfig) -> Value {
     let mut record: Form =
         optional(kind).iter().map(|name| ((*name).to_owned(), Value::Null)).collect();
     record.extend(fields(json!(item)));
-    let text = |name: &str| record.get(name).and_then(Value::as_str).unwrap_or_default().to_owned();
     let status = if record.get("enabled") == Some(&json!(true)) { "active" } else { "disabled" };
     let more = match kind {
         "gateways" => {
-            let version = if text("next_hop").contains(':') { "v6" } else { "v4" };
+            let version = if text_of(&record, "next_hop").contains(':') { "v6" } else { "v4" };
             let health =
                 record.remove("health").and_then(|health| serde_json::from_value(health).ok());
             let GatewayHealth { state, rtt_ms, jitter_ms, loss_pct, probed_at, .. } =
@@ -63,19 +67,17 @@ pub(super) fn record(kind: &str, item: &impl Serialize, all: &UplinksConfig) -> 
             })
         }
         "policies" => {
-            let version = VERSIONS
-                .iter()
-                .find(|(ours, _)| *ours == text("ip_version"))
-                .map(|(_, theirs)| theirs);
-            let target = text("target_id");
-            let kinds = [
-                ("set_gateway", all.gateways.contains_key(&target)),
-                ("set_group", all.groups.contains_key(&target)),
-            ];
-            let action = kinds
-                .into_iter()
-                .find(|(_, is_it)| *is_it)
-                .map_or("set_instance", |(action, _)| action);
+            let version = text_of(&record, "ip_version");
+            let version =
+                VERSIONS.iter().find(|(ours, _)| *ours == version).map(|(_, theirs)| theirs);
+            let target = text_of(&record, "target_id");
+            let action = if all.gateways.contains_key(target) {
+                "set_gateway"
+            } else if all.groups.contains_key(target) {
+                "set_group"
+            } else {
+                "set_instance"
+            };
             json!({
                 "status": status, "ip_version": version, "action_kind": action, "dscp_in": null, "geoip_country": null, "schedule_id": null,
             })
@@ -85,6 +87,7 @@ pub(super) fn record(kind: &str, item: &impl Serialize, all: &UplinksConfig) -> 
         "groups" => json!({ "kill_states_on_failover": false }),
         _ => json!({}),
     };
+    // In AiFw's records, `status` takes the place of `enabled`.
     if more.get("status").is_some() {
         record.remove("enabled");
     }
@@ -93,6 +96,7 @@ pub(super) fn record(kind: &str, item: &impl Serialize, all: &UplinksConfig) -> 
     Value::Object(record)
 }
 
+/// Our names for the IP versions of a policy, and AiFw's.
 const VERSIONS: [(&str, &str); 3] = [("inet", "v4"), ("inet6", "v6"), ("both", "both")];
 
 /// Merges a form into an item. Omitted fields keep their values; empty ones are cleared.
@@ -105,10 +109,10 @@ pub(super) fn item<T: Serialize + DeserializeOwned>(
     if let Some(status) = form.get("status").and_then(Value::as_str) {
         form.insert("enabled".to_owned(), json!(status != "disabled"));
     }
-    let version = VERSIONS
-        .iter()
-        .find(|(_, theirs)| form.get("ip_version").is_some_and(|value| value == theirs));
-    form.extend(version.map(|(ours, _)| ("ip_version".to_owned(), json!(ours))));
+    let version = text_of(&form, "ip_version");
+    if let Some((ours, _)) = VERSIONS.into_iter().find(|(_, theirs)| *theirs == version) {
+        form.insert("ip_version".to_owned(), json!(ours));
+    }
     let mut item = fields(json!(current));
     form.retain(|name, _| item.contains_key(name) || optional(kind).contains(&name.as_str()));
     for (name, value) in form {
