@@ -38,7 +38,8 @@ struct Params {
 
 impl Params {
     fn filter(&self) -> Filter {
-        let (show, search) = (Category::read(&self.show), self.search.trim().to_lowercase());
+        let show = Category::read(&self.show);
+        let search = self.search.trim().to_lowercase();
         let is_all = show == Category::All && search.is_empty();
         let records = if is_all { PAGE_SIZE } else { RECORDS_SCANNED };
         Filter { show, search, records, entries_max: PAGE_SIZE }
@@ -75,6 +76,15 @@ struct RowGroup {
     rows: Vec<Row>,
 }
 
+impl RowGroup {
+    fn of(entries: Vec<Entry>, clock: &Clock) -> Self {
+        let has_actions = entries.iter().any(|entry| entry.is_user_action);
+        let has_events = entries.iter().any(|entry| !entry.is_user_action);
+        let rows = entries.into_iter().map(|entry| row(entry, clock)).collect();
+        Self { is_mixed: has_actions && has_events, rows }
+    }
+}
+
 /// Another node, for a link to its own log.
 struct OtherNode {
     name: String,
@@ -109,19 +119,17 @@ fn summary(batch: &Batch, layout: &Layout) -> String {
             None => "No matching records.".to_owned(),
         };
     };
-    let count = |matches: fn(&&Entry) -> bool| batch.entries.iter().filter(matches).count() as u64;
+    let (actions, events): (Vec<&Entry>, Vec<&Entry>) =
+        batch.entries.iter().partition(|entry| entry.is_user_action);
     let mut parts = Vec::new();
-    match count(|entry| entry.is_user_action) {
-        0 => {}
-        acts => parts.push(text::plural(acts, "user action")),
+    if !actions.is_empty() {
+        parts.push(text::plural(actions.len() as u64, "user action"));
     }
-    match (count(|e| !e.is_user_action), count(|e| !e.is_user_action && e.is_warning)) {
-        (0, _) => {}
-        (lines, warnings) => {
-            let (lines, warnings) =
-                (text::plural(lines, "event"), text::plural(warnings, "warning"));
-            parts.push(format!("{lines} on {} ({warnings})", layout.node));
-        }
+    if !events.is_empty() {
+        let warnings = events.iter().filter(|event| event.is_warning).count();
+        let warnings = text::plural(warnings as u64, "warning");
+        let events = text::plural(events.len() as u64, "event");
+        parts.push(format!("{events} on {} ({warnings})", layout.node));
     }
     format!("Since {}: {}.", layout.clock.when(oldest.at_s), parts.join(" and "))
 }
@@ -147,14 +155,12 @@ async fn show(user: User, Query(params): Query<Params>) -> Result<Response, Requ
         let log = cursor.log.map(|id| id.to_string()).unwrap_or_default();
         format!("{}&audit={audit}&log={log}", params.query())
     });
-    let block = |entries: Vec<Entry>| RowGroup {
-        is_mixed: entries.iter().any(|e| e.is_user_action)
-            && entries.iter().any(|e| !e.is_user_action),
-        rows: entries.into_iter().map(|entry| row(entry, &layout.clock)).collect(),
-    };
     Ok(html(&Page {
         summary,
-        blocks: blocks(batch.entries).into_iter().map(block).collect(),
+        blocks: blocks(batch.entries)
+            .into_iter()
+            .map(|entries| RowGroup::of(entries, &layout.clock))
+            .collect(),
         older,
         others: members.map(|list| others(list.members, &layout.node)).unwrap_or_default(),
         may_read_audit: user.permissions().contains(Permission::UsersRead),
@@ -175,7 +181,8 @@ struct Event {
 
 /// Shows the description and runbook entry of an event or alert.
 async fn explain(user: User, Path(name): Path<String>) -> Result<Response, RequestError> {
-    let (meaning, steps) = (guide::meaning(&name), guide::steps(&name));
+    let meaning = guide::meaning(&name);
+    let steps = guide::steps(&name);
     if meaning.is_empty() && steps.is_empty() {
         return Err(ApiError::not_found("an event of that name").into());
     }

@@ -4,8 +4,14 @@ use crate::clock::now;
 use api::PermissionSet;
 use tokio::sync::Mutex;
 
-/// The permissions that a value was computed with, its Unix time in seconds, and the value.
-type Entry<T> = (PermissionSet, u64, T);
+#[derive(Debug)]
+struct Entry<T> {
+    /// The permissions that the value was computed with.
+    permissions: PermissionSet,
+    /// Unix time in seconds.
+    created_s: u64,
+    value: T,
+}
 
 #[derive(Debug)]
 pub(crate) struct Cache<T>(Mutex<Vec<Entry<T>>>);
@@ -26,14 +32,15 @@ impl<T: Clone> Cache<T> {
         make: impl Future<Output = Result<T, E>>,
     ) -> Result<T, E> {
         let mut entries = self.0.lock().await;
-        let at_s = now().as_secs();
-        entries.retain(|(_, created_s, _)| at_s.abs_diff(*created_s) < ttl_s);
-        if let Some((_, _, cached)) = entries.iter().find(|(theirs, ..)| *theirs == permissions) {
-            return Ok(cached.clone());
+        let now_s = now().as_secs();
+        entries.retain(|entry| now_s.abs_diff(entry.created_s) < ttl_s);
+        if let Some(cached) = entries.iter().find(|entry| entry.permissions == permissions) {
+            return Ok(cached.value.clone());
         }
-        let made = make.await?;
-        entries.push((permissions, at_s, made.clone()));
-        Ok(made)
+        // The lock stays held, so that other callers wait for this value instead of computing it too.
+        let value = make.await?;
+        entries.push(Entry { permissions, created_s: now_s, value: value.clone() });
+        Ok(value)
     }
 }
 

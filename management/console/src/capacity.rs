@@ -71,25 +71,24 @@ fn fullest(usages: &[Usage], growth: Option<f64>) -> Option<(Severity, String)> 
     let top = usages.first()?;
     let others = usages.iter().skip(1).filter(|usage| usage.is_almost_full());
     let others: Vec<_> = others.take(POOLS_NAMED).map(|other| other.pool.as_str()).collect();
-    let others = match others.join(", ") {
-        none if none.is_empty() => none,
-        names => format!(" Also nearly full: {names}."),
+    let others = if others.is_empty() {
+        String::new()
+    } else {
+        format!(" Also nearly full: {}.", others.join(", "))
     };
-    let (pool, resource) = (&top.pool, top.resource);
-    let full_in = top.full_in(growth);
-    Some(match (top.free(), top.is_almost_full()) {
-        (0, _) => (Severity::Critical, format!("Pool {pool} has no {resource} left.{others}")),
-        (free, true) => {
-            let when = if full_in.is_empty() { full_in } else { format!(", full in {full_in}") };
-            let free = text::count(free);
-            (Severity::Warning, format!("Pool {pool} has {free} {resource} left{when}.{others}"))
-        }
-        (_, false) => {
-            let top =
-                format!("the fullest is {pool} with {} % of its {resource} in use", top.percent());
-            (Severity::Ok, format!("No pool is near exhaustion: {top}."))
-        }
-    })
+    let Usage { pool, resource, .. } = top;
+    if top.free() == 0 {
+        return Some((Severity::Critical, format!("Pool {pool} has no {resource} left.{others}")));
+    }
+    if top.is_almost_full() {
+        let full_in = top.full_in(growth);
+        let when = if full_in.is_empty() { full_in } else { format!(", full in {full_in}") };
+        let free = text::count(top.free());
+        let finding = format!("Pool {pool} has {free} {resource} left{when}.{others}");
+        return Some((Severity::Warning, finding));
+    }
+    let top = format!("the fullest is {pool} with {} % of its {resource} in use", top.percent());
+    Some((Severity::Ok, format!("No pool is near exhaustion: {top}.")))
 }
 
 fn links(ports: &[Port]) -> Option<(Severity, String)> {
@@ -157,7 +156,16 @@ pub(crate) async fn growth(user: &User) -> Option<f64> {
 pub(crate) fn almost_full(pools: &[PoolInfo], growth: Option<f64>) -> Option<String> {
     let usages = sorted(pools.iter().flat_map(usage::of_pool).collect());
     let (severity, text) = fullest(&usages, growth)?;
-    (severity != Severity::Ok).then(|| text.trim_end_matches('.').to_owned())
+    if severity == Severity::Ok {
+        return None;
+    }
+    Some(text.trim_end_matches('.').to_owned())
+}
+
+/// Fetches the interfaces of a node. The error is the node's name.
+async fn interfaces_of(user: &User, node: &NodeStatus) -> Result<InterfaceDetailList, String> {
+    let path = format!("/api/v1/interfaces/detailed?node={}", text::url_encode(&node.name));
+    user.get::<InterfaceDetailList>(&path).await.map_err(|_| node.name.clone())
 }
 
 /// Returns the ports of all reachable data nodes, and the names of the nodes that did not respond.
@@ -166,21 +174,23 @@ async fn ports(user: &User) -> Option<(Vec<Port>, Vec<String>)> {
         return None;
     }
     let status = user.get::<ClusterStatus>("/api/v1/cluster").await.ok()?;
-    let one = async |node: &NodeStatus| {
-        let path = format!("/api/v1/interfaces/detailed?node={}", text::url_encode(&node.name));
-        let response = user.get::<InterfaceDetailList>(&path).await;
-        response.map_err(|_| node.name.clone())
-    };
     let data = status.nodes.iter().filter(|node| node.role == NodeRole::Data);
     let (reachable, unreachable): (Vec<_>, Vec<_>) = data.partition(|node| node.reachable);
     let mut unresponsive: Vec<_> = unreachable.iter().map(|node| node.name.clone()).collect();
     let mut ports = Vec::new();
-    for response in join_all(reachable.into_iter().map(one)).await {
+    let mut requests = Vec::new();
+    for node in reachable {
+        requests.push(interfaces_of(user, node));
+    }
+    for response in join_all(requests).await {
         match response {
-            Ok(list) => ports.extend(list.interfaces.into_iter().filter_map(|port| {
-                let is_ours = matches!(port.interface.role.as_str(), "access" | "core");
-                is_ours.then(|| Port { node: list.node.clone(), port })
-            })),
+            Ok(list) => {
+                for port in list.interfaces {
+                    if matches!(port.interface.role.as_str(), "access" | "core") {
+                        ports.push(Port { node: list.node.clone(), port });
+                    }
+                }
+            }
             Err(name) => unresponsive.push(name),
         }
     }

@@ -53,8 +53,11 @@ impl PeriodParam {
     /// Returns the selected period. The default is a day, or less on a node that has not recorded that long.
     pub(crate) fn or_default(self, periods: &[Period], recorded_s: u64) -> u64 {
         let wanted = self.period.unwrap_or(recorded_s.min(86_400));
-        let lengths = || periods.iter().map(|(seconds, _)| *seconds);
-        lengths().find(|seconds| *seconds >= wanted).or(lengths().max()).unwrap_or(wanted)
+        let lengths: Vec<u64> = periods.iter().map(|(seconds, _)| *seconds).collect();
+        match lengths.iter().find(|seconds| **seconds >= wanted) {
+            Some(long_enough) => *long_enough,
+            None => lengths.iter().copied().max().unwrap_or(wanted),
+        }
     }
 }
 
@@ -120,6 +123,7 @@ impl Axis {
             is_failover: false,
             text: format!("{} committed version {}", one.created_by, one.version),
         });
+        // The first assignment of a new group has no previous node, and is not a failover.
         let takeovers =
             takeovers.into_iter().flatten().filter(|one| one.from.is_some()).map(|one| Mark {
                 at: one.at,
@@ -149,7 +153,8 @@ fn resample(line: &Line, start: u64, step_s: u64, count: u64) -> Vec<Option<f64>
     let mut sums = BTreeMap::<u64, (f64, f64)>::new();
     for (at, value) in line.points.iter().filter(|(at, _)| *at >= start) {
         let (sum, samples) = sums.entry((at - start) / step_s).or_default();
-        (*sum, *samples) = (*sum + value, *samples + 1.0);
+        *sum += value;
+        *samples += 1.0;
     }
     (0..count)
         .map(|step| sums.get(&step).map(|(sum, samples)| (100.0 * sum / samples).round() / 100.0))
@@ -175,24 +180,20 @@ impl Chart {
         let count = to.saturating_sub(start) / step_s + 1;
         let resampled: Vec<_> =
             lines.iter().map(|line| (line.name, resample(line, start, step_s, count))).collect();
-        let summary = |(name, values): &(&'static str, Vec<Option<f64>>)| {
-            let values = || values.iter().flatten().copied();
-            Some((
-                *name,
-                unit.format(values().next_back()?),
-                unit.format(values().fold(0.0, f64::max)),
-            ))
-        };
-        let summaries: Vec<_> = resampled.iter().filter_map(summary).collect();
+        let mut summaries = Vec::new();
+        for (name, values) in &resampled {
+            let Some(latest) = values.iter().flatten().next_back() else { continue };
+            let peak = values.iter().flatten().copied().fold(0.0, f64::max);
+            summaries.push((*name, unit.format(*latest), unit.format(peak)));
+        }
+        if summaries.is_empty() {
+            return None;
+        }
         let data = json!({
             "unit": unit, "from": from, "to": to, "start": start + step_s / 2, "step": step_s,
             "lines": resampled, "marks": axis.marks, "zone": axis.zone,
         });
-        (!summaries.is_empty()).then(|| Self {
-            title: title.into(),
-            summaries,
-            data: data.to_string(),
-        })
+        Some(Self { title: title.into(), summaries, data: data.to_string() })
     }
 
     /// Charts recorded series, given by label and name. Those that do not exist or may not be read are left out.
@@ -211,11 +212,12 @@ impl Chart {
                 axis.span.length_s(),
                 axis.span.to
             );
-            lines.extend(user.get::<Series>(&path).await.map(|series| Line {
+            let Ok(series) = user.get::<Series>(&path).await else { continue };
+            lines.push(Line {
                 name: label,
                 step_s: series.interval_secs.into(),
                 points: series.points.iter().map(|point| (point.t, point.v)).collect(),
-            }));
+            });
         }
         Self::new(title, unit, &lines, axis)
     }

@@ -229,14 +229,20 @@ impl User {
 
     /// Returns the tooltip for a disabled button if the user lacks `needed`.
     pub(crate) fn missing_permission(&self, needed: Permission) -> Option<String> {
-        let text = || format!("Your role lacks the permission {needed}");
-        (!self.permissions().contains(needed)).then(text)
+        if self.permissions().contains(needed) {
+            return None;
+        }
+        Some(format!("Your role lacks the permission {needed}"))
     }
 
     /// Returns the tooltip for a disabled button if the user may not change customers, other than their rates.
     pub(crate) fn missing_customer_permission(&self) -> Option<String> {
-        let text = || "Your role may only disconnect sessions and change rates".to_owned();
-        let locked = self.me.customers_locked.then(text);
-        self.missing_permission(Permission::SubscribersWrite).or(locked)
+        if let Some(missing) = self.missing_permission(Permission::SubscribersWrite) {
+            return Some(missing);
+        }
+        if self.me.customers_locked {
+            return Some("Your role may only disconnect sessions and change rates".to_owned());
+        }
+        None
     }
 }

@@ -70,7 +70,7 @@ struct Page {
     groups: Vec<Group>,
     members: Vec<Member>,
     has_paths: bool,
-    /// Summary of the last unplanned failover.
+    /// Summary of the last failover.
     last: Option<String>,
     takeovers: Vec<Takeover>,
     is_moving: bool,
@@ -97,8 +97,11 @@ fn group_node(group: &GroupStatus, node: &GroupNodeStatus, denied: Option<&Strin
         (false, Some(Fence::Shut)) => ("Standby", ""),
         (_, None) => ("Unreachable", "bad"),
     };
-    let disabled_reason =
-        node.reason.clone().or_else(|| (!node.eligible).then(|| "not ready".to_owned()));
+    let disabled_reason = match &node.reason {
+        Some(reason) => Some(reason.clone()),
+        None if node.eligible => None,
+        None => Some("not ready".to_owned()),
+    };
     let ready = match (&disabled_reason, is_owner) {
         (None, true) => "already active".to_owned(),
         (None, false) => "yes".to_owned(),
@@ -160,12 +163,18 @@ fn member(node: &NodeStatus) -> Member {
     }
 }
 
+/// Whether the node of this name is drained.
+fn is_drained(status: &ClusterStatus, name: &str) -> bool {
+    status.nodes.iter().any(|node| node.drained && node.name == name)
+}
+
 /// Returns the groups that are about to leave a drained node, because another node is eligible.
 fn leaving(status: &ClusterStatus) -> impl Iterator<Item = &GroupStatus> {
-    let is_drained = |name: &String| status.nodes.iter().any(|n| n.drained && n.name == *name);
     status.groups.iter().filter(move |group| {
-        let has_successor = group.nodes.iter().any(|n| n.eligible && !is_drained(&n.name));
-        has_successor && group.owner.as_ref().is_some_and(is_drained)
+        let has_successor =
+            group.nodes.iter().any(|node| node.eligible && !is_drained(status, &node.name));
+        let is_owner_drained = group.owner.as_ref().is_some_and(|owner| is_drained(status, owner));
+        has_successor && is_owner_drained
     })
 }
 
@@ -207,18 +216,21 @@ impl Completed {
                 }
             });
         }
-        self.led?;
-        Some(format!("{} is now the leader.", status.leader.as_ref()?))
+        if self.led.is_some() {
+            return Some(format!("{} is now the leader.", status.leader.as_ref()?));
+        }
+        None
     }
 }
 
 async fn page(user: &User, done: &Completed, error: Option<String>) -> Result<Page, RequestError> {
-    let (status, takeovers, layout) = tokio::join!(
+    let (status, takeovers, mut layout) = tokio::join!(
         user.get::<ClusterStatus>("/api/v1/cluster"),
         takeovers(user),
         Layout::of(user, "/cluster", "Cluster"),
     );
-    let (status, mut takeovers, mut layout) = (status?, takeovers?, layout);
+    let status = status?;
+    let mut takeovers = takeovers?;
     layout.done = done.message(&status);
     let last = last(&takeovers, layout.clock.now);
     takeovers.truncate(TAKEOVERS_SHOWN);

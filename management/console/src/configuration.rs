@@ -43,13 +43,13 @@ struct Change {
 }
 
 fn changes(all: Vec<ConfigChange>) -> Vec<Change> {
-    let text = |value: Option<Value>| value.as_ref().map(tree::preview);
-    let change = |ConfigChange { path, before, after }| Change {
-        path,
-        before: text(before),
-        after: text(after),
-    };
-    all.into_iter().map(change).collect()
+    all.into_iter()
+        .map(|change| Change {
+            path: change.path,
+            before: change.before.as_ref().map(tree::preview),
+            after: change.after.as_ref().map(tree::preview),
+        })
+        .collect()
 }
 
 /// Query parameters that select a node of the configuration tree.
@@ -66,9 +66,10 @@ struct Params {
 impl Params {
     fn node(&self) -> Result<String, RequestError> {
         let at = self.at.clone().unwrap_or_default();
-        let Some(new) = self.new.as_deref().map(str::trim).filter(|new| !new.is_empty()) else {
+        let new = self.new.as_deref().unwrap_or_default().trim();
+        if new.is_empty() {
             return Ok(at);
-        };
+        }
         let mut keys = keys(&at).map_err(|error| invalid("at", error.to_string()))?;
         keys.push(new.to_owned());
         Ok(path(&keys))
@@ -132,8 +133,8 @@ fn pending_summary(diff: &CompareResponse) -> String {
 
 /// Returns the names of the unreachable data nodes.
 async fn unresponsive(user: &User) -> Vec<String> {
-    let status = user.get::<ClusterStatus>("/api/v1/cluster").await.ok();
-    let nodes = status.into_iter().flat_map(|status| status.nodes);
+    let Ok(status) = user.get::<ClusterStatus>("/api/v1/cluster").await else { return Vec::new() };
+    let nodes = status.nodes.into_iter();
     let unresponsive = nodes.filter(|node| node.role == NodeRole::Data && !node.reachable);
     unresponsive.map(|node| node.name).collect()
 }
@@ -151,8 +152,14 @@ async fn page(
         user.get::<ArchiveList>("/api/v1/system/config/archive"),
         unresponsive(user),
     );
-    let (candidate, compared) = (candidate?, compared?);
+    let candidate = candidate?;
+    let compared = compared?;
     let versions = list?.versions;
+    // The running version is in the list too.
+    let rollback_versions = match versions.len() {
+        0 | 1 => None,
+        all => Some(plural(all as u64 - 1, "earlier version")),
+    };
     let running = versions.iter().find(|one| one.running).cloned();
     let unconfirmed = candidate.confirm.map(|waiting| PendingConfirm {
         until: layout.clock.when(waiting.deadline),
@@ -177,11 +184,7 @@ async fn page(
             params.text.is_some(),
             pagination.page("tree"),
         )?,
-        rollback_versions: versions
-            .len()
-            .checked_sub(1)
-            .filter(|n| *n > 0)
-            .map(|n| plural(n as u64, "earlier version")),
+        rollback_versions,
         history: versions.into_iter().map(|one| Version::of(one, &layout)).collect(),
         denied: user.missing_permission(Permission::BackupWrite),
         layout,
@@ -229,7 +232,9 @@ async fn set(user: User, Form(form): Form<FormData>) -> Result<Response, Request
     let is_section = form.has("kind", "section");
     let next = link(&if is_section { at.clone() } else { tree::parent(&at) });
     let done = change(&user, &form).await;
-    let params = Params { at: Some(at), text: is_section.then_some(1), ..Params::default() };
+    // A section is submitted as JSON, so a rejected one is shown as JSON again.
+    let text = if is_section { Some(1) } else { None };
+    let params = Params { at: Some(at), text, ..Params::default() };
     finish(&user, params, "set", form, done, &next).await
 }
 
@@ -248,9 +253,9 @@ fn commit_request(form: &FormData) -> Result<CommitRequest, RequestError> {
     let Some(minutes) = form.given("minutes") else {
         return Ok(CommitRequest { comment, confirm_s: None });
     };
-    let minutes = minutes.parse().ok().filter(|minutes| (1..=1440).contains(minutes));
-    let minutes: u32 =
-        minutes.ok_or_else(|| invalid("minutes", "must be a number from 1 to 1440"))?;
+    let Ok(minutes @ 1..=1440) = minutes.parse::<u32>() else {
+        return Err(invalid("minutes", "must be a number from 1 to 1440"));
+    };
     Ok(CommitRequest { comment, confirm_s: Some(minutes * 60) })
 }
 

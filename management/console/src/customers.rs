@@ -24,7 +24,7 @@ use serde::Deserialize;
 
 const PATH: &str = "/subscribers/customers";
 
-/// Options of the state filter. The others are the states.
+/// Options of the state filter. The edit form offers the same options without the first.
 const STATES: &[(&str, &str)] =
     &[("", "All"), ("active", "Active"), ("restricted", "Restricted"), ("suspended", "Suspended")];
 const ACTIONS: &[(&str, &str)] = &[
@@ -129,13 +129,15 @@ async fn page(
         plans(user)
     );
     let LocalUserList { users: customers, total, .. } = list?;
-    let own_rates = filter.own_rates.filter(|count| *count > 0);
-    let own_rates = own_rates
-        .map(|count| format!(" For {count} of them, their own rates override the plan."))
-        .unwrap_or_default();
-    layout.done =
-        filter.changed.map(|count| format!("Done for {}.{own_rates}", plural(count, "customer")));
-    let (total, denied) = (total.unwrap_or(0), user.missing_customer_permission());
+    if let Some(changed) = filter.changed {
+        let own_rates = match filter.own_rates {
+            None | Some(0) => String::new(),
+            Some(count) => format!(" For {count} of them, their own rates override the plan."),
+        };
+        layout.done = Some(format!("Done for {}.{own_rates}", plural(changed, "customer")));
+    }
+    let total = total.unwrap_or(0);
+    let denied = user.missing_customer_permission();
     Ok(Page { layout, filter, sorting, customers, total, plans, bulk, denied })
 }
 
@@ -153,15 +155,23 @@ async fn selected(
     filter: &Filter,
     form: &FormData,
 ) -> Result<Vec<String>, RequestError> {
+    // The scope is either `ticked` or the number of matches that the page showed.
     let Ok(shown) = form.text("scope").parse::<usize>() else {
-        let ticked = Some(form.all("username")).filter(|ticked| !ticked.is_empty());
-        return ticked.ok_or_else(|| invalid("scope", "tick at least one customer"));
+        let ticked = form.all("username");
+        if ticked.is_empty() {
+            return Err(invalid("scope", "tick at least one customer"));
+        }
+        return Ok(ticked);
     };
     let mut page = filter.page(user, None).await?;
     let mut names: Vec<String> = Vec::new();
     loop {
         names.extend(page.users.into_iter().map(|customer| customer.username));
-        let Some(next) = page.next.filter(|_| names.len() <= shown) else { break };
+        // A list that has grown is refused below, so the rest of it is not needed.
+        if names.len() > shown {
+            break;
+        }
+        let Some(next) = page.next else { break };
         page = filter.page(user, Some(&next)).await?;
     }
     if names.len() != shown {
@@ -219,7 +229,8 @@ async fn change(
 async fn export(user: User, Query(filter): Query<Filter>) -> Result<Response, RequestError> {
     let clock = user.clock().await;
     let rows = move |after: Option<String>| {
-        let (user, filter) = (user.clone(), filter.clone());
+        let user = user.clone();
+        let filter = filter.clone();
         async move {
             let page = filter.page(&user, after.as_deref()).await?;
             let rows = page.users.iter().map(|one| download::row(&one.export_row(rate_input)));

@@ -51,6 +51,15 @@ struct Rules {
     denied: Option<String>,
 }
 
+impl Rules {
+    fn of(user: &User, kind: Kind, lines: Vec<RuleRow>, page: Option<usize>) -> Self {
+        Self {
+            lines: Paged::of(lines, page),
+            denied: user.missing_permission(kind.write_permission()),
+        }
+    }
+}
+
 /// The page. A list is `None` if the role may not read it.
 #[derive(Template)]
 #[template(path = "firewall.html")]
@@ -86,8 +95,8 @@ impl From<IpoeSubscriber> for Subscriber {
             state,
             class,
             // A DHCP lease implies its own binding, so show only those of static subscribers.
-            mac: subscriber.bound_mac.filter(|_| is_static),
-            line: subscriber.bound_interface.filter(|_| is_static),
+            mac: if is_static { subscriber.bound_mac } else { None },
+            line: if is_static { subscriber.bound_interface } else { None },
             seen_from: seen_from.into_iter().flatten().collect::<Vec<_>>().join(" on "),
         }
     }
@@ -137,24 +146,22 @@ async fn page(user: &User, pagination: &Pagination, forms: Forms) -> Result<Page
         drops::drops(user),
     );
     // Return the error only if the role may read none of the lists.
-    let subscribers = match (subscribers, rules.is_ok() || nat.is_ok()) {
-        (Err(refused), false) => return Err(refused),
-        (subscribers, _) => subscribers.ok().map(|list| list.subscribers),
+    let subscribers = match subscribers {
+        Ok(list) => Some(list.subscribers),
+        Err(_) if rules.is_ok() || nat.is_ok() => None,
+        Err(refused) => return Err(refused),
     };
-    let (bans, rules) = (bans.ok().map(|list| list.bans), rules.ok());
+    let bans = bans.ok().map(|list| list.bans);
+    let rules = rules.ok();
     let summary = summary(subscribers.as_deref(), bans.as_ref().map(Vec::len), rules.as_deref());
-    let list = |kind: Kind, name, lines| Rules {
-        lines: Paged::of(lines, pagination.page(name)),
-        denied: user.missing_permission(kind.write_permission()),
-    };
     let subscribers = subscribers.map(|all| all.into_iter().map(Into::into).collect());
     let bans = bans.map(|bans| bans.iter().map(|one| ban(one, &layout)).collect());
     Ok(Page {
         forms,
         subscribers: subscribers.map(|all| Paged::of(all, pagination.page("subscribers"))),
         bans: bans.map(|bans| Paged::of(bans, pagination.page("bans"))),
-        rules: rules.map(|lines| list(Kind::Rules, "rules", lines)),
-        nat: nat.ok().map(|lines| list(Kind::Nat, "nat", lines)),
+        rules: rules.map(|lines| Rules::of(user, Kind::Rules, lines, pagination.page("rules"))),
+        nat: nat.ok().map(|lines| Rules::of(user, Kind::Nat, lines, pagination.page("nat"))),
         drops,
         summary,
         denied: user.missing_permission(Permission::PolicyWrite),

@@ -60,7 +60,8 @@ impl FormData {
 
     /// Returns a field's trimmed value unless it is empty.
     pub(crate) fn given(&self, name: &str) -> Option<String> {
-        Some(self.text(name).to_owned()).filter(|text| !text.is_empty())
+        let text = self.text(name);
+        if text.is_empty() { None } else { Some(text.to_owned()) }
     }
 
     /// Returns a password field without trimming it.
@@ -86,9 +87,9 @@ impl FormData {
 
     /// Returns a field's validation error.
     pub(crate) fn error(&self, name: &str) -> Option<&str> {
-        let is_for_field =
-            |error: &&FieldError| field(&error.path) == name && self.has_field(error);
-        self.errors.iter().find(is_for_field).map(|error| &*error.message)
+        let error =
+            self.errors.iter().find(|error| field(&error.path) == name && self.has_field(error))?;
+        Some(&error.message)
     }
 
     /// Returns the errors that belong to no field of the form.
@@ -117,7 +118,8 @@ impl Forms {
     }
 
     fn refused(&self, name: &str) -> Option<&FormData> {
-        self.0.as_ref().filter(|(key, _)| *key == name).map(|(_, sent)| sent)
+        let (rejected, sent) = self.0.as_ref()?;
+        if *rejected == name { Some(sent) } else { None }
     }
 
     pub(crate) fn get(&self, name: &str) -> &FormData {
@@ -153,7 +155,7 @@ pub(crate) struct Pagination {
 
 impl Pagination {
     pub(crate) fn page(&self, list: &str) -> Option<usize> {
-        self.page.filter(|_| self.list.as_deref() == Some(list))
+        if self.list.as_deref() == Some(list) { self.page } else { None }
     }
 }
 

@@ -28,22 +28,26 @@ struct Page {
 impl Page {
     /// Returns this page's URL up to the number of a page of pools.
     fn page_link(&self) -> String {
-        let [from, to] = ["from", "to"].map(|name| url_encode(self.range.text(name)));
+        let from = url_encode(self.range.text("from"));
+        let to = url_encode(self.range.text("to"));
         format!("/graphs?period={}&from={from}&to={to}&list=pools&page=", self.period_s)
+    }
+}
+
+/// Parses a field with a time in the site's time zone into Unix seconds; `None` if it is empty.
+fn time_field(form: &FormData, name: &str, clock: &Clock) -> Result<Option<u64>, RequestError> {
+    let Some(text) = form.given(name) else { return Ok(None) };
+    match parse_time(&format!("{text} {}", clock.zone())) {
+        Some(at) => Ok(Some(at.as_secs())),
+        None => Err(invalid(name, "must be a time such as 2026-12-24 14:03")),
     }
 }
 
 /// Returns the range of dates that the form asks for, if any. Without an end, it lasts until now.
 fn chosen_span(form: &FormData, clock: &Clock) -> Result<Option<TimeSpan>, RequestError> {
-    let time = |name| {
-        let parse = |text| parse_time(&format!("{text} {}", clock.zone())).map(|at| at.as_secs());
-        let parsed = form.given(name).map(parse);
-        parsed
-            .map(|at| at.ok_or_else(|| invalid(name, "must be a time such as 2026-12-24 14:03")))
-            .transpose()
-    };
-    let (now, kept_s) = (clock.now.as_secs(), u64::from(SeriesQuery::RANGE_MAX));
-    let (from, to) = match (time("from")?, time("to")?) {
+    let now = clock.now.as_secs();
+    let kept_s = u64::from(SeriesQuery::RANGE_MAX);
+    let (from, to) = match (time_field(form, "from", clock)?, time_field(form, "to", clock)?) {
         (None, None) => return Ok(None),
         (None, Some(_)) => return Err(invalid("from", "is required")),
         (Some(from), to) => (from, to.map_or(now, |to| to.min(now))),
@@ -57,6 +61,15 @@ fn chosen_span(form: &FormData, clock: &Clock) -> Result<Option<TimeSpan>, Reque
     Ok(Some(TimeSpan { from: from.max(now.saturating_sub(kept_s)), to }))
 }
 
+/// Returns the groups or pools that have a series: the part of each series name between `prefix` and `suffix`.
+fn names_between(series: &[String], prefix: &str, suffix: &str) -> Vec<String> {
+    series
+        .iter()
+        .filter_map(|name| name.strip_prefix(prefix)?.strip_suffix(suffix))
+        .map(str::to_owned)
+        .collect()
+}
+
 async fn show(
     user: User,
     Query(period): Query<PeriodParam>,
@@ -67,14 +80,8 @@ async fn show(
         Layout::of(&user, "/graphs", "Graphs"),
         user.get::<MetricNames>("/api/v1/metrics/list")
     );
-    let (names, period_s) = (names?.names, period.or_default(PERIODS, layout.up_s));
-    let between = |prefix, suffix| -> Vec<String> {
-        names
-            .iter()
-            .filter_map(|name| name.strip_prefix(prefix)?.strip_suffix(suffix))
-            .map(Into::into)
-            .collect()
-    };
+    let names = names?.names;
+    let period_s = period.or_default(PERIODS, layout.up_s);
     let (chosen, range) = match chosen_span(&range, &layout.clock) {
         Ok(chosen) => (chosen, range),
         Err(refused) => (None, range.with("from", "").refused(&refused)),
@@ -83,21 +90,24 @@ async fn show(
     let period_s = if chosen.is_some() { 0 } else { period_s };
     let axis = Axis::of_span(&user, &layout.clock, span).await;
     let mut charts = Chart::of_cluster(&user, &axis).await;
-    for group in between("group.", ".bps_down") {
-        charts.extend(
-            Chart::of_traffic(&user, format!("Group {group}"), &format!("group.{group}"), &axis)
-                .await,
-        );
+    for group in names_between(&names, "group.", ".bps_down") {
+        let title = format!("Group {group}");
+        let series = format!("group.{group}");
+        if let Some(chart) = Chart::of_traffic(&user, title, &series, &axis).await {
+            charts.push(chart);
+        }
     }
-    let pools = Paged::of(between("pool.", ".addresses_percent"), pagination.page("pools"));
+    let pools = names_between(&names, "pool.", ".addresses_percent");
+    let pools = Paged::of(pools, pagination.page("pools"));
     for pool in &pools.rows {
         let series = [
             ("Addresses in use", format!("pool.{pool}.addresses_percent")),
             ("CGNAT port blocks in use", format!("pool.{pool}.blocks_percent")),
         ];
-        charts.extend(
-            Chart::of_series(&user, format!("Pool {pool}"), Unit::Percent, &series, &axis).await,
-        );
+        let title = format!("Pool {pool}");
+        if let Some(chart) = Chart::of_series(&user, title, Unit::Percent, &series, &axis).await {
+            charts.push(chart);
+        }
     }
     Ok(html(&Page { layout, period_s, range, charts, pools }))
 }

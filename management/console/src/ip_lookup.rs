@@ -114,22 +114,26 @@ fn describe(lookup: &Lookup, clock: &Clock) -> String {
     format!("{}{port}{}", lookup.address, at.unwrap_or_default())
 }
 
+/// Reads an audit record; `None` if it is not a lookup, or if `about` is set to another address.
+fn past_lookup(entry: &AuditEntry, about: Option<IpAddr>, clock: &Clock) -> Option<PastLookup> {
+    let address: IpAddr = entry.object.strip_prefix("address/")?.parse().ok()?;
+    let is_other_address = about.is_some_and(|about| about != address);
+    if entry.action != LOOKUP_ACTION || is_other_address {
+        return None;
+    }
+    let at = entry.after["at"].as_u64().map(|s| UnixMs(s.saturating_mul(1000)));
+    let port = entry.after["port"].as_u64().and_then(|port| u16::try_from(port).ok());
+    let lookup = Lookup { address, port, at, is_local: true };
+    Some(PastLookup {
+        when: clock.when(entry.created_at),
+        who: entry.user_id.clone(),
+        about: describe(&lookup, clock),
+    })
+}
+
 /// Extracts lookups from audit records, optionally only those for one address.
 fn past_lookups(audit: &[AuditEntry], about: Option<IpAddr>, clock: &Clock) -> Vec<PastLookup> {
-    let read = |entry: &AuditEntry| {
-        let address = entry.object.strip_prefix("address/")?.parse().ok()?;
-        let after = |name: &str| entry.after[name].as_u64();
-        let at = after("at").map(|s| UnixMs(s.saturating_mul(1000)));
-        let port = after("port").and_then(|port| port.try_into().ok());
-        let lookup = Lookup { address, port, at, is_local: true };
-        let is_wanted = entry.action == LOOKUP_ACTION && about.is_none_or(|about| about == address);
-        is_wanted.then(|| PastLookup {
-            when: clock.when(entry.created_at),
-            who: entry.user_id.clone(),
-            about: describe(&lookup, clock),
-        })
-    };
-    audit.iter().filter_map(read).take(HISTORY_ROWS).collect()
+    audit.iter().filter_map(|entry| past_lookup(entry, about, clock)).take(HISTORY_ROWS).collect()
 }
 
 /// Summarises the result in one sentence.
@@ -156,13 +160,17 @@ fn summary(lookup: &Lookup, holders: &[Holder], clock: &Clock) -> String {
 fn caveats(lookup: &Lookup, known_since: Option<u64>, clock: &Clock) -> Vec<String> {
     let mut caveats = Vec::new();
     let since = known_since.map(|s| UnixMs(s * 1000));
-    if let Some(since) = since.filter(|since| lookup.at.is_none_or(|at| at < *since)) {
+    if let Some(since) = since
+        && lookup.at.is_none_or(|at| at < since)
+    {
         caveats.push(format!(
             "The records begin at {}. Sessions that ended earlier are unknown.",
             clock.exact(since)
         ));
     }
-    if let Some(at) = lookup.at.filter(|_| lookup.is_local)
+    // An ambiguous local time is parsed as its first occurrence, so the clock reads the same an hour later.
+    if lookup.is_local
+        && let Some(at) = lookup.at
         && clock.exact(at) == clock.exact(UnixMs(at.0 + HOUR_MS))
     {
         caveats.push(
@@ -194,8 +202,12 @@ impl From<NatHolder> for Holder {
 /// Fetches the subscribers who held the address, or port blocks of it.
 async fn holders(user: &User, lookup: &Lookup) -> Result<NatHolders, RequestError> {
     let mut query = Vec::new();
-    query.extend(lookup.port.map(|port| format!("port={port}")));
-    query.extend(lookup.at.map(|at| format!("at={}", at.as_secs())));
+    if let Some(port) = lookup.port {
+        query.push(format!("port={port}"));
+    }
+    if let Some(at) = lookup.at {
+        query.push(format!("at={}", at.as_secs()));
+    }
     let path = format!("/api/v1/cgnat/holders/{}?{}", lookup.address, query.join("&"));
     user.get(&path).await
 }
@@ -204,21 +216,19 @@ async fn result(user: &User, lookup: &Lookup, clock: &Clock) -> Result<LookupRes
     let found = holders(user, lookup).await?;
     let mut caveats = caveats(lookup, found.known_since, clock);
     if lookup.at.is_some() && !found.complete {
-        let since = found
-            .logged_since
-            .map(|s| format!(" The log begins {}.", clock.exact(UnixMs(s * 1000))));
-        caveats.push(format!(
-            "The records for that time are incomplete.{}",
-            since.unwrap_or_default()
-        ));
+        let since = match found.logged_since {
+            Some(s) => format!(" The log begins {}.", clock.exact(UnixMs(s * 1000))),
+            None => String::new(),
+        };
+        caveats.push(format!("The records for that time are incomplete.{since}"));
     }
     caveats.extend(found.notes());
     let is_corrected = found.clock_offset_s.is_some();
-    let open_ended = found.holders.iter().filter(|holder| holder.lasted_longer);
-    caveats.extend(
-        open_ended
-            .map(|holder| format!("{} may have kept it after the end shown.", holder.username)),
-    );
+    for holder in &found.holders {
+        if holder.lasted_longer {
+            caveats.push(format!("{} may have kept it after the end shown.", holder.username));
+        }
+    }
     let holders: Vec<Holder> = found.holders.into_iter().map(Into::into).collect();
     // A clock offset could attribute the address to the wrong subscriber.
     let cluster_clock = user.get::<ClockInfo>("/api/v1/cluster/clock").await.ok();
@@ -235,7 +245,11 @@ async fn result(user: &User, lookup: &Lookup, clock: &Clock) -> Result<LookupRes
 
 async fn show(user: User, Query(form): Query<FormData>) -> Result<Response, RequestError> {
     let mut layout = Layout::of(&user, "/address", "IP lookup").await;
-    let requested = form.given("address").map(|_| lookup(&form, layout.clock.now)).transpose();
+    let requested = if form.text("address").is_empty() {
+        Ok(None)
+    } else {
+        lookup(&form, layout.clock.now).map(Some)
+    };
     let found = match &requested {
         Ok(Some(lookup)) => result(&user, lookup, &layout.clock).await.map(Some),
         Ok(None) => Ok(None),

@@ -62,20 +62,20 @@ type MenuGroup = (&'static str, Vec<(&'static str, &'static str)>);
 
 /// Returns the menu entries that a role may see.
 fn menu(permissions: PermissionSet) -> Vec<MenuGroup> {
-    let is_shown = |(.., needs): &&Entry| {
-        needs.is_empty() || needs.iter().any(|permission| permissions.contains(*permission))
-    };
-    let group = |(heading, entries): &(&'static str, &[Entry])| {
-        (
-            *heading,
-            entries
-                .iter()
-                .filter(is_shown)
-                .map(|(path, name, _)| (*path, *name))
-                .collect::<Vec<_>>(),
-        )
-    };
-    MENU.iter().map(group).filter(|(_, entries)| !entries.is_empty()).collect()
+    let mut groups = Vec::new();
+    for &(heading, entries) in MENU {
+        let mut shown = Vec::new();
+        for &(path, label, needs) in entries {
+            let is_for_everyone = needs.is_empty();
+            if is_for_everyone || needs.iter().any(|needed| permissions.contains(*needed)) {
+                shown.push((path, label));
+            }
+        }
+        if !shown.is_empty() {
+            groups.push((heading, shown));
+        }
+    }
+    groups
 }
 
 /// Returns the path of the menu entry that links to `path`, if there is one.
@@ -167,8 +167,10 @@ pub(crate) fn redirect(path: &str) -> Response {
 
 /// Redirects to an anchor on `page`, keeping the pagination of the page that submitted the form.
 pub(crate) fn redirect_back(user: &User, page: &str, anchor: &str) -> Response {
-    let is_same = |from: &&str| from.split('?').next() == Some(page);
-    let from = user.from.as_deref().filter(is_same).unwrap_or(page);
+    let from = match user.from.as_deref() {
+        Some(from) if from.split('?').next() == Some(page) => from,
+        _ => page,
+    };
     redirect(&format!("{from}#{anchor}"))
 }
 
@@ -247,12 +249,16 @@ impl IntoResponse for RequestError {
     }
 }
 
+/// Returns the value of a header; `None` if it is missing or not printable ASCII.
+pub(crate) fn header_text(headers: &HeaderMap, name: header::HeaderName) -> Option<&str> {
+    headers.get(name)?.to_str().ok()
+}
+
 /// CSRF check: whether the request's `Origin` header matches its `Host`.
 fn is_same_origin(headers: &HeaderMap) -> bool {
-    let text = |name| headers.get(name).and_then(|value: &HeaderValue| value.to_str().ok());
-    let Some(origin) = text(header::ORIGIN) else { return false };
-    let from = origin.split_once("://").map(|(_, host)| host);
-    from.is_some() && from == text(header::HOST)
+    let Some(origin) = header_text(headers, header::ORIGIN) else { return false };
+    let Some((_scheme, host)) = origin.split_once("://") else { return false };
+    header_text(headers, header::HOST) == Some(host)
 }
 
 /// Middleware that rejects cross-origin writes and WebSocket upgrades, and sets the security headers.

@@ -85,19 +85,21 @@ struct LimitPage {
 impl LimitPage {
     /// Returns the label of each figure, with its download and upload value.
     fn figures(&self) -> Vec<(String, [String; 2])> {
-        let LimitStatus { down, up, .. } = &self.detail.limit;
-        let row = |label: &str, format: fn(&LimitTraffic) -> String| {
-            (label.to_owned(), [down, up].map(format))
-        };
         vec![
-            row("Members get", |one| format!("{} % of their rates", one.share_percent())),
-            row("Sum of the members' rates", subscribed),
-            row("Sum of their guarantees", |one| amount(one.guaranteed_bps)),
-            row("Full today", |one| hours(one.congested_today_s)),
-            row(&format!("Full in {CONGESTION_DAYS} days"), |one| hours(one.congested_s)),
-            row("Forwarded", |one| text::bytes(one.bytes)),
-            row("Dropped", |one| plural(one.dropped_packets, "packet")),
+            self.figure("Members get", |one| format!("{} % of their rates", one.share_percent())),
+            self.figure("Sum of the members' rates", subscribed),
+            self.figure("Sum of their guarantees", |one| amount(one.guaranteed_bps)),
+            self.figure("Full today", |one| hours(one.congested_today_s)),
+            self.figure(&format!("Full in {CONGESTION_DAYS} days"), |one| hours(one.congested_s)),
+            self.figure("Forwarded", |one| text::bytes(one.bytes)),
+            self.figure("Dropped", |one| plural(one.dropped_packets, "packet")),
         ]
+    }
+
+    /// Formats one figure for both directions.
+    fn figure(&self, label: &str, format: fn(&LimitTraffic) -> String) -> (String, [String; 2]) {
+        let LimitStatus { down, up, .. } = &self.detail.limit;
+        (label.to_owned(), [format(down), format(up)])
     }
 }
 
@@ -167,12 +169,14 @@ fn list_verdict(list: &LimitList) -> Verdict {
     Verdict { severity, summary, detail }
 }
 
-fn limit_verdict(limit @ LimitStatus { name, .. }: &LimitStatus) -> Verdict {
-    let directions = [("download", &limit.down), ("upload", &limit.up)].into_iter();
-    let full = directions.filter(|(_, traffic)| traffic.is_congested());
-    let shares = Vec::from_iter(full.map(|(direction, traffic)| {
-        format!("{} % of their {direction} rates", traffic.share_percent())
-    }));
+fn limit_verdict(limit: &LimitStatus) -> Verdict {
+    let name = &limit.name;
+    let mut shares = Vec::new();
+    for (direction, traffic) in [("download", &limit.down), ("upload", &limit.up)] {
+        if traffic.is_congested() {
+            shares.push(format!("{} % of their {direction} rates", traffic.share_percent()));
+        }
+    }
     let online = format!("{} online.", plural(limit.members, "member"));
     if shares.is_empty() {
         return Verdict {
@@ -198,19 +202,24 @@ async fn list(user: User, Query(params): Query<Params>) -> Result<Response, Requ
         user.get::<LimitList>("/api/v1/limits")
     );
     let list = list?;
-    layout.done = params.saved.then(|| crate::settings::SAVED.to_owned());
+    if params.saved {
+        layout.done = Some(crate::settings::SAVED.to_owned());
+    }
     let verdict = list_verdict(&list);
     let LimitList { mut limits, count, unknown, unreachable } = list;
     let warnings = limits.iter().filter(|one| !one.warnings.is_empty()).take(WARNINGS_MAX);
     let warnings = warnings.map(|one| (one.name.clone(), one.warnings.join("; "))).collect();
     let search = api::text::fold_letters(params.search.trim());
-    let has_it = |text: &str| api::text::fold_letters(text).contains(&search);
-    limits.retain(|one| has_it(&one.name) || has_it(&one.description));
+    limits.retain(|one| {
+        api::text::fold_letters(&one.name).contains(&search)
+            || api::text::fold_letters(&one.description).contains(&search)
+    });
     if params.congested {
         limits.retain(|one| is_full(one) || congested_s(one) > 0);
         limits.sort_by_key(|one| Reverse(congested_s(one)));
     }
-    let (limits, may_edit) = (Paged::of(limits, params.page), may_edit(&user));
+    let limits = Paged::of(limits, params.page);
+    let may_edit = may_edit(&user);
     Ok(html(&ListPage {
         layout,
         verdict,
@@ -237,9 +246,11 @@ async fn show(
         user.get::<LimitDetail>(&path),
         user.get::<LimitMemberList>(&members),
     );
-    let (mut detail, members) = (detail?, members?);
+    let mut detail = detail?;
+    let members = members?;
     let children = Paged::of(std::mem::take(&mut detail.children), params.page);
-    let (verdict, may_edit) = (limit_verdict(&detail.limit), may_edit(&user));
+    let verdict = limit_verdict(&detail.limit);
+    let may_edit = may_edit(&user);
     Ok(html(&LimitPage { layout, verdict, detail, children, members, may_edit }))
 }
 

@@ -6,7 +6,7 @@
 mod sso;
 
 use crate::client::{Console, RequestError, User};
-use crate::layout::{error_page, html, redirect, with_error_status};
+use crate::layout::{error_page, header_text, html, redirect, with_error_status};
 use api::types::{LoginAnswer, LoginRequest, RefreshRequest, TokenAnswer, TotpLoginRequest};
 use askama::Template;
 use axum::Form;
@@ -31,7 +31,7 @@ fn cookie(headers: &HeaderMap, name: &str) -> Option<Secret> {
     let all = headers.get_all(COOKIE).iter().filter_map(|value| value.to_str().ok());
     let mut pairs = all.flat_map(|value| value.split(';')).filter_map(|one| one.split_once('='));
     let (_, value) = pairs.find(|(found, _)| found.trim() == name)?;
-    (!value.is_empty()).then(|| Secret::new(value.trim()))
+    if value.is_empty() { None } else { Some(Secret::new(value.trim())) }
 }
 
 /// Returns the access token from the request's cookies.
@@ -48,10 +48,13 @@ fn set_cookie(name: &str, value: &str, max_age_s: u64) -> HeaderValue {
 
 /// Returns `next` if it is a local path, and `/` otherwise. This prevents open redirects.
 fn local_path(next: Option<&str>) -> &str {
-    let next = next.filter(|next| next.starts_with('/') && !next.starts_with("/login"));
+    let Some(next) = next else { return "/" };
+    let Some(after_slash) = next.strip_prefix('/') else { return "/" };
     // Browsers read `//host` and `/\host` as another host.
-    next.filter(|next| !next[1..].starts_with(['/', '\\']) && next.bytes().all(|b| b > b' '))
-        .unwrap_or("/")
+    let is_other_host = after_slash.starts_with(['/', '\\']);
+    let has_space_or_control = next.bytes().any(|byte| byte <= b' ');
+    let is_login_page = next.starts_with("/login");
+    if is_other_host || has_space_or_control || is_login_page { "/" } else { next }
 }
 
 /// Query parameter that marks a form submission as discarded because the login had expired.
@@ -65,13 +68,14 @@ fn was_discarded(uri: &Uri) -> bool {
 /// Returns the path of the page that submitted a form, with the query parameter `more` appended; `None` if it is on
 /// another host.
 fn page_of_form(headers: &HeaderMap, more: &str) -> Option<String> {
-    let text = |name| headers.get(name).and_then(|value: &HeaderValue| value.to_str().ok());
-    let from: Uri = text(REFERER)?.parse().ok()?;
-    let is_same_host = from.authority().map(Authority::as_str) == text(HOST);
+    let from: Uri = header_text(headers, REFERER)?.parse().ok()?;
+    if from.authority().map(Authority::as_str) != header_text(headers, HOST) {
+        return None;
+    }
     let pairs = from.query().unwrap_or_default().split('&').filter(|pair| *pair != UNDONE);
     let pairs: Vec<_> = pairs.chain([more]).filter(|pair| !pair.is_empty()).collect();
     let sign = if pairs.is_empty() { "" } else { "?" };
-    is_same_host.then(|| format!("{}{sign}{}", from.path(), pairs.join("&")))
+    Some(format!("{}{sign}{}", from.path(), pairs.join("&")))
 }
 
 /// The reason why a request has no usable login.

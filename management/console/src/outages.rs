@@ -30,7 +30,8 @@ const API_PAGES_MAX: usize = 10;
 /// Fetches the sessions that ended since `since`, newest first, and whether the list is truncated.
 async fn ended(user: &User, since: u64) -> Result<(Vec<PastSession>, bool), RequestError> {
     let path = format!("/api/v1/subscribers/past?consistency=local&limit=1000&since={since}");
-    let (mut sessions, mut after) = (Vec::new(), String::new());
+    let mut sessions = Vec::new();
+    let mut after = String::new();
     for _ in 0..API_PAGES_MAX {
         let list = user.get::<PastList>(&format!("{path}{after}")).await?;
         sessions.extend(list.sessions);
@@ -62,7 +63,8 @@ fn summarise(all: &[&Disturbance], clock: &Clock) -> Verdict {
             format!("{subscribers} dropped on {} at {at}.", one.interface)
         }
         [.., first] => {
-            let (times, since) = (all.len(), clock.when(first.started_at));
+            let times = all.len();
+            let since = clock.when(first.started_at);
             format!("{subscribers} dropped in {times} outages since {since}.")
         }
     };
@@ -75,7 +77,8 @@ fn summarise(all: &[&Disturbance], clock: &Clock) -> Verdict {
         (_, 0) => (Severity::Ok, "All are back online.".to_owned()),
         (_, offline) => {
             let severity = if offline > back { Severity::Critical } else { Severity::Warning };
-            let (back, offline) = (count(back as u64), count(offline as u64));
+            let back = count(back as u64);
+            let offline = count(offline as u64);
             (severity, format!("Back online: {back}. Still offline: {offline}."))
         }
     };
@@ -134,11 +137,12 @@ async fn list(user: User, Query(wanted): Query<OutageParams>) -> Result<Response
     let (mut layout, losses) =
         tokio::join!(Layout::of(&user, "/disturbances", ""), read(&user, wanted.since));
     let (losses, is_truncated) = losses?;
-    let is_wanted = |loss: &Loss| {
-        let at = loss.mass.as_ref().map(|all| all.started_at);
+    let found = losses.into_iter().find(|loss| {
+        // Isolated drops have no start time, and neither has the link to them.
+        let at = loss.mass.as_ref().map(|outage| outage.started_at);
         loss.place == wanted.place && at == wanted.at
-    };
-    let Some(loss) = losses.into_iter().find(is_wanted) else {
+    });
+    let Some(loss) = found else {
         return Err(ApiError::not_found("an outage on that interface at that time").into());
     };
     layout.title = loss.summary(&layout.clock);

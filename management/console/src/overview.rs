@@ -87,18 +87,24 @@ async fn render_live(user: &User) -> Result<Arc<LiveView>, RequestError> {
         user.get::<DisturbanceList>("/api/v1/subscribers/disturbances?consistency=local"),
         user.clock(),
     );
-    let (status, takeovers, now) = (status?, takeovers?, clock.now);
+    let status = status?;
+    let takeovers = takeovers?;
+    let now = clock.now;
     let verdict = verdict(&status);
     let full = pools.ok().and_then(|list| almost_full(&list.pools, growth));
     // Render the page without the data that the role may not read.
     let audit = audit.map(|list| list.audit).unwrap_or_default();
     let disturbances = disturbances.map(|list| list.disturbances).unwrap_or_default();
     let mut alerts = outage_alerts(&disturbances, &clock);
-    alerts.extend(commit_alert(pending.ok().as_ref(), now));
+    if let Some(alert) = commit_alert(pending.ok().as_ref(), now) {
+        alerts.push(alert);
+    }
     alerts.extend(status.problems.iter().map(problem_alert));
     // The forecast can warn earlier than the health check.
     let is_reported = status.problems.iter().any(|problem| problem.check == HealthCheck::Pools);
-    alerts.extend(full.filter(|_| !is_reported).map(|text| Alert { text, link: "/capacity" }));
+    if !is_reported && let Some(text) = full {
+        alerts.push(Alert { text, link: "/capacity" });
+    }
     let activity = activity(audit, disturbances, &takeovers);
     let mut parts = vec![
         Fragment::of("verdict", &verdict)?,

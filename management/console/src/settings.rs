@@ -59,7 +59,9 @@ impl Params {
             return Ok(Vec::new());
         }
         let mut keys = keys(&self.at).map_err(|error| invalid("at", error.to_string()))?;
-        keys.extend(self.new.then(|| NEW.to_owned()));
+        if self.new {
+            keys.push(NEW.to_owned());
+        }
         Ok(keys)
     }
 }
@@ -133,7 +135,7 @@ struct Page {
     flow_export: Option<FlowExportStatus>,
     /// What saving the submitted form would cause.
     warnings: Vec<FieldError>,
-    /// Whether they are about deleting the entry.
+    /// Whether the warnings are about deleting the entry.
     is_deleting: bool,
     denied: Option<String>,
 }
@@ -150,28 +152,39 @@ async fn running(user: &User) -> Result<Value, RequestError> {
 }
 
 async fn page(user: &User, params: &Params, pagination: &Pagination) -> Result<Page, RequestError> {
-    let (keys, tree) = (params.keys()?, running(user).await?);
-    let unknown = || ApiError::not_found(params.at.clone());
-    let own = setting(&keys).ok_or_else(unknown)?;
+    let keys = params.keys()?;
+    let tree = running(user).await?;
+    let Some(own) = setting(&keys) else {
+        return Err(ApiError::not_found(params.at.clone()).into());
+    };
     let is_missing = is_entry(&keys) && !params.new && value_at(&tree, &keys).is_none();
-    if is_missing || !matches!(own.kind, SettingKind::Section { .. } | SettingKind::Map) {
-        return Err(unknown().into());
+    // A single value is a field on the page of its section.
+    let has_page = matches!(own.kind, SettingKind::Section { .. } | SettingKind::Map);
+    if is_missing || !has_page {
+        return Err(ApiError::not_found(params.at.clone()).into());
     }
     let open = match keys.first() {
         Some(section) if section == "limits" => crate::limits::PATH,
         _ => menu_entry(&link(&keys[..keys.len().min(1)])).unwrap_or("/settings"),
     };
     let mut layout = Layout::of(user, open, label::title(&keys, params.new)).await;
-    layout.done = params.saved.then(|| SAVED.to_owned());
+    if params.saved {
+        layout.done = Some(SAVED.to_owned());
+    }
     let form = SettingsForm::of(&keys, &tree, params.new);
-    let mut maps: Vec<_> = form.maps.iter().filter(|_| !params.new).collect();
+    // An entry that is not saved yet has no lists.
+    let mut maps: Vec<&Vec<String>> =
+        if params.new { Vec::new() } else { form.maps.iter().collect() };
     // Nested lists first, such as RADIUS servers before attribute mappings.
     maps.sort_by_key(|map| std::cmp::Reverse(map.len()));
     let new = if params.new { "&new=true" } else { "" };
-    let (radius, neighbours) = match params.at.as_str() {
-        "radius" => (user.get("/api/v1/radius/status").await.ok(), None),
-        "bgp" | "ospf" | "bfd" => (None, Neighbours::of(user).await),
-        _ => (None, None),
+    let radius = match params.at.as_str() {
+        "radius" => user.get("/api/v1/radius/status").await.ok(),
+        _ => None,
+    };
+    let neighbours = match params.at.as_str() {
+        "bgp" | "ospf" | "bfd" => Neighbours::of(user).await,
+        _ => None,
     };
     let flow_export = match params.at.as_str() {
         "flow_export" => user.get("/api/v1/flow-export/status?consistency=local").await.ok(),
@@ -185,10 +198,10 @@ async fn page(user: &User, params: &Params, pagination: &Pagination) -> Result<P
         is_deleting: false,
         about: label::plain(&own.description),
         link: format!("/settings?at={}{new}", url_encode(&params.at)),
-        back: is_entry(&keys).then(|| listing_link(&keys)),
+        back: if is_entry(&keys) { Some(listing_link(&keys)) } else { None },
         is_new: params.new,
         lists: maps.iter().map(|map| List::of(map, keys.len(), &tree, pagination)).collect(),
-        test: (keys == ["radius"]).then(|| TestLogin::of(user, &tree)),
+        test: if keys == ["radius"] { Some(TestLogin::of(user, &tree)) } else { None },
         denied: user.missing_permission(Permission::BackupWrite),
         form,
         layout,
@@ -254,15 +267,17 @@ async fn unseen_warnings(
     let request = ApplyRequest { changes: changes.to_vec(), comment: String::new() };
     let CompareResponse { warnings, errors, .. } =
         user.send(Method::POST, "/api/v1/system/config/apply/preview", Some(&request)).await?;
-    let is_new = |warning: &FieldError| !sent.has(WARNED, &warning.path);
-    Ok(if errors.is_empty() && warnings.iter().any(is_new) { warnings } else { Vec::new() })
+    let has_unseen = warnings.iter().any(|warning| !sent.has(WARNED, &warning.path));
+    // Invalid changes go on to the commit, which refuses them with their errors.
+    Ok(if errors.is_empty() && has_unseen { warnings } else { Vec::new() })
 }
 
 /// Commits changes, unless they have a warning that the user has not seen. Then it shows the form again.
 async fn apply_or_warn(
     user: &User,
     params: &Params,
-    (keys, verb): (&[String], &str),
+    keys: &[String],
+    verb: &str,
     sent: &FormData,
     changes: Vec<SetRequest>,
 ) -> Result<Response, RequestError> {
@@ -280,22 +295,28 @@ async fn save(
     Query(params): Query<Params>,
     Form(sent): Form<FormData>,
 ) -> Result<Response, RequestError> {
-    let (mut keys, tree) = (params.keys()?, running(&user).await?);
+    let mut keys = params.keys()?;
+    let tree = running(&user).await?;
     let form = SettingsForm::of(&keys, &tree, params.new);
-    if let Some(name) = keys.last_mut().filter(|_| params.new) {
-        sent.text(NAME).clone_into(name);
+    let name = sent.text(NAME);
+    // The last key of a new entry is a placeholder until here.
+    if params.new
+        && let Some(last) = keys.last_mut()
+    {
+        name.clone_into(last);
     }
     let mut changes = form.changes(&keys, &sent);
-    let done = match (params.new, value_at(&tree, &keys)) {
-        (true, _) if sent.text(NAME).is_empty() || sent.text(NAME).contains('"') => {
-            Err(invalid(NAME, "is required, and must not contain double quotes"))
-        }
-        (true, Some(_)) => Err(invalid(NAME, "is taken")),
-        (true, None) => {
-            changes.insert(0, SetRequest { path: path(&keys), value: json!({}) });
-            apply_or_warn(&user, &params, (&keys, "added"), &sent, changes).await
-        }
-        (false, _) => apply_or_warn(&user, &params, (&keys, "changed"), &sent, changes).await,
+    let done = if !params.new {
+        apply_or_warn(&user, &params, &keys, "changed", &sent, changes).await
+    } else if name.is_empty() || name.contains('"') {
+        // Paths put keys in double quotes, and cannot escape one.
+        Err(invalid(NAME, "is required, and must not contain double quotes"))
+    } else if value_at(&tree, &keys).is_some() {
+        Err(invalid(NAME, "is taken"))
+    } else {
+        // This creates the entry even if no field was edited.
+        changes.insert(0, SetRequest { path: path(&keys), value: json!({}) });
+        apply_or_warn(&user, &params, &keys, "added", &sent, changes).await
     };
     match done {
         Ok(next) => Ok(next),
@@ -310,7 +331,7 @@ async fn delete(
 ) -> Result<Response, RequestError> {
     let keys = params.keys()?;
     let changes = vec![SetRequest { path: path(&keys), value: Value::Null }];
-    match apply_or_warn(&user, &params, (&keys, REMOVED), &sent, changes).await {
+    match apply_or_warn(&user, &params, &keys, REMOVED, &sent, changes).await {
         Ok(next) => Ok(next),
         Err(refused) => rejected(&user, &params, &keys, &FormData::default(), &refused).await,
     }

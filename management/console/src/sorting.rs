@@ -43,7 +43,10 @@ impl Sorting {
     }
 
     pub(crate) fn previous(&self) -> Option<String> {
-        (self.offset > 0).then(|| self.query(self.offset.saturating_sub(ROWS)))
+        if self.offset == 0 {
+            return None;
+        }
+        Some(self.query(self.offset.saturating_sub(ROWS)))
     }
 
     pub(crate) fn next(&self) -> String {

@@ -131,12 +131,17 @@ fn recent_refusals(refused: &[RefusedLogin], now: UnixMs) -> Option<String> {
 }
 
 fn highlights(refused: &[RefusedLogin], waiting: Option<usize>, now: UnixMs) -> Vec<Highlight> {
-    let refused = recent_refusals(refused, now);
-    let refused = refused.map(|text| Highlight { text, link: "/subscribers/refused" });
-    let waiting = waiting.filter(|n| *n > 0).map(waiting::summary);
-    let waiting = waiting.map(|text| Highlight { text, link: "/subscribers/waiting" });
-    let most = Highlight { text: "Top talkers today".to_owned(), link: "/subscribers/most" };
-    refused.into_iter().chain(waiting).chain([most]).collect()
+    let mut highlights = Vec::new();
+    if let Some(text) = recent_refusals(refused, now) {
+        highlights.push(Highlight { text, link: "/subscribers/refused" });
+    }
+    if let Some(hosts) = waiting
+        && hosts > 0
+    {
+        highlights.push(Highlight { text: waiting::summary(hosts), link: "/subscribers/waiting" });
+    }
+    highlights.push(Highlight { text: "Top talkers today".to_owned(), link: "/subscribers/most" });
+    highlights
 }
 
 /// Renders a page of all online sessions.
@@ -153,7 +158,7 @@ async fn all(user: &User, params: Params) -> Result<Response, RequestError> {
     layout.title = online(&totals?);
     let refused = refused.map(|list| list.refused).unwrap_or_default();
     let highlights = highlights(&refused, waiting.ok().map(|list| list.count), layout.clock.now);
-    let (sessions, next) = (list.sessions, list.next);
+    let SubscriberList { sessions, next, .. } = list;
     Ok(html(&Page { layout, highlights, params, sessions, next, offline: Vec::new() }))
 }
 
@@ -167,7 +172,7 @@ async fn search(user: &User, params: Params) -> Result<Response, RequestError> {
     }
     let offline = matches.offline();
     layout.title = matches.headline(params.search.trim(), offline.len());
-    let (sessions, next) = (matches.sessions.sessions, matches.sessions.next);
+    let SubscriberList { sessions, next, .. } = matches.sessions;
     Ok(html(&Page { layout, highlights: Vec::new(), params, sessions, next, offline }))
 }
 

@@ -59,8 +59,10 @@ pub(crate) fn rate_input(bps: u64) -> String {
 pub(crate) fn limit(bps: u64) -> String {
     let Some(digits) = bps.checked_ilog10() else { return "unlimited".to_owned() };
     let thousands = (digits / 3).min(4);
-    let (unit, prefix) = (1000_u64.pow(thousands), ["", "k", "M", "G", "T"][thousands as usize]);
-    let number = format!("{}.{:02$}", bps / unit, bps % unit, 3 * thousands as usize);
+    let unit = 1000_u64.pow(thousands);
+    let prefix = ["", "k", "M", "G", "T"][thousands as usize];
+    let decimals = 3 * thousands as usize;
+    let number = format!("{}.{:0decimals$}", bps / unit, bps % unit);
     format!("{} {prefix}bit/s", number.trim_end_matches('0').trim_end_matches('.'))
 }
 

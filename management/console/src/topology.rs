@@ -45,17 +45,21 @@ pub(crate) struct Diagram {
 /// Returns the outage of the group's last failover, for one minute after it.
 fn moved(group: &GroupStatus, takeovers: &[Takeover], now: UnixMs) -> Option<String> {
     let last = takeovers.iter().find(|one| one.group == group.name)?;
-    let is_fresh = last.at + MARKED_S > now.as_secs() && last.from.is_some();
-    is_fresh.then(|| gap(last).unwrap_or_else(|| "just now".to_owned()))
+    let is_fresh = last.at + MARKED_S > now.as_secs();
+    let is_first_assignment = last.from.is_none();
+    if !is_fresh || is_first_assignment {
+        return None;
+    }
+    Some(gap(last).unwrap_or_else(|| "just now".to_owned()))
 }
 
 fn paths(group: &GroupStatus, moved: Option<&String>, top: u32) -> Vec<NodePath> {
     let mut nodes: Vec<_> = group.nodes.iter().collect();
-    let is_owner = |name: &str| group.owner.as_deref() == Some(name);
     // Sort by name, so that a failover moves the thick line instead of reordering the rows.
     nodes.sort_by(|a, b| a.name.cmp(&b.name));
     let paths = nodes.into_iter().zip(0..).map(|(node, n)| {
-        let (class, about) = match (is_owner(&node.name), node.fence, node.eligible) {
+        let is_owner = group.owner.as_ref() == Some(&node.name);
+        let (class, about) = match (is_owner, node.fence, node.eligible) {
             (true, Some(Fence::Open), _) => ("owner", "active, forwarding".to_owned()),
             (true, _, _) => ("away", "assigned, but fenced".to_owned()),
             (false, _, true) => ("ready", "standby, ready".to_owned()),
@@ -63,7 +67,7 @@ fn paths(group: &GroupStatus, moved: Option<&String>, top: u32) -> Vec<NodePath>
                 ("away", node.reason.clone().unwrap_or_else(|| "not ready".to_owned()))
             }
         };
-        let moved = moved.filter(|_| is_owner(&node.name)).cloned();
+        let moved = if is_owner { moved.cloned() } else { None };
         NodePath { y: top + n * ROW, node: node.name.clone(), about, class, moved }
     });
     paths.collect()

@@ -1,4 +1,4 @@
-//! Users page (`/accounts`): the user's own 2FA, accounts, roles, API keys and webhooks.
+//! Users page (`/people`): the user's own 2FA, accounts, roles, API keys and webhooks.
 
 mod accounts;
 mod api_keys;
@@ -77,19 +77,24 @@ impl SecretPage {
 
 /// Returns the roles as select options, with their descriptions.
 fn choices(roles: &[RoleInfo]) -> Vec<(String, String)> {
-    let label = |role: &RoleInfo| match role.description.as_str() {
-        "" => role.name.clone(),
-        about => format!("{}: {about}", role.name),
-    };
-    roles.iter().map(|role| (role.name.clone(), label(role))).collect()
+    let mut choices = Vec::new();
+    for role in roles {
+        let label = match role.description.as_str() {
+            "" => role.name.clone(),
+            about => format!("{}: {about}", role.name),
+        };
+        choices.push((role.name.clone(), label));
+    }
+    choices
 }
 
 /// Summarises the security risks: users without 2FA, and the oldest API key.
 fn summary(accounts: &[UserInfo], keys: &[ApiKeyInfo], now: UnixMs) -> String {
-    let enabled = || accounts.iter().filter(|account| account.enabled);
+    let enabled: Vec<&UserInfo> = accounts.iter().filter(|account| account.enabled).collect();
+    // A RADIUS server's challenge counts as 2FA.
     let without_2fa =
-        enabled().filter(|account| !account.totp_enabled && !account.radius_challenge).count();
-    let mut text = plural(enabled().count() as u64, "enabled user");
+        enabled.iter().filter(|account| !account.totp_enabled && !account.radius_challenge).count();
+    let mut text = plural(enabled.len() as u64, "enabled user");
     text += &match without_2fa {
         0 => ", all with 2FA.".to_owned(),
         n => format!(", {n} of them without 2FA."),
@@ -140,7 +145,8 @@ async fn page(user: &User, pagination: &Pagination, forms: Forms) -> Result<Page
         user.get::<ApiKeyList>("/api/v1/auth/api-keys"),
         user.get::<WebhookList>("/api/v1/webhooks"),
     );
-    let (mut directory, mut text) = (None, String::new());
+    let mut directory = None;
+    let mut text = String::new();
     if let (Ok(accounts), Ok(roles), Ok(keys)) = (accounts, roles, keys) {
         text = summary(&accounts.users, &keys.api_keys, layout.clock.now);
         let accounts = accounts.users.into_iter().map(|account| Account::of(account, &layout));

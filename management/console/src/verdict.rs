@@ -54,9 +54,8 @@ pub(crate) fn is_served(group: &GroupStatus) -> bool {
 /// Says who takes over if each active node fails.
 fn takeover_plans(status: &ClusterStatus) -> String {
     let mut plans = Vec::new();
-    for (group, owner) in
-        status.groups.iter().filter_map(|group| Some((group, group.owner.as_ref()?)))
-    {
+    for group in &status.groups {
+        let Some(owner) = &group.owner else { continue };
         let text = match group.nodes.iter().find(|node| node.eligible && node.name != *owner) {
             Some(standby) => format!("If {owner} fails, {} takes over.", standby.name),
             None => format!("{owner} has no standby."),

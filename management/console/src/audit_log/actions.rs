@@ -88,11 +88,11 @@ fn describe_edit(entry: &AuditEntry) -> String {
 
 /// Describes an import or a bulk change of customers.
 fn describe_customers(entry: &AuditEntry) -> Option<String> {
-    let number = |name: &str| entry.after[name].as_u64().unwrap_or_default();
-    let customers = plural(number("count"), "customer");
+    let customers = plural(entry.after["count"].as_u64().unwrap_or_default(), "customer");
     match (&*entry.action, entry.after["state"].as_str(), entry.after["plan"].as_str()) {
         ("local_user.import", ..) => {
-            let (added, changed) = (number("added"), number("changed"));
+            let added = entry.after["added"].as_u64().unwrap_or_default();
+            let changed = entry.after["changed"].as_u64().unwrap_or_default();
             let customers = plural(added + changed, "customer");
             Some(format!("imported {customers} ({} new, {} changed)", count(added), count(changed)))
         }
@@ -137,9 +137,10 @@ pub(crate) fn describe(entry: &AuditEntry) -> String {
         return text;
     }
     if action == COMMIT {
-        let why = entry.after["comment"].as_str().filter(|why| !why.is_empty());
-        let why = why.map(|why| format!(": {why}")).unwrap_or_default();
-        return format!("committed the configuration{why}");
+        return match entry.after["comment"].as_str() {
+            None | Some("") => "committed the configuration".to_owned(),
+            Some(comment) => format!("committed the configuration: {comment}"),
+        };
     }
     if action.starts_with("config.") {
         return describe_edit(entry);

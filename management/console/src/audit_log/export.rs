@@ -25,7 +25,9 @@ async fn send(user: User, Query(params): Query<Params>) -> Result<Response, Requ
     let clock = user.clock().await;
     let row_clock = clock.clone();
     let rows = move |cursor| {
-        let (user, filter, clock) = (user.clone(), filter.clone(), row_clock.clone());
+        let user = user.clone();
+        let filter = filter.clone();
+        let clock = row_clock.clone();
         async move {
             let part = read(&user, &filter, cursor).await?;
             Ok((part.entries.iter().map(|entry| row(entry, &clock)).collect(), part.next))

@@ -69,8 +69,11 @@ fn cells(row: &str) -> Vec<Vec<Span>> {
 
 /// Returns the text of a list item without its bullet or number.
 fn item(line: &str) -> Option<&str> {
-    let numbered = line.split_once(". ").filter(|(n, _)| n.parse::<u8>().is_ok());
-    line.strip_prefix("- ").or_else(|| numbered.map(|(_, rest)| rest))
+    if let Some(text) = line.strip_prefix("- ") {
+        return Some(text);
+    }
+    let (number, text) = line.split_once(". ")?;
+    if number.parse::<u8>().is_ok() { Some(text) } else { None }
 }
 
 /// Parses one block.
@@ -117,16 +120,19 @@ pub(super) fn meaning(name: &str) -> Vec<Block> {
 /// Returns the runbook steps for an event or alert; empty if it needs no urgent action.
 pub(super) fn steps(name: &str) -> Vec<Block> {
     let mut steps = sections(STEPS, name);
-    let (mut head, mut before) = ("", "");
+    // The runbook also has steps in tables. A row whose first cell has the name is shown under its table's header.
+    let mut head = "";
+    let mut was_in_table = false;
     for line in STEPS.lines() {
-        if line.starts_with('|') && !before.starts_with('|') {
+        let is_in_table = line.starts_with('|');
+        if is_in_table && !was_in_table {
             head = line;
         }
-        let first = line.trim_start_matches('|').split('|').next().unwrap_or_default();
-        if line.starts_with('|') && mentions(first, name) {
+        let first_cell = line.trim_start_matches('|').split('|').next().unwrap_or_default();
+        if is_in_table && mentions(first_cell, name) {
             steps.push(Block::Table { head: cells(head), rows: vec![cells(line)] });
         }
-        before = line;
+        was_in_table = is_in_table;
     }
     steps
 }

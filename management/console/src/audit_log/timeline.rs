@@ -113,9 +113,8 @@ impl Entry {
             Category::Node => !self.is_user_action,
             Category::Warnings => self.is_warning,
         };
-        let has = |text: &String| text.to_lowercase().contains(search);
-        is_shown
-            && [&self.who, &self.text, &self.name, &self.result, &self.from].into_iter().any(has)
+        let searched = [&self.who, &self.text, &self.name, &self.result, &self.from];
+        is_shown && searched.iter().any(|text| text.to_lowercase().contains(search))
     }
 }
 
@@ -175,7 +174,8 @@ fn merge(
         }
     }
     let is_more = records.peek().is_some() || lines.peek().is_some() || audit.next.is_some();
-    Batch { entries, next: is_more.then_some(cursor) }
+    let next = if is_more { Some(cursor) } else { None };
+    Batch { entries, next }
 }
 
 /// The filter and size of a timeline read.
@@ -220,14 +220,14 @@ pub(super) async fn read(
 pub(super) fn blocks(entries: Vec<Entry>) -> Vec<Vec<Entry>> {
     let mut blocks: Vec<Vec<Entry>> = Vec::new();
     for entry in entries {
-        let newer = blocks.last().and_then(|block| block.last()).map(|newer| newer.at_s);
-        match blocks.last_mut() {
-            Some(block)
-                if newer.is_some_and(|at| at.saturating_sub(entry.at_s) <= GROUP_WITHIN_S) =>
-            {
-                block.push(entry);
-            }
-            _ => blocks.push(vec![entry]),
+        if let Some(block) = blocks.last_mut()
+            && block
+                .last()
+                .is_some_and(|newer| newer.at_s.saturating_sub(entry.at_s) <= GROUP_WITHIN_S)
+        {
+            block.push(entry);
+        } else {
+            blocks.push(vec![entry]);
         }
     }
     blocks

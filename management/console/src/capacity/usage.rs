@@ -55,7 +55,8 @@ impl Usage {
     /// Returns the days until exhaustion, given the daily growth as a fraction of current usage.
     pub(super) fn days(&self, growth: Option<f64>) -> Option<f64> {
         let per_day = self.used as f64 * growth.filter(|growth| *growth > 0.0)?;
-        Some(self.free() as f64 / per_day).filter(|days| *days <= DAYS_MAX)
+        let days = self.free() as f64 / per_day;
+        if days <= DAYS_MAX { Some(days) } else { None }
     }
 
     /// Formats the forecast; empty if there is none.
@@ -71,19 +72,25 @@ impl Usage {
 
 /// Returns the address and port block usage of a pool.
 pub(super) fn of_pool(pool: &PoolInfo) -> Vec<Usage> {
-    let usage = |resource, range: &str, used, total| Usage {
+    let mut usages = vec![Usage {
         pool: pool.name.clone(),
         group: pool.group.clone(),
-        resource,
-        range: range.to_owned(),
-        used,
-        total,
-    };
-    let addresses =
-        usage("addresses", &pool.ranges(), pool.total.saturating_sub(pool.free), pool.total);
-    let blocks =
-        pool.nat.as_ref().map(|nat| usage("port blocks", &nat.public, nat.used, nat.blocks));
-    std::iter::once(addresses).chain(blocks).collect()
+        resource: "addresses",
+        range: pool.ranges(),
+        used: pool.total.saturating_sub(pool.free),
+        total: pool.total,
+    }];
+    if let Some(nat) = &pool.nat {
+        usages.push(Usage {
+            pool: pool.name.clone(),
+            group: pool.group.clone(),
+            resource: "port blocks",
+            range: nat.public.clone(),
+            used: nat.used,
+            total: nat.blocks,
+        });
+    }
+    usages
 }
 
 /// Parses a metric line into its `pool` and `use` labels and its value.
@@ -96,25 +103,33 @@ fn sample<'a>(line: &'a str, name: &str) -> Option<((&'a str, &'a str), u64)> {
 
 /// Returns the IPv6 prefix usage of the pools, which only the metrics report.
 pub(super) fn of_metrics(metrics: &str, pools: &[PoolInfo]) -> Vec<Usage> {
-    let samples = |name: &'static str| metrics.lines().filter_map(move |line| sample(line, name));
-    let free: BTreeMap<_, _> = samples("tandem_pool_prefixes_free").collect();
-    let usage = |((pool, resource), total): ((&str, &str), u64)| Usage {
-        pool: pool.to_owned(),
-        group: pools
-            .iter()
-            .find(|info| info.name == pool)
-            .map(|p| p.group.clone())
-            .unwrap_or_default(),
-        resource: match resource {
-            "link" => "IPv6 link prefixes",
-            "delegated" => "delegated IPv6 prefixes",
-            _ => "IPv6 addresses",
-        },
-        range: String::new(),
-        used: total.saturating_sub(free.get(&(pool, resource)).copied().unwrap_or(total)),
-        total,
-    };
-    samples("tandem_pool_prefixes").map(usage).collect()
+    let totals = metrics.lines().filter_map(|line| sample(line, "tandem_pool_prefixes"));
+    let all_free: BTreeMap<_, _> =
+        metrics.lines().filter_map(|line| sample(line, "tandem_pool_prefixes_free")).collect();
+    let mut usages = Vec::new();
+    for ((pool, resource), total) in totals {
+        let info = pools.iter().find(|info| info.name == pool);
+        let free = all_free.get(&(pool, resource)).copied().unwrap_or(total);
+        usages.push(Usage {
+            pool: pool.to_owned(),
+            group: info.map(|info| info.group.clone()).unwrap_or_default(),
+            resource: match resource {
+                "link" => "IPv6 link prefixes",
+                "delegated" => "delegated IPv6 prefixes",
+                _ => "IPv6 addresses",
+            },
+            range: String::new(),
+            used: total.saturating_sub(free),
+            total,
+        });
+    }
+    usages
+}
+
+/// Returns the highest value in the week that ends at `end_s`.
+fn weekly_peak(points: &[Point], end_s: u64) -> f64 {
+    let week = points.iter().filter(|point| point.t <= end_s && point.t + WEEK_S > end_s);
+    week.map(|point| point.max).fold(0.0, f64::max)
 }
 
 /// Returns the daily growth of the session count as a fraction, from the peaks of the last week and the first full
@@ -122,14 +137,14 @@ pub(super) fn of_metrics(metrics: &str, pools: &[PoolInfo]) -> Vec<Usage> {
 pub(super) fn growth(sessions: &[Point], now_s: u64) -> Option<f64> {
     let oldest = sessions.first()?.t;
     let weeks = now_s.saturating_sub(oldest) / WEEK_S;
-    let highest = |weeks_ago: u64| {
-        let to = now_s.saturating_sub(weeks_ago * WEEK_S);
-        let week = sessions.iter().filter(|p| p.t <= to && p.t + WEEK_S > to);
-        week.map(|point| point.max).fold(0.0, f64::max)
-    };
-    let between = u32::try_from(weeks.checked_sub(1)?).ok().filter(|weeks| *weeks > 0)?;
-    let (last, first) = (highest(0), highest(weeks - 1));
-    (last > 0.0).then(|| (last - first) / last / (7.0 * f64::from(between)))
+    // A comparison needs two full weeks.
+    if weeks < 2 {
+        return None;
+    }
+    let weeks_between = u32::try_from(weeks - 1).ok()?;
+    let last = weekly_peak(sessions, now_s);
+    let first = weekly_peak(sessions, now_s.saturating_sub((weeks - 1) * WEEK_S));
+    if last > 0.0 { Some((last - first) / last / (7.0 * f64::from(weeks_between))) } else { None }
 }
 
 #[cfg(test)]

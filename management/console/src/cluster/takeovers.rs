@@ -39,7 +39,8 @@ pub(crate) fn event(takeover: &Takeover) -> Option<&'static str> {
 /// Formats the outage of a failover. The lower bound applies if only the daemon failed; if the whole machine failed,
 /// the outage was closer to the upper bound.
 pub(crate) fn gap(takeover: &Takeover) -> Option<String> {
-    let (least, most) = takeover.no_fence_ms.zip(takeover.unheard_ms)?;
+    let least = takeover.no_fence_ms?;
+    let most = takeover.unheard_ms?;
     Some(if least < most { format!("{least} to {most} ms") } else { format!("{least} ms") })
 }
 

@@ -32,9 +32,10 @@ struct Converted {
 
 pub(super) async fn show(user: User) -> Result<Response, RequestError> {
     let candidate: ConfigView = user.get("/api/v1/system/config/candidate").await?;
-    let groups =
-        candidate.config["groups"].as_object().into_iter().flat_map(|all| all.keys().cloned());
-    let groups = groups.collect();
+    let groups = match candidate.config["groups"].as_object() {
+        Some(groups) => groups.keys().cloned().collect(),
+        None => Vec::new(),
+    };
     let layout = Layout::of(&user, "/configuration", "Import a configuration").await;
     Ok(html(&Page { layout, form: FormData::default(), groups }))
 }

@@ -59,12 +59,13 @@ pub(super) fn preview(value: &Value) -> String {
     }
 }
 
+/// Whether a list item is text that is not empty and has no separators.
+fn is_word(item: &Value) -> bool {
+    item.as_str().is_some_and(|text| !text.is_empty() && !text.contains([',', ';', ' ', '\n']))
+}
+
 /// Formats a value for editing; a list of words gets one line per item.
 fn editable(value: &Value) -> String {
-    let is_word = |item: &Value| {
-        let word = item.as_str().filter(|text| !text.is_empty());
-        word.is_some_and(|text| !text.contains([',', ';', ' ', '\n']))
-    };
     match value {
         Value::String(text) => text.clone(),
         Value::Array(items) if !items.is_empty() && items.iter().all(is_word) => {
@@ -96,23 +97,40 @@ fn choices(schema: &Explanation) -> Vec<(String, String)> {
             .map(|(a, b)| (a.to_owned(), b.to_owned()))
             .into();
     }
-    let all = schema.kind.strip_prefix("one of ").into_iter().flat_map(|all| all.split(", "));
-    all.map(|one| (one.to_owned(), one.to_owned())).collect()
+    let Some(words) = schema.kind.strip_prefix("one of ") else { return Vec::new() };
+    words.split(", ").map(|word| (word.to_owned(), word.to_owned())).collect()
 }
 
+impl Row {
+    /// Returns the row for the member `name` of the section at the keys `section`.
+    fn new(section: &[String], name: &str, value: Option<&Value>, about: &str) -> Self {
+        let keys: Vec<&str> = section.iter().map(String::as_str).chain([name]).collect();
+        Self {
+            name: name.to_owned(),
+            path: path(&keys),
+            value: value.map(preview),
+            about: about.replace('`', ""),
+        }
+    }
+}
+
+/// Returns the rows of a section: first the keys of the schema, set or not, then the keys that users chose.
 fn rows(keys: &[String], value: Option<&Value>, schema: &Explanation) -> Vec<Row> {
-    let row = |name: &str, value: Option<&Value>, about: &str| {
-        let keys: Vec<&str> = keys.iter().map(String::as_str).chain([name]).collect();
-        let (name, about) = (name.to_owned(), about.replace('`', ""));
-        Row { name, path: path(&keys), value: value.map(preview), about }
-    };
-    let child = |name: &str| value.and_then(|value| value.get(name));
-    let known = schema.members.iter().filter(|(name, _)| name != ANY_NAME);
-    let mut rows: Vec<_> = known.map(|(name, about)| row(name, child(name), about)).collect();
-    let members = value.and_then(Value::as_object).into_iter().flatten();
-    let chosen =
-        members.filter(|(name, _)| !schema.members.iter().any(|(known, _)| known == *name));
-    rows.extend(chosen.map(|(name, value)| row(name, Some(value), "")));
+    let mut rows = Vec::new();
+    for (name, about) in &schema.members {
+        if name != ANY_NAME {
+            let member = value.and_then(|section| section.get(name.as_str()));
+            rows.push(Row::new(keys, name, member, about));
+        }
+    }
+    if let Some(Value::Object(members)) = value {
+        for (name, member) in members {
+            let is_in_schema = schema.members.iter().any(|(known, _)| known == name);
+            if !is_in_schema {
+                rows.push(Row::new(keys, name, Some(member), ""));
+            }
+        }
+    }
     rows
 }
 
@@ -141,18 +159,27 @@ impl TreeNode {
         let value = keys.iter().try_fold(tree, |value, key| value.get(key));
         // A path outside the schema has no description; a commit rejects it.
         let schema = explain(&keys).unwrap_or_default();
-        let is_section =
-            value.map_or(schema.kind == "a section", Value::is_object) || keys.is_empty();
-        let step = |n: usize| (keys[n - 1].clone(), path(&keys[..n]));
+        let is_section = match value {
+            _ if keys.is_empty() => true,
+            Some(value) => value.is_object(),
+            None => schema.kind == "a section",
+        };
+        let text = if is_section && !as_text {
+            None
+        } else {
+            Some(value.map(editable).unwrap_or_default())
+        };
+        let breadcrumbs =
+            (1..=keys.len()).map(|depth| (keys[depth - 1].clone(), path(&keys[..depth]))).collect();
         Ok(Self {
             path: path(&keys),
-            breadcrumbs: (1..=keys.len()).map(step).collect(),
+            breadcrumbs,
             is_section,
             is_set: value.is_some(),
             is_map: schema.members.iter().any(|(name, _)| name == ANY_NAME),
             rows: Paged::of(if is_section { rows(&keys, value, &schema) } else { vec![] }, page),
             choices: choices(&schema),
-            text: (as_text || !is_section).then(|| value.map(editable).unwrap_or_default()),
+            text,
             about: schema.description.replace('`', ""),
             facts: schema.facts,
         })

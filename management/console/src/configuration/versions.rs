@@ -69,8 +69,9 @@ pub(super) async fn show(
     );
     let mut preview = preview?;
     let mut newest_first = list?.versions.into_iter().skip_while(|one| one.version != version);
-    let gone = || RequestError::from(ApiError::not_found(format!("version {version}")));
-    let this = newest_first.next().ok_or_else(gone)?;
+    let Some(this) = newest_first.next() else {
+        return Err(ApiError::not_found(format!("version {version}")).into());
+    };
     let own_changes = match newest_first.next() {
         Some(before) => {
             let path = format!("/api/v1/config/diff?v1={}&v2={version}", before.version);

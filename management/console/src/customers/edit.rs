@@ -34,24 +34,30 @@ fn api_path(name: &str) -> String {
 }
 
 async fn page(user: &User, name: Option<String>, form: FormData) -> Page {
-    let title =
-        name.as_ref().map_or_else(|| "Add a customer".to_owned(), |name| format!("Edit {name}"));
-    let (layout, plans, pools) = tokio::join!(
+    let title = match &name {
+        Some(name) => format!("Edit {name}"),
+        None => "Add a customer".to_owned(),
+    };
+    let (layout, mut plans, pools) = tokio::join!(
         Layout::of(user, PATH, title),
         plans(user),
         user.get::<PoolList>("/api/v1/pools?consistency=local")
     );
     let pools = pools.into_iter().flat_map(|list| list.pools).map(|pool| pool.name).collect();
     // A plan that the role cannot list, or that no longer exists, must survive a save.
-    let own = form.given("plan").filter(|own| !plans.contains(own));
-    let plans = plans.into_iter().chain(own).map(|plan| (plan.clone(), plan));
-    let plans = [(String::new(), "None".to_owned())].into_iter().chain(plans).collect();
+    if let Some(own) = form.given("plan")
+        && !plans.contains(&own)
+    {
+        plans.push(own);
+    }
+    let mut plan_options = vec![(String::new(), "None".to_owned())];
+    plan_options.extend(plans.into_iter().map(|plan| (plan.clone(), plan)));
     Page {
         layout,
         name,
         form,
         states: &STATES[1..],
-        plans,
+        plans: plan_options,
         pools,
         denied: user.missing_customer_permission(),
     }
@@ -64,9 +70,10 @@ pub(super) async fn show_new(user: User) -> Response {
 pub(super) async fn show(user: User, Path(name): Path<String>) -> Result<Response, RequestError> {
     let customer = user.get::<LocalUser>(&api_path(&name)).await?;
     let values = LocalUser::EXPORT_TITLES.into_iter().zip(customer.export_row(rate_input));
-    let form = values.fold(FormData::default(), |form, (name, value)| {
-        form.with(&shown(name), &value).with(name, value)
-    });
+    let mut form = FormData::default();
+    for (name, value) in values {
+        form = form.with(&shown(name), &value).with(name, value);
+    }
     Ok(html(&page(&user, Some(customer.username), form).await))
 }
 
@@ -78,58 +85,70 @@ fn shown(name: &str) -> String {
 /// Gives the fields that the user has not edited their present values. Somebody else may have changed them meanwhile.
 fn refreshed(form: &FormData, customer: &LocalUser) -> FormData {
     let password = form.all("password").pop().unwrap_or_default();
-    let start =
+    let mut refreshed =
         FormData::from([("password", password), ("shown_state", customer.state.to_string())]);
     let values = LocalUser::EXPORT_TITLES.into_iter().zip(customer.export_row(rate_input));
-    values.fold(start, |all, (name, present)| {
-        let is_unedited =
-            form.all(&shown(name)).iter().any(|shown| shown.trim() == form.text(name));
-        all.with(name, if is_unedited { &present } else { form.text(name) })
-    })
+    for (name, present) in values {
+        let submitted = form.text(name);
+        let is_unedited = form.all(&shown(name)).iter().any(|shown| shown.trim() == submitted);
+        refreshed = refreshed.with(name, if is_unedited { present.as_str() } else { submitted });
+    }
+    refreshed
+}
+
+/// Parses a rate field; `None` if it is empty.
+fn optional_rate(form: &FormData, field: &str) -> Result<Option<u64>, RequestError> {
+    let Some(text) = form.given(field) else { return Ok(None) };
+    let bps = parse_rate(&text).map_err(|why| invalid(field, why.to_string()))?;
+    Ok(Some(bps))
 }
 
 fn request(form: &FormData) -> Result<LocalUserRequest, RequestError> {
-    let rate = |field| {
-        form.given(field)
-            .map(|text| parse_rate(&text).map_err(|why| invalid(field, why.to_string())))
-            .transpose()
-    };
-    let text = |field| Some(form.text(field).to_owned());
+    // The state is sent only if the user changed it: the billing system may have suspended the customer while the form
+    // was open.
+    let is_state_edited = form.text("state") != form.text("shown_state");
+    let state = if is_state_edited { form.text("state").parse().ok() } else { None };
     let routes = form.text("routes").split([',', ' ']).filter(|route| !route.is_empty());
     Ok(LocalUserRequest {
         password: form.secret("password"),
-        rate_down: rate("rate_down")?,
-        rate_up: rate("rate_up")?,
+        rate_down: optional_rate(form, "rate_down")?,
+        rate_up: optional_rate(form, "rate_up")?,
         address: form.given("address"),
         pool: form.given("pool"),
-        prefix: text("prefix"),
+        prefix: Some(form.text("prefix").to_owned()),
         routes: Some(routes.map(Into::into).collect()),
-        // The billing system may have suspended the customer while the form was open.
-        state: form
-            .text("state")
-            .parse()
-            .ok()
-            .filter(|_| form.text("state") != form.text("shown_state")),
-        plan: text("plan"),
-        note: text("note"),
-        full_name: text("full_name"),
-        phone: text("phone"),
+        state,
+        plan: Some(form.text("plan").to_owned()),
+        note: Some(form.text("note").to_owned()),
+        full_name: Some(form.text("full_name").to_owned()),
+        phone: Some(form.text("phone").to_owned()),
     })
 }
 
-/// Stores the customer `name`, or a new one, and opens its page.
-async fn submit(user: &User, name: Option<String>, form: FormData) -> Response {
-    let put = async {
-        let username = name.clone().or_else(|| form.given("username"));
-        let path = api_path(&username.ok_or_else(|| invalid("username", "is required"))?);
-        let request = match (&name, user.get::<LocalUser>(&path).await) {
-            (None, Ok(_)) => return Err(invalid("username", "belongs to another customer")),
-            (None, Err(_)) => request(&form)?,
-            (Some(_), present) => request(&refreshed(&form, &present?))?,
-        };
-        user.send::<LocalUser>(Method::PUT, &path, Some(&request)).await
+/// Stores the customer `name`, or a new one.
+async fn store(
+    user: &User,
+    name: Option<&str>,
+    form: &FormData,
+) -> Result<LocalUser, RequestError> {
+    let username = match name {
+        Some(name) => name.to_owned(),
+        None => form.given("username").ok_or_else(|| invalid("username", "is required"))?,
     };
-    match put.await {
+    let path = api_path(&username);
+    let request = match (name, user.get::<LocalUser>(&path).await) {
+        // The PUT would overwrite the customer who already has the name.
+        (None, Ok(_)) => return Err(invalid("username", "belongs to another customer")),
+        (None, Err(_)) => request(form)?,
+        (Some(_), present) => request(&refreshed(form, &present?))?,
+    };
+    user.send::<LocalUser>(Method::PUT, &path, Some(&request)).await
+}
+
+/// Stores the customer and opens the customer's page, or shows the form again with the errors.
+async fn submit(user: &User, name: Option<String>, form: FormData) -> Response {
+    let stored = store(user, name.as_deref(), &form).await;
+    match stored {
         Ok(saved) => redirect(&format!("/customer/{}?done=saved", url_encode(&saved.username))),
         Err(refused) => {
             with_error_status(&refused, &page(user, name, form.refused(&refused)).await)

@@ -54,15 +54,17 @@ pub(super) async fn show(user: User) -> Response {
 pub(super) async fn preview(user: User, RawQuery(options): RawQuery, file: Bytes) -> Response {
     let path = format!("/api/v1/subscribers/import?preview=true&{}", options.unwrap_or_default());
     let report = async { parse(user.upload(&path, "application/json", file.into()).await?).await };
-    let report = report.await.map(|response: Envelope<ImportReport>| response.data);
-    let failed = |RequestError { body, .. }| {
-        let general = body.errors.is_empty().then(|| FieldError::new("file", &body.message));
-        ImportReport {
-            errors: body.errors.into_iter().chain(general).collect(),
-            ..ImportReport::default()
+    let report = match report.await.map(|response: Envelope<ImportReport>| response.data) {
+        Ok(report) => report,
+        Err(RequestError { body, .. }) => {
+            let mut errors = body.errors;
+            if errors.is_empty() {
+                errors.push(FieldError::new("file", &body.message));
+            }
+            ImportReport { errors, ..ImportReport::default() }
         }
     };
-    html(&Preview { report: report.unwrap_or_else(failed) })
+    html(&Preview { report })
 }
 
 /// Passes the API's progress stream, or its error, to the page's script.

@@ -84,15 +84,20 @@ fn explain(reason: &str) -> (&str, &'static str) {
     }
 }
 
+/// Parses a line of the metrics; `None` unless it is a drop counter above zero.
+fn read_line(line: &str) -> Option<Dropped> {
+    let (reason, value) = line.strip_prefix(COUNTER)?.split_once("\"} ")?;
+    let count: u64 = value.split(' ').next()?.parse().ok()?;
+    if count == 0 {
+        return None;
+    }
+    let (why, step) = explain(reason);
+    Some(Dropped { count, why: why.to_owned(), step })
+}
+
 /// Parses the non-zero counters, largest first.
 fn read(metrics: &str) -> Vec<Dropped> {
-    let read = |line: &str| {
-        let (reason, count) = line.strip_prefix(COUNTER)?.split_once("\"} ")?;
-        let count = count.split(' ').next()?.parse().ok().filter(|count| *count > 0)?;
-        let (why, step) = explain(reason);
-        Some(Dropped { count, why: why.to_owned(), step })
-    };
-    let mut all: Vec<_> = metrics.lines().filter_map(read).collect();
+    let mut all: Vec<_> = metrics.lines().filter_map(read_line).collect();
     all.sort_by_key(|one| std::cmp::Reverse(one.count));
     all
 }
@@ -100,7 +105,7 @@ fn read(metrics: &str) -> Vec<Dropped> {
 /// Returns the local node's drop counters; `None` if its metrics are unavailable.
 pub(super) async fn drops(user: &User) -> Option<Vec<Dropped>> {
     let metrics = user.metrics().await;
-    (!metrics.is_empty()).then(|| read(&metrics))
+    if metrics.is_empty() { None } else { Some(read(&metrics)) }
 }
 
 #[cfg(test)]

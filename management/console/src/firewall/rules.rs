@@ -121,9 +121,15 @@ impl From<Rule> for RuleRow {
             RuleAction::BlockReturn => ("reject", "bad"),
         };
         let mut options = Vec::new();
-        options.extend(rule.schedule_id.as_ref().map(|id| format!("schedule {id}")));
-        options.extend(rule.log.then(|| "logged".to_owned()));
-        options.extend((!rule.quick).then(|| "not quick".to_owned()));
+        if let Some(id) = &rule.schedule_id {
+            options.push(format!("schedule {id}"));
+        }
+        if rule.log {
+            options.push("logged".to_owned());
+        }
+        if !rule.quick {
+            options.push("not quick".to_owned());
+        }
         Self {
             packets: packets(&rule),
             action: action.to_owned(),
@@ -179,7 +185,8 @@ async fn list(user: &User, kind: Kind) -> Result<Vec<RuleRow>, RequestError> {
 pub(super) async fn list_with_hits(user: &User, kind: Kind) -> Result<Vec<RuleRow>, RequestError> {
     let path = format!("{}/hits", kind.api());
     let (lines, counted) = tokio::join!(list(user, kind), user.get::<RuleHitList>(&path));
-    let (mut lines, counted) = (lines?, counted.unwrap_or_default());
+    let mut lines = lines?;
+    let counted = counted.unwrap_or_default();
     for line in &mut lines {
         line.hits = counted.hits.get(&line.id).map(|hit| hit.packets);
     }
@@ -229,12 +236,16 @@ struct Page {
     denied: Option<String>,
 }
 
+fn yes_no(is_yes: bool) -> String {
+    String::from(if is_yes { "yes" } else { "no" })
+}
+
 /// Fills the edit form from a rule.
 fn form_of_rule(rule: Rule) -> FormData {
     let ends = rule.rule_match;
+    // Both actions drop silently, and the form has only one option for that.
     let is_drop = rule.action == RuleAction::BlockDrop;
     let action = if is_drop { RuleAction::Block } else { rule.action };
-    let yes_no = |yes| if yes { "yes" } else { "no" }.to_owned();
     FormData::from([
         ("action", name(action)),
         ("protocol", name(rule.protocol)),
@@ -271,26 +282,32 @@ fn form_of_nat(rule: NatItem) -> FormData {
 
 /// Builds the API request from the form. An empty field is unset; an empty address means `any`.
 fn request(kind: Kind, form: &FormData) -> Value {
-    let text = |name: &str| form.text(name).to_owned();
-    let address = |name: &str| form.given(name).unwrap_or_else(|| "any".to_owned());
     let mut request = json!({
-        "protocol": text("protocol"), "interface": text("interface"),
-        "src_addr": address("src_addr"), "src_port": text("src_port"),
-        "dst_addr": address("dst_addr"), "dst_port": text("dst_port"),
-        "label": text("label"), "status": text("status"),
+        "protocol": form.text("protocol"),
+        "interface": form.text("interface"),
+        "src_addr": form.given("src_addr").unwrap_or_else(|| "any".to_owned()),
+        "src_port": form.text("src_port"),
+        "dst_addr": form.given("dst_addr").unwrap_or_else(|| "any".to_owned()),
+        "dst_port": form.text("dst_port"),
+        "label": form.text("label"),
+        "status": form.text("status"),
     });
-    let more = match kind {
-        Kind::Rules => json!({
-            "action": text("action"), "direction": text("direction"), "ip_version": text("ip_version"),
-            "schedule_id": text("schedule_id"), "log": form.has("log", "yes"), "quick": form.has("quick", "yes"),
-        }),
-        Kind::Nat => json!({
-            "nat_type": text("nat_type"),
-            "redirect": { "address": text("redirect_addr"), "port": text("redirect_port") },
-        }),
-    };
-    if let (Value::Object(all), Value::Object(more)) = (&mut request, more) {
-        all.extend(more);
+    match kind {
+        Kind::Rules => {
+            request["action"] = json!(form.text("action"));
+            request["direction"] = json!(form.text("direction"));
+            request["ip_version"] = json!(form.text("ip_version"));
+            request["schedule_id"] = json!(form.text("schedule_id"));
+            request["log"] = json!(form.has("log", "yes"));
+            request["quick"] = json!(form.has("quick", "yes"));
+        }
+        Kind::Nat => {
+            request["nat_type"] = json!(form.text("nat_type"));
+            request["redirect"] = json!({
+                "address": form.text("redirect_addr"),
+                "port": form.text("redirect_port"),
+            });
+        }
     }
     request
 }
@@ -310,8 +327,9 @@ async fn page(
         user.get::<ScheduleList>("/api/v1/schedules"),
     );
     let mut choices = vec![(String::new(), "Always".to_owned())];
-    let existing = schedules.into_iter().flat_map(|list| list.schedules);
-    choices.extend(existing.map(|schedule| (schedule.id, schedule.name)));
+    if let Ok(list) = schedules {
+        choices.extend(list.schedules.into_iter().map(|schedule| (schedule.id, schedule.name)));
+    }
     // Keep a deleted schedule selectable while the rule still refers to it.
     let named = form.text("schedule_id");
     if !choices.iter().any(|(id, _)| id == named) {

@@ -2,7 +2,7 @@
 
 use super::{Next, Page, cookie, local_path, logged_in};
 use crate::client::{Console, RequestError};
-use crate::layout::{html, redirect, with_error_status};
+use crate::layout::{header_text, html, redirect, with_error_status};
 use crate::subscribers::query_params;
 use crate::text::url_encode;
 use api::types::oauth::{AuthorizeAnswer, CallbackQuery, OauthLogins};
@@ -21,13 +21,16 @@ const PATH: &str = "/api/v1/auth/oauth";
 pub(super) async fn links(console: &Console, next: &str) -> Vec<(String, String)> {
     let logins =
         console.send::<Envelope<OauthLogins>>(None, None, Method::GET, PATH, None::<&()>).await;
-    let link = |name: String| {
-        (name.clone(), format!("/login/sso/{}?next={}", url_encode(&name), url_encode(next)))
-    };
-    logins.into_iter().flat_map(|logins| logins.data.providers).map(link).collect()
+    let Ok(logins) = logins else { return Vec::new() };
+    let mut links = Vec::new();
+    for name in logins.data.providers {
+        let link = format!("/login/sso/{}?next={}", url_encode(&name), url_encode(next));
+        links.push((name, link));
+    }
+    links
 }
 
-/// `SameSite=Lax`, because the browser returns from another site.
+/// Sets the cookie on a response. It is `SameSite=Lax`, because the browser returns from another site.
 fn with_cookie(value: &str, max_age_s: u32, response: Response) -> Response {
     let cookie =
         format!("{COOKIE}={value}; Path=/; Max-Age={max_age_s}; Secure; HttpOnly; SameSite=Lax");
@@ -47,7 +50,7 @@ pub(super) async fn begin(
     Path(provider): Path<String>,
     Query(Next { next }): Query<Next>,
 ) -> Response {
-    let host = headers.get(HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
+    let host = header_text(&headers, HOST).unwrap_or_default();
     let binding = hex::encode(rand::random::<[u8; 16]>());
     let query = query_params([
         ("redirect_uri", &format!("https://{host}/login/sso")),
@@ -79,8 +82,9 @@ pub(super) async fn finish(
             Some("This login has expired or began in another browser. Start again.".to_owned());
         return html(&Page { error, ..Page::new(&console, None).await });
     };
-    let [code, state, error] =
-        [reply.code, reply.state, reply.error].map(Option::unwrap_or_default);
+    let code = reply.code.unwrap_or_default();
+    let state = reply.state.unwrap_or_default();
+    let error = reply.error.unwrap_or_default();
     let query =
         query_params([("code", &code), ("state", &state), ("error", &error), ("binding", binding)]);
     let path = format!("{PATH}/{}/callback?{query}", url_encode(provider));

@@ -72,7 +72,8 @@ impl Loss {
         };
         match &self.mass {
             Some(outage) => {
-                let (lost, at) = (count(outage.lost as u64), clock.when(outage.started_at));
+                let lost = count(outage.lost as u64);
+                let at = clock.when(outage.started_at);
                 format!("{place}: {lost} dropped at {at} in {}, {}", period(outage), back(outage))
             }
             None => format!("{place}: {} dropped, the last at {}", self.lost(), self.last(clock)),
@@ -89,8 +90,11 @@ impl Loss {
 
     /// Returns the URL of the list of affected subscribers.
     pub(super) fn link(&self, since: u64) -> String {
-        let at = self.mass.as_ref().map(|outage| format!("&at={}", outage.started_at));
-        let (place, at) = (url_encode(&self.place), at.unwrap_or_default());
+        let place = url_encode(&self.place);
+        let at = match &self.mass {
+            Some(outage) => format!("&at={}", outage.started_at),
+            None => String::new(),
+        };
         format!("/disturbances/lost?since={since}&place={place}{at}")
     }
 }
@@ -103,18 +107,22 @@ fn place(interface: &str) -> &str {
 /// Assigns each dropped session to a mass outage, or to the isolated drops of its VLAN. Mass outages come first, newest
 /// first; isolated drops follow, largest group first.
 pub(super) fn losses(disturbances: Vec<Disturbance>, ended: Vec<PastSession>) -> Vec<Loss> {
-    let mass = |outage: Disturbance| Loss {
-        place: outage.interface.clone(),
-        mass: Some(outage),
-        sessions: Vec::new(),
-    };
-    let mut losses: Vec<Loss> = disturbances.into_iter().map(mass).collect();
+    let mut losses: Vec<Loss> = disturbances
+        .into_iter()
+        .map(|outage| Loss {
+            place: outage.interface.clone(),
+            mass: Some(outage),
+            sessions: Vec::new(),
+        })
+        .collect();
     let mut isolated: BTreeMap<String, Vec<PastSession>> = BTreeMap::new();
     for one in ended.into_iter().filter(|one| DROP_CAUSES.contains(&one.reason.as_str())) {
-        let contains_session =
-            |loss: &&mut Loss| loss.mass.as_ref().is_some_and(|outage| is_in_outage(&one, outage));
-        // A session that dropped with its VLAN is not counted again for the port.
-        match losses.iter_mut().filter(contains_session).max_by_key(|loss| loss.place.len()) {
+        // A session that dropped with its VLAN is not counted again for the port. The VLAN has the longer name.
+        let narrowest = losses
+            .iter_mut()
+            .filter(|loss| loss.mass.as_ref().is_some_and(|outage| is_in_outage(&one, outage)))
+            .max_by_key(|loss| loss.place.len());
+        match narrowest {
             Some(loss) => loss.sessions.push(one),
             None => isolated.entry(place(&one.interface).to_owned()).or_default().push(one),
         }
@@ -124,10 +132,14 @@ pub(super) fn losses(disturbances: Vec<Disturbance>, ended: Vec<PastSession>) ->
     losses.extend(isolated);
     for loss in &mut losses {
         let mut seen = BTreeSet::new();
-        // Each L2TP call has another interface and MAC address.
-        loss.sessions.retain(|one| match one.interface.starts_with("l2tp.") {
-            true => seen.insert((one.username.clone(), None)),
-            false => seen.insert((one.interface.clone(), Some(one.mac_address))),
+        loss.sessions.retain(|one| {
+            // Each L2TP call has a new interface and MAC address, so only the username identifies its subscriber.
+            let subscriber = if one.interface.starts_with("l2tp.") {
+                (one.username.clone(), None)
+            } else {
+                (one.interface.clone(), Some(one.mac_address))
+            };
+            seen.insert(subscriber)
         });
     }
     losses.sort_by_key(|loss| match &loss.mass {

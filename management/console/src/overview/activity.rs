@@ -35,7 +35,8 @@ fn collapse(alike: &[AuditEntry]) -> Option<Activity> {
         1 => String::new(),
         n => format!(", and {} more", n - 1),
     };
-    let (who, what) = (newest.user_id.clone(), describe(newest) + &more);
+    let who = newest.user_id.clone();
+    let what = describe(newest) + &more;
     Some(Activity { at_s: newest.created_at, who, what, link: "/journal" })
 }
 
@@ -48,7 +49,8 @@ impl From<Disturbance> for Activity {
 
 impl From<&Takeover> for Activity {
     fn from(takeover: &Takeover) -> Self {
-        let (who, what) = (takeover.to.clone(), describe_takeover(takeover));
+        let who = takeover.to.clone();
+        let what = describe_takeover(takeover);
         Self { at_s: takeover.at, who, what, link: "/cluster" }
     }
 }

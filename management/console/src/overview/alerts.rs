@@ -23,16 +23,19 @@ pub(super) fn problem_alert(problem: &Problem) -> Alert {
 
 /// Returns an alert for each recent outage in which most subscribers are still offline.
 pub(super) fn outage_alerts(disturbances: &[Disturbance], clock: &Clock) -> Vec<Alert> {
-    let offline = |all: &Disturbance| {
+    let mut alerts = Vec::new();
+    for outage in disturbances {
         // Use the same window as the Outages page, which the alert links to.
-        let is_fresh = all.started_at + WINDOW_S > clock.now.as_secs();
-        let offline = all.lost.saturating_sub(all.back);
-        let subscribers = text::plural(offline as u64, "subscriber");
-        let (interface, since) = (&all.interface, clock.when(all.started_at));
-        let text = format!("{subscribers} on {interface} offline since {since}");
-        (is_fresh && offline > all.back).then_some(Alert { text, link: "/disturbances" })
-    };
-    disturbances.iter().filter_map(offline).collect()
+        let is_fresh = outage.started_at + WINDOW_S > clock.now.as_secs();
+        let offline = outage.lost.saturating_sub(outage.back);
+        if is_fresh && offline > outage.back {
+            let subscribers = text::plural(offline as u64, "subscriber");
+            let since = clock.when(outage.started_at);
+            let text = format!("{subscribers} on {} offline since {since}", outage.interface);
+            alerts.push(Alert { text, link: "/disturbances" });
+        }
+    }
+    alerts
 }
 
 /// Returns an alert if a commit awaits confirmation.

@@ -31,52 +31,53 @@ impl Setup {
             user.get::<LocalUserList>("/api/v1/subscribers/users?limit=1&consistency=local"),
             user.get::<PastList>("/api/v1/subscribers/past?since=1&limit=1&consistency=local"),
         );
-        let (Ok(config), false) = (config, past.is_ok_and(|past| !past.sessions.is_empty())) else {
+        let has_had_sessions = past.is_ok_and(|past| !past.sessions.is_empty());
+        if has_had_sessions {
             return Self::default();
-        };
+        }
+        let Ok(config) = config else { return Self::default() };
         let config = Configuration::parse_lenient(config.config).0;
         Self::new(status, &config, customers.is_ok_and(|list| list.count > 0))
     }
 
     fn new(status: &ClusterStatus, config: &Configuration, has_customers: bool) -> Self {
-        let step = |is_done, title, link, advice| Step { is_done, title, link, advice };
         let steps = vec![
-            step(
-                !config.groups.is_empty(),
-                "Add a redundancy group",
-                "/settings?at=groups&new=true",
-                "Give it the name that the access ports have in each node's bngd.toml.",
-            ),
-            step(
-                status.groups.iter().any(crate::verdict::is_served),
-                "Bring a node into service",
-                "/cluster",
-                "The Cluster page says why a node cannot be active for the group.",
-            ),
-            step(
-                !config.pools.is_empty(),
-                "Add an address pool",
-                "/settings?at=pools&new=true",
-                "Subscribers get their addresses from it. Route its network to the group's core address.",
-            ),
-            step(
-                has_customers || config.radius.login != LoginOrder::Local,
-                "Add a customer",
-                "/subscribers/customers/new",
-                "PPPoE needs customers, which you can also import, or else a RADIUS server. DHCP admits every client by default.",
-            ),
-            step(
-                status.nodes.len() >= 3,
-                "Join a standby node and a witness",
-                "/cluster",
-                "Run bngctl cluster join on each. One node works without them, but cannot fail over.",
-            ),
-            step(
-                false,
-                "Connect the first subscriber",
-                "/subscribers/refused",
-                "If its login fails, the list of refused logins has the reason.",
-            ),
+            Step {
+                is_done: !config.groups.is_empty(),
+                title: "Add a redundancy group",
+                link: "/settings?at=groups&new=true",
+                advice: "Give it the name that the access ports have in each node's bngd.toml.",
+            },
+            Step {
+                is_done: status.groups.iter().any(crate::verdict::is_served),
+                title: "Bring a node into service",
+                link: "/cluster",
+                advice: "The Cluster page says why a node cannot be active for the group.",
+            },
+            Step {
+                is_done: !config.pools.is_empty(),
+                title: "Add an address pool",
+                link: "/settings?at=pools&new=true",
+                advice: "Subscribers get their addresses from it. Route its network to the group's core address.",
+            },
+            Step {
+                is_done: has_customers || config.radius.login != LoginOrder::Local,
+                title: "Add a customer",
+                link: "/subscribers/customers/new",
+                advice: "PPPoE needs customers, which you can also import, or else a RADIUS server. DHCP admits every client by default.",
+            },
+            Step {
+                is_done: status.nodes.len() >= 3,
+                title: "Join a standby node and a witness",
+                link: "/cluster",
+                advice: "Run bngctl cluster join on each. One node works without them, but cannot fail over.",
+            },
+            Step {
+                is_done: false,
+                title: "Connect the first subscriber",
+                link: "/subscribers/refused",
+                advice: "If its login fails, the list of refused logins has the reason.",
+            },
         ];
         Self { steps }
     }

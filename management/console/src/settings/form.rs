@@ -112,14 +112,40 @@ pub(super) fn text(value: &Value) -> String {
 
 /// Formats the path of an error. Paths count the rows of a list from 0, and people from 1.
 fn place(path: &str) -> String {
-    let in_row = path.split_once('[').and_then(|(list, rest)| {
-        let (index, key) = rest.split_once("].")?;
-        Some(format!("{list}, row {}, {key}", index.parse::<usize>().ok()? + 1))
-    });
-    in_row.unwrap_or_else(|| path.to_owned())
+    if let Some((list, rest)) = path.split_once('[')
+        && let Some((index, key)) = rest.split_once("].")
+        && let Ok(index) = index.parse::<usize>()
+    {
+        return format!("{list}, row {}, {key}", index + 1);
+    }
+    path.to_owned()
 }
 
+/// Removes a final index from the path of an error: an error about an item belongs to the field of its list.
+fn without_index(path: &str) -> &str {
+    match path.rsplit_once('[') {
+        Some((list, _)) if path.ends_with(']') => list,
+        _ => path,
+    }
+}
+
+/// Removes the first error that is about one of `paths`, and returns its message.
+fn take_error(errors: &mut Vec<FieldError>, paths: &[String]) -> Option<String> {
+    let at = errors
+        .iter()
+        .position(|error| paths.iter().any(|path| path == without_index(&error.path)))?;
+    Some(errors.remove(at).message)
+}
+
+/// Returns the change that sets `name`, which is keys joined by dots, within `section`.
+fn set_request(section: &[String], name: &str, value: Value) -> SetRequest {
+    let keys: Vec<&str> = section.iter().map(String::as_str).chain(name.split('.')).collect();
+    SetRequest { path: path(&keys), value }
+}
+
+/// Returns the control for a setting; `None` if the setting is not a single field.
 fn control(keys: &[String], setting: &Setting, tree: &Value) -> Option<Control> {
+    // A shared limit cannot be its own parent.
     if let [map, name, key] = keys
         && (map.as_str(), key.as_str()) == ("limits", "parent")
     {
@@ -132,9 +158,10 @@ fn control(keys: &[String], setting: &Setting, tree: &Value) -> Option<Control> 
         .find(|(known, _)| *known == key)
         .and_then(|(_, map)| tree[map].as_object());
     Some(match &setting.kind {
-        SettingKind::Text => {
-            objects.map_or(Control::Text, |all| Control::Select(all.keys().cloned().collect()))
-        }
+        SettingKind::Text => match objects {
+            Some(objects) => Control::Select(objects.keys().cloned().collect()),
+            None => Control::Text,
+        },
         SettingKind::Secret => Control::Secret,
         SettingKind::Number => Control::Number,
         // A checkbox cannot say "not set", which may differ from both values.
@@ -162,8 +189,11 @@ impl Field {
     ) -> Self {
         let shows_default =
             control == Control::Checkbox || matches!(setting.kind, SettingKind::Choices(_));
-        let mut value =
-            stored.or(shows_default.then_some(&setting.default)).map(text).unwrap_or_default();
+        let mut value = match stored {
+            Some(stored) => text(stored),
+            None if shows_default => text(&setting.default),
+            None => String::new(),
+        };
         let mut about = label::plain(&setting.description);
         if let Control::Checkboxes(words) = &control {
             // A browser submits them in the order of the page.
@@ -176,25 +206,28 @@ impl Field {
         } else if let SettingKind::Choices(words) = &setting.kind {
             about += &format!(" Each is one of {}.", words.join(", "));
         }
+        // A stored value that is not among the options must survive a save.
         if let Control::Select(options) = &mut control
             && !value.is_empty()
             && !options.contains(&value)
         {
             options.push(value.clone());
         }
-        let placeholder = match (text(&setting.default), text(&setting.example)) {
-            (_, example) if !example.is_empty() => format!("e.g. {example}"),
-            (default, _) => default,
+        let example = text(&setting.example);
+        let placeholder =
+            if example.is_empty() { text(&setting.default) } else { format!("e.g. {example}") };
+        let is_default = match stored {
+            None => true,
+            // Sections have no text, so a list of them could not be told from an empty default.
+            Some(stored) if stored.get(0).is_some_and(Value::is_object) => false,
+            Some(stored) => text(stored) == text(&setting.default),
         };
         Self {
             name: keys.join("."),
             label: label::of(keys.last().map_or("", String::as_str)),
             about,
             is_required: setting.is_required && keys.len() == 1,
-            is_default: stored.is_none_or(|stored| match stored.get(0) {
-                Some(Value::Object(_)) => false,
-                _ => text(stored) == text(&setting.default),
-            }),
+            is_default,
             control,
             placeholder,
             shown: value.clone(),
@@ -222,6 +255,7 @@ impl Field {
         }
     }
 
+    /// Returns the value that the field was shown with; `None` if the submitted form did not have the field.
     fn was(&self, sent: &FormData) -> Option<String> {
         sent.all(&format!("{SHOWN}{}", self.name)).pop().map(|text| text.replace("\r\n", "\n"))
     }
@@ -263,12 +297,14 @@ impl SettingsForm {
 
     /// Moves rarely used fields into a closed part at the end. Those that differ from their default stay in view.
     fn separate_advanced(&mut self, keys: &[String]) {
-        let section = match keys.split_last().filter(|_| is_entry(keys)) {
-            Some((_, map)) => format!("{}.*", path(map)),
-            None => path(keys),
+        let section = match keys.split_last() {
+            Some((_, map)) if is_entry(keys) => format!("{}.*", path(map)),
+            _ => path(keys),
         };
-        let common = COMMON_KEYS.iter().find(|(known, _)| *known == section);
-        let Some(((_, common), own)) = common.zip(self.fieldsets.first_mut()) else { return };
+        let Some((_, common)) = COMMON_KEYS.iter().find(|(known, _)| *known == section) else {
+            return;
+        };
+        let Some(own) = self.fieldsets.first_mut() else { return };
         let is_advanced = |field: &mut Field| {
             !field.is_required && field.is_default && !common.contains(&&*field.name)
         };
@@ -281,13 +317,18 @@ impl SettingsForm {
         });
     }
 
+    /// Adds the fieldsets of the section at `keys` and of the sections in it. The first `depth` keys are the path of the
+    /// form's own section.
     fn add(&mut self, keys: &[String], depth: usize, tree: &Value, is_new: bool) {
-        let stored = |keys: &[String]| value_at(tree, keys).filter(|_| !is_new);
         let Some(section) = setting(keys) else { return };
-        let SettingKind::Section { keys: members, is_optional } = section.kind else {
-            return self.maps.extend((section.kind == SettingKind::Map).then(|| keys.to_vec()));
-        };
-        let (at, is_set) = (self.fieldsets.len(), stored(keys).is_some());
+        if section.kind == SettingKind::Map {
+            self.maps.push(keys.to_vec());
+            return;
+        }
+        let SettingKind::Section { keys: members, is_optional } = section.kind else { return };
+        // The path of a new entry has a placeholder, which could also be the name of a stored entry.
+        let is_set = !is_new && value_at(tree, keys).is_some();
+        let at = self.fieldsets.len();
         self.fieldsets.push(Fieldset {
             name: keys[depth..].join("."),
             legend: label::of_path(&keys[depth..]),
@@ -300,12 +341,11 @@ impl SettingsForm {
             let keys = child(keys, key);
             let Some(member) = setting(&keys) else { continue };
             match control(&keys, &member, tree) {
-                Some(control) => self.fieldsets[at].fields.push(Field::new(
-                    &keys[depth..],
-                    &member,
-                    control,
-                    stored(&keys),
-                )),
+                Some(control) => {
+                    let stored = if is_new { None } else { value_at(tree, &keys) };
+                    let field = Field::new(&keys[depth..], &member, control, stored);
+                    self.fieldsets[at].fields.push(field);
+                }
                 None => self.add(&keys, depth, tree, is_new),
             }
         }
@@ -313,18 +353,20 @@ impl SettingsForm {
 
     /// Returns the changes that a submitted form makes to the section at `keys`.
     pub(super) fn changes(&self, keys: &[String], sent: &FormData) -> Vec<SetRequest> {
-        let change = |name: &str, value| {
-            let keys: Vec<&str> = keys.iter().map(String::as_str).chain(name.split('.')).collect();
-            SetRequest { path: path(&keys), value }
-        };
-        let fields = self.fieldsets.iter().flat_map(|fieldset| &fieldset.fields);
-        let edited = fields.filter_map(|field| {
+        let mut changes = Vec::new();
+        for field in self.fieldsets.iter().flat_map(|fieldset| &fieldset.fields) {
             let text = field.submitted(sent);
-            (field.was(sent)? != text).then(|| change(&field.name, field.parse(text)))
-        });
-        let removed =
-            self.fieldsets.iter().filter(|set| set.is_removable && sent.has(REMOVE, &set.name));
-        edited.chain(removed.map(|set| change(&set.name, Value::Null))).collect()
+            let is_edited = field.was(sent).is_some_and(|shown| shown != text);
+            if is_edited {
+                changes.push(set_request(keys, &field.name, field.parse(text)));
+            }
+        }
+        for fieldset in &self.fieldsets {
+            if fieldset.is_removable && sent.has(REMOVE, &fieldset.name) {
+                changes.push(set_request(keys, &fieldset.name, Value::Null));
+            }
+        }
+        changes
     }
 
     /// Shows the submitted values.
@@ -334,7 +376,8 @@ impl SettingsForm {
             fieldset.is_removed = sent.has(REMOVE, &fieldset.name);
             for field in &mut fieldset.fields {
                 if let Some(shown) = field.was(sent) {
-                    (field.value, field.shown) = (field.submitted(sent), shown);
+                    field.value = field.submitted(sent);
+                    field.shown = shown;
                 }
                 fieldset.is_open |= field.value != field.shown;
             }
@@ -352,24 +395,18 @@ impl SettingsForm {
         if errors.is_empty() {
             self.errors.push(refused.body.message.clone());
         }
-        let mut take = |wanted: &[String]| {
-            let is_about = |error: &FieldError| {
-                let path = error.path.strip_suffix(']').and_then(|path| path.rsplit_once('['));
-                wanted.iter().any(|wanted| wanted == path.map_or(&*error.path, |(list, _)| list))
-            };
-            errors.iter().position(is_about).map(|at| errors.remove(at).message)
-        };
         self.show_sent(sent);
-        if !self.name.is_empty() || sent.has(NAME, "") {
-            self.name_error = take(&[NAME.to_owned(), format!("{}.name", keys.join("."))]);
+        let has_name_field = !self.name.is_empty() || sent.has(NAME, "");
+        if has_name_field {
+            let paths = [NAME.to_owned(), format!("{}.name", keys.join("."))];
+            self.name_error = take_error(&mut errors, &paths);
         }
         for fieldset in &mut self.fieldsets {
             for field in &mut fieldset.fields {
-                // Errors quote the keys that contain dots, or not.
-                field.error = take(
-                    &[keys.join("."), path(keys)]
-                        .map(|section| format!("{section}.{}", field.name)),
-                );
+                // Some errors put a key that contains dots in quotes, and others do not.
+                let paths =
+                    [keys.join("."), path(keys)].map(|section| format!("{section}.{}", field.name));
+                field.error = take_error(&mut errors, &paths);
                 fieldset.is_open |= field.error.is_some();
             }
         }

@@ -69,21 +69,27 @@ const SPELLINGS: &[&str] = &[
     "WireGuard",
 ];
 
+/// Returns how one word of a key is written in a label.
+fn spelling(word: &str) -> &str {
+    match word {
+        "s" => "(seconds)",
+        "ms" => "(ms)",
+        _ => {
+            SPELLINGS.iter().copied().find(|known| known.eq_ignore_ascii_case(word)).unwrap_or(word)
+        }
+    }
+}
+
 /// Returns a key's label, such as `Hold down (seconds)` for `hold_down_s`.
 pub(super) fn of(key: &str) -> String {
     if let Some((_, label)) = LABELS.iter().find(|(known, _)| *known == key) {
         return (*label).to_owned();
     }
-    let word = |word| match word {
-        "s" => "(seconds)",
-        "ms" => "(ms)",
-        word => {
-            SPELLINGS.iter().copied().find(|known| known.eq_ignore_ascii_case(word)).unwrap_or(word)
-        }
-    };
-    let words = key.split('_').map(word).collect::<Vec<_>>().join(" ");
-    let mut chars = words.chars();
-    chars.next().map(|first| first.to_ascii_uppercase()).into_iter().chain(chars).collect()
+    let mut label = key.split('_').map(spelling).collect::<Vec<_>>().join(" ");
+    if let Some(first) = label.get_mut(..1) {
+        first.make_ascii_uppercase();
+    }
+    label
 }
 
 /// Returns the label of nested keys, such as `Authentication servers`.
@@ -109,17 +115,21 @@ fn in_sentence(label: &str) -> String {
 pub(super) fn entry(keys: &[String]) -> String {
     let start = (1..=keys.len()).rev().find(|length| is_entry(&keys[..*length])).unwrap_or(0);
     let plural = in_sentence(&of_path(&keys[start..]));
-    let stem = plural.strip_suffix("ies").map(|stem| format!("{stem}y"));
-    let singular = plural.strip_suffix("ses").map(|stem| format!("{stem}s"));
-    stem.or(singular).unwrap_or_else(|| plural.strip_suffix('s').unwrap_or(&plural).to_owned())
+    if let Some(stem) = plural.strip_suffix("ies") {
+        return format!("{stem}y");
+    }
+    if let Some(stem) = plural.strip_suffix("ses") {
+        return format!("{stem}s");
+    }
+    plural.strip_suffix('s').unwrap_or(&plural).to_owned()
 }
 
 /// Returns the title of the page for `keys`.
 pub(super) fn title(keys: &[String], is_new: bool) -> String {
-    match keys.split_last().filter(|_| is_entry(keys)) {
-        Some((_, map)) if is_new => format!("New {}", entry(map)),
-        Some((name, map)) => format!("Edit {} {name}", entry(map)),
-        None => of_path(keys),
+    match keys.split_last() {
+        Some((_, map)) if is_entry(keys) && is_new => format!("New {}", entry(map)),
+        Some((name, map)) if is_entry(keys) => format!("Edit {} {name}", entry(map)),
+        _ => of_path(keys),
     }
 }
 

@@ -39,47 +39,51 @@ impl List {
         pagination: &Pagination,
     ) -> Self {
         let entries = value_at(tree, keys).and_then(Value::as_object).into_iter().flatten();
-        let entries = Paged::of(entries.collect(), pagination.page(&path(keys)));
+        let entries: Paged<(&String, &Value)> =
+            Paged::of(entries.collect(), pagination.page(&path(keys)));
         let any_entry = child(keys, super::NEW);
         let members = match setting(&any_entry).map(|entry| entry.kind) {
             Some(SettingKind::Section { keys, .. }) => Some(keys),
             _ => None,
         };
-        let is_shown = |key: &&str| {
+        let mut columns: Vec<&str> = Vec::new();
+        for &key in members.iter().flatten() {
             let is_secret =
                 setting(&child(&any_entry, key)).is_some_and(|one| one.kind == SettingKind::Secret);
-            !is_secret && entries.rows.iter().any(|(_, entry)| !summary(&entry[*key]).is_empty())
-        };
-        let columns: Vec<&str> =
-            members.iter().flatten().copied().filter(is_shown).take(COLUMNS_MAX).collect();
-        // Entries that are single values have no form.
-        let editor =
-            |keys: &[String]| format!("/configuration?at={}#tree", url_encode(&path(keys)));
-        let row = |(name, entry): &(&String, &Value)| match members {
-            Some(_) => Row {
-                name: (*name).clone(),
-                link: link(&child(keys, name)),
-                cells: columns.iter().map(|key| summary(&entry[*key])).collect(),
-            },
-            None => Row {
-                name: (*name).clone(),
-                link: editor(&child(keys, name)),
-                cells: vec![summary(entry)],
-            },
-        };
+            if !is_secret && entries.rows.iter().any(|(_, entry)| !summary(&entry[key]).is_empty())
+            {
+                columns.push(key);
+            }
+            if columns.len() == COLUMNS_MAX {
+                break;
+            }
+        }
+        // Entries that are single values have no form, and are edited in the configuration browser.
+        let has_form = members.is_some();
+        let mut rows = Vec::new();
+        for &(name, entry) in &entries.rows {
+            let entry_keys = child(keys, name);
+            let name = name.clone();
+            rows.push(if has_form {
+                let cells = columns.iter().map(|key| summary(&entry[*key])).collect();
+                Row { name, link: link(&entry_keys), cells }
+            } else {
+                Row { name, link: browser_link(&entry_keys), cells: vec![summary(entry)] }
+            });
+        }
         let Paged { page, pages, total, .. } = entries;
         Self {
             path: path(keys),
             title: label::of_path(&keys[page_depth..]),
             about: setting(keys).map(|map| label::plain(&map.description)).unwrap_or_default(),
             entry: label::entry(keys),
-            add_link: if members.is_some() {
+            add_link: if has_form {
                 format!("{}&new=true", link(keys))
             } else {
-                editor(keys)
+                browser_link(keys)
             },
-            rows: Paged { rows: entries.rows.iter().map(row).collect(), page, pages, total },
-            columns: if members.is_some() {
+            rows: Paged { rows, page, pages, total },
+            columns: if has_form {
                 columns.into_iter().map(label::of).collect()
             } else {
                 vec!["Value".to_owned()]
@@ -91,6 +95,11 @@ impl List {
     pub(super) fn pager(&self, page: &str) -> String {
         format!("{page}&list={}&page=", url_encode(&self.path))
     }
+}
+
+/// Returns the URL of `keys` in the configuration browser.
+fn browser_link(keys: &[String]) -> String {
+    format!("/configuration?at={}#tree", url_encode(&path(keys)))
 }
 
 /// Formats a value for a table cell.

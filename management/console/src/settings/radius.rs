@@ -21,8 +21,8 @@ impl TestLogin {
     pub(super) fn of(user: &User, tree: &Value) -> Self {
         let servers = tree["radius"]["authentication"]["servers"].as_object().into_iter().flatten();
         let servers: Vec<_> = servers.map(|(name, _)| (name.clone(), name.clone())).collect();
-        let is_unused = !servers.is_empty()
-            && tree["radius"]["login"].as_str().is_none_or(|login| login == "local");
+        let is_local_login = tree["radius"]["login"].as_str().is_none_or(|login| login == "local");
+        let is_unused = !servers.is_empty() && is_local_login;
         let denied = user.missing_permission(Permission::RadiusWrite);
         Self { servers, is_unused, form: FormData::default(), result: None, denied }
     }
@@ -33,11 +33,16 @@ impl TestLogin {
             username: form.text("username").to_owned(),
             password: form.secret("password").unwrap_or_default(),
         };
-        (self.form, self.result) =
-            match user.send(Method::POST, "/api/v1/radius/test", Some(&request)).await {
-                Ok(result) => (form, Some(result)),
-                Err(refused) => (form.refused(&refused), None),
-            };
+        match user.send(Method::POST, "/api/v1/radius/test", Some(&request)).await {
+            Ok(result) => {
+                self.form = form;
+                self.result = Some(result);
+            }
+            Err(refused) => {
+                self.form = form.refused(&refused);
+                self.result = None;
+            }
+        }
     }
 
     /// Returns the CSS class of the result.

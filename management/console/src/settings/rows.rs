@@ -18,8 +18,15 @@ pub(super) struct Cell {
     pub(super) value: String,
 }
 
+/// Returns the JSON of the rows that are not empty.
 fn encode(rows: impl Iterator<Item = Vec<String>>) -> String {
-    json!(Vec::from_iter(rows.filter(|row| row.iter().any(|cell| !cell.is_empty())))).to_string()
+    let filled: Vec<_> = rows.filter(|row| row.iter().any(|cell| !cell.is_empty())).collect();
+    json!(filled).to_string()
+}
+
+/// Returns one row of the submitted columns. A missing input counts as empty.
+fn submitted_row(columns: &[Vec<String>], at: usize) -> Vec<String> {
+    columns.iter().map(|column| column.get(at).map_or("", |cell| cell.trim()).to_owned()).collect()
 }
 
 fn decode(text: &str) -> Vec<Vec<String>> {
@@ -40,33 +47,39 @@ impl Columns {
     /// Returns the text for the submitted inputs of the field `name`. Empty rows are left out.
     pub(super) fn submitted(&self, name: &str, sent: &FormData) -> String {
         let columns = Vec::from_iter(self.0.iter().map(|key| sent.all(&format!("{name}.{key}"))));
-        let cell = |column: &Vec<String>, at: usize| {
-            column.get(at).map(|cell| cell.trim().to_owned()).unwrap_or_default()
-        };
         let count = columns.iter().map(Vec::len).max().unwrap_or(0);
-        encode((0..count).map(|at| columns.iter().map(|column| cell(column, at)).collect()))
+        encode((0..count).map(|at| submitted_row(&columns, at)))
     }
 
     /// Converts a text to the list to store. An empty cell leaves its key out.
     pub(super) fn parse(&self, text: &str) -> Value {
-        let section = |row: Vec<String>| {
-            let filled = self.0.iter().zip(row).filter(|(_, cell)| !cell.is_empty());
-            Map::from_iter(filled.map(|(key, cell)| ((*key).to_owned(), Value::from(cell))))
-        };
-        decode(text).into_iter().map(section).collect()
+        let mut sections = Vec::new();
+        for row in decode(text) {
+            let mut section = Map::new();
+            for (key, cell) in self.0.iter().zip(row) {
+                if !cell.is_empty() {
+                    section.insert((*key).to_owned(), Value::String(cell));
+                }
+            }
+            sections.push(Value::Object(section));
+        }
+        Value::Array(sections)
     }
 
     /// Returns the inputs for a text, with spare rows.
     pub(super) fn inputs(&self, text: &str) -> Vec<Vec<Cell>> {
         let rows = decode(text).into_iter().chain(vec![Vec::new(); SPARE_ROWS]);
-        let inputs = |(row, number): (Vec<String>, usize)| {
-            let cell = |(at, key): (usize, &'static str)| Cell {
-                key,
-                label: format!("{}, row {number}", label::of(key)),
-                value: row.get(at).cloned().unwrap_or_default(),
-            };
-            self.0.iter().copied().enumerate().map(cell).collect()
-        };
-        rows.zip(1..).map(inputs).collect()
+        rows.zip(1..).map(|(row, number)| self.row_inputs(&row, number)).collect()
+    }
+
+    /// Returns the inputs of one row. `number` counts from 1.
+    fn row_inputs(&self, row: &[String], number: usize) -> Vec<Cell> {
+        let keys = self.0.iter().copied().enumerate();
+        keys.map(|(at, key)| Cell {
+            key,
+            label: format!("{}, row {number}", label::of(key)),
+            value: row.get(at).cloned().unwrap_or_default(),
+        })
+        .collect()
     }
 }

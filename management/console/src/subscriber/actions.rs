@@ -93,9 +93,16 @@ async fn store_rate(user: &User, name: &str, rate: RateRequest) -> Result<(), Re
     user.send::<LocalUser>(Method::PUT, &path, Some(&request)).await.map(drop)
 }
 
+/// Parses one of the form's rates.
+fn rate_field(sent: &FormData, field: &str) -> Result<u64, RequestError> {
+    parse_rate(sent.text(field)).map_err(|why| invalid(field, why.to_string()))
+}
+
 async fn try_rate(user: &User, name: &str, sent: &FormData) -> Result<(), RequestError> {
-    let read = |field| parse_rate(sent.text(field)).map_err(|why| invalid(field, why.to_string()));
-    let rate = RateRequest { rate_down: read("rate_down")?, rate_up: read("rate_up")? };
+    let rate = RateRequest {
+        rate_down: rate_field(sent, "rate_down")?,
+        rate_up: rate_field(sent, "rate_up")?,
+    };
     if sent.has("lasting", "yes") {
         store_rate(user, name, rate).await?;
     }

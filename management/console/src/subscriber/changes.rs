@@ -34,11 +34,12 @@ fn is_about(entry: &AuditEntry, snapshot: &Snapshot) -> bool {
 }
 
 fn describe(entry: &AuditEntry) -> String {
-    let rate = |name: &str| entry.after[name].as_u64().unwrap_or_default();
     let done = match (entry.action.as_str(), &entry.after) {
         ("session.disconnect", _) => "disconnected the session".to_owned(),
-        ("session.rate", _) => {
-            format!("set the rate to {}", rates(rate("rate_down"), rate("rate_up")))
+        ("session.rate", after) => {
+            let down = after["rate_down"].as_u64().unwrap_or_default();
+            let up = after["rate_up"].as_u64().unwrap_or_default();
+            format!("set the rate to {}", rates(down, up))
         }
         ("local_user.state", after) if after["state"] == "suspended" => {
             "suspended the customer".to_owned()

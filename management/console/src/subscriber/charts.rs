@@ -5,26 +5,24 @@ use crate::client::User;
 use crate::text::url_encode;
 use api::types::past::{LineHistory, LineStep};
 
-/// The periods that a line's history covers.
+/// The periods that a line's history covers: from 1 hour to 24 hours.
 pub(super) const PERIODS: &[Period] = ALL_PERIODS.split_at(4).0.split_at(1).1;
+
+/// Returns the line of one value, without the steps that lack the value.
+fn line_of(history: &LineHistory, name: &'static str, value: fn(&LineStep) -> Option<u64>) -> Line {
+    let points = history.steps.iter().filter_map(|step| Some((step.at, value(step)? as f64)));
+    Line { name, step_s: history.step_s, points: points.collect() }
+}
 
 /// Returns the charts that have data.
 fn charts(history: &LineHistory, axis: &Axis) -> Vec<Chart> {
-    let line = |name, value: fn(&LineStep) -> Option<u64>| {
-        let points = history.steps.iter().filter_map(|step| Some((step.at, value(step)? as f64)));
-        Line { name, step_s: history.step_s, points: points.collect() }
-    };
-    let traffic =
-        [line("Download", |step| Some(step.bps_out)), line("Upload", |step| Some(step.bps_in))];
-    let loss = line("Loss", |step| step.echoes_lost_percent.map(u64::from));
+    let download = line_of(history, "Download", |step| Some(step.bps_out));
+    let upload = line_of(history, "Upload", |step| Some(step.bps_in));
+    let round_trip = line_of(history, "Round trip", |step| step.echo_ms);
+    let loss = line_of(history, "Loss", |step| step.echoes_lost_percent.map(u64::from));
     let charts = [
-        Chart::new("Traffic", Unit::Rate, &traffic, axis),
-        Chart::new(
-            "LCP echo RTT",
-            Unit::Milliseconds,
-            &[line("Round trip", |step| step.echo_ms)],
-            axis,
-        ),
+        Chart::new("Traffic", Unit::Rate, &[download, upload], axis),
+        Chart::new("LCP echo RTT", Unit::Milliseconds, &[round_trip], axis),
         Chart::new("LCP echo loss", Unit::Percent, &[loss], axis),
     ];
     charts.into_iter().flatten().collect()

@@ -32,11 +32,14 @@ pub(crate) fn rates(down: u64, up: u64) -> String {
 
 /// Formats the rate limit of a customer's plan.
 pub(crate) fn plan_rate(customer: &LocalUser) -> String {
-    let rate = customer.rate_down.zip(customer.rate_up);
-    let inherited = if customer.plan.is_empty() { "Pool default" } else { "Set by the plan" };
-    rate.map_or_else(|| inherited.to_owned(), |(down, up)| rates(down, up))
+    match (customer.rate_down, customer.rate_up) {
+        (Some(down), Some(up)) => rates(down, up),
+        _ if customer.plan.is_empty() => "Pool default".to_owned(),
+        _ => "Set by the plan".to_owned(),
+    }
 }
 
+/// Returns the details whose value is present and not empty.
 fn details<const N: usize>(all: [(&'static str, Option<String>); N]) -> Vec<Detail> {
     let filled = all.into_iter().filter_map(|(name, value)| Some(Detail { name, value: value? }));
     filled.filter(|detail| !detail.value.is_empty()).collect()
@@ -46,13 +49,38 @@ fn to_text(value: Option<impl Display>) -> Option<String> {
     value.map(|value| value.to_string())
 }
 
+/// Returns the value of a detail that is shown only while `is_shown`.
+fn text_if(is_shown: bool, text: &str) -> Option<String> {
+    if is_shown { Some(text.to_owned()) } else { None }
+}
+
+/// Formats the two IDs of an L2TP tunnel or session.
+fn l2tp_ids(ours: u16, theirs: u16) -> String {
+    format!("{ours} ({theirs} at the LAC)")
+}
+
+/// Formats a drop counter; `None` if it is zero.
+fn dropped(packets: u64) -> Option<String> {
+    if packets == 0 {
+        return None;
+    }
+    Some(format!("{} dropped", text::plural(packets, "packet")))
+}
+
+/// Formats the rates that a session is guaranteed in its shared limit; `None` if it has no guarantee.
+fn guaranteed(shared: &SessionLimit) -> Option<String> {
+    match (shared.guaranteed_down_bps, shared.guaranteed_up_bps) {
+        (0, 0) => None,
+        (down, up) => Some(format!("{} down, {} up", amount(down), amount(up))),
+    }
+}
+
 /// Returns the details of a session's access line and active node.
 pub(super) fn line(session: &SubscriberDetail) -> Vec<Detail> {
     let node = session.node.as_deref().unwrap_or("no node");
     let line_bps =
         session.sources.as_ref().and_then(|line| line.line_down_bps.zip(line.line_up_bps));
     let call = session.l2tp.as_ref();
-    let ids = |ours: u16, theirs: u16| format!("{ours} ({theirs} at the LAC)");
     details([
         ("Calling number", call.and_then(|call| call.calling_number.clone())),
         ("Called number", call.and_then(|call| call.called_number.clone())),
@@ -62,9 +90,9 @@ pub(super) fn line(session: &SubscriberDetail) -> Vec<Detail> {
         ("Interface", Some(session.access_interface.clone())),
         ("LAC", call.and_then(|call| call.lac.clone())),
         ("LAC host", call.map(|call| format!("{} ({})", call.host_name, call.peer_address))),
-        ("L2TP tunnel", call.map(|call| ids(call.tunnel_id, call.peer_tunnel_id))),
-        ("L2TP session", call.map(|call| ids(call.session_id, call.peer_session_id))),
-        ("MAC address", call.is_none().then(|| session.mac_address.to_string())),
+        ("L2TP tunnel", call.map(|call| l2tp_ids(call.tunnel_id, call.peer_tunnel_id))),
+        ("L2TP session", call.map(|call| l2tp_ids(call.session_id, call.peer_session_id))),
+        ("MAC address", text_if(call.is_none(), &session.mac_address.to_string())),
         ("Router MAC address", to_text(session.router_mac)),
         ("Hostname", session.hostname.clone()),
         ("Type", Some(session.session_type.to_string())),
@@ -83,12 +111,9 @@ pub(super) fn addresses(session: &SubscriberDetail, clock: &Clock) -> Vec<Detail
     let nat = session.nat.as_ref();
     let blocks = nat.into_iter().chain(&session.extra_blocks);
     let ports: Vec<_> = blocks.map(|b| format!("{} to {}", b.first_port, b.last_port)).collect();
-    let (ipv6, given) = (session.ipv6.as_ref(), session.authorisation.as_ref());
-    let dropped =
-        |packets| (packets > 0).then(|| format!("{} dropped", text::plural(packets, "packet")));
+    let ipv6 = session.ipv6.as_ref();
+    let given = session.authorisation.as_ref();
     let shared = session.shared_limit.as_ref();
-    let guaranteed = shared.map(|limit| (limit.guaranteed_down_bps, limit.guaranteed_up_bps));
-    let guaranteed = guaranteed.filter(|rates| *rates != (0, 0));
     details([
         ("IPv4 address", Some(session.ip_address.to_string())),
         ("Public address", nat.map(|nat| nat.public.to_string())),
@@ -108,15 +133,12 @@ pub(super) fn addresses(session: &SubscriberDetail, clock: &Clock) -> Vec<Detail
         ("Volume from RADIUS", given.and_then(|given| to_text(given.volume))),
         ("Times out", given.and_then(|given| given.timeout_at).map(|at| clock.when(at))),
         ("Warnings", Some(session.warnings.join("; "))),
-        ("Quota", session.over_quota.then(|| "used up".to_owned())),
+        ("Quota", text_if(session.over_quota, "used up")),
         ("In the walled garden by", session.restricted.clone()),
         ("Lease expires", session.lease_expires_at.map(|at| clock.when(at))),
         ("Rate limit", Some(rates(session.rate_down_bps, session.rate_up_bps))),
         ("Shared limit", shared.map(shared_limit)),
-        (
-            "Guaranteed",
-            guaranteed.map(|(down, up)| format!("{} down, {} up", amount(down), amount(up))),
-        ),
+        ("Guaranteed", shared.and_then(guaranteed)),
         ("Download above the limit", dropped(session.dropped_out)),
         ("Upload above the limit", dropped(session.dropped_in)),
     ])
@@ -124,7 +146,6 @@ pub(super) fn addresses(session: &SubscriberDetail, clock: &Clock) -> Vec<Detail
 
 /// Returns the details of a customer record.
 pub(super) fn customer_details(customer: &LocalUser) -> Vec<Detail> {
-    let is_suspended = customer.state == UserState::Suspended;
     details([
         ("Name", Some(customer.full_name.clone())),
         ("Phone", Some(customer.phone.clone())),
@@ -135,16 +156,25 @@ pub(super) fn customer_details(customer: &LocalUser) -> Vec<Detail> {
         ("Routed networks", Some(customer.routes.join(", "))),
         ("Assigned pool", customer.pool.clone()),
         ("Valid through", customer.last_day.clone()),
-        ("Suspended", is_suspended.then(|| "yes".to_owned())),
-        ("Restricted", (customer.state == UserState::Restricted).then(|| "yes".to_owned())),
+        ("Suspended", text_if(customer.state == UserState::Suspended, "yes")),
+        ("Restricted", text_if(customer.state == UserState::Restricted, "yes")),
         ("Note", Some(customer.note.clone())),
     ])
 }
 
+/// Formats a Unix time with its full date, since a ticket is read later.
+fn ticket_time(at_s: u64, clock: &Clock) -> String {
+    clock.exact(UnixMs(at_s * 1000))
+}
+
+/// Appends a labelled line to a ticket.
+fn add_line(ticket: &mut String, name: &str, value: &str) {
+    // Writing to a `String` cannot fail.
+    let _ = writeln!(ticket, "{name}: {value}");
+}
+
 /// Formats the status and all details as plain text.
 pub(super) fn ticket(snapshot: &Snapshot, verdict: &Verdict, clock: &Clock) -> String {
-    // Use full dates, since a ticket is read later.
-    let when = |at_s: u64| clock.exact(UnixMs(at_s * 1000));
     let mut ticket = format!(
         "{}\n{}\n\nAs of {} ({})\n",
         verdict.summary,
@@ -152,30 +182,31 @@ pub(super) fn ticket(snapshot: &Snapshot, verdict: &Verdict, clock: &Clock) -> S
         clock.exact(clock.now),
         clock.zone()
     );
-    let mut add = |name: &str, value: &str| {
-        // Writing to a `String` cannot fail.
-        let _ = writeln!(ticket, "{name}: {value}");
-    };
-    add("Name", &snapshot.name);
+    add_line(&mut ticket, "Name", &snapshot.name);
     if let Some(session) = &snapshot.session {
-        add("Online since", &when(session.started_at));
-        let (down, up) = (text::bytes(session.bytes_out), text::bytes(session.bytes_in));
-        add("Traffic", &format!("{down} down, {up} up"));
+        add_line(&mut ticket, "Online since", &ticket_time(session.started_at, clock));
+        let down = text::bytes(session.bytes_out);
+        let up = text::bytes(session.bytes_in);
+        add_line(&mut ticket, "Traffic", &format!("{down} down, {up} up"));
         for detail in addresses(session, clock).into_iter().chain(line(session)) {
-            add(detail.name, &detail.value);
+            add_line(&mut ticket, detail.name, &detail.value);
         }
     }
-    for detail in snapshot.customer.iter().flat_map(customer_details) {
-        add(detail.name, &detail.value);
+    if let Some(customer) = &snapshot.customer {
+        for detail in customer_details(customer) {
+            add_line(&mut ticket, detail.name, &detail.value);
+        }
     }
     for past in snapshot.past.iter().take(LAST) {
         let lasted = text::duration(past.ended_at.saturating_sub(past.started_at));
-        let (at, why) = (when(past.ended_at), why(&past.reason));
-        add("Session ended", &format!("{at} after {lasted}: {why}"));
+        let at = ticket_time(past.ended_at, clock);
+        let why = why(&past.reason);
+        add_line(&mut ticket, "Session ended", &format!("{at} after {lasted}: {why}"));
     }
     for login in snapshot.refused.iter().take(LAST) {
         let times = text::plural(login.times, "attempt");
-        add("Refused", &format!("{}, {times}, last at {}", login.reason, when(login.at)));
+        let at = ticket_time(login.at, clock);
+        add_line(&mut ticket, "Refused", &format!("{}, {times}, last at {at}", login.reason));
     }
     ticket
 }

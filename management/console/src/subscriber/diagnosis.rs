@@ -51,20 +51,18 @@ fn slowed_by_limit(session: &SubscriberDetail) -> Option<String> {
         ("download", &limit.down_limited_by, session.rate_down_bps),
         ("upload", &limit.up_limited_by, session.rate_up_bps),
     ];
-    let sentences =
-        Vec::from_iter(directions.into_iter().filter_map(|(direction, by, own_bps)| {
-            let LimitedBy { limit, rate_bps } = by.as_ref()?;
-            let own = if own_bps == 0 {
-                String::new()
-            } else {
-                format!(" of its {}", text::rate(own_bps))
-            };
-            Some(format!(
-                "The shared limit {limit} is full, so the {direction} gets up to {}{own}.",
-                text::rate(*rate_bps)
-            ))
-        }));
-    (!sentences.is_empty()).then(|| sentences.join(" "))
+    let mut sentences = Vec::new();
+    for (direction, limited_by, own_bps) in directions {
+        let Some(LimitedBy { limit, rate_bps }) = limited_by else { continue };
+        let rate = text::rate(*rate_bps);
+        // A rate of 0 is unlimited.
+        let own =
+            if own_bps == 0 { String::new() } else { format!(" of its {}", text::rate(own_bps)) };
+        sentences.push(format!(
+            "The shared limit {limit} is full, so the {direction} gets up to {rate}{own}."
+        ));
+    }
+    if sentences.is_empty() { None } else { Some(sentences.join(" ")) }
 }
 
 /// Returns why a working session may seem slow or broken to its user, as a summary and a detail.
@@ -73,38 +71,70 @@ fn limitation(
     session: &SubscriberDetail,
     up_s: u64,
 ) -> Option<(&'static str, String)> {
+    if let Some(by) = &session.restricted {
+        let detail = format!("Only the walled garden is reachable. Restricted by: {by}.");
+        return Some(("but restricted", detail));
+    }
+    if session.over_quota {
+        let detail = "The plan's terms for that case apply.";
+        return Some(("but its quota is used up", detail.to_owned()));
+    }
+    if let Some(detail) = slowed_by_limit(session) {
+        return Some(("but slowed by a shared limit, not by its plan", detail));
+    }
     let (down, up) = snapshot.throughput.unwrap_or_default();
     let directions =
         [("download", down, session.rate_down_bps), ("upload", up, session.rate_up_bps)];
-    let is_saturated =
-        |(_, bps, limit): &(_, u64, u64)| *limit > 0 && *bps >= limit / 100 * SATURATED_PERCENT;
-    if let Some(by) = &session.restricted {
-        Some((
-            "but restricted",
-            format!("Only the walled garden is reachable. Restricted by: {by}."),
-        ))
-    } else if session.over_quota {
-        Some(("but its quota is used up", "The plan's terms for that case apply.".to_owned()))
-    } else if let Some(detail) = slowed_by_limit(session) {
-        Some(("but slowed by a shared limit, not by its plan", detail))
-    } else if let Some((direction, bps, limit)) = directions.into_iter().find(is_saturated) {
-        let (bps, limit) = (text::rate(bps), text::rate(limit));
-        let detail = format!(
-            "The {direction} runs at {bps} of {limit}, so everything else feels slow. Find the busy device, or offer a faster plan."
-        );
-        Some(("and at its plan's rate", detail))
-    } else if session.bytes_out == 0 && session.bytes_in > 0 && up_s >= ONE_WAY_S {
+    for (direction, bps, limit) in directions {
+        let is_saturated = limit > 0 && bps >= limit / 100 * SATURATED_PERCENT;
+        if is_saturated {
+            let bps = text::rate(bps);
+            let limit = text::rate(limit);
+            let detail = format!(
+                "The {direction} runs at {bps} of {limit}, so everything else feels slow. Find the busy device, or offer a faster plan."
+            );
+            return Some(("and at its plan's rate", detail));
+        }
+    }
+    let only_sends = session.bytes_out == 0 && session.bytes_in > 0;
+    if only_sends && up_s >= ONE_WAY_S {
         let detail = "Its packets arrive, but none return. Check that the core router has a route to its pool or public address.";
-        Some(("but receives nothing", detail.to_owned()))
+        return Some(("but receives nothing", detail.to_owned()));
+    }
+    None
+}
+
+/// Describes a session that has no fault now. Frequent drops in the last day make it a warning.
+fn working(snapshot: &Snapshot, session: &SubscriberDetail, up_s: u64, clock: &Clock) -> Verdict {
+    let since = if up_s < DAY_S {
+        format!("since {}", clock.when(session.started_at))
     } else {
-        None
+        format!("for {}", text::duration(up_s))
+    };
+    let node = session.node.as_deref().unwrap_or("unknown");
+    let access_line = session.circuit_id.as_ref().unwrap_or(&session.access_interface);
+    let drops = drops(&snapshot.past, clock.now);
+    let is_unstable = drops.is_some_and(|(times, _)| times >= UNSTABLE_DROPS);
+    let dropped = match drops {
+        Some((times, why)) => {
+            let often = if times == 1 { "" } else { "most often: " };
+            let times = text::plural(times as u64, "time");
+            format!("The session dropped {times} in the last 24 hours ({often}{why}). ")
+        }
+        None => String::new(),
+    };
+    Verdict {
+        severity: if is_unstable { Severity::Warning } else { Severity::Ok },
+        summary: format!("{} has been online {since}.", snapshot.name),
+        detail: format!("{dropped}Access line {access_line}, active node {node}."),
     }
 }
 
 /// Diagnoses a subscriber with a session.
 fn online(snapshot: &Snapshot, session: &SubscriberDetail, clock: &Clock) -> Verdict {
     let name = &snapshot.name;
-    let (group, address) = (&session.group, session.ip_address);
+    let group = &session.group;
+    let address = session.ip_address;
     let groups = snapshot.cluster.iter().flat_map(|cluster| &cluster.groups);
     let is_group_down = groups.filter(|g| g.name == *group).any(|g| !is_served(g));
     let ban = snapshot.ban.as_ref().filter(|ban| ban.scope == BanScope::All);
@@ -131,42 +161,21 @@ fn online(snapshot: &Snapshot, session: &SubscriberDetail, clock: &Clock) -> Ver
     } else if let Some((but, detail)) = limitation(snapshot, session, up_s) {
         (Severity::Warning, format!("{name} is online, {but}."), detail)
     } else {
-        let since = if up_s < DAY_S {
-            format!("since {}", clock.when(session.started_at))
-        } else {
-            format!("for {}", text::duration(up_s))
-        };
-        let node = session.node.as_deref().unwrap_or("unknown");
-        let access_line = session.circuit_id.as_ref().unwrap_or(&session.access_interface);
-        let drops = drops(&snapshot.past, clock.now);
-        let severity = if drops.is_some_and(|(times, _)| times >= UNSTABLE_DROPS) {
-            Severity::Warning
-        } else {
-            Severity::Ok
-        };
-        let dropped = drops.map(|(times, why)| {
-            let often = if times == 1 { "" } else { "most often: " };
-            let times = text::plural(times as u64, "time");
-            format!("The session dropped {times} in the last 24 hours ({often}{why}). ")
-        });
-        let detail = format!(
-            "{}Access line {access_line}, active node {node}.",
-            dropped.unwrap_or_default()
-        );
-        (severity, format!("{name} has been online {since}."), detail)
+        return working(snapshot, session, up_s, clock);
     };
     Verdict { severity, summary, detail }
 }
 
 /// Diagnoses a router that keeps retrying and is refused.
 fn refused(name: &str, last: &RefusedLogin, clock: &Clock) -> Verdict {
-    let (username, reason) = (&last.username, &last.reason);
+    let RefusedLogin { username, reason, .. } = last;
     let summary = if username == name {
         format!("{name} is refused: {reason}.")
     } else {
         format!("{name} is offline: the router logs in as “{username}”, and is refused.")
     };
-    let (at, times) = (clock.when(last.at), text::plural(last.times, "attempt"));
+    let at = clock.when(last.at);
+    let times = text::plural(last.times, "attempt");
     let detail = format!("{times}, last at {at} on {}. {}", last.interface, advice(reason));
     Verdict { severity: Severity::Critical, summary, detail }
 }
@@ -174,9 +183,9 @@ fn refused(name: &str, last: &RefusedLogin, clock: &Clock) -> Verdict {
 /// Diagnoses an offline subscriber without recent login attempts.
 fn offline(snapshot: &Snapshot, clock: &Clock) -> Verdict {
     let name = &snapshot.name;
-    let when = |at_s: u64| clock.when(at_s);
     let refused = snapshot.refused.first();
     let ended = snapshot.past.first();
+    // The end of the last session explains the state only if no login has been refused since.
     let ended = ended.filter(|ended| refused.is_none_or(|login| login.at < ended.ended_at));
     let (severity, summary, detail) = match (&snapshot.disturbance, ended, refused) {
         (Some(outage), ..) => (
@@ -188,7 +197,7 @@ fn offline(snapshot: &Snapshot, clock: &Clock) -> Verdict {
             ),
             format!(
                 "It began at {}; {} are back online. The fault is not at the customer's premises.",
-                when(outage.started_at),
+                clock.when(outage.started_at),
                 text::count(outage.back as u64)
             ),
         ),
@@ -196,14 +205,17 @@ fn offline(snapshot: &Snapshot, clock: &Clock) -> Verdict {
             Severity::Warning,
             format!(
                 "{name} has been offline since {}: {}.",
-                when(ended.ended_at),
+                clock.when(ended.ended_at),
                 why(&ended.reason)
             ),
             format!("No login attempt since then. {CHECK_ROUTER}"),
         ),
         (None, None, Some(login)) => (
             Severity::Warning,
-            format!("{name} is offline, and has not tried to log in since {}.", when(login.at)),
+            format!(
+                "{name} is offline, and has not tried to log in since {}.",
+                clock.when(login.at)
+            ),
             format!("That login was refused: {}. {CHECK_ROUTER}", login.reason),
         ),
         (None, None, None) => {
@@ -232,22 +244,18 @@ pub(super) fn diagnose(snapshot: &Snapshot, clock: &Clock) -> Verdict {
             detail: "The customer stays offline until reactivated.".to_owned(),
         };
     }
-    let cluster = snapshot
-        .cluster
-        .as_ref()
-        .map(verdict)
-        .filter(|cluster| cluster.severity == Severity::Critical);
-    if let Some(cluster) = cluster {
+    if let Some(cluster) = snapshot.cluster.as_ref().map(verdict)
+        && cluster.severity == Severity::Critical
+    {
         return Verdict {
             severity: Severity::Critical,
             summary: format!("{name} is offline, and the fault may be on our side."),
             detail: cluster.summary,
         };
     }
-    let last = snapshot.refused.first();
-    match last.filter(|login| login.at + RETRY_WINDOW_S > clock.now.as_secs()) {
-        Some(last) => refused(name, last, clock),
-        None => offline(snapshot, clock),
+    match snapshot.refused.first() {
+        Some(last) if last.at + RETRY_WINDOW_S > clock.now.as_secs() => refused(name, last, clock),
+        _ => offline(snapshot, clock),
     }
 }
 

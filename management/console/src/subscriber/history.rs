@@ -67,9 +67,14 @@ pub(super) fn timeline(snapshot: &Snapshot, now: UnixMs) -> Timeline {
         DAY_S => "Online for the last 24 hours".to_owned(),
         _ => format!("Online for {} of the last 24 hours", text::duration(online_s)),
     };
-    let width = |begin, end| x_of(end, span).saturating_sub(x_of(begin, span)).max(1);
-    let online = all.into_iter().map(|(begin, end)| (x_of(begin, span), width(begin, end)));
-    Timeline { online: online.collect(), caption }
+    let mut online = Vec::new();
+    for (begin, end) in all {
+        let x = x_of(begin, span);
+        // Even the shortest session is visible.
+        let width = x_of(end, span).saturating_sub(x).max(1);
+        online.push((x, width));
+    }
+    Timeline { online, caption }
 }
 
 #[cfg(test)]

@@ -58,12 +58,16 @@ impl Snapshot {
     ) -> Result<Self, RequestError> {
         let path = format!("/api/v1/subscribers?username={}", url_encode(name));
         let mut others = user.get::<SubscriberList>(&path).await?.sessions;
+        // The wanted session sorts first, and the others follow, newest first.
         others.sort_by_key(|one| (Some(one.id) != wanted, Reverse(one.started_at)));
-        let session = match others.first() {
+        let session: Option<SubscriberDetail> = match others.first() {
             Some(first) => user.get(&format!("/api/v1/subscribers/{}", first.id)).await.ok(),
             None => None,
         };
-        others.retain(|one| session.as_ref().is_some_and(|s: &SubscriberDetail| s.id != one.id));
+        match &session {
+            Some(shown) => others.retain(|one| one.id != shown.id),
+            None => others.clear(),
+        }
         let mut snapshot = Self {
             name: name.to_owned(),
             session,
@@ -101,10 +105,14 @@ impl Snapshot {
         self.refused = refused;
         self.refused.retain(|login| login.username == self.name);
         self.cluster = cluster.ok();
-        let address = self.session.as_ref().map(|session| session.ip_address);
-        let bans = bans.into_iter().flat_map(|list| list.bans);
-        let bans = bans.filter(|ban| address.is_some_and(|address| ban.network.contains(address)));
-        self.ban = bans.max_by_key(|ban| (ban.scope == BanScope::All, ban.network.prefix_len()));
+        if let Some(session) = &self.session
+            && let Ok(list) = bans
+        {
+            let bans = list.bans.into_iter().filter(|ban| ban.network.contains(session.ip_address));
+            // A ban of all traffic goes before a ban of ICMP, and then the narrowest network wins.
+            self.ban =
+                bans.max_by_key(|ban| (ban.scope == BanScope::All, ban.network.prefix_len()));
+        }
     }
 
     /// Looks for logins from the same router under another username, and for a mass outage.
@@ -115,19 +123,24 @@ impl Snapshot {
             refused(user, &mac),
             user.get::<DisturbanceList>("/api/v1/subscribers/disturbances"),
         );
-        let disturbances = disturbances.into_iter().flat_map(|list| list.disturbances);
+        let disturbances = disturbances.map(|list| list.disturbances).unwrap_or_default();
         self.disturbance = disturbances.into_iter().find(|found| is_in_outage(last, found));
-        let is_since = |login: &RefusedLogin| login.at >= last.ended_at;
-        let is_other = |login: &RefusedLogin| login.username != self.name;
-        let others = refused.into_iter().filter(|login| is_since(login) && is_other(login));
-        self.refused.extend(others);
+        for login in refused {
+            // The logins under the subscriber's own name are already in the list.
+            if login.at >= last.ended_at && login.username != self.name {
+                self.refused.push(login);
+            }
+        }
         self.refused.sort_by_key(|login| Reverse(login.at));
     }
 
     /// Returns the username used for accounting and usage.
     pub(super) fn account(&self) -> &str {
         let given = self.session.as_ref().and_then(|session| session.authorisation.as_ref());
-        given.map(|given| &*given.username).filter(|name| !name.is_empty()).unwrap_or(&self.name)
+        match given {
+            Some(given) if !given.username.is_empty() => &given.username,
+            _ => &self.name,
+        }
     }
 
     pub(super) fn is_suspended(&self) -> bool {
@@ -146,9 +159,9 @@ impl Snapshot {
 
     /// Whether the ban covers exactly this subscriber's address.
     pub(super) fn is_banned_alone(&self) -> bool {
-        let address = self.session.as_ref().map(|session| Ipv4Net::host(session.ip_address));
-        let ban = self.ban.as_ref().filter(|ban| ban.scope == BanScope::All);
-        ban.is_some_and(|ban| Some(ban.network) == address)
+        let Some(session) = &self.session else { return false };
+        let Some(ban) = &self.ban else { return false };
+        ban.scope == BanScope::All && ban.network == Ipv4Net::host(session.ip_address)
     }
 }
 

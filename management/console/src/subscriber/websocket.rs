@@ -35,10 +35,13 @@ impl Sample {
 
     /// Returns the download and upload rates in bit/s since an earlier sample of the same session.
     fn throughput(&self, before: &Self) -> Option<(u64, u64)> {
-        let ms = self.at.0.checked_sub(before.at.0).filter(|ms| *ms > 0)?;
-        let bps = |now: u64, then: u64| now.saturating_sub(then).saturating_mul(8000) / ms;
-        let is_same = self.session == before.session;
-        is_same.then(|| (bps(self.down, before.down), bps(self.up, before.up)))
+        let ms = self.at.0.saturating_sub(before.at.0);
+        if ms == 0 || self.session != before.session {
+            return None;
+        }
+        let down = self.down.saturating_sub(before.down).saturating_mul(8000) / ms;
+        let up = self.up.saturating_sub(before.up).saturating_mul(8000) / ms;
+        Some((down, up))
     }
 }
 
@@ -90,8 +93,9 @@ async fn watch(socket: WebSocket, user: User, name: String, on_page: Option<Sess
         let Ok(mut snapshot) = Snapshot::of(&user, &name, on_page, false).await else { return };
         let clock = opened.at(now());
         let sample = snapshot.session.as_ref().map(|session| Sample::of(session, clock.now));
-        snapshot.throughput =
-            sample.zip(before).and_then(|(sample, before)| sample.throughput(&before));
+        if let (Some(sample), Some(before)) = (sample, before) {
+            snapshot.throughput = sample.throughput(&before);
+        }
         let is_on_page = sample.map(|sample| sample.session) == on_page;
         let Ok(live) = render_live(&snapshot, is_on_page, clock) else { return };
         if !viewer.show(Arc::new(live)).await {

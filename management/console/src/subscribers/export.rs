@@ -49,7 +49,8 @@ pub(super) async fn send(
     let clock = user.clock().await;
     let row_clock = clock.clone();
     let rows = move |after| {
-        let (user, clock) = (user.clone(), row_clock.clone());
+        let user = user.clone();
+        let clock = row_clock.clone();
         let path =
             format!("/api/v1/subscribers?limit=1000{}", Params { after, ..params.clone() }.query());
         async move {

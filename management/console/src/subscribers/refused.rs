@@ -34,9 +34,10 @@ pub(super) async fn show(
     let (mut layout, list) =
         tokio::join!(Layout::of(&user, "/subscribers", ""), user.get::<RefusedList>(&list));
     let refused = list?.refused;
-    let summary = recent_refusals(&refused, layout.clock.now).map(|text| format!("{text}."));
-    layout.title =
-        summary.unwrap_or_else(|| "No logins refused in the last 15 minutes.".to_owned());
+    layout.title = match recent_refusals(&refused, layout.clock.now) {
+        Some(summary) => format!("{summary}."),
+        None => "No logins refused in the last 15 minutes.".to_owned(),
+    };
     let form = [("search", search)].into();
     Ok(html(&Page { layout, form, logins: Paged::of(refused, page) }))
 }

@@ -22,6 +22,12 @@ pub(super) struct Matches {
     refused: RefusedList,
 }
 
+/// Whether the customer's full name or username contains `wanted`, which is in lower case.
+fn is_named(customer: &LocalUser, wanted: &str) -> bool {
+    customer.full_name.to_lowercase().contains(wanted)
+        || customer.username.to_lowercase().contains(wanted)
+}
+
 impl Matches {
     pub(super) async fn of(user: &User, params: &Params) -> Result<Self, RequestError> {
         let search = url_encode(params.search.trim());
@@ -40,27 +46,25 @@ impl Matches {
     /// Returns the username if exactly one subscriber matches. A match in a customer's note counts only if no username
     /// matches.
     pub(super) fn unique_match(&self, params: &Params) -> Option<&str> {
-        let wanted = customer_name(params.search.trim()).to_lowercase();
-        let name_matches = |name: &&str| name.to_lowercase().contains(&wanted);
-        let customers = || self.customers.users.iter().map(|customer| customer.username.as_str());
-        let mut names = self.online();
-        let has_contact =
-            |customer: &&LocalUser| customer.full_name.to_lowercase().contains(&wanted);
-        names.extend(
-            self.customers
-                .users
-                .iter()
-                .filter(has_contact)
-                .map(|customer| customer.username.as_str()),
-        );
-        names.extend(customers().filter(name_matches));
-        if names.is_empty() {
-            let refused = self.refused.refused.iter().map(|login| login.username.as_str());
-            names.extend(customers().chain(refused).filter(|name| !name.is_empty()));
-        }
-        let is_all =
+        // A later page, or a filtered or sorted list, stays a list.
+        let is_plain_search =
             params.after.is_none() && params.kind.is_empty() && params.sorting.order.is_empty();
-        names.first().copied().filter(|_| is_all && names.len() == 1)
+        if !is_plain_search {
+            return None;
+        }
+        let wanted = customer_name(params.search.trim()).to_lowercase();
+        let mut names = self.online();
+        for customer in &self.customers.users {
+            if is_named(customer, &wanted) {
+                names.insert(customer.username.as_str());
+            }
+        }
+        if names.is_empty() {
+            let customers = self.customers.users.iter().map(|customer| customer.username.as_str());
+            let refused = self.refused.refused.iter().map(|login| login.username.as_str());
+            names.extend(customers.chain(refused).filter(|name| !name.is_empty()));
+        }
+        if names.len() == 1 { names.first().copied() } else { None }
     }
 
     /// Returns the matches that have no session.
@@ -68,8 +72,9 @@ impl Matches {
         let online = self.online();
         let mut offline = BTreeMap::new();
         for login in &self.refused.refused {
-            let about = || format!("refused: {}", login.reason);
-            offline.entry(login.username.as_str()).or_insert_with(about);
+            offline
+                .entry(login.username.as_str())
+                .or_insert_with(|| format!("refused: {}", login.reason));
         }
         for customer in &self.customers.users {
             let about = match customer.state {
@@ -79,8 +84,7 @@ impl Matches {
             offline.entry(&customer.username).or_insert(about);
         }
         offline.retain(|name, _| !name.is_empty() && !online.contains(name));
-        let offline = offline.into_iter().map(|(name, about)| (name.to_owned(), about));
-        offline.map(|(name, about)| Offline { name, about }).collect()
+        offline.into_iter().map(|(name, about)| Offline { name: name.to_owned(), about }).collect()
     }
 
     /// Returns the headline; `offline` is the number of matches without a session.

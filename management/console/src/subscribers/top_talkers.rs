@@ -28,12 +28,14 @@ fn keep_top(days: &mut Vec<UsageDay>) {
     days.truncate(SHOWN);
 }
 
+/// Fetches the top talkers of a day. If the usage list is too long to read, also returns the last username read.
 async fn top_talkers(
     user: &User,
     day: &str,
 ) -> Result<(Vec<UsageDay>, Option<String>), RequestError> {
     let path = format!("/api/v1/subscribers/usage?limit=1000&from={day}&to={day}");
-    let (mut days, mut after) = (Vec::new(), None::<String>);
+    let mut days = Vec::new();
+    let mut after: Option<String> = None;
     for _ in 0..API_PAGES_MAX {
         let cursor = after.map(|name| format!("&after={}", url_encode(&name))).unwrap_or_default();
         let list = user.get::<UsageList>(&format!("{path}{cursor}")).await?;

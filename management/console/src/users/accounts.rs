@@ -91,7 +91,7 @@ fn update(form: &FormData) -> UserUpdate {
         role: form.given("role"),
         password: form.secret("password"),
         enabled: form.given("enabled").map(|enabled| enabled == "true"),
-        totp_enabled: form.has("factor", "off").then_some(false),
+        totp_enabled: if form.has("factor", "off") { Some(false) } else { None },
         ..UserUpdate::default()
     }
 }

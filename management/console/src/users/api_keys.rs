@@ -102,7 +102,8 @@ fn request(form: &FormData, zone: &str) -> Result<ApiKeyRequest, RequestError> {
     if ticked.is_empty() && !form.has("scope", "all") {
         return Err(invalid("scope", "needs at least one permission below"));
     }
-    let permissions = (!form.has("scope", "all")).then_some(ticked);
+    // A key without a list of its own has all permissions of its owner.
+    let permissions = if form.has("scope", "all") { None } else { Some(ticked) };
     Ok(ApiKeyRequest { name: form.text("name").to_owned(), permissions, expires_at })
 }
 

@@ -34,18 +34,19 @@ fn form_of(settings: &AuthSettings) -> FormData {
     ])
 }
 
+/// Parses a field that must be a whole number.
+fn number(form: &FormData, name: &str) -> Result<u32, RequestError> {
+    form.text(name).parse().map_err(|_| invalid(name, "must be a whole number"))
+}
+
 fn update(form: &FormData) -> Result<AuthSettingsUpdate, RequestError> {
-    let number = |name: &str| {
-        let number = form.text(name).parse::<u32>();
-        number.map(Some).map_err(|_| invalid(name, "must be a whole number"))
-    };
     Ok(AuthSettingsUpdate {
         require_totp: Some(form.has("require_totp", "true")),
-        password_min_length: number("password_min_length")?,
-        max_login_attempts: number("max_login_attempts")?,
-        lockout_duration_secs: number("lockout_duration_secs")?,
-        access_token_expiry_mins: number("access_token_expiry_mins")?,
-        refresh_token_expiry_days: number("refresh_token_expiry_days")?,
+        password_min_length: Some(number(form, "password_min_length")?),
+        max_login_attempts: Some(number(form, "max_login_attempts")?),
+        lockout_duration_secs: Some(number(form, "lockout_duration_secs")?),
+        access_token_expiry_mins: Some(number(form, "access_token_expiry_mins")?),
+        refresh_token_expiry_days: Some(number(form, "refresh_token_expiry_days")?),
         allow_registration: Some(form.has("allow_registration", "true")),
         ..AuthSettingsUpdate::default()
     })

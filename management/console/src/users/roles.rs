@@ -39,14 +39,18 @@ async fn page(
         (None, None) => PermissionSet::NONE,
     };
     let about = role.map(|role| role.description.clone()).unwrap_or_default();
-    let builtin = is_builtin.then(|| "A built-in role cannot be changed".to_owned());
+    let denied = if is_builtin {
+        Some("A built-in role cannot be changed".to_owned())
+    } else {
+        user.missing_permission(Permission::UsersWrite)
+    };
     Ok(Page {
         layout: Layout::of(user, "/people", title).await,
         form: sent.unwrap_or_else(|| [("description", about)].into()),
         name: role.map(|role| role.name.clone()),
         is_builtin,
         permissions: Permissions::of(given, user),
-        denied: builtin.or_else(|| user.missing_permission(Permission::UsersWrite)),
+        denied,
     })
 }
 
