@@ -58,6 +58,16 @@ pub(crate) struct FlowTable {
     reviewed: Mutex<Vec<FlowEntry>>,
 }
 
+/// A session's entries during a sweep. The arrays have the outbound flows first, then the inbound ones.
+struct Recount {
+    /// The session's index in the counters.
+    index: u32,
+    /// Its counters before the sweep.
+    before: [u32; 2],
+    /// The entries that the sweep has kept.
+    found: [u32; 2],
+}
+
 impl FlowTable {
     /// Returns the size of the map, which follows from the host's memory.
     pub(crate) fn capacity() -> u32 {
@@ -96,8 +106,8 @@ impl FlowTable {
     /// no rule needs the table.
     pub(crate) fn usage(&self) -> Option<(u64, u64)> {
         let limit = self.limit.load(Ordering::Relaxed);
-        let entries = self.counts.flows(TOTALS).into_iter().map(u64::from).sum();
-        self.is_complete.load(Ordering::Relaxed).then_some((entries, limit.into()))
+        let entries: u64 = self.counts.flows(TOTALS).into_iter().map(u64::from).sum();
+        if self.is_complete.load(Ordering::Relaxed) { Some((entries, limit.into())) } else { None }
     }
 
     /// Returns the packets that were dropped because a session had used up its share of the table.
@@ -117,7 +127,8 @@ impl FlowTable {
 
     /// Drains a bounded number of the entries that are queued for replication.
     pub(crate) fn take_events(&self) -> Vec<FlowEntry> {
-        let (events, now) = (batch::drain(&mut lock(&self.events)), tick());
+        let events: Vec<FlowEvent> = batch::drain(&mut lock(&self.events));
+        let now = tick();
         let events =
             events.into_iter().map(|FlowEvent { key, flow }| FlowEntry::new(key, flow, now));
         events.chain(std::mem::take(&mut *lock(&self.reviewed))).collect()
@@ -139,7 +150,8 @@ impl FlowTable {
     }
 
     fn slice(&self, at: Option<u32>) -> Result<(Vec<FlowEntry>, Option<u32>), DataplaneError> {
-        let ((slice, next), now) = (batch::slice(&lock(&self.entries), MAP, at)?, tick());
+        let (slice, next) = batch::slice(&lock(&self.entries), MAP, at)?;
+        let now = tick();
         Ok((slice.into_iter().map(|(key, flow)| FlowEntry::new(key, flow, now)).collect(), next))
     }
 
@@ -152,8 +164,8 @@ impl FlowTable {
         let (mut page, next) = self.slice(at)?;
         let sessions = lock(&self.sessions);
         page.retain(|entry| {
-            let session = sessions.get(entry.session());
-            entry.is_live() && session.is_some_and(|s| group.is_none_or(|g| g == s.entry.group))
+            let Some(session) = sessions.get(entry.session()) else { return false };
+            entry.is_live() && group.is_none_or(|group| group == session.entry.group)
         });
         Ok((page, next))
     }
@@ -163,8 +175,8 @@ impl FlowTable {
         &self,
         at: Option<u32>,
     ) -> Result<(Vec<Flow>, Option<u32>), DataplaneError> {
-        self.page(None, at)
-            .map(|(page, next)| (page.iter().filter_map(FlowEntry::flow).collect(), next))
+        let (page, next) = self.page(None, at)?;
+        Ok((page.iter().filter_map(FlowEntry::flow).collect(), next))
     }
 
     /// Whether the table has taken over a flow from conntrack.
@@ -180,17 +192,22 @@ impl FlowTable {
         is_active: impl Fn(GroupId) -> bool,
     ) -> Result<(), DataplaneError> {
         let now = tick();
-        let (mut active, mut blocked) = (BTreeMap::new(), Vec::new());
+        let mut active_by_group: BTreeMap<GroupId, bool> = BTreeMap::new();
+        let mut blocked = Vec::new();
         for entry in replicated {
             let holder = self.holder(entry);
             // The lock keeps a review of the table from passing this entry before it is there.
             let mut entries = lock(&self.entries);
-            let is_active = holder
-                .is_some_and(|h| *active.entry(h.group).or_insert_with(|| is_active(h.group)));
-            if !is_active || entries.get(&entry.key, 0).is_err() {
-                let entry = self.reviewed(entry, holder, false);
-                entries.insert(entry.key, entry.value_at(now), 0).map_err(map_error(MAP))?;
-                blocked.extend(entry.blocked_packet());
+            let is_active_here = holder.is_some_and(|holder| {
+                *active_by_group.entry(holder.group).or_insert_with(|| is_active(holder.group))
+            });
+            if is_active_here && entries.get(&entry.key, 0).is_ok() {
+                continue;
+            }
+            let entry = self.reviewed(entry, holder, false);
+            entries.insert(entry.key, entry.value_at(now), 0).map_err(map_error(MAP))?;
+            if let Some(packet) = entry.blocked_packet() {
+                blocked.push(packet);
             }
         }
         review::end_in_conntrack(&blocked);
@@ -199,40 +216,48 @@ impl FlowTable {
 
     /// Removes the expired entries, and recounts each session's share. Blocks; `go_on` is asked between slices.
     pub(crate) fn sweep(&self, go_on: impl Fn() -> bool) -> Result<(), DataplaneError> {
-        // For each session: its index, its counters before the sweep, and the entries found.
-        let mut shares: BTreeMap<SessionId, (u32, [u32; 2], [u32; 2])> = lock(&self.sessions)
+        let mut recounts: BTreeMap<SessionId, Recount> = lock(&self.sessions)
             .iter()
-            .map(|s| (s.entry.id, (s.index, self.counts.flows(s.index), [0; 2])))
+            .map(|session| {
+                let before = self.counts.flows(session.index);
+                (session.entry.id, Recount { index: session.index, before, found: [0; 2] })
+            })
             .collect();
-        let (total_before, mut total) = (self.counts.flows(TOTALS), [0; 2]);
+        let total_before = self.counts.flows(TOTALS);
+        let mut total = [0; 2];
         let mut at = None;
         loop {
             let (slice, next) = self.slice(at)?;
             for entry in slice {
-                let share = shares.get_mut(&entry.session());
-                let is_orphan = share.is_none() && entry.idle > ORPHAN_GRACE;
+                let recount = recounts.get_mut(&entry.session());
+                let is_orphan = recount.is_none() && entry.idle > ORPHAN_GRACE;
                 if (is_orphan || !entry.is_live()) && self.remove(&entry)? {
                     continue;
-                } else if entry.is_blocked() {
+                }
+                if entry.is_blocked() {
                     // A former process may have blocked it.
                     self.note_blocked(&entry);
                 }
                 let class = usize::from(entry.is_inbound());
                 total[class] += 1;
-                share.into_iter().for_each(|(_, _, found)| found[class] += 1);
+                if let Some(recount) = recount {
+                    recount.found[class] += 1;
+                }
             }
             at = next;
             if at.is_none() {
                 break;
-            } else if !go_on() {
+            }
+            if !go_on() {
+                // The counts are incomplete, so they cannot correct the counters.
                 return Ok(());
             }
         }
         self.counts.correct_flows(TOTALS, total_before, total);
-        for (index, before, found) in
-            shares.into_values().filter(|(_, before, found)| before != found)
-        {
-            self.counts.correct_flows(index, before, found);
+        for Recount { index, before, found } in recounts.into_values() {
+            if before != found {
+                self.counts.correct_flows(index, before, found);
+            }
         }
         Ok(())
     }

@@ -50,26 +50,27 @@ impl Mapping {
     /// Encodes the mapping for replication.
     #[must_use]
     pub fn to_octets(&self) -> [u8; Self::OCTETS] {
-        let (o, v) = (&self.outside, &self.value);
+        let Self { outside, value, .. } = self;
         let mut bytes = [0; Self::OCTETS];
         let idle = u16::try_from(self.idle).unwrap_or(u16::MAX).to_be_bytes();
-        let session = v.session.to_be_bytes();
+        let session = value.session.to_be_bytes();
         let parts: [&[u8]; 12] = [
-            &o.address,
-            &o.port,
-            &[o.protocol],
-            &v.address,
-            &v.port,
-            &[v.state],
-            &[v.flags],
+            &outside.address,
+            &outside.port,
+            &[outside.protocol],
+            &value.address,
+            &value.port,
+            &[value.state],
+            &[value.flags],
             &session,
-            &v.remote,
-            &v.remote_port,
+            &value.remote,
+            &value.remote_port,
             &idle,
             &[REPLICATES_FLOWS],
         ];
-        let all = parts.into_iter().flatten();
-        bytes.iter_mut().zip(all).for_each(|(to, from)| *to = *from);
+        for (to, from) in bytes.iter_mut().zip(parts.into_iter().flatten()) {
+            *to = *from;
+        }
         bytes
     }
 
@@ -108,24 +109,39 @@ impl Mapping {
         EndpointKey { address: self.value.address, port: self.value.port, ..self.outside }
     }
 
+    /// Returns the mapping as the connection list shows it.
     fn flow(&self) -> Flow {
-        let end =
-            |address: [u8; 4], port| (Some(Ipv4Addr::from(address)), u16::from_be_bytes(port));
         let EndpointKey { address: [.., a, b], port: [c, d], protocol, .. } = self.outside;
         let left = idle_max(protocol, self.value.state).saturating_sub(self.idle);
+        let tcp = if protocol == TCP {
+            TCP_STATES.get(usize::from(self.value.state)).copied()
+        } else {
+            None
+        };
         Flow {
             id: u32::from_be_bytes([a, b, c, d]),
             protocol,
-            source: end(self.value.address, self.value.port),
-            destination: end(self.value.remote, self.value.remote_port),
-            reply_to: end(self.outside.address, self.outside.port),
-            tcp: TCP_STATES.get(usize::from(self.value.state)).copied().filter(|_| protocol == TCP),
+            source: listed_endpoint(self.value.address, self.value.port),
+            destination: listed_endpoint(self.value.remote, self.value.remote_port),
+            reply_to: listed_endpoint(self.outside.address, self.outside.port),
+            tcp,
             assured: self.value.state == OPEN,
             sent: None,
             received: None,
             expires_s: ticks_to_s(left),
         }
     }
+}
+
+/// Converts an address and port of a mapping to their form in a [`Flow`].
+fn listed_endpoint(address: [u8; 4], port: [u8; 2]) -> (Option<Ipv4Addr>, u16) {
+    (Some(Ipv4Addr::from(address)), u16::from_be_bytes(port))
+}
+
+/// Returns the group of a mapping, if its session still has the inside address.
+fn current_group(table: &Table, value: &MappingValue) -> Option<GroupId> {
+    let holder = table.at(Ipv4Addr::from(value.address))?;
+    if low_half(holder.entry.id.0) == value.session { Some(holder.entry.group) } else { None }
 }
 
 /// Returns the idle timeout of a mapping in ticks. Mirrors `idle_max` in `bpf/nat.h`.
@@ -178,14 +194,18 @@ impl Nat {
         if !forwards.has_more_than(&old.unwrap_or_default()) {
             return Ok(());
         }
-        // After a failure, the next call must do the work again.
-        self.remove_on(forwards).inspect_err(|_| *lock(&self.reserved) = None)
+        let removed = self.remove_on(forwards);
+        if removed.is_err() {
+            // The next call must do the work again.
+            *lock(&self.reserved) = None;
+        }
+        removed
     }
 
     /// Removes the mapping of an outside endpoint, if it has one.
     pub(crate) fn remove_at(&self, outside: &EndpointKey) -> Result<(), DataplaneError> {
-        let found = lock(&self.mappings).get(outside, 0);
-        found.map_or(Ok(()), |value| self.remove(outside, &value))
+        let Ok(value) = lock(&self.mappings).get(outside, 0) else { return Ok(()) };
+        self.remove(outside, &value)
     }
 
     fn remove_on(&self, forwards: &Forwards) -> Result<(), DataplaneError> {
@@ -205,14 +225,16 @@ impl Nat {
     /// Drains the mapping events that are queued for replication.
     pub(crate) fn take_events(&self) -> Vec<Mapping> {
         let taken: Vec<MappingEvent> = batch::drain(&mut lock(&self.events));
-        let (table, now) = (lock(&self.table), tick());
-        let if_current = |MappingEvent { outside, mapping }| {
-            let holder = table.at(Ipv4Addr::from(mapping.address))?;
-            let is_current = low_half(holder.entry.id.0) == mapping.session;
-            let idle = now.saturating_sub(mapping.seen);
-            is_current.then_some(Mapping { outside, value: mapping, idle })
-        };
-        taken.into_iter().filter_map(if_current).collect()
+        let table = lock(&self.table);
+        let now = tick();
+        let mut mappings = Vec::new();
+        for MappingEvent { outside, mapping: value } in taken {
+            // The session may have ended since the event was queued.
+            if current_group(&table, &value).is_some() {
+                mappings.push(Mapping { outside, value, idle: now.saturating_sub(value.seen) });
+            }
+        }
+        mappings
     }
 
     /// Returns a page of live mappings, optionally of one group, and the next cursor.
@@ -222,19 +244,17 @@ impl Nat {
         at: Option<u32>,
     ) -> Result<(Vec<Mapping>, Option<u32>), DataplaneError> {
         let (slice, next) = self.slice(at)?;
-        let (table, now) = (lock(&self.table), tick());
-        let wanted = |mapping: &Mapping| {
-            let holder = table.at(Ipv4Addr::from(mapping.value.address));
-            holder.is_some_and(|holder| {
-                low_half(holder.entry.id.0) == mapping.value.session
-                    && group.is_none_or(|group| group == holder.entry.group)
-            }) && mapping.idle <= idle_max(mapping.outside.protocol, mapping.value.state)
-        };
-        let of = |(outside, value): (EndpointKey, MappingValue)| {
+        let table = lock(&self.table);
+        let now = tick();
+        let mut page = Vec::new();
+        for (outside, value) in slice {
+            let Some(own_group) = current_group(&table, &value) else { continue };
             let idle = now.saturating_sub(value.seen);
-            Mapping { outside, value, idle }
-        };
-        let page = slice.into_iter().map(of).filter(wanted).collect();
+            let is_live = idle <= idle_max(outside.protocol, value.state);
+            if is_live && group.is_none_or(|group| group == own_group) {
+                page.push(Mapping { outside, value, idle });
+            }
+        }
         Ok((page, next))
     }
 
@@ -255,23 +275,27 @@ impl Nat {
         let now = tick();
         let mut mappings = lock(&self.mappings);
         let reserved = lock(&self.reserved);
-        let is_free = |mapping: &&Mapping| !reserved.iter().any(|all| all.contain(mapping.outside));
-        for mapping in replicated.iter().filter(is_free) {
+        for mapping in replicated {
+            if reserved.as_ref().is_some_and(|forwards| forwards.contain(mapping.outside)) {
+                continue;
+            }
             let Mapping { outside, value, idle } = mapping;
             let mut flags = value.flags;
             if let Ok(local) = mappings.get(outside, 0) {
-                let same = (local.address, local.port, local.session)
-                    == (value.address, value.port, value.session);
+                let is_same = local.address == value.address
+                    && local.port == value.port
+                    && local.session == value.session;
                 let age = now.saturating_sub(local.seen);
                 let is_expired = age > idle_max(outside.protocol, local.state);
                 if !is_expired && self.group_of(&local).is_some_and(&is_active) {
-                    if !same {
+                    if !is_same {
                         continue;
                     }
                     // The former active node does not know of the connections since the takeover.
                     flags |= local.flags & M_SHARED;
                 }
-                if !same && local.flags & M_MOVED != 0 {
+                // The replaced mapping's entry in `moved` would point at a port that is now another's.
+                if !is_same && local.flags & M_MOVED != 0 {
                     let inside =
                         EndpointKey { address: local.address, port: local.port, ..mapping.outside };
                     ignore_missing(lock(&self.moved).remove(&inside))
@@ -292,11 +316,9 @@ impl Nat {
         Ok(())
     }
 
-    /// Returns the group of a mapping, if its session still has the inside address.
+    /// Like [`current_group`], but locks the session table.
     fn group_of(&self, value: &MappingValue) -> Option<GroupId> {
-        let table = lock(&self.table);
-        let holder = table.at(Ipv4Addr::from(value.address))?;
-        (low_half(holder.entry.id.0) == value.session).then_some(holder.entry.group)
+        current_group(&lock(&self.table), value)
     }
 
     fn remove(&self, outside: &EndpointKey, value: &MappingValue) -> Result<(), DataplaneError> {
@@ -316,7 +338,8 @@ impl Nat {
         &self,
         at: Option<u32>,
     ) -> Result<(Vec<Flow>, Option<u32>), DataplaneError> {
-        self.page(None, at).map(|(page, next)| (page.iter().map(Mapping::flow).collect(), next))
+        let (page, next) = self.page(None, at)?;
+        Ok((page.iter().map(Mapping::flow).collect(), next))
     }
 
     /// Returns the outside endpoint of a tracked flow, which is known only by its inside addresses.
@@ -328,18 +351,16 @@ impl Nat {
     /// Returns the outside endpoint of a TCP or UDP mapping. For other packets, returns the public address and port 0.
     pub(crate) fn mapped(&self, inside: SocketAddrV4, protocol: u8) -> Option<SocketAddrV4> {
         let (public, port) = self.expected_outside(*inside.ip(), inside.port(), protocol)?;
-        let key =
-            EndpointKey { address: public.octets(), port: port.to_be_bytes(), protocol, pad: 0 };
-        let is_own = |mapping: MappingValue| {
-            (mapping.address, mapping.port) == (inside.ip().octets(), inside.port().to_be_bytes())
-        };
         if ![TCP, UDP].contains(&protocol) || inside.port() == 0 {
             return Some(SocketAddrV4::new(public, 0));
         }
-        lock(&self.mappings)
-            .get(&key, 0)
-            .is_ok_and(is_own)
-            .then_some(SocketAddrV4::new(public, port))
+        let key =
+            EndpointKey { address: public.octets(), port: port.to_be_bytes(), protocol, pad: 0 };
+        let mapping = lock(&self.mappings).get(&key, 0).ok()?;
+        // Several inside endpoints prefer the same port, so the mapping there may be another's.
+        let is_own =
+            mapping.address == inside.ip().octets() && mapping.port == inside.port().to_be_bytes();
+        if is_own { Some(SocketAddrV4::new(public, port)) } else { None }
     }
 
     /// Returns where the mapping of an inside endpoint is, if it has one.

@@ -107,11 +107,17 @@ impl Table {
             }
             self.put(*entry)?;
         }
-        let new = before.iter().filter(|(_, was)| was.is_none()).map(|(id, _)| Some(*id));
-        let mut new = new.filter(|id| id.is_some_and(|id| self.sessions.contains_key(&id)));
-        if let Some(first) = new.next() {
-            self.readded += u64::from(first <= self.newest);
-            self.newest = self.newest.max(new.next_back().unwrap_or(first));
+        let mut added = before
+            .iter()
+            .filter(|(id, was)| was.is_none() && self.sessions.contains_key(*id))
+            .map(|(id, _)| *id);
+        if let Some(lowest) = added.next() {
+            let highest = added.next_back().unwrap_or(lowest);
+            // Only a session with an ID above all earlier ones is certain to be here for the first time.
+            if self.newest.is_some_and(|newest| lowest <= newest) {
+                self.readded += 1;
+            }
+            self.newest = self.newest.max(Some(highest));
         }
         Ok(before
             .into_iter()

@@ -125,11 +125,13 @@ impl LimitTree {
             let node = LimitNode { parent, rate: limit.rate };
             tree.0.insert(ids[&limit.name], (limit.name.clone(), node));
         }
-        match limits.iter().find(|limit| tree.path(ids[&limit.name]).nth(LIMIT_DEPTH_MAX).is_some())
-        {
-            Some(limit) => Err(invalid(limit, "has too many limits above it, or is in a cycle")),
-            None => Ok(tree),
+        for limit in limits {
+            // The path through a cycle never ends, so it is too long as well.
+            if tree.path(ids[&limit.name]).nth(LIMIT_DEPTH_MAX).is_some() {
+                return Err(invalid(limit, "has too many limits above it, or is in a cycle"));
+            }
         }
+        Ok(tree)
     }
 
     /// Iterates over a limit and those above it.
@@ -145,20 +147,36 @@ impl LimitTree {
         direction: usize,
         shares: impl Fn(LimitId, &str) -> [Share; 2],
     ) -> Option<(String, u64)> {
-        let of = |rate: Rate| [rate.up_bps, rate.down_bps][direction];
-        let lowest = session.limit?;
-        let limiting = || self.path(lowest).filter(|(_, (_, node))| of(node.rate) > 0);
-        let (share, name) =
-            limiting().map(|(id, (name, _))| (shares(*id, name)[direction], name)).min()?;
-        let plan_bps = Some(of(session.rate)).filter(|bps| *bps > 0);
+        let limiting: Vec<_> = self
+            .path(session.limit?)
+            .filter(|(_, (_, node))| bps_in(node.rate, direction) > 0)
+            .collect();
+        let (share, fullest) =
+            limiting.iter().map(|&(id, (name, _))| (shares(*id, name)[direction], name)).min()?;
         let (slowest_bps, slowest) =
-            limiting().map(|(_, (name, node))| (of(node.rate), name)).min()?;
-        let floor_bps = (slowest_bps / 64).min(FLOOR_BPS_MAX).max(of(session.guaranteed));
-        let bps = share.of(plan_bps.unwrap_or(slowest_bps)).max(floor_bps);
-        let (name, bps) = if bps > slowest_bps { (slowest, slowest_bps) } else { (name, bps) };
-        (share < Share::FULL && plan_bps.is_none_or(|plan| bps < plan - plan / 20))
-            .then(|| (name.clone(), bps))
+            limiting.iter().map(|&(_, (name, node))| (bps_in(node.rate, direction), name)).min()?;
+        if share >= Share::FULL {
+            return None;
+        }
+
+        // A session without a rate of its own has the slowest limit for its plan.
+        let plan_bps = bps_in(session.rate, direction);
+        let has_plan = plan_bps > 0;
+        let shared_bps = share.of(if has_plan { plan_bps } else { slowest_bps });
+        let guaranteed_bps = bps_in(session.guaranteed, direction);
+        let floor_bps = (slowest_bps / 64).min(FLOOR_BPS_MAX).max(guaranteed_bps);
+        let bps = shared_bps.max(floor_bps);
+        // Neither a share nor a guarantee lets a session exceed the slowest limit.
+        let (name, bps) = if bps > slowest_bps { (slowest, slowest_bps) } else { (fullest, bps) };
+
+        let is_noticeable = !has_plan || bps < plan_bps - plan_bps / 20;
+        if is_noticeable { Some((name.clone(), bps)) } else { None }
     }
+}
+
+/// Returns one direction of a rate: 0 is upstream, and 1 downstream.
+fn bps_in(rate: Rate, direction: usize) -> u64 {
+    [rate.up_bps, rate.down_bps][direction]
 }
 
 impl Dataplane {
@@ -177,7 +195,9 @@ impl Dataplane {
                 kernel.limits.set(*id, LimitNode::default());
             }
             for (id, (name, node)) in &new.0 {
-                if tree.0.get(id).is_none_or(|(old, _)| old != name) {
+                // A new limit must not inherit the counters of the ID's former holder.
+                let is_new = tree.0.get(id).is_none_or(|(old, _)| old != name);
+                if is_new {
                     kernel.limits.clear(*id);
                 }
                 kernel.limits.set(*id, *node);

@@ -47,9 +47,11 @@ impl NeighbourVerifier {
 
 /// Returns the address of a stale entry that the kernel has resolved itself.
 fn stale_address(entry: &NeighbourMessage) -> Option<IpAddr> {
-    let is_stale = entry.header.state == NeighbourState::Stale
-        && !entry.header.flags.contains(NeighbourFlags::ExtLearned);
-    entry.attributes.iter().filter(|_| is_stale).find_map(|attribute| {
+    let is_external = entry.header.flags.contains(NeighbourFlags::ExtLearned);
+    if entry.header.state != NeighbourState::Stale || is_external {
+        return None;
+    }
+    entry.attributes.iter().find_map(|attribute| {
         if let NeighbourAttribute::Destination(NeighbourAddress::Inet(address)) = attribute {
             Some(IpAddr::V4(*address))
         } else if let NeighbourAttribute::Destination(NeighbourAddress::Inet6(address)) = attribute
@@ -69,8 +71,12 @@ async fn verify(handle: &Handle, interfaces: &[String]) -> Result<(), DataplaneE
     while let Some(entry) =
         all.try_next().await.map_err(|e| failed("list neighbours".to_owned(), &e))?
     {
-        let port = Some(entry.header.ifindex).filter(|port| ports.contains(port));
-        stale.extend(port.zip(stale_address(&entry)));
+        let port = entry.header.ifindex;
+        if ports.contains(&port)
+            && let Some(address) = stale_address(&entry)
+        {
+            stale.push((port, address));
+        }
     }
     let mut result = Ok(());
     for (port, address) in stale {

@@ -95,12 +95,18 @@ impl Attached {
     /// Before Linux 6.3, a bond counts only if it has the program itself. It then refuses members without XDP; otherwise
     /// a redirect to such a member would crash the kernel.
     pub(crate) fn takes_redirects(&self, index: u32, devices: &Devices) -> bool {
-        let by_driver = || {
-            let Some((name, XdpAttachment::Native)) = self.0.get(&index) else { return false };
-            let drivers: Vec<String> = devices.stack(name).filter_map(driver_of).collect();
-            !drivers.is_empty() && drivers.iter().all(|name| REDIRECT_DRIVERS.contains(&&**name))
-        };
-        features(index).map_or_else(|_| by_driver(), |all| all & NETDEV_XDP_ACT_NDO_XMIT != 0)
+        match features(index) {
+            Ok(features) => features & NETDEV_XDP_ACT_NDO_XMIT != 0,
+            // Linux reports the features only since 6.3.
+            Err(_) => self.has_redirect_drivers(index, devices),
+        }
+    }
+
+    /// Whether an interface has a native program, and only drivers from [`REDIRECT_DRIVERS`].
+    fn has_redirect_drivers(&self, index: u32, devices: &Devices) -> bool {
+        let Some((name, XdpAttachment::Native)) = self.0.get(&index) else { return false };
+        let drivers: Vec<String> = devices.stack(name).filter_map(driver_of).collect();
+        !drivers.is_empty() && drivers.iter().all(|name| REDIRECT_DRIVERS.contains(&name.as_str()))
     }
 }
 
@@ -118,9 +124,10 @@ impl FastPathPorts {
     /// Returns whether XDP can redirect a session's upstream packets, and to where its downstream packets.
     pub(crate) fn of_session(&self, entry: &SessionEntry) -> (bool, Option<u32>) {
         let port = entry.attachment.port.0;
-        match entry.encapsulation.is_tunnel() {
-            true => (self.tunnels.is_some(), self.tunnels),
-            false => (self.up.contains(&port), self.down.get(&port).copied()),
+        if entry.encapsulation.is_tunnel() {
+            (self.tunnels.is_some(), self.tunnels)
+        } else {
+            (self.up.contains(&port), self.down.get(&port).copied())
         }
     }
 
@@ -131,22 +138,26 @@ impl FastPathPorts {
         attached: &Attached,
         supports_redirect: impl Fn(u32) -> bool,
     ) -> Self {
-        let cores = || core.interfaces().filter_map(|name| devices.interfaces.get(name).copied());
-        if cores().next().is_none() {
-            return Self::default();
+        let cores: Vec<u32> =
+            core.interfaces().filter_map(|name| devices.interfaces.get(name).copied()).collect();
+        let Some(&first_core) = cores.first() else { return Self::default() };
+        let mut fast_ports = Self::default();
+
+        // A tunnel's packets arrive on a core port and leave by one.
+        let cores_are_generic = cores.iter().all(|&core| attached.is_generic(core));
+        if cores_are_generic || cores.iter().all(|&core| supports_redirect(core)) {
+            fast_ports.tunnels = Some(first_core);
         }
-        let can_return =
-            cores().all(|core| attached.is_generic(core)) || cores().all(&supports_redirect);
-        let mut fast_ports =
-            Self { tunnels: cores().next().filter(|_| can_return), ..Self::default() };
         for (port, device) in &devices.ports {
             let mut ingress = devices.of_port(*port).filter(|i| devices.ingress.contains_key(i));
-            if ingress.all(|index| attached.is_generic(index)) || cores().all(&supports_redirect) {
+            let port_is_generic = ingress.all(|index| attached.is_generic(index));
+            if port_is_generic || cores.iter().all(|&core| supports_redirect(core)) {
                 fast_ports.up.insert(*port);
             }
-            if cores().all(|core| {
-                attached.is_generic(core) || attached.has(core) && supports_redirect(*device)
-            }) {
+            let every_core_reaches_port = cores.iter().all(|&core| {
+                attached.is_generic(core) || (attached.has(core) && supports_redirect(*device))
+            });
+            if every_core_reaches_port {
                 fast_ports.down.insert(*port, *device);
             }
         }

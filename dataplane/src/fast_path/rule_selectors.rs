@@ -17,23 +17,23 @@ pub(crate) enum RuleSelector {
 
 impl RuleSelector {
     fn of(rule: &RuleMessage) -> Self {
-        let selects_ports = |attribute: &RuleAttribute| {
+        let selects_ports = rule.attributes.iter().any(|attribute| {
             matches!(
                 attribute,
                 RuleAttribute::IpProtocol(_)
                     | RuleAttribute::SourcePortRange(_)
                     | RuleAttribute::DestinationPortRange(_)
             )
-        };
-        let has = |attribute| rule.attributes.contains(&attribute);
+        });
         // Multi-WAN load balancing also hashes on the source address.
-        let is_uplinks = has(RuleAttribute::Protocol(crate::routing::uplinks::PROTOCOL));
-        if has(RuleAttribute::Iifname("lo".to_owned())) {
+        let is_multi_wan =
+            rule.attributes.contains(&RuleAttribute::Protocol(crate::routing::uplinks::PROTOCOL));
+        if rule.attributes.contains(&RuleAttribute::Iifname("lo".to_owned())) {
             // The rule matches only locally generated packets.
             Self::Nothing
-        } else if rule.attributes.iter().any(selects_ports) {
+        } else if selects_ports {
             Self::Ports
-        } else if rule.header.src_len > 0 || rule.header.tos > 0 || is_uplinks {
+        } else if rule.header.src_len > 0 || rule.header.tos > 0 || is_multi_wan {
             Self::Source
         } else {
             Self::Nothing

@@ -49,11 +49,13 @@ const BOTH: Sides = [true; 2];
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Classifier(BTreeMap<(Field, Prefix), RuleBits>);
 
+/// Encodes a value of [`Field::Kind`].
 fn kind(protocol: u8, is_up: bool, family: Family) -> Prefix {
     let flags = u8::from(is_up) << 1 | u8::from(family == Family::V6);
     (u128::from(u16::from_be_bytes([protocol, flags])) << 112, 16)
 }
 
+/// Returns every combination of the arguments of [`kind`].
 fn kinds() -> impl Iterator<Item = (u8, bool, Family)> {
     let with_families = |(protocol, is_up)| [Family::V4, Family::V6].map(|f| (protocol, is_up, f));
     [(TCP, false), (TCP, true), (UDP, false), (UDP, true)].into_iter().flat_map(with_families)
@@ -66,11 +68,13 @@ fn network(net: &IpNet) -> Prefix {
     }
 }
 
+/// Splits a port range into prefixes.
 fn port_prefixes(range: &PortRange) -> impl Iterator<Item = Prefix> + use<> {
-    let [first, last] = [range.first, range.last].map(|port| Ipv4Addr::from(u32::from(port)));
-    let prefix =
-        |net: ipnet::Ipv4Net| (u128::from(u32::from(net.network())) << 112, net.prefix_len() - 16);
-    Ipv4Subnets::new(first, last, 0).map(prefix)
+    // `ipnet` splits ranges of addresses, so the ports pass through it as the low 16 bits of IPv4 addresses.
+    let first = Ipv4Addr::from(u32::from(range.first));
+    let last = Ipv4Addr::from(u32::from(range.last));
+    Ipv4Subnets::new(first, last, 0)
+        .map(|net| (u128::from(u32::from(net.network())) << 112, net.prefix_len() - 16))
 }
 
 fn addresses(firewall: &Firewall, addresses: &Addresses) -> Vec<Prefix> {
@@ -116,26 +120,36 @@ fn of_filter(rule: &FilterRule) -> (Sides, Traffic) {
 
 /// Returns what a NAT rule matches, and the replies that conntrack translates for flows that are not in the flow table.
 fn of_nat(rule: &NatRule) -> Vec<(Sides, Traffic)> {
-    let host =
-        |address: IpAddr, ports| Endpoint { addresses: Addresses::Network(address.into()), ports };
-    let between = |source, destination| Traffic { source, destination, ..rule.traffic.clone() };
-    let matched = |arrives| (sides(&rule.interface, arrives), rule.traffic.clone());
-    let any = Endpoint::default;
     match rule.translation {
         Translation::Destination(address, port) => {
-            let range = port.map(|port| Ports::Range(PortRange { first: port, last: port }));
-            let ports = range.unwrap_or_else(|| rule.traffic.destination.ports.clone());
-            vec![matched(true), (BOTH, between(host(address, ports), any()))]
+            let ports = match port {
+                Some(port) => Ports::Range(PortRange { first: port, last: port }),
+                None => rule.traffic.destination.ports.clone(),
+            };
+            let matched = (sides(&rule.interface, true), rule.traffic.clone());
+            vec![matched, (BOTH, from_host(rule, address, ports))]
         }
         Translation::Source(address, _) => {
-            vec![matched(false), (BOTH, between(any(), host(address, Ports::Any)))]
+            let matched = (sides(&rule.interface, false), rule.traffic.clone());
+            vec![matched, (BOTH, to_host(rule, address))]
         }
-        Translation::Masquerade => vec![matched(false)],
-        Translation::OneToOne { inside, outside } => vec![
-            (BOTH, between(host(inside, Ports::Any), any())),
-            (BOTH, between(any(), host(outside, Ports::Any))),
-        ],
+        Translation::Masquerade => vec![(sides(&rule.interface, false), rule.traffic.clone())],
+        Translation::OneToOne { inside, outside } => {
+            vec![(BOTH, from_host(rule, inside, Ports::Any)), (BOTH, to_host(rule, outside))]
+        }
     }
+}
+
+/// Returns the traffic of a rule's protocol and IP version from these ports of a host to anywhere.
+fn from_host(rule: &NatRule, address: IpAddr, ports: Ports) -> Traffic {
+    let source = Endpoint { addresses: Addresses::Network(address.into()), ports };
+    Traffic { source, destination: Endpoint::default(), ..rule.traffic.clone() }
+}
+
+/// Returns the traffic of a rule's protocol and IP version from anywhere to a host.
+fn to_host(rule: &NatRule, address: IpAddr) -> Traffic {
+    let destination = Endpoint { addresses: Addresses::Network(address.into()), ports: Ports::Any };
+    Traffic { source: Endpoint::default(), destination, ..rule.traffic.clone() }
 }
 
 fn covers((value, len): Prefix, (other, other_len): Prefix) -> bool {
@@ -145,17 +159,23 @@ fn covers((value, len): Prefix, (other, other_len): Prefix) -> bool {
 impl Classifier {
     /// Compiles the rules that apply to forwarded packets.
     pub(crate) fn of(firewall: &Firewall) -> Self {
-        let is_forwarded =
-            |rule: &&FilterRule| rule.traffic.destination.addresses != Addresses::Node;
-        let filters = firewall.rules.iter().filter(is_forwarded).map(of_filter);
-        let fields = [Field::Source, Field::Destination, Field::SourcePort, Field::DestinationPort];
-        let all_kinds =
-            kinds().map(|(protocol, up, family)| (Field::Kind, kind(protocol, up, family)));
-        let every_value = all_kinds.chain(fields.map(|field| (field, ANY)));
-        let mut this = Self(every_value.map(|key| (key, [0; RULE_WORDS])).collect());
-        for (number, (sides, traffic)) in
-            filters.chain(firewall.nat.iter().flat_map(of_nat)).enumerate()
+        // Every lookup must find an entry, so each value starts with one that no rule allows.
+        let mut this = Self::default();
+        for (protocol, is_up, family) in kinds() {
+            this.0.insert((Field::Kind, kind(protocol, is_up, family)), [0; RULE_WORDS]);
+        }
+        for field in [Field::Source, Field::Destination, Field::SourcePort, Field::DestinationPort]
         {
+            this.0.insert((field, ANY), [0; RULE_WORDS]);
+        }
+
+        let filters = firewall
+            .rules
+            .iter()
+            .filter(|rule| rule.traffic.destination.addresses != Addresses::Node)
+            .map(of_filter);
+        let translations = firewall.nat.iter().flat_map(of_nat);
+        for (number, (sides, traffic)) in filters.chain(translations).enumerate() {
             this.add(firewall, number, sides, &traffic);
             if this.0.len() > PREFIXES_MAX {
                 return Self::default();
@@ -165,16 +185,20 @@ impl Classifier {
         this
     }
 
+    /// Sets the bit of rule `number` for each value that the rule allows.
     fn add(&mut self, firewall: &Firewall, number: usize, sides: Sides, traffic: &Traffic) {
         let Traffic { family, protocol, source, destination } = traffic;
-        let allows = |&(number, is_up, version): &(u8, bool, Family)| {
-            let named = if number == TCP { Protocol::Tcp } else { Protocol::Udp };
-            [Protocol::Any, Protocol::TcpUdp, named].contains(protocol)
-                && sides[usize::from(is_up)]
-                && family.is_none_or(|family| family == version)
-        };
+        let mut allowed_kinds = Vec::new();
+        for (ip_protocol, is_up, version) in kinds() {
+            let named = if ip_protocol == TCP { Protocol::Tcp } else { Protocol::Udp };
+            let has_protocol = [Protocol::Any, Protocol::TcpUdp, named].contains(protocol);
+            let has_version = family.is_none_or(|family| family == version);
+            if has_protocol && has_version && sides[usize::from(is_up)] {
+                allowed_kinds.push(kind(ip_protocol, is_up, version));
+            }
+        }
         let values = [
-            (Field::Kind, kinds().filter(allows).map(|(p, up, f)| kind(p, up, f)).collect()),
+            (Field::Kind, allowed_kinds),
             (Field::Source, addresses(firewall, &source.addresses)),
             (Field::Destination, addresses(firewall, &destination.addresses)),
             (Field::SourcePort, ports(firewall, &source.ports)),
@@ -195,7 +219,9 @@ impl Classifier {
         for (&(field, prefix), bits) in &mut self.0 {
             covering.retain(|(of, shorter, _)| *of == field && covers(*shorter, prefix));
             if let Some((_, _, inherited)) = covering.last() {
-                bits.iter_mut().zip(inherited).for_each(|(word, more)| *word |= more);
+                for (word, more) in bits.iter_mut().zip(inherited) {
+                    *word |= more;
+                }
             }
             covering.push((field, prefix, *bits));
         }

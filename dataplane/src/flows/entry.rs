@@ -7,7 +7,7 @@ use crate::session_table::Holder;
 use crate::sys::clock::ticks_to_s;
 use model::SessionId;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
-use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 const TCP: u8 = 6;
 
@@ -56,14 +56,15 @@ impl FlowEntry {
 
     /// Returns the value for the map of a node whose clock is at tick `now`.
     pub(super) fn value_at(&self, now: u32) -> FlowValue {
-        let (seen, state) = (now.saturating_sub(self.idle), self.value.state & !UNSYNCED);
+        let seen = now.saturating_sub(self.idle);
+        let state = self.value.state & !UNSYNCED;
         FlowValue { seen, state, ..self.value }
     }
 
     /// Encodes the entry for replication. Nodes of two releases exchange it, so it must not change.
     #[must_use]
     pub fn to_bytes(&self) -> [u8; Self::BYTES] {
-        let (key, value) = (&self.key, &self.value);
+        let Self { key, value, .. } = self;
         let parts: [&[u8]; 9] = [
             &key.source,
             &key.destination,
@@ -76,7 +77,9 @@ impl FlowEntry {
             &u16::try_from(self.idle).unwrap_or(u16::MAX).to_be_bytes(),
         ];
         let mut bytes = [0; Self::BYTES];
-        bytes.iter_mut().zip(parts.into_iter().flatten()).for_each(|(to, from)| *to = *from);
+        for (to, from) in bytes.iter_mut().zip(parts.into_iter().flatten()) {
+            *to = *from;
+        }
         bytes
     }
 
@@ -87,10 +90,13 @@ impl FlowEntry {
             std::array::from_fn(|_| rest.next().unwrap_or(0))
         }
         let rest = &mut bytes.iter().copied();
-        let (source, destination) = (take(rest), take(rest));
-        let (source_port, destination_port) = (take(rest), take(rest));
+        let source = take(rest);
+        let destination = take(rest);
+        let source_port = take(rest);
+        let destination_port = take(rest);
         let [protocol, is_ipv6, state, roles] = take(rest);
-        let (address, port) = (take(rest), take(rest));
+        let address = take(rest);
+        let port = take(rest);
         let session = encoded_session(u64::from_be_bytes(take(rest)), state);
         Self {
             key: FlowKey {
@@ -111,11 +117,14 @@ impl FlowEntry {
     /// Queries to a forwarded port are, or CGNAT would give the replies another port.
     #[must_use]
     pub fn needs_replication(&self) -> bool {
-        let (is_brief, is_paired) = (self.value.roles & BRIEF != 0, self.value.roles & PAIRED != 0);
-        match self.key.protocol {
-            TCP => self.has(ESTABLISHED),
-            _ if self.is_inbound() => self.has(SEEN_REPLY) && (!is_brief || is_paired),
-            _ => !is_brief,
+        let is_brief = self.value.roles & BRIEF != 0;
+        let is_paired = self.value.roles & PAIRED != 0;
+        if self.key.protocol == TCP {
+            self.has(ESTABLISHED)
+        } else if self.is_inbound() {
+            self.has(SEEN_REPLY) && (!is_brief || is_paired)
+        } else {
+            !is_brief
         }
     }
 
@@ -173,7 +182,7 @@ impl FlowEntry {
 
     /// Like [`Self::sent`], if the flow is blocked.
     pub(super) fn blocked_packet(&self) -> Option<Packet> {
-        self.sent().filter(|_| self.is_blocked())
+        if self.is_blocked() { self.sent() } else { None }
     }
 
     /// Returns all addresses that the flow has, before and after its translation.
@@ -184,13 +193,17 @@ impl FlowEntry {
 
     /// Returns the entry without the role for outbound packets from the initiator, if it has that.
     pub(super) fn revoked(&self) -> Option<Self> {
+        if self.value.roles & UP_ORIGINAL == 0 {
+            return None;
+        }
         let value = FlowValue { roles: self.value.roles & !UP_ORIGINAL, ..self.value };
-        (value != self.value).then_some(Self { value, ..*self })
+        Some(Self { value, ..*self })
     }
 
     /// Whether a change of the rules can affect the flow, although no filters have changed.
     pub(super) fn depends_on_rules(&self) -> bool {
-        self.is_blocked() || (self.value.roles & PAIRED != 0 && self.value.roles & ORIGINAL != 0)
+        let is_first_of_pair = self.value.roles & PAIRED != 0 && self.value.roles & ORIGINAL != 0;
+        self.is_blocked() || is_first_of_pair
     }
 
     /// Returns the role for the initiator's packets, even if it has been revoked, as release 0.3.0 does when filters
@@ -199,7 +212,8 @@ impl FlowEntry {
         match self.value.roles & !BRIEF {
             DOWN_REPLY | PAIRED_DOWN => Some(UP_ORIGINAL),
             UP_REPLY => Some(DOWN_ORIGINAL),
-            roles => Some(roles & ORIGINAL).filter(|role| *role != 0),
+            roles if roles & ORIGINAL != 0 => Some(roles & ORIGINAL),
+            _ => None,
         }
     }
 
@@ -211,20 +225,28 @@ impl FlowEntry {
         holder: Option<Holder>,
         is_refiltered: bool,
     ) -> Self {
-        let (Some(role), Some(sent)) = (self.original_role(), self.sent()) else { return *self };
-        let (value, access) = (self.value, Side::Access(holder.map(|holder| holder.port)));
+        let Some(role) = self.original_role() else { return *self };
+        let Some(sent) = self.sent() else { return *self };
+        let value = self.value;
+        let access = Side::Access(holder.map(|holder| holder.port));
+        // The sides on which the initiator's packets enter and leave.
         let sides = match (role, value.roles & PAIRED) {
             (UP_ORIGINAL, PAIRED_UP) => [access, access],
             (UP_ORIGINAL, _) => [access, Side::Core],
             _ => [Side::Core, access],
         };
         let to = self.endpoint(value.address, value.port);
-        let is_ended = to != sent.destination && !rules.gives_destination(sent, sides[0], to);
-        let is_blocked = (is_refiltered || self.is_blocked() || value.roles & role == 0)
-            && !rules.accepts(Packet { destination: to, ..sent }, sides);
-        let state = value.state & !(BLOCKED | ENDED)
-            | if is_blocked { BLOCKED } else { 0 }
-            | if is_ended { ENDED } else { 0 };
+        let mut state = value.state & !(BLOCKED | ENDED);
+
+        let is_translated = to != sent.destination;
+        if is_translated && !rules.gives_destination(sent, sides[0], to) {
+            state |= ENDED;
+        }
+        let is_revoked = value.roles & role == 0;
+        let needs_verdict = is_refiltered || self.is_blocked() || is_revoked;
+        if needs_verdict && !rules.accepts(Packet { destination: to, ..sent }, sides) {
+            state |= BLOCKED;
+        }
         Self { value: FlowValue { state, roles: value.roles | role, ..value }, ..*self }
     }
 
@@ -232,25 +254,16 @@ impl FlowEntry {
     /// entry of a pair.
     pub(super) fn flow(&self) -> Option<Flow> {
         let Self { key, value, idle } = *self;
-        let end =
-            |address, port| (Ipv6Addr::from(address).to_ipv4_mapped(), u16::from_be_bytes(port));
-        let near = end(key.source, key.source_port);
-        let far = end(key.destination, key.destination_port);
+        if key.is_ipv6 != 0 || value.state & (BLOCKED | ENDED) != 0 {
+            return None;
+        }
+        let near = listed_endpoint(key.source, key.source_port);
+        let far = listed_endpoint(key.destination, key.destination_port);
         let (source, destination) = match value.roles & ORIGINAL {
-            _ if key.is_ipv6 != 0 || value.state & (BLOCKED | ENDED) != 0 => return None,
             UP_ORIGINAL => (near, far),
             DOWN_ORIGINAL => (far, near),
             _ => return None,
         };
-        let states = [
-            (self.has(RESET), "close"),
-            (self.has(FINISHED), "time_wait"),
-            (value.state & FINISHED != 0, "fin_wait"),
-            (self.has(ESTABLISHED), "established"),
-            (self.has(SEEN_REPLY), "syn_recv"),
-        ];
-        let state =
-            states.into_iter().find(|(holds, _)| *holds).map_or("syn_sent", |(_, name)| name);
         let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one((
             source,
             destination,
@@ -262,13 +275,36 @@ impl FlowEntry {
             source,
             destination,
             reply_to: source,
-            tcp: (key.protocol == TCP).then_some(state),
+            tcp: if key.protocol == TCP { Some(self.tcp_state()) } else { None },
             assured: self.has(ESTABLISHED),
             sent: None,
             received: None,
             expires_s: ticks_to_s(self.timeout().saturating_sub(idle)),
         })
     }
+
+    /// Returns conntrack's name for the state of a TCP connection.
+    fn tcp_state(&self) -> &'static str {
+        if self.has(RESET) {
+            "close"
+        } else if self.has(FINISHED) {
+            "time_wait"
+        } else if self.value.state & FINISHED != 0 {
+            // `FINISHED` has a bit for each direction, and only one is set.
+            "fin_wait"
+        } else if self.has(ESTABLISHED) {
+            "established"
+        } else if self.has(SEEN_REPLY) {
+            "syn_recv"
+        } else {
+            "syn_sent"
+        }
+    }
+}
+
+/// Converts an address and port of a key to their form in a [`Flow`].
+fn listed_endpoint(address: [u8; 16], port: [u8; 2]) -> (Option<Ipv4Addr>, u16) {
+    (Ipv6Addr::from(address).to_ipv4_mapped(), u16::from_be_bytes(port))
 }
 
 /// Returns the keys that a flow has if it began on the access side, and on the core side.

@@ -46,9 +46,10 @@ impl FlowTable {
     ) -> Result<Vec<FlowEntry>, DataplaneError> {
         self.change_each(|entry| {
             let is_refiltered = entry.ends().iter().any(|end| refiltered.holder(*end).is_some());
-            match is_refiltered || entry.depends_on_rules() {
-                true => self.review(entry.key, is_refiltered),
-                false => Ok(None),
+            if is_refiltered || entry.depends_on_rules() {
+                self.review(entry.key, is_refiltered)
+            } else {
+                Ok(None)
             }
         })
     }
@@ -60,8 +61,11 @@ impl FlowTable {
         sessions: &BTreeSet<SessionId>,
     ) -> Result<Vec<FlowEntry>, DataplaneError> {
         self.change_each(|entry| {
-            let revoked = entry.revoked().filter(|_| sessions.contains(&entry.session()));
-            revoked.map(|revoked| self.put(revoked)).transpose()
+            if !sessions.contains(&entry.session()) {
+                return Ok(None);
+            }
+            let Some(revoked) = entry.revoked() else { return Ok(None) };
+            self.put(revoked).map(Some)
         })
     }
 
@@ -70,20 +74,23 @@ impl FlowTable {
         &self,
         change: impl Fn(&FlowEntry) -> Result<Option<FlowEntry>, DataplaneError>,
     ) -> Result<Vec<FlowEntry>, DataplaneError> {
-        let (mut changed, mut at) = (Vec::new(), None);
+        let mut changed: Vec<FlowEntry> = Vec::new();
+        let mut at = None;
         loop {
             let (slice, next) = self.slice(at)?;
             for entry in slice.iter().filter(|entry| entry.is_live()) {
-                changed.extend(change(entry)?);
+                if let Some(new) = change(entry)? {
+                    changed.push(new);
+                }
             }
             at = next;
             if at.is_none() {
-                end_in_conntrack(&Vec::from_iter(
-                    changed.iter().filter_map(FlowEntry::blocked_packet),
-                ));
-                return Ok(changed);
+                break;
             }
         }
+        let blocked: Vec<Packet> = changed.iter().filter_map(FlowEntry::blocked_packet).collect();
+        end_in_conntrack(&blocked);
+        Ok(changed)
     }
 
     fn put(&self, entry: FlowEntry) -> Result<FlowEntry, DataplaneError> {
@@ -109,7 +116,10 @@ impl FlowTable {
         };
         let entry = FlowEntry::new(key, value, tick());
         let reviewed = self.reviewed(&entry, self.holder(&entry), is_refiltered);
-        (reviewed != entry).then(|| self.put(reviewed)).transpose()
+        if reviewed == entry {
+            return Ok(None);
+        }
+        self.put(reviewed).map(Some)
     }
 
     /// Returns an entry as the current rules have it, and notes whether it is blocked.
@@ -119,8 +129,10 @@ impl FlowTable {
         holder: Option<Holder>,
         is_refiltered: bool,
     ) -> FlowEntry {
-        let reviewed =
-            self.rules().map_or(*entry, |rules| entry.under(&rules, holder, is_refiltered));
+        let reviewed = match self.rules() {
+            Some(rules) => entry.under(&rules, holder, is_refiltered),
+            None => *entry,
+        };
         self.note_blocked(&reviewed);
         reviewed
     }

@@ -6,7 +6,6 @@ use crate::ebpf::loader::Maps;
 use crate::ebpf::map::ignore_missing;
 use crate::ebpf::map::map_error;
 use crate::error::DataplaneError;
-use ipnet::Ipv4Net;
 use model::firewall::{
     Addresses, Endpoint, Firewall, Interface, IpNet, NamedSet, NatRule, PortRange, Ports, Protocol,
     Translation,
@@ -52,8 +51,9 @@ impl Forwards {
 
     /// Whether the outside endpoint of a mapping is reserved.
     pub(super) fn contain(&self, outside: EndpointKey) -> bool {
-        let on = |address| EndpointKey { address, pad: 0, ..outside };
-        [outside.address, [0; 4]].into_iter().any(|address| self.endpoints.contains(&on(address)))
+        let on_own_address = EndpointKey { pad: 0, ..outside };
+        let on_any_address = EndpointKey { address: [0; 4], ..on_own_address };
+        self.endpoints.contains(&on_own_address) || self.endpoints.contains(&on_any_address)
     }
 
     pub(super) fn has_more_than(&self, other: &Self) -> bool {
@@ -99,34 +99,40 @@ fn endpoints(firewall: &Firewall, rule: &NatRule) -> Vec<EndpointKey> {
         Protocol::Any | Protocol::TcpUdp => &[TCP, UDP],
         Protocol::Icmp | Protocol::Icmp6 | Protocol::Esp | Protocol::Ah | Protocol::Gre => &[],
     };
-    let endpoint = |address: Ipv4Addr, port: u16, protocol: u8| EndpointKey {
-        address: address.octets(),
-        port: port.to_be_bytes(),
-        protocol,
-        pad: 0,
-    };
-    let with_ports = |address| {
-        let with = ports.iter().flat_map(move |port| protocols.iter().map(move |p| (*port, *p)));
-        with.map(move |(port, protocol)| endpoint(address, port, protocol))
-    };
-    addresses.into_iter().flat_map(with_ports).collect()
+    let mut reserved = Vec::new();
+    for address in addresses {
+        for port in &ports {
+            for &protocol in protocols {
+                reserved.push(EndpointKey {
+                    address: address.octets(),
+                    port: port.to_be_bytes(),
+                    protocol,
+                    pad: 0,
+                });
+            }
+        }
+    }
+    reserved
 }
 
+/// Lists the IPv4 addresses that a rule names. The unspecified address stands for any.
 fn addresses_of(firewall: &Firewall, addresses: &Addresses) -> Vec<Ipv4Addr> {
-    let any = || vec![Ipv4Addr::UNSPECIFIED];
     let nets = match addresses {
-        Addresses::Any | Addresses::Node => return any(),
+        Addresses::Any | Addresses::Node => return vec![Ipv4Addr::UNSPECIFIED],
         Addresses::Network(net) => vec![*net],
         Addresses::Set(name) => match firewall.sets.get(name) {
             Some(NamedSet::Networks(nets)) => nets.clone(),
             Some(NamedSet::Ports(_)) | None => return Vec::new(),
         },
     };
-    let v4 = nets.iter().filter_map(|net| if let IpNet::V4(net) = net { Some(net) } else { None });
-    let each = |net: &Ipv4Net| u32::from(net.network())..=u32::from(net.broadcast());
-    let all = v4.flat_map(|net| each(net).take(PER_RULE_MAX + 1));
-    let all: Vec<Ipv4Addr> = all.map(Ipv4Addr::from).collect();
-    if all.len() > PER_RULE_MAX { any() } else { all }
+    let mut all: Vec<Ipv4Addr> = Vec::new();
+    for net in nets {
+        let IpNet::V4(net) = net else { continue };
+        let range = u32::from(net.network())..=u32::from(net.broadcast());
+        // One address over the limit is enough to tell that a network is too large.
+        all.extend(range.take(PER_RULE_MAX + 1).map(Ipv4Addr::from));
+    }
+    if all.len() > PER_RULE_MAX { vec![Ipv4Addr::UNSPECIFIED] } else { all }
 }
 
 fn ports_of(firewall: &Firewall, ports: &Ports) -> Vec<PortRange> {

@@ -18,14 +18,19 @@ const ORPHAN_GRACE: u32 = 60;
 
 /// Returns the effective idle timeout in ticks.
 fn idle_timeout(protocol: u8, state: u8, under_pressure: bool) -> u32 {
+    let usual = idle_max(protocol, state);
+    if !under_pressure {
+        return usual;
+    }
     let shortened = if state == OPEN { IDLE_PRESSURE_LONG } else { IDLE_PRESSURE };
-    idle_max(protocol, state).min(if under_pressure { shortened } else { u32::MAX })
+    usual.min(shortened)
 }
 
 impl Nat {
     /// Removes the expired mappings, and counts the others. Blocks; `go_on` is asked between slices.
     pub(crate) fn sweep(&self, go_on: impl Fn() -> bool) -> Result<(), DataplaneError> {
-        let (mut at, mut count) = (None, 0);
+        let mut at = None;
+        let mut count = 0;
         while go_on() {
             let (slice, next) = self.slice(at)?;
             let now = tick();

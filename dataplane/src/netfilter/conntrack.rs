@@ -56,7 +56,9 @@ fn for_each_flow<T>(
     let mut buffer = vec![0; dump_buffer_bytes()];
     loop {
         let len = recv(socket.as_raw_fd(), &mut buffer, MsgFlags::empty())?;
-        let (mut flows, mut end) = (Vec::new(), None);
+        let mut flows = Vec::new();
+        // The errno with which the dump has ended, or 0 if it is complete.
+        let mut end = None;
         wire::read_as(&buffer[..len], &parse, |_, message| match message {
             Message::Entry(flow) => flows.push(flow),
             Message::Done => end = Some(0),

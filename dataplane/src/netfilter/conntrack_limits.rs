@@ -46,7 +46,10 @@ fn flows_for(memory_bytes: u64) -> u64 {
 /// Sets a sysctl if `is_worse` holds for its current value.
 fn change(name: &str, value: u64, is_worse: impl Fn(u64) -> bool) {
     let file = format!("{SETTINGS}/{name}");
-    let Some(now) = read(name).filter(|now| is_worse(*now)) else { return };
+    let Some(now) = read(name) else { return };
+    if !is_worse(now) {
+        return;
+    }
     match fs::write(&file, value.to_string()) {
         Ok(()) => info!(setting = name, from = now, to = value, "changed conntrack setting"),
         // These limits are host-wide and read-only inside a network namespace.

@@ -103,25 +103,32 @@ fn set_name(name: &str, family: Option<Family>) -> String {
 
 /// Renders an alias: one address set per IP version, or one port set.
 fn named_set(name: &str, set: &NamedSet) -> String {
-    let text = |family, kind: &str, elements: Vec<String>| {
-        let name = set_name(name, family);
-        if elements.is_empty() {
-            return String::new();
-        }
-        let elements = elements.join(", ");
-        format!(
-            "\tset {name} {{\n\t\ttype {kind}; flags interval; auto-merge;\n\t\telements = {{ {elements} }}\n\t}}\n"
-        )
-    };
     match set {
-        NamedSet::Networks(all) => [(Family::V4, "ipv4_addr"), (Family::V6, "ipv6_addr")]
-            .map(|(family, kind)| {
+        NamedSet::Networks(all) => {
+            let mut text = String::new();
+            for (family, kind) in [(Family::V4, "ipv4_addr"), (Family::V6, "ipv6_addr")] {
                 let own = all.iter().filter(|net| Family::of(net.addr()) == family);
-                text(Some(family), kind, own.map(ToString::to_string).collect())
-            })
-            .concat(),
-        NamedSet::Ports(all) => text(None, "inet_service", all.iter().map(port_range).collect()),
+                let elements: Vec<String> = own.map(ToString::to_string).collect();
+                text += &set_definition(&set_name(name, Some(family)), kind, &elements);
+            }
+            text
+        }
+        NamedSet::Ports(all) => {
+            let elements: Vec<String> = all.iter().map(port_range).collect();
+            set_definition(&set_name(name, None), "inet_service", &elements)
+        }
     }
+}
+
+/// Renders an nftables set of type `kind`, or nothing if it has no elements.
+fn set_definition(name: &str, kind: &str, elements: &[String]) -> String {
+    if elements.is_empty() {
+        return String::new();
+    }
+    let elements = elements.join(", ");
+    format!(
+        "\tset {name} {{\n\t\ttype {kind}; flags interval; auto-merge;\n\t\telements = {{ {elements} }}\n\t}}\n"
+    )
 }
 
 fn port_range(range: &PortRange) -> String {
@@ -131,48 +138,53 @@ fn port_range(range: &PortRange) -> String {
 
 /// Returns the hooks that have rules.
 fn hooks(firewall: &Firewall, site: &Site, at: Option<UnixMs>) -> Vec<Hook> {
-    let in_force = |rule: &&FilterRule| match (&rule.schedule, at) {
-        (Some(schedule), Some(at)) => schedule.contains(at),
-        (None, _) | (_, None) => true,
-    };
-    let (node, transit): (Vec<_>, Vec<_>) = firewall
-        .rules
-        .iter()
-        .filter(in_force)
-        .partition(|rule| rule.traffic.destination.addresses == Addresses::Node);
-    let filter = |rules: Vec<&FilterRule>| -> Vec<Rule> {
-        let lines = |rule| site.filter(firewall, rule);
-        rules.into_iter().map(|rule| Rule { id: rule.id.clone(), lines: lines(rule) }).collect()
-    };
-    let nat = |is_prerouting: bool| -> Vec<Rule> {
-        let lines = |rule| site.translate(firewall, rule, is_prerouting);
-        firewall.nat.iter().map(|rule| Rule { id: rule.id.clone(), lines: lines(rule) }).collect()
-    };
+    let mut input = Vec::new();
+    let mut forward = Vec::new();
+    for rule in &firewall.rules {
+        if let (Some(schedule), Some(at)) = (&rule.schedule, at)
+            && !schedule.contains(at)
+        {
+            continue;
+        }
+        let rendered = Rule { id: rule.id.clone(), lines: site.filter(firewall, rule) };
+        if rule.traffic.destination.addresses == Addresses::Node {
+            input.push(rendered);
+        } else {
+            forward.push(rendered);
+        }
+    }
+    let mut prerouting = Vec::new();
+    let mut postrouting = Vec::new();
+    for rule in &firewall.nat {
+        prerouting.push(Rule { id: rule.id.clone(), lines: site.translate(firewall, rule, true) });
+        postrouting
+            .push(Rule { id: rule.id.clone(), lines: site.translate(firewall, rule, false) });
+    }
     let mut hooks = vec![
         Hook {
             name: "input",
             spec: "filter hook input priority filter",
             fixed: site.input_exemptions(true),
-            rules: filter(node),
+            rules: input,
         },
         Hook {
             name: "forward",
             spec: "filter hook forward priority filter",
             fixed: site.forward_exemptions(),
-            rules: filter(transit),
+            rules: forward,
         },
         Hook {
             name: "prerouting",
             spec: "nat hook prerouting priority dstnat",
             fixed: site.input_exemptions(false),
-            rules: nat(true),
+            rules: prerouting,
         },
         // Runs after the default source NAT priority: the first translation of a flow wins.
         Hook {
             name: "postrouting",
             spec: "nat hook postrouting priority srcnat + 10",
             fixed: site.snat_exemptions(),
-            rules: nat(false),
+            rules: postrouting,
         },
     ];
     hooks.retain(|hook| hook.rules.iter().any(|rule| !rule.lines.is_empty()));
@@ -260,8 +272,9 @@ impl Site {
                 MARK_SIGN_MASK | MARK_REPLICATED
             ),
         ];
-        let fragments = |core| format!("meta mark {MARK_FRAGMENT:#x} oifname {core} accept");
-        lines.extend(self.core_set().map(fragments));
+        if let Some(core) = self.core_set() {
+            lines.push(format!("meta mark {MARK_FRAGMENT:#x} oifname {core} accept"));
+        }
         lines
     }
 
@@ -288,7 +301,7 @@ impl Site {
     /// Returns the match for packets whose interface `key` is this one. It ends in a space.
     fn on(&self, key: &str, interface: &Interface) -> Option<String> {
         let names = self.interfaces(interface);
-        (!names.is_empty()).then(|| format!("{key} {} ", any_of(&names)))
+        if names.is_empty() { None } else { Some(format!("{key} {} ", any_of(&names))) }
     }
 
     fn entering(&self, interface: &Interface) -> Vec<String> {
@@ -299,12 +312,17 @@ impl Site {
     /// core, even if that group is active on this node and the kernel routes them to an access port.
     fn leaving(&self, interface: &Interface) -> Vec<String> {
         let Some(on) = self.on("oifname", interface) else { return Vec::new() };
-        let [mask, other] = [MARK_SIGN_MASK, MARK_SIGN].map(|sign| sign | MARK_OTHER_GROUP);
-        let is_core = |name: &String| self.core.iter().any(|core| quoted(core) == *name);
-        match (self.has_groups, self.interfaces(interface).iter().any(is_core)) {
-            (false, _) => vec![on],
-            (true, false) => vec![format!("{on}meta mark and {mask:#x} != {other:#x} ")],
-            (true, true) => vec![on, format!("meta mark and {mask:#x} == {other:#x} ")],
+        if !self.has_groups {
+            return vec![on];
+        }
+        let mask = MARK_SIGN_MASK | MARK_OTHER_GROUP;
+        let other = MARK_SIGN | MARK_OTHER_GROUP;
+        let names = self.interfaces(interface);
+        let is_core = self.core.iter().any(|core| names.contains(&quoted(core)));
+        if is_core {
+            vec![on, format!("meta mark and {mask:#x} == {other:#x} ")]
+        } else {
+            vec![format!("{on}meta mark and {mask:#x} != {other:#x} ")]
         }
     }
 
@@ -328,24 +346,11 @@ impl Site {
                     let log = format!("log prefix \"{}{}{}\"", PREFIX.0, rule.id, PREFIX.1);
                     lines.push(format!("{selector}{LOG_LIMIT} {log} {log} group {GROUP}"));
                 }
-                let mut end = |selector: &str, verdict: &str| {
-                    lines.push(format!("{selector}counter {verdict} comment \"{}\"", rule.id));
-                };
-                match rule.verdict {
-                    Verdict::Pass => end(&selector, "accept"),
-                    Verdict::Drop => end(&selector, "drop"),
-                    Verdict::Reject => {
-                        let protocol = rule.traffic.protocol;
-                        let reset = "reject with tcp reset";
-                        if protocol == Protocol::Tcp {
-                            end(&selector, reset);
-                            continue;
-                        }
-                        if matches!(protocol, Protocol::Any | Protocol::TcpUdp) {
-                            end(&format!("{selector}meta l4proto tcp "), reset);
-                        }
-                        end(&selector, "reject with icmpx admin-prohibited");
-                    }
+                for (condition, verdict) in verdicts(rule) {
+                    lines.push(format!(
+                        "{selector}{condition}counter {verdict} comment \"{}\"",
+                        rule.id
+                    ));
                 }
             }
         }
@@ -354,31 +359,26 @@ impl Site {
 
     /// Renders a NAT rule for the prerouting or the postrouting hook.
     fn translate(&self, firewall: &Firewall, rule: &NatRule, is_prerouting: bool) -> Vec<String> {
-        let with_port = |ports: String| if ports.is_empty() { ports } else { format!(":{ports}") };
-        let to = |what: &str, address: IpAddr, ports: String| match address {
-            IpAddr::V4(address) => format!("{what} ip to {address}{}", with_port(ports)),
-            IpAddr::V6(address) if ports.is_empty() => format!("{what} ip6 to {address}"),
-            IpAddr::V6(address) => format!("{what} ip6 to [{address}]:{ports}"),
-        };
         let (traffic, action) = match (rule.translation, is_prerouting) {
             (Translation::Source(address, ports), false) => {
                 let ports = ports.as_ref().map(port_range).unwrap_or_default();
-                (rule.traffic.clone(), to("snat", address, ports))
+                (rule.traffic.clone(), nat_statement("snat", address, &ports))
             }
             (Translation::Masquerade, false) => (rule.traffic.clone(), "masquerade".to_owned()),
             (Translation::Destination(address, port), true) => {
                 let port = port.map(|p| p.to_string()).unwrap_or_default();
-                (rule.traffic.clone(), to("dnat", address, port))
+                (rule.traffic.clone(), nat_statement("dnat", address, &port))
             }
             (Translation::OneToOne { outside, .. }, false) => {
-                (rule.traffic.clone(), to("snat", outside, String::new()))
+                (rule.traffic.clone(), nat_statement("snat", outside, ""))
             }
             (Translation::OneToOne { inside, outside }, true) => {
+                // The rule describes the outbound packets, so its destination is the source of the inbound ones.
                 let addresses = Addresses::Network(IpNet::from(outside));
                 let destination = Endpoint { addresses, ports: Ports::Any };
                 let source = rule.traffic.destination.clone();
                 let traffic = Traffic { source, destination, ..rule.traffic };
-                (traffic, to("dnat", inside, String::new()))
+                (traffic, nat_statement("dnat", inside, ""))
             }
             (Translation::Source(..) | Translation::Masquerade, true)
             | (Translation::Destination(..), false) => return Vec::new(),
@@ -391,12 +391,40 @@ impl Site {
         };
         let end = format!("counter {action} comment \"{}\"", rule.id);
         let selectors = matches(firewall, &traffic);
-        let lines = |place| selectors.iter().map(move |selector| (place, selector));
-        places
-            .iter()
-            .flat_map(lines)
-            .map(|(place, selector)| format!("{place}{selector}{end}"))
-            .collect()
+        let mut lines = Vec::new();
+        for place in &places {
+            for selector in &selectors {
+                lines.push(format!("{place}{selector}{end}"));
+            }
+        }
+        lines
+    }
+}
+
+/// Returns the verdict statements of a filter rule, each with a further match that is empty or ends in a space.
+fn verdicts(rule: &FilterRule) -> Vec<(&'static str, &'static str)> {
+    const RESET: &str = "reject with tcp reset";
+    const PROHIBITED: &str = "reject with icmpx admin-prohibited";
+    let protocol = rule.traffic.protocol;
+    match rule.verdict {
+        Verdict::Pass => vec![("", "accept")],
+        Verdict::Drop => vec![("", "drop")],
+        Verdict::Reject if protocol == Protocol::Tcp => vec![("", RESET)],
+        // Only TCP has resets, so a rule for several protocols needs two lines.
+        Verdict::Reject if matches!(protocol, Protocol::Any | Protocol::TcpUdp) => {
+            vec![("meta l4proto tcp ", RESET), ("", PROHIBITED)]
+        }
+        Verdict::Reject => vec![("", PROHIBITED)],
+    }
+}
+
+/// Renders an `snat` or `dnat` statement. `ports` is a port, a range or empty.
+fn nat_statement(kind: &str, address: IpAddr, ports: &str) -> String {
+    match address {
+        IpAddr::V4(address) if ports.is_empty() => format!("{kind} ip to {address}"),
+        IpAddr::V4(address) => format!("{kind} ip to {address}:{ports}"),
+        IpAddr::V6(address) if ports.is_empty() => format!("{kind} ip6 to {address}"),
+        IpAddr::V6(address) => format!("{kind} ip6 to [{address}]:{ports}"),
     }
 }
 
@@ -404,39 +432,44 @@ impl Site {
 /// Returns none if nothing can match, as with an empty set.
 fn matches(firewall: &Firewall, traffic: &Traffic) -> Vec<String> {
     let Traffic { family, protocol, source, destination } = traffic;
-    let has = |place: &Endpoint, family: Family| match &place.addresses {
+    let Some(ports) = port_match(firewall, source, destination) else { return Vec::new() };
+    let transport = format!("{}{ports}", protocol_match(*protocol));
+    let is_family_specific = family.is_some()
+        || matches!(protocol, Protocol::Icmp | Protocol::Icmp6)
+        || names_addresses(source)
+        || names_addresses(destination);
+    if !is_family_specific {
+        return vec![transport];
+    }
+    let mut expressions = Vec::new();
+    for (version, foreign_icmp) in [(Family::V4, Protocol::Icmp6), (Family::V6, Protocol::Icmp)] {
+        let can_match = family.is_none_or(|wanted| wanted == version)
+            && *protocol != foreign_icmp
+            && has_family(firewall, source, version)
+            && has_family(firewall, destination, version);
+        if can_match {
+            let addresses = address_match(version, source, destination);
+            expressions.push(format!("{addresses}{transport}"));
+        }
+    }
+    expressions
+}
+
+/// Whether an endpoint is limited to a network or a set.
+fn names_addresses(endpoint: &Endpoint) -> bool {
+    !matches!(endpoint.addresses, Addresses::Any | Addresses::Node)
+}
+
+/// Whether an endpoint includes addresses of an IP version.
+fn has_family(firewall: &Firewall, endpoint: &Endpoint, family: Family) -> bool {
+    match &endpoint.addresses {
         Addresses::Any | Addresses::Node => true,
         Addresses::Network(net) => Family::of(net.addr()) == family,
         Addresses::Set(name) => match firewall.sets.get(name) {
-            Some(NamedSet::Networks(all)) => all.iter().any(|n| Family::of(n.addr()) == family),
+            Some(NamedSet::Networks(all)) => all.iter().any(|net| Family::of(net.addr()) == family),
             Some(NamedSet::Ports(_)) | None => false,
         },
-    };
-    let is_any = |place: &Endpoint| matches!(place.addresses, Addresses::Any | Addresses::Node);
-    let is_family_specific = family.is_some()
-        || matches!(protocol, Protocol::Icmp | Protocol::Icmp6)
-        || !is_any(source)
-        || !is_any(destination);
-    let families =
-        if is_family_specific { vec![Some(Family::V4), Some(Family::V6)] } else { vec![None] };
-    let Some(ports) = port_match(firewall, source, destination) else { return Vec::new() };
-    let fits = |version: &Option<Family>| {
-        version.is_none_or(|version| {
-            let other = match version {
-                Family::V4 => Protocol::Icmp6,
-                Family::V6 => Protocol::Icmp,
-            };
-            family.is_none_or(|wanted| wanted == version)
-                && *protocol != other
-                && has(source, version)
-                && has(destination, version)
-        })
-    };
-    let text = |version: Option<Family>| {
-        let addresses = version.map(|v| address_match(v, source, destination)).unwrap_or_default();
-        format!("{addresses}{}{ports}", protocol_match(*protocol))
-    };
-    families.into_iter().filter(fits).map(text).collect()
+    }
 }
 
 fn address_match(version: Family, source: &Endpoint, destination: &Endpoint) -> String {

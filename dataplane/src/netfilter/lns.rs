@@ -9,7 +9,8 @@ const UNKNOWN_PER_S: u32 = 100;
 
 /// Returns the commands for table `t`. They must come before the table's other rules.
 pub(super) fn commands(t: &str, lns: &LnsEndpoint, core: &str, group: &GroupConfig) -> Vec<String> {
-    let (address, vmac) = (lns.address, group.vmac);
+    let address = lns.address;
+    let vmac = group.vmac;
     let l2tp = format!("ip daddr {address} udp dport {PORT}");
     let known =
         lns.lacs.iter().map(|lac| format!("input iifname {core} ip saddr {lac} {l2tp} accept"));

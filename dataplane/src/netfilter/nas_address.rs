@@ -12,20 +12,22 @@ pub(super) fn commands<'a>(
     core: &str,
     groups: impl Iterator<Item = &'a GroupConfig>,
 ) -> Vec<String> {
-    let (address, local) = (nas.address, NasAddress::LOCAL);
+    let address = nas.address;
+    let local = NasAddress::LOCAL;
     let vmacs: Vec<String> = groups.map(|group| group.vmac.to_string()).collect();
     let servers: Vec<String> = nas.servers.iter().map(ToString::to_string).collect();
     let mut allowed = vec!["icmp type echo-request".to_owned()];
-    allowed.extend(
-        (!servers.is_empty())
-            .then(|| format!("ip saddr {{ {} }} ip protocol udp", servers.join(", "))),
-    );
+    if !servers.is_empty() {
+        allowed.push(format!("ip saddr {{ {} }} ip protocol udp", servers.join(", ")));
+    }
     let mut rules = vec![format!("plain iifname != \"lo\" ip daddr {local} counter drop")];
-    // Only frames for a virtual MAC: on an older cluster the address may be a node's own.
-    let arrives =
-        format!("iifname {core} ether daddr {{ {} }} ip daddr {address}", vmacs.join(", "));
-    for what in allowed.iter().filter(|_| !vmacs.is_empty()) {
-        rules.push(format!("plain {arrives} {what} ip daddr set {local} notrack accept"));
+    if !vmacs.is_empty() {
+        // Only frames for a virtual MAC: on an older cluster the address may be a node's own.
+        let arrives =
+            format!("iifname {core} ether daddr {{ {} }} ip daddr {address}", vmacs.join(", "));
+        for what in &allowed {
+            rules.push(format!("plain {arrives} {what} ip daddr set {local} notrack accept"));
+        }
     }
     rules.push(format!("nas ip saddr {local} oifname != \"lo\" ip saddr set {address} notrack"));
     let chain = format!(

@@ -46,6 +46,7 @@ impl Listed {
         let mut parts = BTreeMap::<String, String>::new();
         let mut part = String::new();
         for line in text.lines().filter(|line| !line.is_empty()) {
+            // The lines that open and close a chain or set are indented by exactly one tab.
             let inner = line.strip_prefix('\t').filter(|inner| !inner.starts_with('\t'));
             match inner.and_then(|inner| inner.strip_suffix(" {")) {
                 Some(name) => name.clone_into(&mut part),
@@ -171,7 +172,8 @@ impl Nft {
         tracked: bool,
     ) -> String {
         let RuleContext { remote, services, has_vpn_group, endpoints, isolate_nat } = context;
-        let (t, core) = (&self.table, interface_set(cfg.core.interfaces()));
+        let t = &self.table;
+        let core = interface_set(cfg.core.interfaces());
         let core = core.as_deref();
         let mut s = format!(
             "add table inet {t}\n\
@@ -196,7 +198,8 @@ impl Nft {
             untrack_replies(&mut s, t, &services.ports);
         }
         if let Some(endpoint) = &services.tunnels {
-            tunnels(&mut s, t, endpoint, core.filter(|_| has_vpn_group));
+            let vpn_core = if has_vpn_group { core } else { None };
+            tunnels(&mut s, t, endpoint, vpn_core);
             from_tunnels(&mut s, t, endpoint, &services.ports);
         }
         protect_node(&mut s, t, core, groups, remote);
@@ -205,29 +208,30 @@ impl Nft {
         {
             drop_unsolicited(&mut s, t, core, &format!("oifname \"{interface}\""));
         }
-        let pools = || groups.values().flat_map(|g| &g.pools);
-        for pool in pools() {
+        for pool in groups.values().flat_map(|g| &g.pools) {
             let net = format!("{}/{}", pool.network, pool.prefix_len);
-            if let (Some(core), Some(nat)) = (core, &pool.nat) {
-                guard_private(&mut s, t, core, &net, nat, isolate_nat);
-            } else if let Some(core) = core.filter(|_| tracked) {
-                second_pass(&mut s, t, core, &format!("ip saddr {net}"));
+            if let Some(core) = core {
+                if let Some(nat) = &pool.nat {
+                    guard_private(&mut s, t, core, &net, nat, isolate_nat);
+                } else if tracked {
+                    second_pass(&mut s, t, core, &format!("ip saddr {net}"));
+                }
             }
-            for field in ["saddr", "daddr"] {
-                if !tracked {
+            if !tracked {
+                for field in ["saddr", "daddr"] {
                     let _ = writeln!(s, "add rule inet {t} plain ip {field} {net} notrack");
                 }
             }
         }
-        let routes6 = || groups.values().flat_map(|g| &g.ipv6);
+        let routes6: Vec<&Ipv6Route> = groups.values().flat_map(|g| &g.ipv6).collect();
         // Unlike a private IPv4 gateway, this address is reachable from the core.
-        for router in routes6().map(|route| route.router).collect::<BTreeSet<_>>() {
+        for router in routes6.iter().map(|route| route.router).collect::<BTreeSet<_>>() {
             let _ = writeln!(
                 s,
                 "add rule inet {t} input ip6 daddr {router} meta l4proto != icmpv6 counter drop"
             );
         }
-        for route in routes6() {
+        for route in routes6 {
             rules6(&mut s, t, route, core, tracked);
         }
         s
@@ -249,31 +253,34 @@ fn first_rules(
     groups: &BTreeMap<GroupId, GroupConfig>,
     services: &Services,
 ) {
-    let nas = services.nas.as_ref().zip(interface_set(cfg.core.interfaces()));
-    let nas = nas.map(|(nas, core)| super::nas_address::commands(t, nas, &core, groups.values()));
-    let lns = services.lns.as_ref().zip(interface_set(cfg.core.interfaces()));
-    let lns = lns
-        .and_then(|(lns, core)| Some(super::lns::commands(t, lns, &core, groups.get(&lns.group)?)));
-    let garden = |access: String| {
-        let mut lines =
-            super::walled_garden::commands(t, &services.walled_garden, &access, groups.values());
+    let access = access_set(cfg);
+    let mut lines: Vec<String> = Vec::new();
+    if let Some(core) = interface_set(cfg.core.interfaces()) {
+        if let Some(nas) = &services.nas {
+            lines.extend(super::nas_address::commands(t, nas, &core, groups.values()));
+        }
+        if let Some(lns) = &services.lns
+            && let Some(group) = groups.get(&lns.group)
+        {
+            lines.extend(super::lns::commands(t, lns, &core, group));
+        }
+    }
+    if let Some(access) = &access {
+        let garden = &services.walled_garden;
+        lines.extend(super::walled_garden::commands(t, garden, access, groups.values()));
         // Clamp the MSS to the route's MTU, which is the pool's or that of a subscriber's host route.
         for side in ["iifname", "oifname"] {
             lines.push(format!("add rule inet {t} forward tcp flags syn {side} {access} tcp option maxseg size set rt mtu"));
         }
-        lines
-    };
-    let others = [
-        services
-            .snmp
-            .as_ref()
-            .map(|snmp| super::snmp::commands(t, snmp, access_set(cfg).as_deref())),
-        services.proxy.as_ref().map(|proxy| proxy_rules(t, proxy)),
-        Some(inspection(t, services)),
-    ];
-    for line in
-        [nas, lns, access_set(cfg).map(garden)].into_iter().chain(others).flatten().flatten()
-    {
+    }
+    if let Some(snmp) = &services.snmp {
+        lines.extend(super::snmp::commands(t, snmp, access.as_deref()));
+    }
+    if let Some(proxy) = &services.proxy {
+        lines.extend(proxy_rules(t, proxy));
+    }
+    lines.extend(inspection(t, services));
+    for line in lines {
         let _ = writeln!(s, "{line}");
     }
 }
@@ -281,11 +288,14 @@ fn first_rules(
 /// Opens the reverse proxy's ports to everybody, and closes the others on its address.
 fn proxy_rules(t: &str, proxy: &ProxyEndpoint) -> Vec<String> {
     let rule = format!("add rule inet {t} input ip daddr {}", proxy.address);
-    let ports = [("tcp", &proxy.tcp_ports), ("udp", &proxy.udp_ports)];
-    let open = ports.into_iter().filter(|(_, ports)| !ports.is_empty());
-    let open =
-        open.map(|(protocol, ports)| format!("{rule} {protocol} dport {} accept", port_set(ports)));
-    open.chain([format!("{rule} meta l4proto != icmp counter drop")]).collect()
+    let mut lines = Vec::new();
+    for (protocol, ports) in [("tcp", &proxy.tcp_ports), ("udp", &proxy.udp_ports)] {
+        if !ports.is_empty() {
+            lines.push(format!("{rule} {protocol} dport {} accept", port_set(ports)));
+        }
+    }
+    lines.push(format!("{rule} meta l4proto != icmp counter drop"));
+    lines
 }
 
 /// Copies the inspected networks' packets to an NFLOG group, once each and before any rule can drop them. The kernel
@@ -319,13 +329,14 @@ pub(super) fn interface_set<'a>(names: impl Iterator<Item = &'a str>) -> Option<
 /// Returns the access interfaces as a set, if there are any.
 fn access_set(cfg: &Config) -> Option<String> {
     let access: Vec<String> = cfg.access.iter().map(|p| format!("\"{}\"", p.interface)).collect();
-    (!access.is_empty()).then(|| format!("{{ {} }}", access.join(", ")))
+    if access.is_empty() { None } else { Some(format!("{{ {} }}", access.join(", "))) }
 }
 
 /// Returns the match for packets whose flow is in the flow table.
 pub(crate) fn in_flow_table() -> String {
-    let [mask, up, down] =
-        [MARK_SIGN_MASK, MARK_SIGN, MARK_SIGN_FLOW].map(|sign| sign | MARK_ACCEPTED);
+    let mask = MARK_SIGN_MASK | MARK_ACCEPTED;
+    let up = MARK_SIGN | MARK_ACCEPTED;
+    let down = MARK_SIGN_FLOW | MARK_ACCEPTED;
     format!("meta mark and {mask:#x} {{ {up:#x}, {down:#x} }}")
 }
 
@@ -355,16 +366,22 @@ fn service_rules(groups: &BTreeMap<GroupId, GroupConfig>, services: &BTreeSet<u1
     if services.is_empty() {
         return Vec::new();
     }
-    let all = |addresses: BTreeSet<String>| addresses.into_iter().collect::<Vec<_>>().join(", ");
-    let gateways = groups.values().flat_map(|g| &g.gateways).map(ToString::to_string).collect();
-    let routers = groups.values().flat_map(|g| &g.ipv6).map(|route| route.router.to_string());
-    let places = [("ip", all(gateways)), ("ip6", all(routers.collect()))];
+    let gateways: BTreeSet<String> =
+        groups.values().flat_map(|g| &g.gateways).map(ToString::to_string).collect();
+    let routers: BTreeSet<String> =
+        groups.values().flat_map(|g| &g.ipv6).map(|route| route.router.to_string()).collect();
     let ports = port_set(services);
-    let in_use = places.iter().filter(|(_, addresses)| !addresses.is_empty());
-    let rule = |(ip, addresses): &(&str, String)| {
-        format!("{ip} daddr {{ {addresses} }} meta l4proto {{ tcp, udp }} th dport {ports}")
-    };
-    in_use.map(rule).collect()
+    let mut rules = Vec::new();
+    for (ip, addresses) in [("ip", gateways), ("ip6", routers)] {
+        if addresses.is_empty() {
+            continue;
+        }
+        let addresses = Vec::from_iter(addresses).join(", ");
+        rules.push(format!(
+            "{ip} daddr {{ {addresses} }} meta l4proto {{ tcp, udp }} th dport {ports}"
+        ));
+    }
+    rules
 }
 
 fn port_set(ports: &BTreeSet<u16>) -> String {
@@ -379,7 +396,8 @@ fn port_set(ports: &BTreeSet<u16>) -> String {
 /// would keep peers from connecting to the new active node.
 fn tunnels(s: &mut String, t: &str, endpoint: &VpnEndpoint, core: Option<&str>) {
     let VpnEndpoint { address, ports, .. } = endpoint;
-    let (input, ports) = (format!("add rule inet {t} input ip daddr {address}"), port_set(ports));
+    let input = format!("add rule inet {t} input ip daddr {address}");
+    let ports = port_set(ports);
     if !endpoint.protected.is_empty() {
         let _ = writeln!(s, "{input} meta l4proto esp accept");
         protect_ipsec(s, t, endpoint, core);
@@ -404,8 +422,12 @@ fn tunnels(s: &mut String, t: &str, endpoint: &VpnEndpoint, core: Option<&str>) 
 /// Limits tunnel peers to ping, replies, `services` and the endpoint's open ports on this node.
 fn from_tunnels(s: &mut String, t: &str, endpoint: &VpnEndpoint, services: &BTreeSet<u16>) {
     let ports: BTreeSet<u16> = services.union(&endpoint.open_ports).copied().collect();
-    let ipsec = (!endpoint.protected.is_empty()).then(|| "meta ipsec exists".to_owned());
-    for from in ipsec.into_iter().chain([format!("iifgroup {LINK_GROUP}")]) {
+    let mut origins = Vec::new();
+    if !endpoint.protected.is_empty() {
+        origins.push("meta ipsec exists".to_owned());
+    }
+    origins.push(format!("iifgroup {LINK_GROUP}"));
+    for from in origins {
         let rule = format!("add rule inet {t} input {from}");
         let _ = writeln!(s, "{rule} meta l4proto {{ icmp, icmpv6 }} accept");
         let _ = writeln!(s, "{rule} ct state established,related accept");
@@ -426,7 +448,8 @@ fn protect_ipsec(s: &mut String, t: &str, endpoint: &VpnEndpoint, core: Option<&
     let Some(core) = core else { return };
     let rule = format!("add rule inet {t} forward");
     for net in &endpoint.protected {
-        let (from, to) = (format!("ip saddr {net}"), format!("ip daddr {net}"));
+        let from = format!("ip saddr {net}");
+        let to = format!("ip daddr {net}");
         for field in [&from, &to] {
             let _ = writeln!(
                 s,
@@ -490,13 +513,16 @@ fn protect_node(
     }
     let Some(core) = core else { return };
     // Subscribers could reach another node through the core, with or without NAT.
-    let pools = || groups.values().flat_map(|g| &g.pools);
-    let own = pools().map(|pool| format!("{}/{}", pool.network, pool.prefix_len));
-    let public = pools().filter_map(|pool| pool.nat.as_ref()).map(|nat| nat.public);
-    let networks = own.chain(remote_subscribers.networks.iter().map(ToString::to_string));
-    let public =
-        public.chain(remote_subscribers.public.iter().copied()).map(|range| range.to_string());
-    for source in networks.chain(public).collect::<BTreeSet<_>>() {
+    let mut sources: BTreeSet<String> = BTreeSet::new();
+    for pool in groups.values().flat_map(|g| &g.pools) {
+        sources.insert(format!("{}/{}", pool.network, pool.prefix_len));
+        if let Some(nat) = &pool.nat {
+            sources.insert(nat.public.to_string());
+        }
+    }
+    sources.extend(remote_subscribers.networks.iter().map(ToString::to_string));
+    sources.extend(remote_subscribers.public.iter().map(ToString::to_string));
+    for source in sources {
         let _ = writeln!(
             s,
             "add rule inet {t} input iifname {core} ip saddr {source} meta l4proto != icmp counter drop"
@@ -548,13 +574,12 @@ fn second_pass(s: &mut String, t: &str, core: &str, source: &str) {
 /// Adds the rules for an IPv6 pool: no conntrack unless firewall rules need it.
 fn rules6(s: &mut String, t: &str, route: &Ipv6Route, core: Option<&str>, tracked: bool) {
     let Ipv6Route { network, .. } = route;
-    if let Some(core) = core.filter(|_| tracked) {
-        second_pass(s, t, core, &format!("ip6 saddr {network}"));
-    }
-    for field in ["saddr", "daddr"] {
-        if !tracked {
+    if !tracked {
+        for field in ["saddr", "daddr"] {
             let _ = writeln!(s, "add rule inet {t} plain ip6 {field} {network} notrack");
         }
+    } else if let Some(core) = core {
+        second_pass(s, t, core, &format!("ip6 saddr {network}"));
     }
 }
 
@@ -562,14 +587,18 @@ fn rules6(s: &mut String, t: &str, route: &Ipv6Route, core: Option<&str>, tracke
 fn guard_private(s: &mut String, t: &str, core: &str, net: &str, nat: &NatPool, is_isolated: bool) {
     // Packets with a mapping have been translated by now. The rest would loop through the core router until their TTL
     // expires.
-    let (first, last) = (nat.public.first, nat.public.last);
+    let first = nat.public.first;
+    let last = nat.public.last;
     let _ = writeln!(
         s,
         "add rule inet {t} forward iifname {core} ip daddr {first}-{last} meta mark != {MARK_FRAGMENT:#x} counter drop"
     );
     drop_unsolicited(s, t, core, &format!("ip daddr {net}"));
+    if !is_isolated {
+        return;
+    }
     let mask = MARK_SIGN_MASK | MARK_ACCEPTED;
-    for state in UNSOLICITED.iter().filter(|_| is_isolated) {
+    for state in UNSOLICITED {
         let _ = writeln!(
             s,
             "add rule inet {t} forward ip daddr {net} meta mark and {mask:#x} == {MARK_SIGN:#x} {state} counter drop"
@@ -579,11 +608,10 @@ fn guard_private(s: &mut String, t: &str, core: &str, net: &str, nat: &NatPool, 
 
 /// Drops the packets from the core that match `to`, except replies and those of a NAT mapping or an operator's DNAT rule.
 fn drop_unsolicited(s: &mut String, t: &str, core: &str, to: &str) {
-    let (mask, flow) = (MARK_SIGN_MASK, MARK_SIGN_FLOW);
     for state in UNSOLICITED {
         let _ = writeln!(
             s,
-            "add rule inet {t} forward iifname {core} {to} meta mark and {mask:#x} != {flow:#x} {state} counter drop"
+            "add rule inet {t} forward iifname {core} {to} meta mark and {MARK_SIGN_MASK:#x} != {MARK_SIGN_FLOW:#x} {state} counter drop"
         );
     }
 }

@@ -60,25 +60,35 @@ fn has_port(range: &PortRange, end: SocketAddr) -> bool {
     (range.first..=range.last).contains(&end.port())
 }
 
+/// Returns a set with its networks merged and sorted, as [`contains`] needs them.
+fn sorted(set: &NamedSet) -> NamedSet {
+    match set {
+        NamedSet::Networks(all) => NamedSet::Networks(IpNet::aggregate(all)),
+        NamedSet::Ports(_) => set.clone(),
+    }
+}
+
 impl Ruleset {
     pub(crate) fn of(firewall: &Firewall, cfg: &Config, at: UnixMs) -> Self {
-        let applies = |rule: &&FilterRule| {
-            rule.traffic.destination.addresses != Addresses::Node
-                && rule.schedule.as_ref().is_none_or(|schedule| schedule.contains(at))
-        };
-        let sorted = |set: &NamedSet| match set {
-            NamedSet::Networks(all) => NamedSet::Networks(IpNet::aggregate(all)),
-            NamedSet::Ports(_) => set.clone(),
-        };
-        let filters: Vec<FilterRule> = firewall.rules.iter().filter(applies).cloned().collect();
-        let interfaces = filters.iter().filter_map(|rule| rule.interface.as_ref());
-        let interfaces = interfaces.chain(firewall.nat.iter().map(|rule| &rule.interface));
-        let other = |interface: &Interface| match interface {
-            Interface::Named(name) if cfg.interfaces().all(|own| own != name) => Some(name.clone()),
-            Interface::Named(_) | Interface::Access | Interface::Port(_) | Interface::Core => None,
-        };
+        let filters: Vec<FilterRule> = firewall
+            .rules
+            .iter()
+            .filter(|rule| rule.traffic.destination.addresses != Addresses::Node)
+            .filter(|rule| rule.schedule.as_ref().is_none_or(|schedule| schedule.contains(at)))
+            .cloned()
+            .collect();
+        let of_filters = filters.iter().filter_map(|rule| rule.interface.as_ref());
+        let of_nat = firewall.nat.iter().map(|rule| &rule.interface);
+        let mut others = BTreeSet::new();
+        for interface in of_filters.chain(of_nat) {
+            if let Interface::Named(name) = interface
+                && cfg.interfaces().all(|own| own != name)
+            {
+                others.insert(name.clone());
+            }
+        }
         Self {
-            others: interfaces.filter_map(other).collect(),
+            others,
             filters,
             nat: firewall.nat.clone(),
             sets: firewall.sets.iter().map(|(name, set)| (name.clone(), sorted(set))).collect(),
@@ -89,66 +99,108 @@ impl Ruleset {
 
     /// Whether both translate every flow alike.
     pub(crate) fn has_same_nat(&self, other: &Self) -> bool {
-        let is_same = |name| self.sets.get(name) == other.sets.get(name);
-        let mut ends = self.nat.iter().flat_map(|r| [&r.traffic.source, &r.traffic.destination]);
-        self.nat == other.nat
-            && ends.all(|Endpoint { addresses, ports }| {
-                !matches!(addresses, Addresses::Set(name) if !is_same(name))
-                    && !matches!(ports, Ports::Set(name) if !is_same(name))
-            })
+        if self.nat != other.nat {
+            return false;
+        }
+        // Equal rules still translate differently if a set that they name has changed.
+        let ends = self.nat.iter().flat_map(|r| [&r.traffic.source, &r.traffic.destination]);
+        for Endpoint { addresses, ports } in ends {
+            if let Addresses::Set(name) = addresses
+                && self.sets.get(name) != other.sets.get(name)
+            {
+                return false;
+            }
+            if let Ports::Set(name) = ports
+                && self.sets.get(name) != other.sets.get(name)
+            {
+                return false;
+            }
+        }
+        true
     }
 
     /// Whether the filter rules accept a packet, by whichever interfaces of these sides it enters and leaves. Its
     /// destination is the translated one.
     pub(crate) fn accepts(&self, packet: Packet, [from, to]: [Side; 2]) -> bool {
-        let accepts = |from: &str, to: &str| {
-            let applies = |rule: &&FilterRule| {
-                let is_on = |name| rule.interface.as_ref().is_none_or(|on| self.is_on(on, name));
-                let is_passed = match rule.direction {
-                    Direction::In => is_on(from),
-                    Direction::Out => is_on(to),
-                    Direction::Any => is_on(from) || is_on(to),
-                };
-                is_passed && self.matches(&rule.traffic, packet)
+        let entries = self.names(from);
+        let exits = self.names(to);
+        entries.iter().all(|from| exits.iter().all(|to| self.accepts_between(packet, from, to)))
+    }
+
+    /// Whether the filter rules accept a packet between two interfaces. The first rule that matches decides, and a packet
+    /// that matches none is accepted.
+    fn accepts_between(&self, packet: Packet, from: &str, to: &str) -> bool {
+        for rule in &self.filters {
+            let is_on_path = match (&rule.interface, rule.direction) {
+                (None, _) => true,
+                (Some(on), Direction::In) => self.is_on(on, from),
+                (Some(on), Direction::Out) => self.is_on(on, to),
+                (Some(on), Direction::Any) => self.is_on(on, from) || self.is_on(on, to),
             };
-            self.filters.iter().find(applies).is_none_or(|rule| rule.verdict == Verdict::Pass)
-        };
-        self.names(from).into_iter().all(|from| self.names(to).iter().all(|to| accepts(from, to)))
+            if is_on_path && self.matches(&rule.traffic, packet) {
+                return rule.verdict == Verdict::Pass;
+            }
+        }
+        true
     }
 
     /// Whether the NAT rules give a packet this destination, on some interface of the side where it enters.
     pub(crate) fn gives_destination(&self, packet: Packet, from: Side, to: SocketAddr) -> bool {
+        self.names(from).iter().any(|name| {
+            self.nat_on(name).find_map(|rule| self.destination_by(rule, packet)) == Some(to)
+        })
+    }
+
+    /// Returns the destination that a rule gives a packet, or `None` if it is no destination NAT for that packet.
+    fn destination_by(&self, rule: &NatRule, packet: Packet) -> Option<SocketAddr> {
         let port = packet.destination.port();
-        let translate = |rule: &NatRule| match rule.translation {
-            Translation::Destination(address, new) => self
-                .matches(&rule.traffic, packet)
-                .then(|| SocketAddr::new(address, new.filter(|_| port != 0).unwrap_or(port))),
+        match rule.translation {
+            Translation::Destination(address, new_port) => {
+                if !self.matches(&rule.traffic, packet) {
+                    return None;
+                }
+                // A protocol without ports keeps port 0, whichever port the rule names.
+                let port = if port == 0 { 0 } else { new_port.unwrap_or(port) };
+                Some(SocketAddr::new(address, port))
+            }
             Translation::OneToOne { inside, outside } => {
-                let (source, destination) = (SocketAddr::new(inside, port), packet.source);
-                let reply = Packet { source, destination, ..packet };
-                (packet.destination.ip() == outside && self.matches(&rule.traffic, reply))
-                    .then_some(source)
+                // The rule describes the outbound packets, so it must match the reply.
+                let translated = SocketAddr::new(inside, port);
+                let reply = Packet { source: translated, destination: packet.source, ..packet };
+                if packet.destination.ip() == outside && self.matches(&rule.traffic, reply) {
+                    Some(translated)
+                } else {
+                    None
+                }
             }
             Translation::Source(..) | Translation::Masquerade => None,
-        };
-        self.names(from).iter().any(|name| self.nat_on(name).find_map(translate) == Some(to))
+        }
     }
 
     /// Whether the NAT rules give a packet this source, on some interface of the side where it leaves.
     pub(crate) fn gives_source(&self, packet: Packet, to: Side, source: SocketAddr) -> bool {
-        let gives = |rule: &NatRule| {
+        self.names(to).iter().any(|name| self.gives_source_on(packet, name, source))
+    }
+
+    /// Whether the first source NAT rule that matches a packet on this interface gives it this source.
+    fn gives_source_on(&self, packet: Packet, interface: &str, source: SocketAddr) -> bool {
+        for rule in self.nat_on(interface) {
             let is_given = match rule.translation {
                 Translation::Source(address, ports) => {
-                    address == source.ip()
-                        && (source.port() == 0 || ports.is_none_or(|all| has_port(&all, source)))
+                    let port_fits =
+                        source.port() == 0 || ports.is_none_or(|all| has_port(&all, source));
+                    address == source.ip() && port_fits
                 }
                 Translation::OneToOne { outside, .. } => outside == source.ip(),
+                // The kernel chooses the address, so any may be right.
                 Translation::Masquerade => true,
-                Translation::Destination(..) => return None,
+                Translation::Destination(..) => continue,
             };
-            self.matches(&rule.traffic, packet).then_some(is_given)
-        };
-        self.names(to).iter().any(|name| self.nat_on(name).find_map(gives) == Some(true))
+            if self.matches(&rule.traffic, packet) {
+                return is_given;
+            }
+        }
+        false
     }
 
     fn nat_on(&self, name: &str) -> impl Iterator<Item = &NatRule> {
@@ -182,22 +234,28 @@ impl Ruleset {
     }
 
     fn has(&self, endpoint: &Endpoint, end: SocketAddr) -> bool {
-        let in_set = |name| match self.sets.get(name) {
-            Some(NamedSet::Networks(all)) => contains(all, end.ip()),
-            Some(NamedSet::Ports(all)) => all.iter().any(|range| has_port(range, end)),
-            None => false,
-        };
         let has_address = match &endpoint.addresses {
             Addresses::Any | Addresses::Node => true,
             Addresses::Network(net) => net.contains(&end.ip()),
-            Addresses::Set(name) => in_set(name),
+            Addresses::Set(name) => self.is_in_set(name, end),
         };
-        has_address
-            && match &endpoint.ports {
-                Ports::Any => true,
-                Ports::Range(range) => has_port(range, end),
-                Ports::Set(name) => in_set(name),
-            }
+        if !has_address {
+            return false;
+        }
+        match &endpoint.ports {
+            Ports::Any => true,
+            Ports::Range(range) => has_port(range, end),
+            Ports::Set(name) => self.is_in_set(name, end),
+        }
+    }
+
+    /// Whether a set of networks has the address, or a set of ports has the port.
+    fn is_in_set(&self, name: &str, end: SocketAddr) -> bool {
+        match self.sets.get(name) {
+            Some(NamedSet::Networks(all)) => contains(all, end.ip()),
+            Some(NamedSet::Ports(all)) => all.iter().any(|range| has_port(range, end)),
+            None => false,
+        }
     }
 }
 

@@ -27,12 +27,17 @@ pub(super) fn commands(t: &str, snmp: &SnmpAccess, access: Option<&str>) -> Vec<
         let request = format!("{ip} daddr {agent} udp dport {}", snmp.port);
         let sources = allowed.iter().filter(|net| net.addr().is_ipv4() == agent.is_ipv4());
         let sources = Vec::from_iter(sources.map(ToString::to_string)).join(", ");
-        let others =
-            if sources.is_empty() { sources } else { format!("{ip} saddr != {{ {sources} }} ") };
+        // Without an allowed network of this IP version, every request is dropped.
+        let others = if sources.is_empty() {
+            String::new()
+        } else {
+            format!("{ip} saddr != {{ {sources} }} ")
+        };
         lines.push(format!("add rule inet {t} input {request} {others}counter drop"));
-        lines.extend(access.map(|access| {
-            format!("add rule inet {t} forward iifname {access} {request} counter drop")
-        }));
+        if let Some(access) = access {
+            lines
+                .push(format!("add rule inet {t} forward iifname {access} {request} counter drop"));
+        }
     }
     lines
 }

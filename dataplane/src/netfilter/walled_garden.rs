@@ -27,21 +27,25 @@ pub(super) fn restricted() -> String {
 /// Returns a match on `field` for each IP version that `networks` has.
 pub(super) fn matches(networks: &BTreeSet<IpNet>, field: &str) -> Vec<String> {
     let merged = IpNet::aggregate(&networks.iter().copied().collect());
-    let of_version = |(ip, is_v4): (&str, bool)| {
+    let mut expressions = Vec::new();
+    for (ip, is_v4) in [("ip", true), ("ip6", false)] {
         let all: Vec<String> = merged
             .iter()
             .filter(|net| net.addr().is_ipv4() == is_v4)
             .map(IpNet::to_string)
             .collect();
-        (!all.is_empty()).then(|| format!("{ip} {field} {{ {} }}", all.join(", ")))
-    };
-    [("ip", true), ("ip6", false)].into_iter().filter_map(of_version).collect()
+        if !all.is_empty() {
+            expressions.push(format!("{ip} {field} {{ {} }}", all.join(", ")));
+        }
+    }
+    expressions
 }
 
 /// Returns the matches for packets to or from the garden's hosts. `end` is `d` or `s`.
 fn garden_matches(garden: &WalledGarden, end: char) -> Vec<String> {
     let mut servers = matches(&garden.dns_servers, &format!("{end}addr"));
     if servers.is_empty() {
+        // Without a list of DNS servers, any server is allowed.
         servers.push(String::new());
     }
     let dns = servers.into_iter().map(|servers| format!("{servers} {DNS} {end}port 53"));
@@ -81,12 +85,12 @@ pub(super) fn commands<'a>(
         let http = format!("{restricted} tcp dport 80");
         let allowed = matches(&garden.allowed, "daddr");
         // The redirect needs conntrack, which the following rules of `plain` would turn off.
-        rules.extend(
-            allowed
-                .iter()
-                .flat_map(|to| [format!("track_http {to} return"), format!("portal {to} return")]),
-        );
-        rules.extend(["track_http accept".to_owned(), format!("plain {http} jump track_http")]);
+        for to in &allowed {
+            rules.push(format!("track_http {to} return"));
+            rules.push(format!("portal {to} return"));
+        }
+        rules.push("track_http accept".to_owned());
+        rules.push(format!("plain {http} jump track_http"));
         let gateway = groups
             .clone()
             .flat_map(|group| &group.gateways)
@@ -118,6 +122,7 @@ fn dns_redirect(t: &str, garden: &WalledGarden) -> Vec<String> {
     let mut lines = Vec::new();
     for (ip, kind, is_v4) in [("ip", "ipv4_addr", true), ("ip6", "ipv6_addr", false)] {
         let of_version = |net: &&IpNet| net.addr().is_ipv4() == is_v4;
+        // The target must be a single host, not a network.
         let mut servers = garden.dns_servers.iter().filter(of_version);
         let Some(server) =
             servers.find(|net| net.prefix_len() == net.max_prefix_len()).map(IpNet::addr)

@@ -9,6 +9,7 @@ use crate::error::DataplaneError;
 use crate::routing::pools::{DUMMY, ROUTE_PROTOCOL, Routes, route_key, via_onlink};
 use crate::routing::uplinks::HAIRPIN_TABLE;
 use crate::sys::rtnl::{dump_routes, failed, ignore_missing};
+use netlink_packet_route::route::RouteMessage;
 use rtnetlink::RouteMessageBuilder;
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -23,20 +24,13 @@ impl Routes {
         networks: &BTreeSet<(u8, Ipv4Addr)>,
         core: u32,
     ) -> Result<(), DataplaneError> {
-        let ours = || {
-            RouteMessageBuilder::<Ipv4Addr>::new().table_id(HAIRPIN_TABLE).protocol(ROUTE_PROTOCOL)
-        };
-        let route = |&(len, network): &(u8, Ipv4Addr)| {
-            via_onlink(ours().destination_prefix(network, len).output_interface(core), DUMMY)
-                .build()
-        };
-        let listed = dump_routes(&self.handle, ours().build()).await?;
+        let listed = dump_routes(&self.handle, in_hairpin_table().build()).await?;
         let installed = listed.iter().filter_map(route_key).filter(|key| key.interface == core);
         let installed: BTreeSet<_> = installed.map(|key| (key.prefix_len, key.network)).collect();
         let refused = |e| failed("route the public CGNAT networks".to_owned(), &e);
-        for stale in installed.difference(networks) {
-            ignore_missing(self.handle.route().del(route(stale)).execute().await)
-                .map_err(refused)?;
+        for &(len, network) in installed.difference(networks) {
+            let deleted = self.handle.route().del(route(network, len, core)).execute().await;
+            ignore_missing(deleted).map_err(refused)?;
         }
         let mut hop =
             self.handle.neighbours().add(core, DUMMY.into()).link_layer_address(&HOP_MAC).replace();
@@ -49,9 +43,21 @@ impl Routes {
             return Ok(());
         }
         hop.execute().await.map_err(refused)?;
-        for missing in networks.difference(&installed) {
-            self.handle.route().add(route(missing)).replace().execute().await.map_err(refused)?;
+        for &(len, network) in networks.difference(&installed) {
+            let message = route(network, len, core);
+            self.handle.route().add(message).replace().execute().await.map_err(refused)?;
         }
         Ok(())
     }
+}
+
+/// Starts a message about our routes in [`HAIRPIN_TABLE`].
+fn in_hairpin_table() -> RouteMessageBuilder<Ipv4Addr> {
+    RouteMessageBuilder::<Ipv4Addr>::new().table_id(HAIRPIN_TABLE).protocol(ROUTE_PROTOCOL)
+}
+
+/// Returns the route of one public network.
+fn route(network: Ipv4Addr, prefix_len: u8, core: u32) -> RouteMessage {
+    let message = in_hairpin_table().destination_prefix(network, prefix_len).output_interface(core);
+    via_onlink(message, DUMMY).build()
 }

@@ -83,11 +83,8 @@ impl Routes {
             let requests: Vec<_> = part
                 .iter()
                 .map(|net| {
-                    route_to(
-                        *net,
-                        RouteScope::NoWhere,
-                        old.get(net).is_some_and(|old| old.is_external),
-                    )
+                    let is_external = old.get(net).is_some_and(|old| old.is_external);
+                    route_to(*net, RouteScope::NoWhere, is_external)
                 })
                 .flat_map(with_copy)
                 .map(|message| self.handle.route().del(message).execute())
@@ -116,21 +113,26 @@ impl HostRoute {
         if self.next_hop.is_ipv4() {
             message.header.flags |= RouteFlags::Onlink;
         }
-        let via =
-            [RouteAttribute::Oif(self.interface), RouteAttribute::Gateway(self.next_hop.into())];
-        let source = self.source.map(|source| RouteAttribute::PrefSource(source.into()));
-        message.attributes.extend(via.into_iter().chain(source).chain([locked_mtu(self.mtu)]));
+        message.attributes.push(RouteAttribute::Oif(self.interface));
+        message.attributes.push(RouteAttribute::Gateway(self.next_hop.into()));
+        if let Some(source) = self.source {
+            message.attributes.push(RouteAttribute::PrefSource(source.into()));
+        }
+        message.attributes.push(locked_mtu(self.mtu));
         message
     }
 }
 
 /// Adds the same request for [`SUBSCRIBER_TABLE`], if the route is outside the pools.
 fn with_copy(message: RouteMessage) -> impl Iterator<Item = RouteMessage> {
-    let copy = message.attributes.contains(&RouteAttribute::Priority(EXTERNAL_METRIC)).then(|| {
+    let is_external = message.attributes.contains(&RouteAttribute::Priority(EXTERNAL_METRIC));
+    let copy = if is_external {
         let mut copy = message.clone();
         copy.attributes.push(RouteAttribute::Table(SUBSCRIBER_TABLE));
-        copy
-    });
+        Some(copy)
+    } else {
+        None
+    };
     [message].into_iter().chain(copy)
 }
 
@@ -143,9 +145,13 @@ fn route_to(net: IpNet, scope: RouteScope, is_external: bool) -> RouteMessage {
             .destination_prefix(net.addr(), net.prefix_len())
             .build(),
     };
-    (message.header.protocol, message.header.scope) =
-        (if is_external { EXTERNAL_PROTOCOL } else { PROTOCOL }, scope);
-    message.attributes.extend(is_external.then_some(RouteAttribute::Priority(EXTERNAL_METRIC)));
+    message.header.scope = scope;
+    if is_external {
+        message.header.protocol = EXTERNAL_PROTOCOL;
+        message.attributes.push(RouteAttribute::Priority(EXTERNAL_METRIC));
+    } else {
+        message.header.protocol = PROTOCOL;
+    }
     message
 }
 
@@ -160,8 +166,11 @@ pub(super) fn ip(address: &RouteAddress) -> Option<IpAddr> {
 /// Parses one of our host routes. The kernel's own routes are skipped: with IPv4 they have no MTU, and with IPv6 no next
 /// hop.
 fn parse(message: &RouteMessage) -> Option<(IpNet, HostRoute)> {
-    let (mut address, mut interface, mut mtu, mut next_hop, mut source) =
-        (None, None, None, None, None);
+    let mut address = None;
+    let mut interface = None;
+    let mut mtu = None;
+    let mut next_hop = None;
+    let mut source = None;
     for attribute in &message.attributes {
         if let RouteAttribute::Destination(to) = attribute {
             address = ip(to);

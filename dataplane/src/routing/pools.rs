@@ -121,28 +121,39 @@ impl Routes {
         pool: &PoolRoute,
         key: RouteKey,
     ) -> Result<(), rtnetlink::Error> {
-        let put = async |message: RouteMessageBuilder<Ipv4Addr>| {
-            let mut message = message.build();
-            if let Some(gateway) = source_of(group, pool) {
-                message.attributes.push(RouteAttribute::PrefSource(gateway.into()));
-            }
-            message.attributes.push(locked_mtu(pool.mtu));
-            self.handle.route().add(message).replace().execute().await
-        };
-        match key.kind {
-            RouteKind::Direct => put(message(key).scope(RouteScope::Link)).await,
-            RouteKind::NextHop => match put(via_onlink(message(key), self.next_hop(group))).await {
-                Err(rtnetlink::Error::NetlinkError(e)) if e.raw_code() == -libc::EINVAL => {
-                    info!(
-                        address = %group.core_address, group = %group.id,
-                        "the group's core address is local to this host; using a dummy next hop for its subscribers"
-                    );
-                    lock(&self.local_core_addresses).insert(group.core_address);
-                    put(via_onlink(message(key), DUMMY)).await
-                }
-                done => done,
-            },
+        if key.kind == RouteKind::Direct {
+            return self
+                .replace_pool_route(group, pool, message(key).scope(RouteScope::Link))
+                .await;
         }
+        let route = via_onlink(message(key), self.next_hop(group));
+        match self.replace_pool_route(group, pool, route).await {
+            // The kernel rejects a next hop that is one of the host's own addresses.
+            Err(rtnetlink::Error::NetlinkError(e)) if e.raw_code() == -libc::EINVAL => {
+                info!(
+                    address = %group.core_address, group = %group.id,
+                    "the group's core address is local to this host; using a dummy next hop for its subscribers"
+                );
+                lock(&self.local_core_addresses).insert(group.core_address);
+                self.replace_pool_route(group, pool, via_onlink(message(key), DUMMY)).await
+            }
+            done => done,
+        }
+    }
+
+    /// Completes a route with the pool's source address and MTU, and installs it.
+    async fn replace_pool_route(
+        &self,
+        group: &GroupConfig,
+        pool: &PoolRoute,
+        route: RouteMessageBuilder<Ipv4Addr>,
+    ) -> Result<(), rtnetlink::Error> {
+        let mut message = route.build();
+        if let Some(gateway) = source_of(group, pool) {
+            message.attributes.push(RouteAttribute::PrefSource(gateway.into()));
+        }
+        message.attributes.push(locked_mtu(pool.mtu));
+        self.handle.route().add(message).replace().execute().await
     }
 
     /// Returns the next hop towards a group's subscribers. Routing daemons that redistribute the routes announce it, so
@@ -183,9 +194,11 @@ impl Routes {
 
     /// Puts [`NasAddress::LOCAL`] on the loopback interface, or removes it.
     pub(crate) async fn set_nas_stand_in(&self, is_wanted: bool) -> Result<(), DataplaneError> {
-        if is_wanted == self.addresses().await?.contains(&NasAddress::LOCAL) {
+        let is_present = self.addresses().await?.contains(&NasAddress::LOCAL);
+        if is_wanted == is_present {
             return Ok(());
-        } else if !is_wanted {
+        }
+        if !is_wanted {
             return self.remove(&[NasAddress::LOCAL], &[]).await;
         }
         let mut request =
@@ -272,7 +285,9 @@ pub(crate) fn via_onlink(
 }
 
 pub(crate) fn route_key(route: &RouteMessage) -> Option<RouteKey> {
-    let (mut network, mut interface, mut kind) = (None, None, RouteKind::Direct);
+    let mut network = None;
+    let mut interface = None;
+    let mut kind = RouteKind::Direct;
     for attribute in &route.attributes {
         if let RouteAttribute::Destination(RouteAddress::Inet(address)) = attribute {
             network = Some(*address);

@@ -92,16 +92,21 @@ impl StaticRoutes {
         access: &[String],
         with_ipv6: bool,
     ) -> Result<(), DataplaneError> {
-        let ipv6 =
-            with_ipv6.then_some((AddressFamily::Inet6, IpProtocol::from(libc::IPPROTO_ICMPV6)));
-        for (family, icmp) in ipv6.into_iter().chain([(AddressFamily::Inet, IpProtocol::Icmp)]) {
+        let mut families = Vec::new();
+        if with_ipv6 {
+            families.push((AddressFamily::Inet6, IpProtocol::from(libc::IPPROTO_ICMPV6)));
+        }
+        families.push((AddressFamily::Inet, IpProtocol::Icmp));
+        for (family, icmp) in families {
             let from = access.iter().map(|name| (name.as_str(), None));
             for (name, protocol) in from.chain([("lo", Some(icmp))]) {
                 let rule = self.handle.rule().add().input_interface(name);
                 let rule = rule.table_id(INTERGROUP_TABLE).priority(INTERGROUP_TABLE);
                 let mut rule = rule.action(RuleAction::ToTable);
                 rule.message_mut().header.family = family;
-                rule.message_mut().attributes.extend(protocol.map(RuleAttribute::IpProtocol));
+                if let Some(protocol) = protocol {
+                    rule.message_mut().attributes.push(RuleAttribute::IpProtocol(protocol));
+                }
                 match rule.execute().await {
                     Err(rtnetlink::Error::NetlinkError(e)) if e.raw_code() == -libc::EEXIST => {}
                     done => done.map_err(|e| failed(format!("add a rule for {name}"), &e))?,
@@ -125,7 +130,8 @@ impl StaticRoutes {
                     networks.iter().filter(|net| net.addr().is_ipv4() == gateway.is_ipv4());
                 let hop = self.handle.neighbours().add(Links::index(name)?, gateway);
                 let hop = hop.link_layer_address(&HOP_MAC).replace();
-                if networks.clone().next().is_some() && hop.execute().await.is_ok() {
+                let has_networks = networks.clone().next().is_some();
+                if has_networks && hop.execute().await.is_ok() {
                     wanted.extend(networks.map(|&destination| StaticRoute {
                         destination,
                         gateway,
@@ -239,7 +245,8 @@ fn message(route: &StaticRoute, protocol: u8) -> Result<RouteMessage, DataplaneE
         .table_id(route.table)
         .protocol(RouteProtocol::Other(protocol))
         .build();
-    let (header, attributes) = (&mut message.header, &mut message.attributes);
+    let header = &mut message.header;
+    let attributes = &mut message.attributes;
     let network = route.destination.addr();
     header.address_family =
         if network.is_ipv4() { AddressFamily::Inet } else { AddressFamily::Inet6 };
@@ -247,7 +254,7 @@ fn message(route: &StaticRoute, protocol: u8) -> Result<RouteMessage, DataplaneE
     attributes.push(RouteAttribute::Destination(network.into()));
     match route.gateway {
         StaticRoutes::NEXT_TABLE => header.kind = RouteType::Throw,
-        // RFC 8950.
+        // An IPv4 route with an IPv6 next hop (RFC 8950) needs an attribute that names the hop's family.
         IpAddr::V6(via) if network.is_ipv4() => {
             attributes.push(RouteAttribute::Via(RouteVia::Inet6(via)))
         }

@@ -81,32 +81,44 @@ fn family(is_v6: bool) -> AddressFamily {
 
 impl Rule {
     fn message(&self) -> RuleMessage {
-        // The kernel rejects ranges that include port 65535.
-        let range = |ports: PortRange| RulePortRange {
-            start: ports.first.min(u16::MAX - 1),
-            end: ports.last.min(u16::MAX - 1),
-        };
         let [source, destination] = self.networks.map(|net| net.filter(|net| net.prefix_len() > 0));
         let mut message = RuleMessage::default();
         message.header.family = family(self.is_v6);
-        message.header.action = self.table.map_or(RuleAction::Goto, |_| RuleAction::ToTable);
+        let (action, target) = match self.table {
+            Some(table) => (RuleAction::ToTable, RuleAttribute::Table(table)),
+            None => (RuleAction::Goto, RuleAttribute::Goto(END)),
+        };
+        message.header.action = action;
         message.header.src_len = source.map_or(0, |net| net.prefix_len());
         message.header.dst_len = destination.map_or(0, |net| net.prefix_len());
         let attributes = [
             Some(RuleAttribute::Protocol(PROTOCOL)),
             Some(RuleAttribute::Priority(FIRST_TABLE + self.rank)),
-            Some(self.table.map_or(RuleAttribute::Goto(END), RuleAttribute::Table)),
+            Some(target),
             self.interface.clone().map(RuleAttribute::Iifname),
             self.mark.map(RuleAttribute::FwMark),
             self.protocol.map(|number| RuleAttribute::IpProtocol(number.into())),
             source.map(|net| RuleAttribute::Source(net.network())),
             destination.map(|net| RuleAttribute::Destination(net.network())),
-            self.ports[0].map(range).map(RuleAttribute::SourcePortRange),
-            self.ports[1].map(range).map(RuleAttribute::DestinationPortRange),
+            self.ports[0].map(port_range).map(RuleAttribute::SourcePortRange),
+            self.ports[1].map(port_range).map(RuleAttribute::DestinationPortRange),
         ];
         message.attributes = attributes.into_iter().flatten().collect();
         message
     }
+}
+
+/// Converts a port range for a rule. The kernel rejects ranges that include port 65535.
+fn port_range(ports: PortRange) -> RulePortRange {
+    RulePortRange { start: ports.first.min(u16::MAX - 1), end: ports.last.min(u16::MAX - 1) }
+}
+
+/// Returns the rule at priority [`END`].
+fn end_rule(is_v6: bool) -> RuleMessage {
+    let mut end = Rule { rank: END - FIRST_TABLE, is_v6, ..Rule::default() }.message();
+    end.header.action = RuleAction::Nop;
+    end.attributes.retain(|attribute| !matches!(attribute, RuleAttribute::Goto(_)));
+    end
 }
 
 /// Returns a comparison key that is the same for a rule as we send it and as the kernel lists it.
@@ -128,18 +140,18 @@ fn key(rule: &RuleMessage) -> String {
 
 fn route(table: u32, is_v6: bool, hops: &[Hop]) -> Result<RouteMessage, DataplaneError> {
     let heaviest = hops.iter().map(|hop| hop.weight).max().unwrap_or(0).max(256);
-    let next = |hop: &Hop| {
+    let mut next_hops = Vec::new();
+    for hop in hops {
         let mut next = RouteNextHop::default();
         next.interface_index = Links::index(&hop.interface)?;
         // The kernel counts weights from 0 to 255.
         next.hops =
             u8::try_from((hop.weight * 256 / heaviest).saturating_sub(1)).unwrap_or(u8::MAX);
         next.attributes.push(RouteAttribute::Gateway(hop.address.into()));
-        Ok(next)
-    };
-    let hops = hops.iter().map(next).collect::<Result<_, DataplaneError>>()?;
+        next_hops.push(next);
+    }
     let route = RouteMessageBuilder::<Ipv4Addr>::new().table_id(table).priority(METRIC);
-    let mut route = route.protocol(PROTOCOL).multipath(hops).build();
+    let mut route = route.protocol(PROTOCOL).multipath(next_hops).build();
     route.header.address_family = family(is_v6);
     Ok(route)
 }
@@ -169,18 +181,16 @@ impl UplinkRoutes {
                 }
             }
         }
-        let end = |is_v6: bool| {
-            let mut end = Rule { rank: END - FIRST_TABLE, is_v6, ..Rule::default() }.message();
-            end.header.action = RuleAction::Nop;
-            end.attributes.retain(|attribute| !matches!(attribute, RuleAttribute::Goto(_)));
-            end
-        };
         let versions: BTreeSet<_> = rules.iter().map(|rule| rule.is_v6).collect();
-        let (mut is_changed, mut seen) = (false, BTreeSet::new());
+        let mut is_changed = false;
+        let mut seen = BTreeSet::new();
         // Add before deleting, so that every packet matches an old or a new rule.
-        for rule in versions.into_iter().map(end).chain(rules.iter().map(Rule::message)) {
+        for rule in versions.into_iter().map(end_rule).chain(rules.iter().map(Rule::message)) {
             let key = key(&rule);
-            if installed.remove(&key).is_none() & seen.insert(key) {
+            // The rules that remain in `installed` are deleted below.
+            let is_installed = installed.remove(&key).is_some();
+            let is_duplicate = !seen.insert(key);
+            if !is_installed && !is_duplicate {
                 // Without `replace`, the kernel would treat a more specific existing rule as a duplicate.
                 let mut request = self.handle.rule().add().replace();
                 *request.message_mut() = rule;
@@ -216,12 +226,16 @@ impl UplinkRoutes {
                 let table = route.attributes.iter().find_map(|attribute| {
                     if let RouteAttribute::Table(table) = attribute { Some(*table) } else { None }
                 });
-                installed.extend(table.map(|table| ((table, is_v6), route)));
+                if let Some(table) = table {
+                    installed.insert((table, is_v6), route);
+                }
             }
         }
         let mut refused = BTreeMap::new();
         for (id @ &(table, is_v6), hops) in wanted {
-            if installed.remove(id).is_some() && self.written.get(id) == Some(hops) {
+            // The routes that remain in `installed` are deleted below.
+            let is_installed = installed.remove(id).is_some();
+            if is_installed && self.written.get(id) == Some(hops) {
                 continue;
             }
             let written = match route(table, is_v6, hops) {
@@ -230,9 +244,12 @@ impl UplinkRoutes {
                 }
                 Err(error) => Err(error.to_string()),
             };
-            refused.extend(written.err().map(|why| (table, why)));
+            if let Err(why) = written {
+                refused.insert(table, why);
+            }
         }
         self.written.clone_from(wanted);
+        // The next call tries the refused routes again.
         self.written.retain(|(table, _), _| !refused.contains_key(table));
         for mut route in installed.into_values() {
             // A delete request without next hops removes all of them.
@@ -253,9 +270,10 @@ impl UplinkRoutes {
 /// [`DataplaneError::Sysctl`], for example before Linux 5.14.
 pub fn share_by_source(is_wanted: bool) -> Result<(), DataplaneError> {
     for version in ["ipv4", "ipv6"] {
-        let [policy, fields] =
-            ["policy", "fields"].map(|key| format!("net/{version}/fib_multipath_hash_{key}"));
+        let policy = format!("net/{version}/fib_multipath_hash_policy");
+        let fields = format!("net/{version}/fib_multipath_hash_fields");
         let Some(now) = read_sysctl(&policy) else { continue };
+        // Policy 3 hashes the chosen fields, and field 1 is the source address.
         if is_wanted {
             sysctl(&fields, "1")?;
             sysctl(&policy, "3")?;

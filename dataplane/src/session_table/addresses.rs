@@ -32,17 +32,18 @@ pub(crate) fn mapped(address: IpAddr) -> Ipv6Addr {
 
 impl Addresses {
     pub(crate) fn of(sessions: &[IndexedSession]) -> Self {
-        let prefixes = |session: &IndexedSession| {
-            let own = Ipv6Net::host(session.entry.address.to_ipv6_mapped());
+        let mut holders = Vec::new();
+        for session in sessions {
             let holder = Holder::from(session);
-            session.entry.networks6.iter().chain([own]).map(move |net| (net, holder))
-        };
-        Self(sessions.iter().flat_map(prefixes).collect())
+            holders.extend(session.entry.networks6.iter().map(|net| (net, holder)));
+            holders.push((Ipv6Net::host(session.entry.address.to_ipv6_mapped()), holder));
+        }
+        Self(holders.into_iter().collect())
     }
 
     pub(crate) fn holder(&self, address: IpAddr) -> Option<Holder> {
         let address = mapped(address);
         let (net, holder) = self.0.range(..=Ipv6Net::host(address)).next_back()?;
-        net.contains(address).then_some(*holder)
+        if net.contains(address) { Some(*holder) } else { None }
     }
 }

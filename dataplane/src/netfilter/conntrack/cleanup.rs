@@ -54,8 +54,12 @@ impl StaleFlows {
         if step.before.as_ref().map(networks) == step.after.as_ref().map(networks) {
             return;
         }
-        step.before.iter().for_each(|before| self.released.add(before));
-        step.after.iter().for_each(|after| self.assigned.add(after));
+        if let Some(before) = &step.before {
+            self.released.add(before);
+        }
+        if let Some(after) = &step.after {
+            self.assigned.add(after);
+        }
     }
 
     fn merge(&mut self, other: Self) {
@@ -95,7 +99,9 @@ impl FlowCleaner {
     pub(crate) fn note(&self, steps: &[Step]) {
         let (stale, changed) = &*self.stale;
         let mut stale = lock(stale);
-        steps.iter().for_each(|step| stale.add(step));
+        for step in steps {
+            stale.add(step);
+        }
         changed.notify_one();
     }
 }
@@ -129,7 +135,9 @@ async fn run(all: Arc<(Mutex<StaleFlows>, Notify)>) {
 /// Deletes the flows from and to these sessions. Blocks.
 pub(crate) fn delete_flows_of(sessions: &[IndexedSession]) -> io::Result<()> {
     let mut stale = StaleFlows::default();
-    sessions.iter().for_each(|session| stale.released.add(session));
+    for session in sessions {
+        stale.released.add(session);
+    }
     delete_stale(&stale)
 }
 
@@ -158,7 +166,10 @@ pub(super) fn delete_if(is_stale: impl Fn(&Entry) -> bool) -> io::Result<()> {
 /// Returns the delete request for a flow, if it is stale.
 fn deletion(body: &[u8], is_stale: impl Fn(&Entry) -> bool) -> Option<Vec<u8>> {
     let attributes = body.get(GENERIC_BYTES..)?;
-    Entry::read(attributes).filter(is_stale)?;
+    let entry = Entry::read(attributes)?;
+    if !is_stale(&entry) {
+        return None;
+    }
     // Match on the ID too: a new flow may have reused the tuple.
     let key = Attributes(attributes).filter(|(kind, ..)| [CTA_TUPLE_ORIG, CTA_ID].contains(kind));
     Some(wire::delete(body[0], &key.map(|(.., whole)| whole).collect::<Vec<_>>().concat()))

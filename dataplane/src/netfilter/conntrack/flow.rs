@@ -65,7 +65,8 @@ pub(super) fn page(
     limit: usize,
     is_listed: impl Fn(&Flow) -> bool,
 ) -> io::Result<(Vec<Flow>, usize)> {
-    let (mut seen, mut flows) = (0_usize, Vec::new());
+    let mut seen = 0_usize;
+    let mut flows = Vec::new();
     super::for_each_flow(wire::IPV4, flow, |mut batch| {
         batch.retain(&is_listed);
         let skipped = offset.saturating_sub(seen);
@@ -103,7 +104,8 @@ fn flow(body: &[u8]) -> Option<Flow> {
             _ => {}
         }
     }
-    (flow.source.0? != padding::ADDRESS).then_some(flow)
+    // The dummy entries exist only for this dump.
+    if flow.source.0? == padding::ADDRESS { None } else { Some(flow) }
 }
 
 /// Reads a port, or an ICMP echo identifier.

@@ -58,17 +58,25 @@ fn endpoints(packet: &[u8]) -> Option<(u8, SocketAddr, SocketAddr)> {
     }
     let first = *packet.first()?;
     let (source, destination, protocol, upper) = if first >> 4 == 4 {
-        let (source, destination) = (address::<4>(packet, 12)?, address::<4>(packet, 16)?);
+        let source = address::<4>(packet, 12)?;
+        let destination = address::<4>(packet, 16)?;
+        let header_bytes = usize::from(first & 0x0f) * 4;
+        // Only the first fragment has the transport header.
         let is_first_fragment = packet[6] & 0x1f == 0 && packet[7] == 0;
-        let upper = packet.get(usize::from(first & 0x0f) * 4..).filter(|_| is_first_fragment);
+        let upper = if is_first_fragment { packet.get(header_bytes..) } else { None };
         (source, destination, packet[9], upper)
     } else {
         (address::<16>(packet, 8)?, address::<16>(packet, 24)?, packet[6], packet.get(40..))
     };
-    let ports = upper.filter(|_| matches!(protocol, TCP | UDP)).and_then(<[u8]>::first_chunk);
-    let [a, b, c, d] = ports.copied().unwrap_or_default();
-    let end = |address, port| SocketAddr::new(address, u16::from_be_bytes(port));
-    Some((protocol, end(source, [a, b]), end(destination, [c, d])))
+    let (source_port, destination_port) = match (protocol, upper) {
+        (TCP | UDP, Some(&[a, b, c, d, ..])) => {
+            (u16::from_be_bytes([a, b]), u16::from_be_bytes([c, d]))
+        }
+        _ => (0, 0),
+    };
+    let source = SocketAddr::new(source, source_port);
+    let destination = SocketAddr::new(destination, destination_port);
+    Some((protocol, source, destination))
 }
 
 fn parse(body: &[u8]) -> Option<LoggedPacket> {
@@ -113,11 +121,13 @@ impl PacketLog {
             &mut buffer,
             MsgFlags::MSG_DONTWAIT,
         ) {
+            // The socket has overflowed. The lost packets are no reason to stop listening.
             Err(Errno::ENOBUFS) => Ok(0),
             other => Ok(other?),
         };
         let len = self.0.async_io(Interest::READABLE, read).await?;
-        let (mut all, mut errno) = (Vec::new(), 0);
+        let mut all = Vec::new();
+        let mut errno = 0;
         wire::read_as(&buffer[..len], parse, |_, message| match message {
             Message::Entry(packet) => all.push(packet),
             Message::Status(number) => errno = number,

@@ -26,20 +26,28 @@ pub(super) struct Entry {
     pub(super) destination: SocketAddr,
 }
 
+/// Decodes the tuple of one direction.
 fn packet(tuple: &[u8]) -> Option<Packet> {
-    let address = |bytes: &[u8]| {
-        let ipv4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
-        ipv4.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok()
-    };
-    let mut ends =
-        Attributes(find(tuple, CTA_TUPLE_IP)?).filter_map(|(_, bytes, _)| address(bytes));
+    // The source address comes first, then the destination.
+    let mut addresses =
+        Attributes(find(tuple, CTA_TUPLE_IP)?).filter_map(|(_, bytes, _)| ip_address(bytes));
     let proto = find(tuple, CTA_TUPLE_PROTO)?;
-    let mut end = |kind| {
-        let port = find(proto, kind).and_then(<[u8]>::first_chunk).copied().unwrap_or_default();
-        Some(SocketAddr::new(ends.next()?, u16::from_be_bytes(port)))
-    };
-    let (source, destination) = (end(CTA_PROTO_SRC_PORT)?, end(CTA_PROTO_DST_PORT)?);
+    let source = SocketAddr::new(addresses.next()?, port(proto, CTA_PROTO_SRC_PORT));
+    let destination = SocketAddr::new(addresses.next()?, port(proto, CTA_PROTO_DST_PORT));
     Some(Packet { protocol: *find(proto, CTA_PROTO_NUM)?.first()?, source, destination })
+}
+
+/// Decodes an address, whose length gives its IP version.
+fn ip_address(bytes: &[u8]) -> Option<IpAddr> {
+    match <[u8; 4]>::try_from(bytes) {
+        Ok(ipv4) => Some(IpAddr::from(ipv4)),
+        Err(_) => <[u8; 16]>::try_from(bytes).ok().map(IpAddr::from),
+    }
+}
+
+/// Reads a port, which is 0 for a protocol without ports.
+fn port(proto: &[u8], kind: u16) -> u16 {
+    find(proto, kind).and_then(<[u8]>::first_chunk).map_or(0, |bytes| u16::from_be_bytes(*bytes))
 }
 
 impl Entry {
@@ -57,13 +65,14 @@ impl Entry {
     /// Returns the sides by which the initiator's packets enter and leave each group that they pass.
     fn passes(&self, subscribers: &Addresses) -> Vec<[Side; 2]> {
         let [sender, receiver] = self.ends().map(|address| subscribers.holder(address));
-        let [from, to] = [sender, receiver].map(|end| end.map(|end| Side::Access(Some(end.port))));
-        match (from, to) {
-            (Some(from), Some(to)) if sender.map(|s| s.group) == receiver.map(|r| r.group) => {
-                vec![[from, to]]
+        let from = sender.map_or(Side::Other, |holder| Side::Access(Some(holder.port)));
+        let to = receiver.map_or(Side::Other, |holder| Side::Access(Some(holder.port)));
+        match (sender, receiver) {
+            // Packets for a subscriber of another group leave by the core, and enter from it again.
+            (Some(sender), Some(receiver)) if sender.group != receiver.group => {
+                vec![[from, Side::Core], [Side::Core, to]]
             }
-            (Some(from), Some(to)) => vec![[from, Side::Core], [Side::Core, to]],
-            _ => vec![[from, to].map(|side| side.unwrap_or(Side::Other))],
+            _ => vec![[from, to]],
         }
     }
 
@@ -77,12 +86,11 @@ impl Entry {
         let Self { sent, source, destination } = *self;
         // A subscriber's packet may return from the core, to a port forward.
         let mut entered = passes.iter().map(|[from, _]| *from).chain([Side::Core]);
-        [
-            destination == sent.destination
-                || entered.any(|from| rules.gives_destination(sent, from, destination)),
-            source.ip() == sent.source.ip()
-                || passes.iter().any(|[_, to]| rules.gives_source(self.routed(), *to, source)),
-        ]
+        let destination_follows = destination == sent.destination
+            || entered.any(|from| rules.gives_destination(sent, from, destination));
+        let source_follows = source.ip() == sent.source.ip()
+            || passes.iter().any(|[_, to]| rules.gives_source(self.routed(), *to, source));
+        [destination_follows, source_follows]
     }
 }
 
@@ -96,8 +104,12 @@ pub(crate) fn end_translations(
     delete_if(|entry| {
         let passes = entry.passes(subscribers);
         let has_subscriber = entry.ends().iter().any(|end| subscribers.holder(*end).is_some());
-        let was_given = old.map_or([has_subscriber; 2], |old| entry.follows(old, &passes));
-        was_given.into_iter().zip(entry.follows(new, &passes)).any(|(was, is)| was && !is)
+        let was_given = match old {
+            Some(old) => entry.follows(old, &passes),
+            None => [has_subscriber; 2],
+        };
+        let is_given = entry.follows(new, &passes);
+        was_given.into_iter().zip(is_given).any(|(was, is)| was && !is)
     })
 }
 
@@ -108,11 +120,13 @@ pub(crate) fn end_rejected(
     subscribers: &Addresses,
 ) -> io::Result<()> {
     delete_if(|entry| {
-        entry.ends().iter().any(|end| refiltered.holder(*end).is_some()) && {
-            let passes = entry.passes(subscribers);
-            entry.follows(rules, &passes).contains(&false)
-                || !passes.iter().all(|sides| rules.accepts(entry.routed(), *sides))
+        let is_refiltered = entry.ends().iter().any(|end| refiltered.holder(*end).is_some());
+        if !is_refiltered {
+            return false;
         }
+        let passes = entry.passes(subscribers);
+        let has_other_translation = entry.follows(rules, &passes).contains(&false);
+        has_other_translation || !passes.iter().all(|sides| rules.accepts(entry.routed(), *sides))
     })
 }
 

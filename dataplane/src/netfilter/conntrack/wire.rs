@@ -178,7 +178,8 @@ pub(super) fn read_as<T>(
 /// The attributes of an IPv4 flow.
 pub(super) fn attributes(body: &[u8]) -> Option<Attributes<'_>> {
     let attributes = body.get(GENERIC_BYTES..)?;
-    (*body.first()? == IPV4).then_some(Attributes(attributes))
+    let family = *body.first()?;
+    if family == IPV4 { Some(Attributes(attributes)) } else { None }
 }
 
 pub(super) fn address(bytes: &[u8]) -> Option<Ipv4Addr> {

@@ -24,7 +24,8 @@ pub struct RuleHits {
 impl RuleHits {
     /// Parses the output of `nft list table`, summing the lines of each rule.
     pub(crate) fn read(listed: &str) -> Self {
-        let (mut all, mut is_nat) = (Self::default(), false);
+        let mut all = Self::default();
+        let mut is_nat = false;
         for line in listed.lines().map(str::trim) {
             if let Some(chain) = line.strip_prefix("chain ") {
                 is_nat = chain.starts_with("prerouting") || chain.starts_with("postrouting");
@@ -39,6 +40,7 @@ impl RuleHits {
     }
 }
 
+/// Parses a line of the form `... counter packets 1 bytes 60 ... comment "ID"`.
 fn counted(line: &str) -> Option<(&str, Hits)> {
     let (rule, id) = line.strip_suffix('"')?.rsplit_once(" comment \"")?;
     let mut words = rule.split_once("counter packets ")?.1.split(' ');

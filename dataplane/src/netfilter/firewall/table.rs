@@ -129,15 +129,14 @@ impl Table {
         let removed: Vec<String> = removed.cloned().collect();
         let mut s = String::new();
         for (name, chain) in &written {
-            let _ = match chain.hook {
-                _ if self.chains.contains_key(*name) => {
-                    writeln!(s, "flush chain inet {table} {name}")
-                }
-                Some(hook) => {
-                    writeln!(s, "add chain inet {table} {name} {{ type {hook}; policy accept; }}")
-                }
-                None => writeln!(s, "add chain inet {table} {name}"),
-            };
+            if self.chains.contains_key(*name) {
+                let _ = writeln!(s, "flush chain inet {table} {name}");
+            } else if let Some(hook) = chain.hook {
+                let _ =
+                    writeln!(s, "add chain inet {table} {name} {{ type {hook}; policy accept; }}");
+            } else {
+                let _ = writeln!(s, "add chain inet {table} {name}");
+            }
         }
         // Rewrite first, so that nothing jumps to the chains deleted below.
         for (name, chain) in &written {
