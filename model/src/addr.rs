@@ -179,7 +179,7 @@ impl Ipv4Range {
     #[must_use]
     pub fn nth(self, n: u64) -> Option<Ipv4Addr> {
         let at = u32::try_from(u64::from(u32::from(self.first)).checked_add(n)?).ok()?;
-        (at <= u32::from(self.last)).then(|| Ipv4Addr::from(at))
+        if at <= u32::from(self.last) { Some(Ipv4Addr::from(at)) } else { None }
     }
 }
 

@@ -242,14 +242,20 @@ impl Terms {
 
     /// Removes the values in which the Access-Accept `new` differs from `old`. The server has then spoken more recently.
     pub fn forget_changed(&mut self, old: &Self, new: &Self) {
-        if !old.has_same_rates(new) {
-            (self.down_bps, self.up_bps, self.burst, self.plan, self.upload_plan) =
-                Default::default();
-            (self.clears_plan, self.guaranteed) = (false, None);
+        let rates_changed = !old.has_same_rates(new);
+        if rates_changed {
+            self.down_bps = None;
+            self.up_bps = None;
+            self.burst = None;
+            self.guaranteed = None;
+            self.plan = None;
+            self.upload_plan = None;
+            self.clears_plan = false;
         }
         if self.sets_services() {
-            // The service that is the plan goes with the rates. Each other one follows the answer only if that has changed for it.
-            let is_reset = |one: &Service| !one.is_additive && !old.has_same_rates(new);
+            // The service that is the plan is reset with the rates. An additive service follows the Access-Accept only
+            // if the server has added or dropped that service.
+            let is_reset = |one: &Service| !one.is_additive && rates_changed;
             let added: Vec<_> = new
                 .services
                 .iter()
@@ -258,21 +264,31 @@ impl Terms {
                 .collect();
             self.services.retain(|one| {
                 let is_dropped = old.services.contains(one) && !new.services.contains(one);
-                !is_reset(one)
-                    && !is_dropped
-                    && added.iter().all(|other| other.name() != one.name())
+                let is_replaced = added.iter().any(|other| other.name() == one.name());
+                !is_reset(one) && !is_dropped && !is_replaced
             });
             self.services.extend(added);
             self.clears_services = self.services.is_empty();
         }
-        if (&old.filters, &old.rate_filters) != (&new.filters, &new.rate_filters) {
-            (self.filters, self.clears_filters) = Default::default();
+        if old.filters != new.filters || old.rate_filters != new.rate_filters {
+            self.filters.clear();
+            self.clears_filters = false;
         }
-        self.class.retain(|_| old.class == new.class);
-        self.quota.take_if(|_| old.quota != new.quota);
-        self.limit.take_if(|_| old.limit != new.limit);
-        self.idle_timeout_s.take_if(|_| old.idle_timeout_s != new.idle_timeout_s);
-        self.interim_s.take_if(|_| old.interim_s != new.interim_s);
+        if old.class != new.class {
+            self.class.clear();
+        }
+        if old.quota != new.quota {
+            self.quota = None;
+        }
+        if old.limit != new.limit {
+            self.limit = None;
+        }
+        if old.idle_timeout_s != new.idle_timeout_s {
+            self.idle_timeout_s = None;
+        }
+        if old.interim_s != new.interim_s {
+            self.interim_s = None;
+        }
     }
 
     /// Applies the values that a CoA has set. A plan replaces the rates, and both replace the burst and the guaranteed rates.
@@ -301,26 +317,41 @@ impl Terms {
             pool: _,
             unusable: _,
         } = change;
-        let keeps_rates = !change.sets_plan();
-        self.burst = burst.or(self.burst.filter(|_| keeps_rates && !change.has_rate()));
-        self.guaranteed =
-            guaranteed.or(self.guaranteed.filter(|_| keeps_rates && !change.has_rate()));
-        self.limit = limit.clone().or(self.limit.take());
-        self.down_bps = down_bps.or(self.down_bps.filter(|_| keeps_rates));
-        self.up_bps = up_bps.or(self.up_bps.filter(|_| keeps_rates && upload_plan.is_none()));
-        self.upload_plan = upload_plan.clone().or(self.upload_plan.take().filter(|_| keeps_rates));
+        // First remove the values that the change supersedes, then take those that it has.
         if change.sets_plan() {
-            (self.plan, self.clears_plan) = (plan.clone(), *clears_plan);
+            self.down_bps = None;
+            self.up_bps = None;
+            self.upload_plan = None;
+        }
+        if upload_plan.is_some() {
+            self.up_bps = None;
+        }
+        if change.sets_plan() || change.has_rate() {
+            self.burst = None;
+            self.guaranteed = None;
+        }
+
+        self.burst = burst.or(self.burst);
+        self.guaranteed = guaranteed.or(self.guaranteed);
+        self.limit = limit.clone().or(self.limit.take());
+        self.down_bps = down_bps.or(self.down_bps);
+        self.up_bps = up_bps.or(self.up_bps);
+        self.upload_plan = upload_plan.clone().or(self.upload_plan.take());
+        if change.sets_plan() {
+            self.plan.clone_from(plan);
+            self.clears_plan = *clears_plan;
         }
         if change.sets_services() {
-            (self.services, self.clears_services) = (services.clone(), *clears_services);
+            self.services.clone_from(services);
+            self.clears_services = *clears_services;
         }
         self.quota = quota.or(self.quota);
         self.session_timeout_s = session_timeout_s.or(self.session_timeout_s);
         self.idle_timeout_s = idle_timeout_s.or(self.idle_timeout_s);
         self.interim_s = interim_s.or(self.interim_s);
         if change.sets_filters() {
-            (self.filters, self.clears_filters) = (filters.clone(), *clears_filters);
+            self.filters.clone_from(filters);
+            self.clears_filters = *clears_filters;
         }
         if !class.is_empty() {
             self.class.clone_from(class);

@@ -195,11 +195,8 @@ impl Pool {
         let prefixes =
             self.ranges().flat_map(|range| ipnet::Ipv4Subnets::new(range.first, range.last, 0));
         let prefixes = prefixes.filter_map(|net| Ipv4Net::around(net.addr(), net.prefix_len()));
-        own.into_iter().chain(prefixes.filter(move |net| {
-            own.is_none_or(|own| {
-                !own.contains(net.address()) || net.prefix_len() < own.prefix_len()
-            })
-        }))
+        let outside = prefixes.filter(move |net| own.is_none_or(|own| !own.covers(*net)));
+        own.into_iter().chain(outside)
     }
 
     /// Returns the network that contains the first range; `None` if the prefix length exceeds 32.
@@ -313,12 +310,20 @@ impl AgentIds {
     /// Converts IDs from their wire form, truncating them to the Raft log's limit.
     #[must_use]
     pub fn new(circuit_id: &[u8], remote_id: &[u8]) -> Self {
-        let text = |id: &[u8]| {
-            let text = crate::octets_text(id);
-            let is_short = text.len() <= Self::TEXT_MAX;
-            if is_short { text } else { crate::octets_text(&id[..id.len().min(Self::OCTETS_MAX)]) }
-        };
-        Self { circuit_id: text(circuit_id), remote_id: text(remote_id), ..Self::default() }
+        Self {
+            circuit_id: Self::bounded_text(circuit_id),
+            remote_id: Self::bounded_text(remote_id),
+            ..Self::default()
+        }
+    }
+
+    /// Formats an ID. If the text is too long, it formats only as many bytes as fit in hexadecimal.
+    fn bounded_text(id: &[u8]) -> String {
+        let text = crate::octets_text(id);
+        if text.len() <= Self::TEXT_MAX {
+            return text;
+        }
+        crate::octets_text(&id[..id.len().min(Self::OCTETS_MAX)])
     }
 
     /// Whether both have a circuit ID and the two differ.
@@ -490,11 +495,9 @@ impl Session {
 
     /// Returns all its CGNAT port blocks, each with the time at which it got it.
     pub fn port_blocks(&self) -> impl Iterator<Item = (NatBlock, UnixMs)> + '_ {
+        let first = self.nat.map(|block| (block, self.nat_since.unwrap_or(self.started_at)));
         let extra = self.extra_blocks.iter().map(|extra| (extra.block, extra.since));
-        self.nat
-            .map(|block| (block, self.nat_since.unwrap_or(self.started_at)))
-            .into_iter()
-            .chain(extra)
+        first.into_iter().chain(extra)
     }
 }
 

@@ -59,8 +59,10 @@ impl Country {
     #[must_use]
     pub fn read(text: &str) -> Option<Self> {
         let letters: [u8; 2] = text.trim().as_bytes().try_into().ok()?;
-        let capitals = letters.map(|letter| char::from(letter.to_ascii_uppercase()));
-        letters.iter().all(u8::is_ascii_alphabetic).then_some(Self(capitals))
+        if !letters.iter().all(u8::is_ascii_alphabetic) {
+            return None;
+        }
+        Some(Self(letters.map(|letter| char::from(letter.to_ascii_uppercase()))))
     }
 
     /// Returns the name of the country's GeoIP set.

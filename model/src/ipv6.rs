@@ -151,7 +151,8 @@ impl PoolIpv6 {
         for (at, (field, net, lengths)) in fields.iter().enumerate() {
             let Some(net) = net else { continue };
             if !lengths.contains(&net.prefix_len()) {
-                let (low, high) = (lengths.start, lengths.end.saturating_sub(1));
+                let low = lengths.start;
+                let high = lengths.end.saturating_sub(1);
                 return invalid(field, format!("{net} must have a length of {low} to {high}"));
             }
             // Global unicast, and unique local addresses for networks without the Internet.

@@ -24,7 +24,8 @@ impl CallId {
     /// Returns the call's attachment: port 0, which no access port has, and a locally administered MAC address of its IDs.
     #[must_use]
     pub fn attachment(self) -> Attachment {
-        let [[a, b], [c, d]] = [self.tunnel, self.session].map(u16::to_be_bytes);
+        let [a, b] = self.tunnel.to_be_bytes();
+        let [c, d] = self.session.to_be_bytes();
         Attachment { port: PortId(0), vlans: Vlans::NONE, mac: MacAddr([2, 0, a, b, c, d]) }
     }
 }
@@ -36,7 +37,8 @@ impl Attachment {
         let [.., a, b, c, d] = self.mac.0;
         let call =
             CallId { tunnel: u16::from_be_bytes([a, b]), session: u16::from_be_bytes([c, d]) };
-        (call.tunnel != 0 && call.attachment() == *self).then_some(call)
+        // No tunnel has the ID 0.
+        if call.tunnel != 0 && call.attachment() == *self { Some(call) } else { None }
     }
 
     /// Returns the name of its access line, such as `port1.100`, or `l2tp.7.12` for session 12 of tunnel 7.
@@ -98,10 +100,11 @@ impl AgentIds {
     /// Whether both are calls from one line, as far as their LACs name it.
     #[must_use]
     pub fn is_same_caller(&self, other: &Self) -> bool {
-        self.tunnel.as_ref().zip(other.tunnel.as_ref()).is_some_and(|(a, b)| {
-            let [a, b] = [a, b].map(|line| [&line.info.calling_number, &line.info.circuit_id]);
-            a == b && a.iter().any(|name| !name.is_empty())
-        })
+        let (Some(own), Some(other)) = (&self.tunnel, &other.tunnel) else { return false };
+        let is_named = !own.info.calling_number.is_empty() || !own.info.circuit_id.is_empty();
+        is_named
+            && own.info.calling_number == other.info.calling_number
+            && own.info.circuit_id == other.info.circuit_id
     }
 }
 
@@ -230,8 +233,10 @@ pub enum Update {
 impl Update {
     /// Applies the change to the tunnel with this ID.
     pub fn apply(self, id: u16, tunnels: &mut BTreeMap<u16, Saved>) {
-        let new = self.applied_to(tunnels.remove(&id));
-        tunnels.extend(new.map(|new| (id, new)));
+        let old = tunnels.remove(&id);
+        if let Some(new) = self.applied_to(old) {
+            tunnels.insert(id, new);
+        }
     }
 
     /// Returns a tunnel after the change.
@@ -247,8 +252,9 @@ impl Update {
         for (session, _) in ended {
             calls.remove(&session);
         }
-        while let Some(&(number, _)) =
-            messages.get_min().filter(|(number, _)| *number < acknowledged)
+        // Acknowledged messages need no retransmission.
+        while let Some(&(number, _)) = messages.get_min()
+            && number < acknowledged
         {
             messages.remove(&number);
         }

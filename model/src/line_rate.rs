@@ -23,8 +23,8 @@ pub struct LineShare {
 fn sub_options(mut rest: &[u8]) -> impl Iterator<Item = (u8, &[u8])> {
     std::iter::from_fn(move || {
         let (&[code, length], tail) = rest.split_first_chunk()?;
-        let value;
-        (value, rest) = tail.split_at_checked(length.into())?;
+        let (value, next) = tail.split_at_checked(length.into())?;
+        rest = next;
         Some((code, value))
     })
 }
@@ -34,8 +34,8 @@ pub(crate) fn in_relay_info(relay_info: &[u8]) -> Option<&[u8]> {
     let mut rest = relay_sub_option(relay_info, VENDOR_SPECIFIC)?;
     loop {
         let (&[a, b, c, d, length], tail) = rest.split_first_chunk()?;
-        let data;
-        (data, rest) = tail.split_at_checked(length.into())?;
+        let (data, next) = tail.split_at_checked(length.into())?;
+        rest = next;
         if [a, b, c, d] == BROADBAND_FORUM {
             return Some(data);
         }
@@ -77,7 +77,7 @@ impl AgentIds {
     pub fn line_bps(&self) -> [Option<u64>; 2] {
         [ACTUAL_DOWN, ACTUAL_UP].map(|code| {
             let kbps = u32::from_be_bytes(relay_sub_option(&self.line, code)?.try_into().ok()?);
-            (kbps > 0).then(|| u64::from(kbps) * 1000)
+            if kbps > 0 { Some(u64::from(kbps) * 1000) } else { None }
         })
     }
 }

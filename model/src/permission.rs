@@ -290,18 +290,28 @@ pub struct BuiltinRole {
     pub customers_locked: bool,
 }
 
+/// Returns the permissions that `keep` accepts.
+fn permissions_where(keep: impl Fn(Permission) -> bool) -> PermissionSet {
+    Permission::ALL.iter().copied().filter(|permission| keep(*permission)).collect()
+}
+
+/// Whether a permission concerns users, settings or the configuration, which a viewer may not read.
+fn is_private(permission: Permission) -> bool {
+    matches!(permission.category(), "users" | "settings" | "backup")
+}
+
+/// Whether an engineer lacks this permission.
+fn is_administrative(permission: Permission) -> bool {
+    use Permission as P;
+    matches!(
+        permission,
+        P::UsersWrite | P::SettingsWrite | P::UpdatesInstall | P::SystemReboot | P::HaManage
+    )
+}
+
 /// Returns the built-in roles. `operator` is read-only, as in the product whose dialect defines it.
 #[must_use]
 pub fn builtin_roles() -> [BuiltinRole; 4] {
-    use Permission as P;
-    let set = |keep: &dyn Fn(P) -> bool| P::ALL.iter().copied().filter(|p| keep(*p)).collect();
-    let private = |p: P| matches!(p.category(), "users" | "settings" | "backup");
-    let administrative = |p: P| {
-        matches!(
-            p,
-            P::UsersWrite | P::SettingsWrite | P::UpdatesInstall | P::SystemReboot | P::HaManage
-        )
-    };
     [
         BuiltinRole {
             name: ApiRole::ADMIN,
@@ -312,19 +322,19 @@ pub fn builtin_roles() -> [BuiltinRole; 4] {
         BuiltinRole {
             name: ApiRole::OPERATOR,
             description: "Reads everything, changes nothing",
-            permissions: set(&P::is_read),
+            permissions: permissions_where(Permission::is_read),
             customers_locked: false,
         },
         BuiltinRole {
             name: ApiRole::VIEWER,
             description: "Reads everything except users, settings and the configuration",
-            permissions: set(&|p| p.is_read() && !private(p)),
+            permissions: permissions_where(|p| p.is_read() && !is_private(p)),
             customers_locked: false,
         },
         BuiltinRole {
             name: ApiRole::ENGINEER,
             description: "Reads and changes everything except users, keys, login and host settings, updates, reboots and cluster membership",
-            permissions: set(&|p| !administrative(p)),
+            permissions: permissions_where(|p| !is_administrative(p)),
             customers_locked: false,
         },
     ]

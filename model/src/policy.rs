@@ -18,7 +18,8 @@ impl Ipv4Net {
     #[must_use]
     pub fn new(address: Ipv4Addr, prefix_len: u8) -> Option<Self> {
         let mask = mask_of(prefix_len)?;
-        (u32::from(address) & !mask == 0).then_some(Self { address, prefix_len })
+        let has_host_bits = u32::from(address) & !mask != 0;
+        if has_host_bits { None } else { Some(Self { address, prefix_len }) }
     }
 
     /// Returns the network of the given length that contains `address`; `None` if the length exceeds 32.
@@ -159,15 +160,24 @@ impl fmt::Display for Line {
 #[error("{0:?} is not a port with VLAN tags, such as port1, port1.200 or port1.200.20")]
 pub struct ParseLineError(pub String);
 
+/// Parses the port number and the VLAN IDs of an access line.
+fn line_numbers(text: &str) -> Option<Vec<u16>> {
+    let mut numbers = Vec::new();
+    for digits in text.strip_prefix("port")?.split('.') {
+        // `parse` would accept a sign.
+        if digits.starts_with('+') {
+            return None;
+        }
+        numbers.push(digits.parse().ok()?);
+    }
+    Some(numbers)
+}
+
 impl FromStr for Line {
     type Err = ParseLineError;
 
     fn from_str(s: &str) -> Result<Self, Self::Err> {
-        let numbers = || -> Option<Vec<u16>> {
-            let digits = s.strip_prefix("port")?.split('.');
-            digits.map(|n| n.parse().ok().filter(|_| !n.starts_with('+'))).collect()
-        };
-        let (port, outer, inner) = match numbers().as_deref() {
+        let (port, outer, inner) = match line_numbers(s).as_deref() {
             Some([port]) => (*port, 0, 0),
             Some([port, outer @ 1..=u16::MAX]) => (*port, *outer, 0),
             Some([port, outer @ 1..=u16::MAX, inner @ 1..=u16::MAX]) => (*port, *outer, *inner),

@@ -64,7 +64,8 @@ pub fn parse_rate(text: &str) -> Result<u64, ParseRateError> {
         _ => (1, "bit"),
     };
     if matches!(rest, "B" | "Byte" | "Bytes" | "B/s" | "Bps") {
-        let (text, digits) = (whole.to_owned(), digits.to_owned());
+        let text = whole.to_owned();
+        let digits = digits.to_owned();
         return Err(ParseRateError::Octets { text, digits, unit: short });
     }
     let name = rest.to_ascii_lowercase();

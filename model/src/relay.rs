@@ -26,8 +26,8 @@ impl Relay {
 impl Pool {
     /// Returns the access types that get addresses from the pool.
     pub fn services(&self) -> impl Iterator<Item = crate::GroupService> + use<> {
-        std::iter::once(self.service)
-            .chain(self.options.has_pppoe.then_some(crate::GroupService::Pppoe))
+        let pppoe = if self.options.has_pppoe { Some(crate::GroupService::Pppoe) } else { None };
+        std::iter::once(self.service).chain(pppoe)
     }
 
     /// Whether the pool has addresses for this group and access type.
@@ -45,7 +45,7 @@ impl Pool {
     /// Returns the gateway address if it belongs to the cluster and not to a downstream router.
     #[must_use]
     pub fn own_gateway(&self) -> Option<Ipv4Addr> {
-        (!self.is_routed()).then_some(self.gateway)
+        if self.is_routed() { None } else { Some(self.gateway) }
     }
 }
 

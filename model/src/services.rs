@@ -79,26 +79,36 @@ impl Session {
     /// Returns its active services, oldest first.
     #[must_use]
     pub fn services(&self) -> &[Service] {
-        self.term(|terms| terms.sets_services().then_some(&terms.services[..])).unwrap_or_default()
+        self.term(|terms| if terms.sets_services() { Some(&terms.services[..]) } else { None })
+            .unwrap_or_default()
     }
 
     /// Replaces the deactivations and activations in a CoA by their result. Deactivations come first.
     pub fn resolve_services(&self, change: &mut Terms) {
         let mut active = self.services().to_vec();
         for text in std::mem::take(&mut change.deactivated) {
-            let (name, has_parameters) = (name_in(&text), parameters_in(&text).next().is_some());
-            // The server may have activated it with new parameters already.
-            let is_newer = |one: &Service| {
+            let name = name_in(&text);
+            let has_parameters = parameters_in(&text).next().is_some();
+            let runs_with_other_parameters = active.iter().any(|one| {
                 one.name() == name
                     && one.parameters().map(meaning).ne(parameters_in(&text).map(meaning))
-            };
-            if !(has_parameters && active.iter().any(is_newer)) {
-                active.retain(|one| one.name() != name);
-                change.clears_plan |= change.plan.is_none() && self.radius_plan().0 == Some(name);
+            });
+            // The server may have activated the service with new parameters already.
+            if has_parameters && runs_with_other_parameters {
+                continue;
+            }
+            active.retain(|one| one.name() != name);
+            // If the service was the session's plan, the plan ends with it, unless the CoA names another.
+            let (current_plan, _) = self.radius_plan();
+            if change.plan.is_none() && current_plan == Some(name) {
+                change.clears_plan = true;
             }
         }
         let activated = std::mem::take(&mut change.services);
-        active.retain(|one| one.is_additive || change.plan.is_none() || activated.contains(one));
+        if change.plan.is_some() {
+            // A new plan replaces the service that was the plan.
+            active.retain(|one| one.is_additive || activated.contains(one));
+        }
         for new in activated {
             if !active.contains(&new) {
                 active.retain(|one| one.name() != new.name());
@@ -106,7 +116,8 @@ impl Session {
             }
         }
         if active != self.services() {
-            (change.clears_services, change.services) = (active.is_empty(), active);
+            change.clears_services = active.is_empty();
+            change.services = active;
         }
     }
 
@@ -116,11 +127,11 @@ impl Session {
         now: UnixMs,
         usage: Usage,
     ) -> [Vec<ServiceAccount>; 2] {
-        if !self
+        let accounts_services = self
             .authorisation
             .as_ref()
-            .is_some_and(|given| given.is_accounted && given.accounts_services)
-        {
+            .is_some_and(|given| given.is_accounted && given.accounts_services);
+        if !accounts_services {
             return Default::default();
         }
         let mut active = self.services().to_vec();
@@ -130,16 +141,16 @@ impl Session {
             .extract_if(.., |open| !active.contains(&open.service))
             .collect();
         active.retain(|one| policy.service_accounts.iter().all(|open| open.service != *one));
-        let open = |service| {
+        let mut opened = Vec::new();
+        for service in active {
             policy.services_opened = policy.services_opened.saturating_add(1);
-            ServiceAccount {
+            opened.push(ServiceAccount {
                 number: policy.services_opened,
                 service,
                 started_at: now,
                 before: usage,
-            }
-        };
-        let opened: Vec<_> = active.into_iter().map(open).collect();
+            });
+        }
         policy.service_accounts.extend(opened.iter().cloned());
         [closed, opened]
     }

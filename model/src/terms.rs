@@ -13,6 +13,9 @@ use std::net::IpAddr;
 
 /// The lowest rate that a line can impose.
 const LINE_BPS_MIN: u64 = 8_000;
+/// The indexes of the download and the upload in this module's arrays.
+const DOWN: usize = 0;
+const UP: usize = 1;
 
 /// Where a value comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -98,31 +101,34 @@ impl<'a> Sources<'a> {
             (pool.options.plan.as_deref(), Source::Pool),
         ];
         let plan = names.into_iter().find_map(|(name, source)| Some((plans.get(name?)?, source)));
-        let [(down_bps, down), (up_bps, up)] = [0, 1].map(|direction| self.rate(direction, plan));
-        let burst = |source| self.burst(source, plan.map(|(plan, _)| plan));
+        let (down_bps, down_source) = self.rate(DOWN, plan);
+        let (up_bps, up_source) = self.rate(UP, plan);
+        let own_plan = plan.map(|(plan, _)| plan);
         let mut terms = Resolved {
             plan,
             rate: Rate { down_bps, up_bps },
-            rate_sources: [down, up],
-            burst: Burst::join(burst(down), burst(up)),
+            rate_sources: [down_source, up_source],
+            burst: Burst::join(self.burst(down_source, own_plan), self.burst(up_source, own_plan)),
             guaranteed: None,
-            restriction: self.restriction(plan.map(|(plan, _)| plan)),
+            restriction: self.restriction(own_plan),
         };
-        if let Some(share) = plan.and_then(|(plan, _)| plan.line_share).or(pool.options.line_share)
-        {
-            let [down, up] = session.agent_ids().line_bps();
-            let part = |bps: Option<u64>, percent: u8| Some(bps? / 100 * u64::from(percent));
-            terms.limit_to_line([part(down, share.down_percent), part(up, share.up_percent)]);
+        if let Some(share) = own_plan.and_then(|plan| plan.line_share).or(pool.options.line_share) {
+            let [line_down, line_up] = session.agent_ids().line_bps();
+            let down_limit = line_down.map(|bps| bps / 100 * u64::from(share.down_percent));
+            let up_limit = line_up.map(|bps| bps / 100 * u64::from(share.up_percent));
+            terms.limit_to_line([down_limit, up_limit]);
         }
-        terms.guaranteed = self.guaranteed(plan.map(|(plan, _)| plan), terms.rate);
+        // The guarantee comes last, because it must not exceed the final rates.
+        terms.guaranteed = self.guaranteed(own_plan, terms.rate);
         terms
     }
 
     /// Returns the guaranteed rates that came with RADIUS's latest rates, or else the plan's. They are at most `rate`.
     fn guaranteed(&self, plan: Option<&Plan>, rate: Rate) -> Option<Rate> {
-        let coa = self.session.policy.coa.as_deref();
-        let latest =
-            coa.filter(|coa| coa.has_rate() || coa.sets_plan()).or(self.session.accepted());
+        let latest = match self.session.policy.coa.as_deref() {
+            Some(coa) if coa.has_rate() || coa.sets_plan() => Some(coa),
+            _ => self.session.accepted(),
+        };
         let wanted = latest.and_then(|terms| terms.guaranteed).or_else(|| plan?.guaranteed)?;
         Some(wanted.within(rate))
     }
@@ -144,31 +150,40 @@ impl<'a> Sources<'a> {
         self.additive_services().map(|(_, plan)| plan).chain(self.upload_plan())
     }
 
-    /// Returns the download (0) or upload (1) rate.
+    /// Returns the rate in the direction [`DOWN`] or [`UP`], from the strongest source that has one.
     fn rate(&self, direction: usize, plan: Option<(&Plan, Source)>) -> (u64, Source) {
         let Self { session, customer, pool, .. } = *self;
-        let (policy, coa) = (&session.policy, session.policy.coa.as_deref());
+        let policy = &session.policy;
+        let coa = policy.coa.as_deref();
         let of_rate = |rate: Rate| [rate.down_bps, rate.up_bps][direction];
         let of_terms = |terms: &Terms| [terms.down_bps, terms.up_bps][direction];
-        let throttled =
-            plan.and_then(|(plan, _)| plan.over_quota_rate).filter(|_| policy.is_over_quota);
-        let by_coa = coa.and_then(of_terms);
-        // A plan from RADIUS replaces the rates of the weaker sources.
-        let names_plan =
-            |coa: &&Terms| coa.sets_plan() || (direction == 1 && coa.upload_plan.is_some());
-        let accepted = session.accepted().filter(|_| coa.filter(names_plan).is_none());
         let of_plan = |plan: &Plan| [plan.down_bps, plan.up_bps][direction];
-        let of_service = |(service, plan): (&Service, _)| {
-            [service.down_bps, service.up_bps][direction].or(of_plan(plan))
+
+        let throttled = match plan {
+            Some((plan, _)) if policy.is_over_quota => plan.over_quota_rate,
+            _ => None,
         };
-        let upload_plan = self.upload_plan().filter(|_| direction == 1);
-        let customer = customer.filter(|_| {
-            upload_plan.is_none() && !matches!(plan, Some((_, Source::Coa | Source::Radius)))
+        let by_service = self.additive_services().find_map(|(service, plan)| {
+            [service.down_bps, service.up_bps][direction].or(of_plan(plan))
         });
+        let by_coa = coa.and_then(of_terms);
+
+        // A CoA that names a plan replaces the rates of the Access-Accept.
+        let coa_names_plan = coa
+            .is_some_and(|coa| coa.sets_plan() || (direction == UP && coa.upload_plan.is_some()));
+        let accepted = if coa_names_plan { None } else { session.accepted() };
+
+        // A plan from RADIUS replaces the customer's rates.
+        let upload_plan = if direction == UP { self.upload_plan() } else { None };
+        let radius_names_plan =
+            upload_plan.is_some() || matches!(plan, Some((_, Source::Coa | Source::Radius)));
+        let customer = if radius_names_plan { None } else { customer };
+
+        // The strongest source comes first.
         let candidates = [
             (throttled.map(of_rate), Source::Quota),
             (policy.own_rate.map(of_rate).filter(|bps| Some(*bps) != by_coa), Source::Session),
-            (self.additive_services().find_map(of_service), Source::Service),
+            (by_service, Source::Service),
             (by_coa, Source::Coa),
             (accepted.and_then(of_terms), Source::Radius),
             (customer.and_then(|customer| customer.rate).map(of_rate), Source::Customer),
@@ -192,6 +207,7 @@ impl<'a> Sources<'a> {
         }
     }
 
+    /// Returns the first reason for which the session belongs in the walled garden.
     fn restriction(&self, plan: Option<&Plan>) -> Option<Restriction> {
         let Self { session, is_restricted, pool, plans, .. } = *self;
         let result = session.accepted().map(|terms| terms.result);
@@ -199,39 +215,51 @@ impl<'a> Sources<'a> {
         let mut filters =
             session.radius_filters().iter().chain(all().flat_map(|plan| &plan.filters));
         let is_throttled = plan.is_some_and(|plan| plan.over_quota_rate.is_some());
-        let reasons = [
-            (result == Some(LoginResult::Rejected), Restriction::Reject),
-            (result == Some(LoginResult::Unusable), Restriction::Unusable),
-            (is_restricted, Restriction::Customer),
-            (filters.any(|name| plans.restricting_filters.contains(name)), Restriction::Filter),
-            (all().any(|plan| plan.is_restricted), Restriction::Plan),
-            (pool.options.is_restricted, Restriction::Pool),
-            (session.policy.is_over_quota && !is_throttled, Restriction::Quota),
-        ];
-        reasons.into_iter().find_map(|(applies, reason)| applies.then_some(reason))
+        if result == Some(LoginResult::Rejected) {
+            Some(Restriction::Reject)
+        } else if result == Some(LoginResult::Unusable) {
+            Some(Restriction::Unusable)
+        } else if is_restricted {
+            Some(Restriction::Customer)
+        } else if filters.any(|name| plans.restricting_filters.contains(name)) {
+            Some(Restriction::Filter)
+        } else if all().any(|plan| plan.is_restricted) {
+            Some(Restriction::Plan)
+        } else if pool.options.is_restricted {
+            Some(Restriction::Pool)
+        } else if session.policy.is_over_quota && !is_throttled {
+            Some(Restriction::Quota)
+        } else {
+            None
+        }
     }
 }
 
 impl Resolved<'_> {
     /// Lowers the rates and the burst to these download and upload rates.
     fn limit_to_line(&mut self, limits: [Option<u64>; 2]) {
-        let peaks = self
-            .burst
-            .as_mut()
-            .map_or([None, None], |b| [Some(&mut b.down_bps), Some(&mut b.up_bps)]);
+        let peaks = match &mut self.burst {
+            Some(burst) => [Some(&mut burst.down_bps), Some(&mut burst.up_bps)],
+            None => [None, None],
+        };
         let rates = [&mut self.rate.down_bps, &mut self.rate.up_bps]
             .into_iter()
             .zip(&mut self.rate_sources);
         for (((bps, source), peak), limit) in rates.zip(peaks).zip(limits) {
             let Some(limit) = limit.map(|limit| limit.max(LINE_BPS_MIN)) else { continue };
-            if *bps == 0 || limit < *bps {
-                (*bps, *source) = (limit, Source::Line);
+            let is_unlimited = *bps == 0;
+            if is_unlimited || limit < *bps {
+                *bps = limit;
+                *source = Source::Line;
             }
+            // A burst remains only if the line has room above the rate.
             if let Some(peak) = peak {
                 *peak = if limit > *bps { limit.min(*peak) } else { 0 };
             }
         }
-        self.burst.take_if(|burst| burst.down_bps == 0 && burst.up_bps == 0);
+        if self.burst.is_some_and(|burst| burst.down_bps == 0 && burst.up_bps == 0) {
+            self.burst = None;
+        }
     }
 }
 
@@ -250,9 +278,11 @@ impl Rate {
 impl Burst {
     /// Combines the download of one burst with the upload of another.
     fn join(down: Option<Self>, up: Option<Self>) -> Option<Self> {
-        down.or(up)?;
-        let (down, Self { up_bps, up_ms, .. }) = (down.unwrap_or_default(), up.unwrap_or_default());
-        Some(Self { up_bps, up_ms, ..down })
+        if down.is_none() && up.is_none() {
+            return None;
+        }
+        let Self { up_bps, up_ms, .. } = up.unwrap_or_default();
+        Some(Self { up_bps, up_ms, ..down.unwrap_or_default() })
     }
 }
 
@@ -273,9 +303,10 @@ impl Session {
     /// Returns the name of its upload policy. A CoA that names a plan ends that of the Access-Accept.
     #[must_use]
     pub fn upload_plan(&self) -> Option<&str> {
-        let coa =
-            self.policy.coa.as_deref().filter(|coa| coa.sets_plan() || coa.upload_plan.is_some());
-        coa.or(self.accepted())?.upload_plan.as_deref()
+        match self.policy.coa.as_deref() {
+            Some(coa) if coa.sets_plan() || coa.upload_plan.is_some() => coa.upload_plan.as_deref(),
+            _ => self.accepted()?.upload_plan.as_deref(),
+        }
     }
 
     /// Returns a value that RADIUS has set: by CoA, or else in the Access-Accept.
@@ -293,14 +324,17 @@ impl Session {
     #[must_use]
     pub fn current_authorisation(&self) -> Option<Box<Authorisation>> {
         let mut authorisation = self.authorisation.clone()?;
-        self.policy.coa.iter().for_each(|coa| authorisation.terms.change(coa));
+        if let Some(coa) = &self.policy.coa {
+            authorisation.terms.change(coa);
+        }
         Some(authorisation)
     }
 
     /// Returns its filters from RADIUS.
     #[must_use]
     pub fn radius_filters(&self) -> &[String] {
-        self.term(|terms| terms.sets_filters().then_some(&terms.filters[..])).unwrap_or_default()
+        self.term(|terms| if terms.sets_filters() { Some(&terms.filters[..]) } else { None })
+            .unwrap_or_default()
     }
 
     /// Returns its filters from RADIUS and from its plan.

@@ -36,10 +36,12 @@ pub fn spawn_thread(name: &str, task: impl Future<Output = ()> + Send + 'static)
 /// Lets the time of a flush pass in a simulation, whose disk does not block. Otherwise returns at once.
 pub async fn disk_latency() {
     while let Some(latency) = simulated().map(|host| host.disk_latency()) {
-        tokio::time::sleep(latency.unwrap_or(HUNG_DISK_POLL)).await;
-        if latency.is_some() {
+        if let Some(latency) = latency {
+            tokio::time::sleep(latency).await;
             return;
         }
+        // The disk hangs, and the flush waits until it recovers.
+        tokio::time::sleep(HUNG_DISK_POLL).await;
     }
 }
 

@@ -25,28 +25,33 @@ impl Schedule {
     #[must_use]
     pub fn contains(&self, at: UnixMs) -> bool {
         let minutes = at.0 / MINUTE_MS;
-        let (day, minute) = (minutes / DAY_MINUTES, minutes % DAY_MINUTES);
-        let begins_on = |day: u64| {
-            let index = usize::try_from((day + FIRST_DAY) % 7).unwrap_or_default();
-            self.days.get(index).copied().unwrap_or_default()
-        };
+        let day = minutes / DAY_MINUTES;
+        let minute = minutes % DAY_MINUTES;
         self.ranges.iter().any(|&(begin, end)| {
-            let (begin, end) = (u64::from(begin), u64::from(end));
+            let begin = u64::from(begin);
+            let end = u64::from(end);
             if begin < end {
-                (begin..end).contains(&minute) && begins_on(day)
-            } else {
-                // Day 0 (1 January 1970) has no previous day.
-                (minute >= begin && begins_on(day))
-                    || (minute < end && day > 0 && begins_on(day - 1))
+                return (begin..end).contains(&minute) && self.begins_on(day);
             }
+            // The range wraps past midnight. Day 0 (1 January 1970) has no previous day.
+            let began_today = minute >= begin && self.begins_on(day);
+            let began_yesterday = minute < end && day > 0 && self.begins_on(day - 1);
+            began_today || began_yesterday
         })
+    }
+
+    /// Whether a range may start on this day, counted from 1 January 1970.
+    fn begins_on(&self, day: u64) -> bool {
+        let index = usize::try_from((day + FIRST_DAY) % 7).unwrap_or_default();
+        self.days.get(index).copied().unwrap_or_default()
     }
 
     /// Returns the next time after `at` when [`Self::contains`] may change.
     #[must_use]
     pub fn next_change(&self, at: UnixMs) -> Option<UnixMs> {
         let minutes = at.0 / MINUTE_MS;
-        let (midnight, minute) = (minutes - minutes % DAY_MINUTES, minutes % DAY_MINUTES);
+        let minute = minutes % DAY_MINUTES;
+        let midnight = minutes - minute;
         let edges = self.ranges.iter().flat_map(|&(begin, end)| [begin, end]);
         let next = edges.map(|edge| {
             let edge = u64::from(edge) % DAY_MINUTES;

@@ -96,7 +96,8 @@ impl NatHolders {
             )
         });
         let clock = self.clock_offset_s.map(|s| {
-            let (by, direction) = (s.unsigned_abs(), if s > 0 { "behind" } else { "ahead of" });
+            let by = s.unsigned_abs();
+            let direction = if s > 0 { "behind" } else { "ahead of" };
             format!(
                 "The cluster time was {by} s {direction} the nodes' clocks then. The result assumes that the clocks were right."
             )

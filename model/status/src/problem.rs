@@ -87,8 +87,13 @@ impl HealthCheck {
     /// Returns a warning of this check.
     #[must_use]
     pub fn warning(self, cause: impl Into<String>, next_step: impl Into<String>) -> Problem {
-        let (cause, next_step) = (cause.into(), next_step.into());
-        Problem { severity: ProblemSeverity::Warning, check: self, node: None, cause, next_step }
+        Problem {
+            severity: ProblemSeverity::Warning,
+            check: self,
+            node: None,
+            cause: cause.into(),
+            next_step: next_step.into(),
+        }
     }
 }
 

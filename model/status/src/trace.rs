@@ -13,13 +13,17 @@ pub const SECONDS: RangeInclusive<u32> = 1..=3600;
 const NAME_BYTES_MAX: usize = 253;
 
 fn range_error(field: &str, value: u32, range: &RangeInclusive<u32>) -> Option<FieldError> {
-    let message = || format!("must be {} to {}", range.start(), range.end());
-    (!range.contains(&value)).then(|| FieldError::new(field, message()))
+    if range.contains(&value) {
+        return None;
+    }
+    Some(FieldError::new(field, format!("must be {} to {}", range.start(), range.end())))
 }
 
 fn name_error(field: &str, name: &str) -> Option<FieldError> {
-    let is_valid = (1..=NAME_BYTES_MAX).contains(&name.len());
-    (!is_valid).then(|| FieldError::new(field, format!("must be 1 to {NAME_BYTES_MAX} bytes long")))
+    if (1..=NAME_BYTES_MAX).contains(&name.len()) {
+        return None;
+    }
+    Some(FieldError::new(field, format!("must be 1 to {NAME_BYTES_MAX} bytes long")))
 }
 
 /// Starts a trace of a subscriber's logins.

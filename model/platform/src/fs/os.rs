@@ -15,14 +15,13 @@ impl Disk for Os {
     fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn DiskFile>> {
         let mut options = File::options();
         options.read(true).write(how != Open::Read);
-        match how {
+        let options = match how {
             Open::Read | Open::Update => &options,
             Open::UpdateOrCreate => options.create(true).truncate(false),
             Open::Create => options.create(true).truncate(true),
             Open::CreatePrivate => options.create_new(true).mode(0o600),
-        }
-        .open(path)
-        .map(|file| Arc::new(OsFile(file)) as _)
+        };
+        Ok(Arc::new(OsFile(options.open(path)?)))
     }
 
     fn exists(&self, path: &Path) -> bool {
