@@ -34,21 +34,10 @@ pub(super) fn validate(tree: &Tree, state: &State) -> (Vec<FieldError>, Vec<Fiel
 /// Returns the warnings about RADIUS, roles, rates, NAT, L2TP and retention that the running configuration does not have.
 pub(super) fn new_warnings(state: &State, compiled: &Compiled) -> Vec<FieldError> {
     let Compiled { config, after, .. } = compiled;
-    let all = |state: &State, config: &Configuration| {
-        [
-            config.warnings(),
-            crate::auth::radius::config_warnings(state, &config.operator_login),
-            burst_warnings(config),
-            source_nat_warnings(state, config),
-            nas_warnings(state, config),
-            on_link_warnings(state),
-            super::l2tp::warnings(state, config),
-        ]
-        .concat()
-    };
     let running = &context::settings::running(state).config;
-    let known = all(state, running);
-    let new = all(after, config).into_iter().filter(|warning| !known.contains(warning));
+    let known = setting_warnings(state, running);
+    let new =
+        setting_warnings(after, config).into_iter().filter(|warning| !known.contains(warning));
     let deletion = deletion_warning(&running.assignment_log, &config.assignment_log);
     let tunnels = super::l2tp::tunnel_warnings(state, after, &config.l2tp);
     let guarantees = super::limits::shortfalls(config, state, after, |_| true);
@@ -59,6 +48,20 @@ pub(super) fn new_warnings(state: &State, compiled: &Compiled) -> Vec<FieldError
         .chain(guarantees)
         .chain(super::limits::departures(config, state))
         .collect()
+}
+
+/// Returns the warnings that a configuration has by itself, whatever ran before it.
+fn setting_warnings(state: &State, config: &Configuration) -> Vec<FieldError> {
+    [
+        config.warnings(),
+        crate::auth::radius::config_warnings(state, &config.operator_login),
+        burst_warnings(config),
+        source_nat_warnings(state, config),
+        nas_warnings(state, config),
+        on_link_warnings(state),
+        super::l2tp::warnings(state, config),
+    ]
+    .concat()
 }
 
 /// Returns the warnings about host bits in `tree`, without those that an earlier commit has given.
@@ -77,71 +80,90 @@ fn core_of(group: &Group) -> Option<ipnet::Ipv4Net> {
     ipnet::Ipv4Net::new(group.core_address, group.core_prefix_len).ok()
 }
 
-/// Names the groups whose new core address is in none of the core networks in use. On a routed core each has its own /31.
+/// Names the groups whose new core address is in none of the core networks in use.
 fn core_warnings(before: &State, after: &State) -> Vec<FieldError> {
     let known = Vec::from_iter(before.groups().filter_map(core_of));
-    let warning = |group: &Group| {
-        let new = core_of(group).filter(|new| new.prefix_len() < 31)?;
-        let old = known.first()?.trunc();
-        known.iter().all(|known| !known.contains(&new.addr())).then(|| {
-            let why = format!(
-                "is outside the core network {old}: downloads stop unless the core router has an address in {} and routes to it",
-                new.trunc()
-            );
-            FieldError::new(path(&["groups", &group.name, "core_address"]), why)
-        })
-    };
-    after.groups().filter_map(warning).collect()
+    let Some(first) = known.first() else { return Vec::new() };
+    let old = first.trunc();
+    let mut warnings = Vec::new();
+    for group in after.groups() {
+        let Some(new) = core_of(group) else { continue };
+        // On a routed core, each group has a /31 of its own.
+        let is_routed = new.prefix_len() >= 31;
+        if is_routed || known.iter().any(|known| known.contains(&new.addr())) {
+            continue;
+        }
+        let why = format!(
+            "is outside the core network {old}: downloads stop unless the core router has an address in {} and routes to it",
+            new.trunc()
+        );
+        warnings.push(FieldError::new(path(&["groups", &group.name, "core_address"]), why));
+    }
+    warnings
 }
 
-/// Says when nobody answers ARP for the NAS address. It may be that of another device, which must keep its traffic.
+/// Warns if CoA requests go to a NAS address for which no node answers ARP. With `radius.source node`, the address may
+/// belong to another device, which must keep its traffic.
 fn nas_warnings(state: &State, config: &Configuration) -> Vec<FieldError> {
     let radius = &config.radius;
-    let is_passive = radius.source == RadiusSource::Node && !radius.coa.senders.is_empty();
-    let Some(nas) = radius.nas_address().filter(|_| is_passive) else { return Vec::new() };
-    let cores = || state.groups().filter_map(core_of);
-    let core =
-        cores().find(|core| core.contains(&nas)).filter(|_| cores().all(|core| core.addr() != nas));
-    Vec::from_iter(core.map(|core| {
-        let via = core.addr();
-        let why = format!(
-            "gets CoA only if the core router routes it to {via}, or with radius.source nas-address"
-        );
-        FieldError::new("radius.nas_address", why)
-    }))
+    let needs_route = radius.source == RadiusSource::Node && !radius.coa.senders.is_empty();
+    if !needs_route {
+        return Vec::new();
+    }
+    let Some(nas) = radius.nas_address() else { return Vec::new() };
+    let cores = Vec::from_iter(state.groups().filter_map(core_of));
+    // The active node answers ARP for its group's core address.
+    if cores.iter().any(|core| core.addr() == nas) {
+        return Vec::new();
+    }
+    let Some(core) = cores.iter().find(|core| core.contains(&nas)) else { return Vec::new() };
+    let via = core.addr();
+    let why = format!(
+        "gets CoA only if the core router routes it to {via}, or with radius.source nas-address"
+    );
+    vec![FieldError::new("radius.nas_address", why)]
 }
 
 /// Names the pools with CGNAT addresses in the core network, for which nobody answers ARP.
 fn on_link_warnings(state: &State) -> Vec<FieldError> {
-    let warning = |pool: &Pool| {
-        let (public, group) = (pool.nat.as_ref()?.public, state.group(pool.group)?);
+    let mut warnings = Vec::new();
+    for pool in state.pools() {
+        let Some(nat) = &pool.nat else { continue };
+        let Some(group) = state.group(pool.group) else { continue };
         let via = group.core_address;
-        let is_on_link =
-            public != via.into() && public.overlaps(Ipv4Range::around(via, group.core_prefix_len));
-        let why = format!(
-            "is in the core network: downloads stop unless the core router has a more specific route for it to {via}"
-        );
-        is_on_link.then(|| FieldError::new(path(&["pools", &pool.name, "nat", "public"]), why))
-    };
-    state.pools().filter_map(warning).collect()
+        // The active node answers ARP for the core address itself.
+        let is_core_address = nat.public == via.into();
+        if !is_core_address && nat.public.overlaps(Ipv4Range::around(via, group.core_prefix_len)) {
+            let why = format!(
+                "is in the core network: downloads stop unless the core router has a more specific route for it to {via}"
+            );
+            warnings.push(FieldError::new(path(&["pools", &pool.name, "nat", "public"]), why));
+        }
+    }
+    warnings
 }
 
 /// Names the source NAT rules that share an address with CGNAT, whose port blocks they do not respect.
 pub(crate) fn source_nat_warnings(state: &State, config: &Configuration) -> Vec<FieldError> {
-    let warning = |(id, rule): (&String, &NatRuleConfig)| {
-        let is_source = rule.enabled && matches!(rule.nat_type, NatType::Snat | NatType::Binat);
-        let outside = rule.redirect_addr.as_deref().filter(|_| is_source)?;
-        let outside = outside.parse().ok()?;
-        let pool = &state
-            .pools()
-            .find(|pool| pool.nat.as_ref().is_some_and(|nat| nat.public.contains(outside)))?
-            .name;
+    let mut warnings = Vec::new();
+    for (id, rule) in &config.firewall.nat {
+        let Some(Pool { name, .. }) = pool_sharing_address(state, rule) else { continue };
         let why = format!(
-            "is a CGNAT address of pool {pool}: replies can reach the wrong subscriber, and the assignment log names the wrong one; use an address outside the pools"
+            "is a CGNAT address of pool {name}: replies can reach the wrong subscriber, and the assignment log names the wrong one; use an address outside the pools"
         );
-        Some(FieldError::new(path(&["firewall", "nat", id, "redirect_addr"]), why))
-    };
-    config.firewall.nat.iter().filter_map(warning).collect()
+        warnings.push(FieldError::new(path(&["firewall", "nat", id, "redirect_addr"]), why));
+    }
+    warnings
+}
+
+/// Returns the pool that uses the outside address of an enabled source NAT rule for CGNAT.
+fn pool_sharing_address<'a>(state: &'a State, rule: &NatRuleConfig) -> Option<&'a Pool> {
+    let is_source_nat = matches!(rule.nat_type, NatType::Snat | NatType::Binat);
+    if !rule.enabled || !is_source_nat {
+        return None;
+    }
+    let outside = rule.redirect_addr.as_deref()?.parse().ok()?;
+    state.pools().find(|pool| pool.nat.as_ref().is_some_and(|nat| nat.public.contains(outside)))
 }
 
 /// Names the bursts that are lower or shorter than configured.
@@ -149,27 +171,27 @@ pub(super) fn burst_warnings(config: &Configuration) -> Vec<FieldError> {
     let mut warnings = Vec::new();
     for (name, plan) in &config.plans {
         let Some(burst) = &plan.burst else { continue };
-        let bps = |rate: &Option<BitRate>| rate.as_ref()?.get();
         let directions = [
             ("rate_down", &plan.rate_down, &burst.rate_down),
             ("rate_up", &plan.rate_up, &burst.rate_up),
         ];
         for (key, rate, peak) in directions {
-            let Some((rate_bps, peak_bps)) = bps(rate).zip(bps(peak)) else { continue };
+            let Some(rate_bps) = rate.as_ref().and_then(BitRate::get) else { continue };
+            let Some(peak_bps) = peak.as_ref().and_then(BitRate::get) else { continue };
             let limit = Limit::new(rate_bps, peak_bps, u32::from(burst.seconds) * 1000);
-            let lower = (rate_bps > 0 && limit.peak_bps() < peak_bps).then(|| {
-                format!("is limited to 255 times the plan's rate: {} bit/s", limit.peak_bps())
-            });
-            let shorter = limit.shortened_by_queue().map(|lasts| {
-                format!(
+            if rate_bps > 0 && limit.peak_bps() < peak_bps {
+                let why =
+                    format!("is limited to 255 times the plan's rate: {} bit/s", limit.peak_bps());
+                warnings.push(FieldError::new(path(&["plans", name, "burst", key]), why));
+            }
+            if let Some(lasts) = limit.shortened_by_queue() {
+                let why = format!(
                     "lasts {} s instead of {} on nodes with the shaper htb or cake",
                     lasts.as_secs(),
                     burst.seconds
-                )
-            });
-            let place = || path(&["plans", name, "burst", key]);
-            warnings
-                .extend(lower.into_iter().chain(shorter).map(|why| FieldError::new(place(), why)));
+                );
+                warnings.push(FieldError::new(path(&["plans", name, "burst", key]), why));
+            }
         }
     }
     warnings
@@ -177,94 +199,90 @@ pub(super) fn burst_warnings(config: &Configuration) -> Vec<FieldError> {
 
 /// Says whose rate or access changes at once, and which customers a new plan applies to.
 fn plan_warnings(before: &State, after: &State) -> Vec<FieldError> {
+    // The usernames, by the path of the setting and its effect.
     let mut names: BTreeMap<(String, &str), Vec<&str>> = BTreeMap::new();
-    let of_plan = |plan: &str| path(&["plans", plan]);
-    for (old, new) in
-        before.sessions().zip(after.sessions()).filter(|(old, new)| !Arc::ptr_eq(old, new))
-    {
-        let place = match new.policy.plan.as_ref().or(old.policy.plan.as_ref()) {
-            _ if old.nat != new.nat => path(&["pools", &new.pool, "nat", "public"]),
-            Some(plan) => of_plan(plan),
-            None if old.rate != new.rate => path(&["pools", &new.pool]),
-            None => "walled_garden".to_owned(),
-        };
-        let what = match (old.policy.restriction, new.policy.restriction) {
-            _ if old.nat != new.nat => {
-                "sessions that get another public address, which ends their open connections"
+    for (old, new) in before.sessions().zip(after.sessions()) {
+        // `after` is a copy of `before`, and shares the sessions that the commit leaves alone.
+        if !Arc::ptr_eq(old, new) {
+            names.entry(session_change(old, new)).or_default().push(&new.username);
+        }
+    }
+    for user in after.subscribers() {
+        let existed = before.plans().get(&user.plan).is_some();
+        let exists = after.plans().get(&user.plan).is_some();
+        let what = match (existed, exists) {
+            (false, true) if user.rate.is_some() => {
+                "customers who have this plan but keep their own rates"
             }
-            (None, Some(_)) => "sessions put in the walled garden at once",
-            (Some(_), None) => "sessions let out of the walled garden at once",
-            _ if old.rate != new.rate => "sessions whose rate changes at once",
-            _ => "sessions that get the change at once and keep their rate",
+            (false, true) => "customers who have this plan",
+            (true, false) => "customers who lose the rates and restrictions of this plan",
+            (false, false) | (true, true) => continue,
         };
-        names.entry((place, what)).or_default().push(&new.username);
+        names.entry((path(&["plans", &user.plan]), what)).or_default().push(&user.username);
     }
-    let is_new =
-        |plan: &str| before.plans().get(plan).is_none() && after.plans().get(plan).is_some();
-    for user in after.subscribers().filter(|user| is_new(&user.plan)) {
-        let what = if user.rate.is_some() {
-            "customers who have this plan but keep their own rates"
-        } else {
-            "customers who have this plan"
-        };
-        names.entry((of_plan(&user.plan), what)).or_default().push(&user.username);
+    let mut warnings = Vec::new();
+    for ((place, what), names) in names {
+        let count = names.len();
+        let shown = names[..count.min(NAMES_SHOWN)].join(", ");
+        let more = if count > NAMES_SHOWN { ", …" } else { "" };
+        warnings.push(FieldError::new(place, format!("{what}: {count} ({shown}{more})")));
     }
-    let is_deleted =
-        |plan: &str| before.plans().get(plan).is_some() && after.plans().get(plan).is_none();
-    for user in after.subscribers().filter(|user| is_deleted(&user.plan)) {
-        let what = "customers who lose the rates and restrictions of this plan";
-        names.entry((of_plan(&user.plan), what)).or_default().push(&user.username);
+    warnings
+}
+
+/// Returns the path of the setting that changes a session, and a description of the sessions with that effect.
+fn session_change(old: &Session, new: &Session) -> (String, &'static str) {
+    if old.nat != new.nat {
+        let what = "sessions that get another public address, which ends their open connections";
+        return (path(&["pools", &new.pool, "nat", "public"]), what);
     }
-    let warning = |((place, what), names): ((String, &str), Vec<&str>)| {
-        let more = if names.len() > NAMES_SHOWN { ", …" } else { "" };
-        FieldError::new(
-            place,
-            format!(
-                "{what}: {} ({}{more})",
-                names.len(),
-                names[..names.len().min(NAMES_SHOWN)].join(", ")
-            ),
-        )
+    let place = match new.policy.plan.as_ref().or(old.policy.plan.as_ref()) {
+        Some(plan) => path(&["plans", plan]),
+        None if old.rate != new.rate => path(&["pools", &new.pool]),
+        None => "walled_garden".to_owned(),
     };
-    names.into_iter().map(warning).collect()
+    let what = match (old.policy.restriction, new.policy.restriction) {
+        (None, Some(_)) => "sessions put in the walled garden at once",
+        (Some(_), None) => "sessions let out of the walled garden at once",
+        _ if old.rate != new.rate => "sessions whose rate changes at once",
+        _ => "sessions that get the change at once and keep their rate",
+    };
+    (place, what)
 }
 
 /// Says which pool takes the subscribers for whom none is named, if that changes or is ambiguous.
 fn default_pool_warnings(before: &State, after: &State) -> Vec<FieldError> {
-    let scopes = after
-        .groups()
-        .flat_map(|group| group.services.iter().map(move |service| (group, *service)));
-    let warning = |(group, service): (&model::Group, GroupService)| {
-        let defaults = |state: &State| -> Vec<String> {
-            let pools = state.pools_for((group.id, service), None, Default::default());
-            pools
-                .into_iter()
-                .filter(|pool| !pool.is_routed())
-                .map(|pool| pool.name.clone())
-                .collect()
-        };
-        let (now, who) = (
-            defaults(after),
-            format!(
+    let mut warnings = Vec::new();
+    for group in after.groups() {
+        for &service in &group.services {
+            let defaults = default_pools(after, group, service);
+            let has_several_pools = after.pools_of(group.id, service).nth(1).is_some();
+            if !has_several_pools || defaults == default_pools(before, group, service) {
+                continue;
+            }
+            let who = format!(
                 "{} subscribers of group {} for whom no pool is named",
                 service.label(),
                 group.name
-            ),
-        );
-        let text = match &now[..] {
-            _ if now == defaults(before) || after.pools_of(group.id, service).nth(1).is_none() => {
-                return None;
-            }
-            [] => format!("{who} will be refused: every pool is on request or has a selector"),
-            [only] => format!("{who} use pool {only}"),
-            [first, rest @ ..] => format!(
-                "{who} use pool {first}, then {}; set on_request to exclude a pool",
-                rest.join(", ")
-            ),
-        };
-        Some(FieldError::new("pools", text))
-    };
-    scopes.filter_map(warning).collect()
+            );
+            let text = match &defaults[..] {
+                [] => format!("{who} will be refused: every pool is on request or has a selector"),
+                [only] => format!("{who} use pool {only}"),
+                [first, rest @ ..] => format!(
+                    "{who} use pool {first}, then {}; set on_request to exclude a pool",
+                    rest.join(", ")
+                ),
+            };
+            warnings.push(FieldError::new("pools", text));
+        }
+    }
+    warnings
+}
+
+/// Returns the names of the pools for subscribers for whom none is named, in the order of use.
+fn default_pools(state: &State, group: &Group, service: GroupService) -> Vec<String> {
+    let pools = state.pools_for((group.id, service), None, Default::default());
+    pools.into_iter().filter(|pool| !pool.is_routed()).map(|pool| pool.name.clone()).collect()
 }
 
 /// Returns a warning for each changed pool setting that affects established sessions.
@@ -275,21 +293,20 @@ fn affected(state: &State, commands: &[Command]) -> Vec<FieldError> {
 }
 
 fn pool_warnings(state: &State, old: &Pool, new: &Pool) -> Vec<FieldError> {
-    let in_pool = |session: &&Arc<Session>| session.pool == old.name;
-    let sessions = || state.sessions_of(old.group).filter(in_pool);
-    let (all, mut warnings) = (sessions().count(), Vec::new());
+    let sessions =
+        Vec::from_iter(state.sessions_of(old.group).filter(|session| session.pool == old.name));
+    let all = sessions.len();
     if all == 0 {
-        return warnings;
+        return Vec::new();
     }
-    let mut warn = |setting: &str, text: String| {
-        warnings.push(FieldError::new(format!("pools.{}.{setting}", old.name), text));
-    };
-    let leaves_range =
-        |session: &&Arc<Session>| old.contains(session.address) && !new.contains(session.address);
-    let outside = sessions().filter(leaves_range).count();
+    let mut warnings = Vec::new();
+    let outside = sessions
+        .iter()
+        .filter(|session| old.contains(session.address) && !new.contains(session.address))
+        .count();
     if outside > 0 {
-        let text = "keep an address outside the new range";
-        warn("range", format!("{} {text}", sessions_will(outside)));
+        let text = format!("{} keep an address outside the new range", sessions_will(outside));
+        warnings.push(pool_warning(old, "range", text));
     }
     // PPP negotiates these at login; DHCP clients renew after half of the lease time.
     let until = match old.service {
@@ -299,13 +316,19 @@ fn pool_warnings(state: &State, old: &Pool, new: &Pool) -> Vec<FieldError> {
         }
     };
     if old.gateway != new.gateway && old.service == GroupService::Dhcp {
-        let text = "use the old gateway, which stays reachable,";
-        warn("gateway", format!("{} {text} {until}", sessions_will(all)));
+        let text =
+            format!("{} use the old gateway, which stays reachable, {until}", sessions_will(all));
+        warnings.push(pool_warning(old, "gateway", text));
     }
     if old.dns != new.dns {
-        warn("dns", format!("{} use the old DNS servers {until}", sessions_will(all)));
+        let text = format!("{} use the old DNS servers {until}", sessions_will(all));
+        warnings.push(pool_warning(old, "dns", text));
     }
     warnings
+}
+
+fn pool_warning(pool: &Pool, setting: &str, text: String) -> FieldError {
+    FieldError::new(format!("pools.{}.{setting}", pool.name), text)
 }
 
 fn sessions_will(sessions: usize) -> String {

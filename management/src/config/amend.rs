@@ -13,12 +13,13 @@ use crate::audit::Actor;
 use crate::auth::caller::{Meta, Reply};
 use crate::errors::unreadable;
 use api::ApiError;
+use api::types::FieldError;
 use api::types::config::{CommitResponse, path};
 use context::settings::RUNNING;
 use futures::future::BoxFuture;
 use imbl::ordmap::DiffItem;
 use model::Collection;
-use raft_store::{DocKey, DocumentOp, Expect, State};
+use raft_store::{DocumentOp, Expect, State};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 use std::sync::Arc;
@@ -87,15 +88,17 @@ impl Amendment {
     /// Applies the change to the candidate too, whose commit would otherwise undo it. Skips it if the candidate deletes
     /// the changed object.
     fn apply_to_candidate(&self, running: &Tree, candidate: &mut Tree) -> Result<(), ApiError> {
-        let at = |tree: &Tree, depth: usize| {
-            tree.at(self.keys.get(..depth).unwrap_or_default()).is_some()
-        };
+        // The candidate has deleted the object if it lacks one of the sections above it. For a removal, it may also
+        // lack the key itself.
         let depth_max = match self.value {
             Some(_) => self.keys.len() - 1,
             None => self.keys.len(),
         };
-        if (1..=depth_max).any(|depth| at(running, depth) && !at(candidate, depth)) {
-            return Ok(());
+        for depth in 1..=depth_max {
+            let keys = &self.keys[..depth];
+            if running.at(keys).is_some() && candidate.at(keys).is_none() {
+                return Ok(());
+            }
         }
         self.apply(candidate).map_err(|_| {
             let location = path(&self.keys);
@@ -106,6 +109,7 @@ impl Amendment {
     }
 }
 
+/// Appends to `all` the changes between two subtrees at the path `keys`.
 fn compare(before: &Tree, after: &Tree, keys: &mut Vec<String>, all: &mut Vec<Amendment>) {
     let (Some(old), Some(new)) = (before.members(), after.members()) else {
         all.push(Amendment { keys: keys.clone(), value: Some(after.clone()) });
@@ -128,37 +132,40 @@ fn compare(before: &Tree, after: &Tree, keys: &mut Vec<String>, all: &mut Vec<Am
 }
 
 /// Returns the operation that keeps a rollback of an unconfirmed commit from undoing these changes too, which may revoke
-/// somebody's access. A confirmation window is meant to undo them.
+/// somebody's access.
 fn keep_through_rollback(
     state: &State,
     running: &Tree,
     amendments: &[Amendment],
 ) -> Result<Option<DocumentOp>, ApiError> {
     let pending = stored::load::<Confirm>(state, Collection::Config, CONFIRM)?;
-    let Some((pending, revision)) = pending.filter(|(pending, _)| !pending.window) else {
+    let Some((pending, revision)) = pending else { return Ok(None) };
+    // A confirmation window is meant to undo the changes that are made while it is open.
+    if pending.window {
         return Ok(None);
-    };
+    }
     let mut kept = Confirm::clone(&pending);
-    let mut apply = |amendment: &Amendment| match amendment.value {
+    let is_applied = amendments.iter().all(|amendment| match amendment.value {
         None => amendment.apply_to_candidate(running, &mut kept.previous).is_ok(),
         // A value that the commit has changed, such as a list, would carry the unconfirmed part along.
         Some(_) => {
             pending.previous.at(&amendment.keys) == running.at(&amendment.keys)
                 && amendment.apply(&mut kept.previous).is_ok()
         }
-    };
-    let is_applied = amendments.iter().all(&mut apply);
-    let errors = |tree: &Tree| dry_run(tree, state).err().unwrap_or_default();
-    let known = errors(&pending.previous);
-    if !is_applied || errors(&kept.previous).iter().any(|error| !known.contains(error)) {
+    });
+    let known = dry_run(&pending.previous, state).err().unwrap_or_default();
+    if !is_applied || has_new_errors(&kept.previous, state, &known) {
         return Err(ApiError::conflict(format!(
             "this depends on the unconfirmed commit by {}; confirm that first",
             pending.author
         )));
     }
-    let (key, text) = (DocKey::Named(CONFIRM.to_owned()), kept.text());
-    stored::put(state, Collection::Config, key, &Arc::new(kept), text, Expect::Revision(revision))
-        .map(Some)
+    kept.into_op(state, Expect::Revision(revision)).map(Some)
+}
+
+/// Returns whether a tree has validation errors besides the `known` ones.
+fn has_new_errors(tree: &Tree, state: &State, known: &[FieldError]) -> bool {
+    dry_run(tree, state).is_err_and(|errors| errors.iter().any(|error| !known.contains(error)))
 }
 
 impl ConfigStore {
@@ -198,7 +205,10 @@ impl ConfigStore {
                 return Ok((empty_response(at.0), Meta::at(at)));
             }
             let subject = store::check_version(&state, RUNNING, actor)?;
-            let mut amendments = planned.take().map_or_else(|| plan(&state), Ok)?;
+            let mut amendments = match planned.take() {
+                Some(amendments) => amendments,
+                None => plan(&state)?,
+            };
             let running = running_tree(&state)?;
             let mut tree = running.clone();
             for amendment in &mut amendments {
@@ -212,24 +222,15 @@ impl ConfigStore {
                     for amendment in &amendments {
                         amendment.apply_to_candidate(&running, &mut candidate.tree)?;
                     }
-                    let key = DocKey::Named(CANDIDATE.to_owned());
-                    let text = candidate.text();
-                    stored::put(
-                        &state,
-                        Collection::Config,
-                        key,
-                        &Arc::new(candidate),
-                        text,
-                        expect,
-                    )?
+                    candidate.into_op(&state, expect)?
                 }
                 None => without_candidate(expect),
             };
-            let ops = Vec::from_iter(
-                keep_through_rollback(&state, &running, &amendments)?
-                    .into_iter()
-                    .chain([candidate]),
-            );
+            let mut ops = Vec::new();
+            if let Some(op) = keep_through_rollback(&state, &running, &amendments)? {
+                ops.push(op);
+            }
+            ops.push(candidate);
             let plan = Plan { tree, actor, comment, ops, attempt, subject };
             match self.execute(&state, plan).await {
                 Err(ApiError::Conflict { .. }) => {}

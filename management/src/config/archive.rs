@@ -98,13 +98,21 @@ impl Archived {
 
     /// Returns this version as a delta against `next`, if that is less than half the size.
     fn delta_against(&self, next: &Self) -> Option<Self> {
-        let (own, next) = (self.tree.as_ref()?, next.tree.as_ref()?);
+        let own = self.tree.as_ref()?;
+        let next = next.tree.as_ref()?;
         let parts = Part::between(next.as_bytes(), own.as_bytes());
-        let is_shorter = Part::cost(&parts) < own.len() / 2;
-        let (author, comment) = (self.author.clone(), self.comment.clone());
-        let Self { changed, back_to, at, .. } = *self;
-        let of_next = pieces(parts)?;
-        is_shorter.then_some(Self { tree: None, of_next, author, comment, changed, back_to, at })
+        if Part::cost(&parts) >= own.len() / 2 {
+            return None;
+        }
+        Some(Self {
+            tree: None,
+            of_next: pieces(parts)?,
+            author: self.author.clone(),
+            comment: self.comment.clone(),
+            changed: self.changed,
+            back_to: self.back_to,
+            at: self.at,
+        })
     }
 }
 
@@ -120,6 +128,12 @@ pub(super) fn put_newest(state: &State, new: &Arc<Archived>) -> Result<DocumentO
     )
 }
 
+/// Returns the operation that stores a version other than the newest.
+fn put_older(key: &str, version: &Archived, expect: Expect) -> DocumentOp {
+    let key = DocKey::Named(key.to_owned());
+    DocumentOp::Put { collection: Collection::ConfigArchive, key, value: version.text(), expect }
+}
+
 /// Returns the operations that add a version, turn its predecessor into a delta, and prune the archive to `keep`
 /// versions. In a batch they must follow any patch that uses the archive as its base.
 pub(super) fn add(
@@ -132,24 +146,26 @@ pub(super) fn add(
     let mut ops = vec![put_newest(state, new)?];
     let keys: Vec<&str> = state.documents(archive).map(|(key, _)| key).collect();
     let excess = (keys.len() + 1).saturating_sub(keep);
-    let previous = match state.documents_rev(archive, None, 1).next() {
-        Some(_) if excess >= keys.len() => None,
+    match state.documents_rev(archive, None, 1).next() {
+        // The predecessor is pruned below.
+        Some(_) if excess >= keys.len() => {}
         Some((key, document)) => {
-            let expect = Expect::Revision(document.modified);
-            let at = document.at.as_secs();
-            let read = parsed::read(&document.value, |_| document::read(document).ok_or(()));
-            let delta = read.ok().and_then(|archived: Arc<Archived>| archived.delta_against(new));
-            delta.map(|previous| (key, expect, Archived { at: Some(at), ..previous }))
+            let read: Result<Arc<Archived>, ()> =
+                parsed::read(&document.value, |_| document::read(document).ok_or(()));
+            if let Ok(previous) = read
+                && let Some(mut delta) = previous.delta_against(new)
+            {
+                // Rewriting the document changes its time, so the delta records that of the commit.
+                delta.at = Some(document.at.as_secs());
+                ops.push(put_older(key, &delta, Expect::Revision(document.modified)));
+            }
         }
+        // The first commit also archives the configuration that it replaces.
         None => {
             let first = Archived::new(before, "bootstrap", "initial configuration")?;
-            let delta = first.delta_against(new);
-            Some((FIRST, Expect::Absent, delta.unwrap_or(first)))
+            let first = first.delta_against(new).unwrap_or(first);
+            ops.push(put_older(FIRST, &first, Expect::Absent));
         }
-    };
-    if let Some((key, expect, previous)) = previous {
-        let key = DocKey::Named(key.to_owned());
-        ops.push(DocumentOp::Put { collection: archive, key, value: previous.text(), expect });
     }
     ops.extend(keys.iter().take(excess).map(|key| document::delete(archive, key, Expect::Any)));
     Ok(ops)
@@ -166,19 +182,21 @@ struct Version<'a> {
 /// Returns the readable versions, newest first.
 fn versions(state: &State) -> impl Iterator<Item = Version<'_>> {
     let all = state.documents_rev(Collection::ConfigArchive, None, usize::MAX);
-    all.scan(None, |next: &mut Option<String>, (key, document)| {
+    // The text of the next newer version, which is the base of a delta.
+    let mut next: Option<String> = None;
+    all.filter_map(move |(key, document)| {
         let Some(archived) = document::read::<Archived>(document) else {
-            *next = None;
-            return Some(None);
+            // The deltas before an unreadable version cannot be rebuilt.
+            next = None;
+            return None;
         };
         let text = match &archived.tree {
             Some(tree) => Some(tree.to_string()),
             None => next.as_deref().and_then(|next| assemble(&archived.of_next, next)),
         };
         next.clone_from(&text);
-        Some(Some(Version { key, document, archived, text }))
+        Some(Version { key, document, archived, text })
     })
-    .flatten()
 }
 
 impl Version<'_> {
@@ -235,7 +253,8 @@ impl ConfigStore {
         let running = version(state);
         // Versions above this one were not confirmed and were rolled back.
         let mut rolled_back_above = None;
-        let entry = |version: Version<'_>| {
+        let mut entries = Vec::new();
+        for version in versions(state).take(limit) {
             let number = version.number();
             let taken_back = rolled_back_above.is_some_and(|last| number > last);
             let (values, hash) = version.tree().map(|tree| summary(&tree)).unwrap_or_default();
@@ -243,7 +262,7 @@ impl ConfigStore {
             if archived.back_to.is_some() {
                 rolled_back_above = archived.back_to;
             }
-            ArchiveEntry {
+            entries.push(ArchiveEntry {
                 version: number,
                 at: archived.at.unwrap_or(version.document.at.as_secs()),
                 author: archived.author,
@@ -253,10 +272,9 @@ impl ConfigStore {
                 hash,
                 running: number == running,
                 taken_back,
-            }
-        };
-        let versions: Vec<_> = versions(state).take(limit).map(entry).collect();
-        let list = ArchiveList { count: versions.len(), versions };
+            });
+        }
+        let list = ArchiveList { count: entries.len(), versions: entries };
         (list, Meta::at(state.applied()))
     }
 }

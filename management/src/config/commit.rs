@@ -86,8 +86,13 @@ pub async fn dry_run_changes(
     version: u64,
     state: &State,
 ) -> Option<Vec<FieldError>> {
-    let mut tree = running_tree(state).ok().filter(|_| stored::version(state) == version)?;
-    changes.iter().try_for_each(|change| change.apply(&mut tree)).ok()?;
+    let mut tree = running_tree(state).ok()?;
+    if stored::version(state) != version {
+        return None;
+    }
+    for change in changes {
+        change.apply(&mut tree).ok()?;
+    }
     Some(dry_run_tree_here(context, &tree, state).await.err().unwrap_or_default())
 }
 
@@ -137,7 +142,9 @@ pub(super) fn compiled(tree: &Tree, state: &State) -> Result<Compiled, Vec<Field
     }
     let mut commands = compile::commands(&config, &delta.removed_reservations, state)?;
     let plans = config.plans_at(state.time().max(clock::wall()));
-    commands.extend((plans != *state.plans()).then_some(Command::PutPlans(plans)));
+    if plans != *state.plans() {
+        commands.push(Command::PutPlans(plans));
+    }
     check_member_reachability(state, &commands)?;
     check_commands(state, &commands)?;
     config.groups.clear();
@@ -147,7 +154,7 @@ pub(super) fn compiled(tree: &Tree, state: &State) -> Result<Compiled, Vec<Field
     let rules = std::mem::take(&mut config.firewall.rules);
     config.firewall.rules = delta.rules(&running.config.firewall.rules, rules);
     let after = simulate(state, &commands);
-    let errors = super::limits::guarantee_errors((tree, &config), state, &after);
+    let errors = super::limits::guarantee_errors(tree, &config, state, &after);
     if errors.is_empty() {
         Ok(Compiled { config, new_firewall, commands, after, widened })
     } else {
@@ -204,28 +211,27 @@ impl ConfigStore {
         let running = running_tree(&state)?;
         let Some(candidate) = candidate(&state).filter(|candidate| candidate.tree != running)
         else {
-            return match (pending, request.confirm_s) {
-                (Some((w, at)), None) => self.confirm(&state, &w, at, subject, actor).await,
-                (pending @ Some(_), Some(_)) | (pending @ None, _) => {
-                    // The first request with this idempotency key may have committed them.
-                    let at =
-                        actor.earlier_revision(&state, &commit_event(), 1).ok_or_else(|| {
-                            ApiError::conflict("the candidate has no changes: nothing to commit")
-                        })?;
-                    let confirm_deadline = pending.map(|(confirm, _)| confirm.deadline_ms / 1000);
-                    Ok((CommitResponse { confirm_deadline, ..empty_response(at.0) }, Meta::at(at)))
-                }
+            if let Some((confirm, revision)) = &pending
+                && request.confirm_s.is_none()
+            {
+                return self.confirm(&state, confirm, *revision, subject, actor).await;
+            }
+            // The first request with this idempotency key may have committed the changes.
+            let Some(at) = actor.earlier_revision(&state, &commit_event(), 1) else {
+                return Err(ApiError::conflict("the candidate has no changes: nothing to commit"));
             };
+            let confirm_deadline = pending.map(|(confirm, _)| confirm.deadline_ms / 1000);
+            return Ok((CommitResponse { confirm_deadline, ..empty_response(at.0) }, Meta::at(at)));
         };
         let unchanged = unchanged_since(&state, CANDIDATE);
         let mut ops = vec![document::delete(Collection::Config, CANDIDATE, unchanged)];
         let pending_at = pending.as_ref().map_or(Expect::Absent, |(_, at)| Expect::Revision(*at));
         let deadline_ms = match request.confirm_s {
-            Some(s) => {
-                let at = self.context.store.now().plus_secs(u64::from(s)).0;
+            Some(timeout_s) => {
+                let at = self.context.store.now().plus_secs(u64::from(timeout_s)).0;
                 // A rollback restores the last confirmed version, however many unconfirmed commits followed it.
                 let confirm = match pending {
-                    Some((w, _)) => postponed(&state, &w, at, actor)?,
+                    Some((earlier, _)) => postponed(&state, &earlier, at, actor)?,
                     None => Confirm {
                         deadline_ms: at,
                         previous: running,
@@ -236,22 +242,14 @@ impl ConfigStore {
                         kept: permissions::kept_sections(actor),
                     },
                 };
-                let key = DocKey::Named(CONFIRM.to_owned());
-                let confirm = Arc::new(confirm);
-                ops.push(stored::put(
-                    &state,
-                    Collection::Config,
-                    key,
-                    &confirm,
-                    confirm.text(),
-                    pending_at,
-                )?);
+                ops.push(confirm.into_op(&state, pending_at)?);
                 Some(at)
             }
             None => match pending {
-                Some((w, _)) if w.window => Some(w.deadline_ms),
-                Some((w, _)) => {
-                    permissions::check_confirm(actor, &running, &w)?;
+                // A plain commit confirms an earlier commit, but leaves a confirmation window open.
+                Some((earlier, _)) if earlier.window => Some(earlier.deadline_ms),
+                Some((earlier, _)) => {
+                    permissions::check_confirm(actor, &running, &earlier)?;
                     ops.push(delete_confirm(pending_at));
                     None
                 }
@@ -319,7 +317,8 @@ impl ConfigStore {
         ops.push(running_op(state, &plan.tree, config)?);
         ops.extend(super::pool_order::remember(&commands, state));
         let mut new = Archived::new(&plan.tree, plan.actor.username(), plan.comment)?;
-        (new.changed, new.back_to) = (changes.len(), back_to);
+        new.changed = changes.len();
+        new.back_to = back_to;
         let new = Arc::new(new);
         ops.extend(archive::add(state, &new, &before, keep)?);
         let after = json!({
@@ -349,10 +348,13 @@ impl ConfigStore {
         compiled: &Compiled,
         is_rollback: bool,
     ) -> Result<Vec<String>, ApiError> {
-        let has_settings = |node: &Node| compiled.config.nodes.contains_key(&node.name);
-        let concerned = |n: &&Node| n.role == NodeRole::Data || has_settings(n);
-        let nodes: Vec<&Node> =
-            state.nodes().filter(concerned).filter(|n| n.id != self.context.me).collect();
+        let nodes: Vec<&Node> = state
+            .nodes()
+            .filter(|node| {
+                let has_settings = compiled.config.nodes.contains_key(&node.name);
+                node.id != self.context.me && (node.role == NodeRole::Data || has_settings)
+            })
+            .collect();
         let changes = Amendment::between(&running_tree(state).unwrap_or_default(), tree);
         let version = stored::version(state);
         let dry_run = async |node: NodeId| {
@@ -373,10 +375,13 @@ impl ConfigStore {
                 None => unresponsive.push(node.name.clone()),
             }
         }
-        errors.retain(|error| !(is_rollback && is_host_specific(&error.path)));
+        if is_rollback {
+            errors.retain(|error| !is_host_specific(&error.path));
+        }
         if errors.is_empty() { Ok(unresponsive) } else { Err(ApiError::Invalid { errors }) }
     }
 
+    /// Dry-runs a tree on another node. Sends only its `changes` to the running `version` if the node has that version.
     async fn dry_run_on(
         &self,
         node: NodeId,
@@ -490,15 +495,19 @@ fn check_request(request: &CommitRequest) -> Result<(), ApiError> {
 
 /// Returns an error for `field` if `comment` is too long.
 pub(super) fn comment_error(field: &str, comment: &str) -> Option<FieldError> {
-    (comment.len() > COMMENT_BYTES_MAX)
-        .then(|| FieldError::new(field, format!("must be at most {COMMENT_BYTES_MAX} bytes")))
+    if comment.len() <= COMMENT_BYTES_MAX {
+        return None;
+    }
+    Some(FieldError::new(field, format!("must be at most {COMMENT_BYTES_MAX} bytes")))
 }
 
 /// Returns an error for `field` if the confirmation timeout is out of range.
 pub(super) fn timeout_error(field: &str, timeout_s: u32) -> Option<FieldError> {
+    if CONFIRM_S.contains(&timeout_s) {
+        return None;
+    }
     let (low, high) = CONFIRM_S.into_inner();
-    (!CONFIRM_S.contains(&timeout_s))
-        .then(|| FieldError::new(field, format!("must be {low} to {high}")))
+    Some(FieldError::new(field, format!("must be {low} to {high}")))
 }
 
 /// Fails with [`ApiError::Invalid`] unless `errors` is empty.

@@ -1,6 +1,6 @@
 //! Conversion between the configuration tree and the replicated groups and pools.
 
-use api::types::config::{FirstPacket, GroupConfig, NatConfig, PoolConfig, ServiceName};
+use api::types::config::{BitRate, FirstPacket, GroupConfig, NatConfig, PoolConfig, ServiceName};
 use api::types::{Configuration, FieldError};
 use model::{Group, GroupId, GroupService, NatPool, Pool};
 use raft_store::{Command, State};
@@ -20,21 +20,24 @@ pub(super) fn group_configs(state: &State) -> BTreeMap<String, GroupConfig> {
 }
 
 fn group_config(state: &State, group: &Group) -> GroupConfig {
-    let name = |id| state.node_name(id);
     GroupConfig {
         vrid: group.vrid,
         core_address: format!("{}/{}", group.core_address, group.core_prefix_len).into(),
         ac_name: group.ac_name.clone(),
         services: group.services.iter().map(|s| service_name(*s)).collect(),
-        preferred: group.preferred.iter().map(|id| name(*id)).collect(),
+        preferred: group.preferred.iter().map(|id| state.node_name(*id)).collect(),
         preempt: group.placement.preempt,
         hold_down_s: group.placement.hold_down_s,
     }
 }
 
+/// Returns a pool's rate in configuration form, which omits a rate of 0.
+pub(super) fn rate_config(bps: u64) -> Option<BitRate> {
+    if bps == 0 { None } else { Some(bps.into()) }
+}
+
 /// Returns a pool in configuration form, without its reservations.
 pub(super) fn pool_config(state: &State, pool: &Pool) -> PoolConfig {
-    let rate = |bps: u64| (bps > 0).then(|| bps.into());
     PoolConfig {
         group: state
             .group(pool.group)
@@ -52,8 +55,8 @@ pub(super) fn pool_config(state: &State, pool: &Pool) -> PoolConfig {
             extra_blocks: nat.extra_blocks,
             last_port: nat.last_port,
         }),
-        rate_down: rate(pool.rate.down_bps),
-        rate_up: rate(pool.rate.up_bps),
+        rate_down: rate_config(pool.rate.down_bps),
+        rate_up: rate_config(pool.rate.up_bps),
         reservations: BTreeMap::new(),
         ipv6: pool.ipv6.as_deref().map(Into::into),
         relays: pool.relays.iter().map(|(a, r)| (a.to_string(), r.into())).collect(),
@@ -110,7 +113,8 @@ pub(super) fn commands(
         }
         let mut placement = old.map(|g| g.placement.clone()).unwrap_or_default();
         if let Some(set) = config.groups.get(&plan.name) {
-            (placement.preempt, placement.hold_down_s) = (set.preempt, set.hold_down_s);
+            placement.preempt = set.preempt;
+            placement.hold_down_s = set.hold_down_s;
         }
         if old.is_some_and(|g| g.preferred != preferred) {
             placement.awaited.clear();
@@ -137,17 +141,14 @@ pub(super) fn commands(
     if !errors.is_empty() {
         return Err(errors);
     }
-    let number = |pool: Pool| {
-        let index = usize::try_from(pool.group.0).ok().and_then(|n| n.checked_sub(1));
-        let id = index.and_then(|n| ids.get(n)).copied().unwrap_or(pool.group);
-        super::pool_order::with_order(Pool { group: id, ..pool }, state)
-    };
-    let pools: Vec<Pool> = pools.into_iter().map(number).collect();
+    let pools: Vec<Pool> = pools
+        .into_iter()
+        .map(|pool| super::pool_order::with_order(with_group_id(pool, &ids), state))
+        .collect();
     let names: BTreeSet<&str> = pools.iter().map(|pool| &*pool.name).collect();
-    let is_dropped = |pool: &&Pool| !names.contains(&*pool.name);
     let mut all: Vec<Command> = state
         .pools()
-        .filter(is_dropped)
+        .filter(|pool| !names.contains(&*pool.name))
         .map(|pool| Command::RemovePool(pool.name.clone()))
         .collect();
     let dropped = state.groups().filter(|g| !config.groups.contains_key(&g.name));
@@ -161,7 +162,17 @@ pub(super) fn commands(
     Ok(all)
 }
 
-/// Refuses a pool whose public addresses overlap another's with other blocks. The state machine would change both alike.
+/// Gives a planned pool the ID of its group. Until then it has the group's position in `ids`, counted from 1.
+fn with_group_id(pool: Pool, ids: &[GroupId]) -> Pool {
+    let index = usize::try_from(pool.group.0).ok().and_then(|position| position.checked_sub(1));
+    match index.and_then(|index| ids.get(index)) {
+        Some(&group) => Pool { group, ..pool },
+        None => pool,
+    }
+}
+
+/// Refuses a pool whose public addresses overlap those of an earlier pool, but whose port blocks differ. The state
+/// machine would give both pools the same blocks.
 fn sharing_error(pool: &Pool, all: &[Pool]) -> Option<FieldError> {
     let nat = pool.nat.as_ref()?;
     let differs = |other: &NatPool| other.public.overlaps(nat.public) && !other.has_blocks_of(nat);
@@ -182,16 +193,17 @@ fn pool_command(
     mut new: Pool,
     removed: &RemovedReservations,
 ) -> Option<Command> {
-    match (old, removed.get(&new.name)) {
-        (Some(old), Some(removed)) => {
-            let is_new = |(address, new): &(_, _)| old.reservations.get(address) != Some(new);
-            new.reservations =
-                std::mem::take(&mut new.reservations).into_iter().filter(is_new).collect();
-            let same_reservations = new.reservations.is_empty() && removed.is_empty();
-            let (pool, removed) = (Box::new(new), removed.clone());
-            (!same_reservations || !pool.has_settings_of(old))
-                .then_some(Command::EditPool { pool, removed })
-        }
-        (old, _) => (old != Some(&new)).then_some(Command::PutPool(new)),
+    let (Some(old), Some(removed)) = (old, removed.get(&new.name)) else {
+        // `new` has all of its reservations.
+        return if old == Some(&new) { None } else { Some(Command::PutPool(new)) };
+    };
+    new.reservations = std::mem::take(&mut new.reservations)
+        .into_iter()
+        .filter(|(address, reservation)| old.reservations.get(address) != Some(reservation))
+        .collect();
+    let has_same_reservations = new.reservations.is_empty() && removed.is_empty();
+    if has_same_reservations && new.has_settings_of(old) {
+        return None;
     }
+    Some(Command::EditPool { pool: Box::new(new), removed: removed.clone() })
 }

@@ -17,10 +17,9 @@ use api::types::problem::{HealthCheck, Problem};
 use context::settings::document;
 use context::{NodeContext, clock, settings};
 use model::{Collection, UnixMs};
-use raft_store::{DocKey, DocumentOp, Expect, State};
+use raft_store::{DocumentOp, Expect, State};
 use serde_json::Value;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 use tracing::{error, warn};
 
@@ -28,12 +27,14 @@ use tracing::{error, warn};
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// A rollback that has not happened this long after its deadline is reported.
 const OVERDUE_MS: u64 = 30_000;
+/// Maximum number of dry runs in [`keep_pools_in_use`].
 const KEEP_ROUNDS_MAX: usize = 4;
 
 /// Checks that this build understands the running configuration and, on the leader, rolls back unconfirmed commits.
 /// Runs on every node.
 pub async fn watch(context: NodeContext) {
-    let (store, mut logged) = (ConfigStore::new(context), None);
+    let store = ConfigStore::new(context);
+    let mut logged: Option<String> = None;
     loop {
         settings::watch(&store.context);
         clock::until(Some(clock::now() + POLL_INTERVAL)).await;
@@ -49,7 +50,10 @@ pub async fn watch(context: NodeContext) {
             // Another leader did it first, or there is no leader: retry at the next poll.
             Err(ApiError::Conflict { .. } | ApiError::NoLeader { .. } | ApiError::Timeout) => {}
             Err(cause) => {
-                if logged.replace(cause.to_string()) != logged {
+                // The rollback is retried at every poll, so a cause is logged only when it changes.
+                let text = Some(cause.to_string());
+                if logged != text {
+                    logged = text;
                     error!(
                         event = "TANDEM-CONFIG-REVERT-FAILED",
                         %cause, "failed to roll back an unconfirmed commit; retrying"
@@ -95,12 +99,10 @@ fn kept_pool(name: &str, previous: &Tree, running: &Tree) -> Option<Value> {
         Some(_) => {}
         None => kept["on_request"] = true.into(),
     }
-    let exists = |section: &str, name: &Value| {
-        previous.at(&[section, name.as_str().unwrap_or_default()]).is_some()
-    };
+    // The pool cannot keep referring to a plan or a pool that the rollback removes.
     kept.as_object_mut()?.retain(|key, value| match key.as_str() {
-        "plan" => exists("plans", value),
-        "next" => exists("pools", value),
+        "plan" => previous.at(&["plans", value.as_str().unwrap_or_default()]).is_some(),
+        "next" => previous.at(&["pools", value.as_str().unwrap_or_default()]).is_some(),
         _ => !value.is_null(),
     });
     Some(kept)
@@ -116,15 +118,18 @@ pub(super) fn keep_pools_in_use(
     // Keeping one pool's CGNAT may require the same of those that share it.
     for _ in 0..KEEP_ROUNDS_MAX {
         let Err(errors) = dry_run(previous, state) else { break };
-        let is_refused = |name: &&String| {
+        for name in state.pools().map(|pool| &pool.name) {
             let places = [format!("pools.{name}"), path(&["pools", name, "nat"])];
-            errors.iter().any(|error| places.contains(&error.path))
-        };
-        for name in state.pools().map(|pool| &pool.name).filter(is_refused) {
+            let is_refused = errors.iter().any(|error| places.contains(&error.path));
+            if !is_refused {
+                continue;
+            }
             let Some(kept) = kept_pool(name, previous, running) else { continue };
             let group = ["groups", kept["group"].as_str().unwrap_or_default()];
-            // The commit reports what cannot be set.
-            if let Some(new) = running.at(&group).filter(|_| previous.at(&group).is_none()) {
+            // A pool needs its group, so a new group stays too. The commit reports what cannot be set.
+            if previous.at(&group).is_none()
+                && let Some(new) = running.at(&group)
+            {
                 let _ = tree::set(previous, &group, new.clone());
             }
             let _ = tree::set(previous, &["pools", name.as_str()], kept.into());
@@ -143,31 +148,32 @@ fn rebased_candidate(
 ) -> Result<Option<DocumentOp>, ApiError> {
     let Some(old) = stored::candidate(state) else {
         let is_unreadable = state.document(Collection::Config, CANDIDATE).is_some();
-        return Ok(
-            is_unreadable.then(|| document::delete(Collection::Config, CANDIDATE, Expect::Any))
-        );
+        if is_unreadable {
+            return Ok(Some(document::delete(Collection::Config, CANDIDATE, Expect::Any)));
+        }
+        return Ok(None);
     };
     let mut new = Candidate { tree: restored.clone(), ..Candidate::clone(&old) };
     for edit in Amendment::between(running, &old.tree) {
         // It fails only if what it deletes is gone already.
         let _ = edit.apply(&mut new.tree);
     }
-    let (key, text) = (DocKey::Named(CANDIDATE.to_owned()), new.text());
     let expect = stored::unchanged_since(state, CANDIDATE);
     if new.tree == *restored {
         return Ok(Some(document::delete(Collection::Config, CANDIDATE, expect)));
     }
-    stored::put(state, Collection::Config, key, &Arc::new(new), text, expect).map(Some)
+    new.into_op(state, expect).map(Some)
 }
 
 /// Returns the problem if a rollback is overdue.
 pub(crate) fn problem(state: &State, now: UnixMs) -> Option<Problem> {
     let (pending, _) = stored::load::<Confirm>(state, Collection::Config, CONFIRM).ok()??;
-    (now.0 > pending.deadline_ms + OVERDUE_MS).then(|| {
-        let cause = format!("The unconfirmed commit by {} cannot be rolled back", pending.author);
-        let next_step = "The leader's log has the reason (TANDEM-CONFIG-REVERT-FAILED). Remove it, or correct the configuration and commit.";
-        HealthCheck::Services.warning(cause, next_step).critical_if(true)
-    })
+    if now.0 <= pending.deadline_ms + OVERDUE_MS {
+        return None;
+    }
+    let cause = format!("The unconfirmed commit by {} cannot be rolled back", pending.author);
+    let next_step = "The leader's log has the reason (TANDEM-CONFIG-REVERT-FAILED). Remove it, or correct the configuration and commit.";
+    Some(HealthCheck::Services.warning(cause, next_step).critical_if(true))
 }
 
 impl ConfigStore {
@@ -204,7 +210,9 @@ impl ConfigStore {
         };
         let comment = format!("rollback: changes by {} not confirmed in time{but}", pending.author);
         let subject = Subject::New;
-        ops.extend(rebased_candidate(&state, &running, &tree)?);
+        if let Some(op) = rebased_candidate(&state, &running, &tree)? {
+            ops.push(op);
+        }
         let plan = Plan { tree, actor: &actor, comment: &comment, ops, attempt: 0, subject };
         let (response, _) = self.execute_with_rollback(&state, plan, back_to).await?;
         Ok(Some(response.version))

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 const RULES: [&str; 2] = ["firewall", "rules"];
+const ALIASES: [&str; 2] = ["firewall", "aliases"];
 
 /// A tree without its unchanged firewall rules and reservations.
 pub(super) struct Delta {
@@ -25,9 +26,10 @@ impl Delta {
         let mut delta =
             Self { tree: tree.clone(), removed_reservations: BTreeMap::new(), removed_rules: None };
         // Rules may reference aliases, so a changed alias revalidates all of them.
-        let aliases = |tree: &Tree| tree.at(&["firewall", "aliases"]).cloned();
+        let has_same_aliases = tree.at(&ALIASES) == running.at(&ALIASES);
+        // With too many rules, the validation must see all of them to report that.
         let rules = tree.at(&RULES).and_then(Tree::members).map_or(0, Members::len);
-        if aliases(tree) == aliases(running) && rules <= FirewallConfig::ITEMS_MAX {
+        if has_same_aliases && rules <= FirewallConfig::ITEMS_MAX {
             delta.removed_rules = delta.strip_unchanged(running, &RULES);
         }
         for pool in state.pools() {
@@ -44,8 +46,10 @@ impl Delta {
     /// Strips the unchanged entries from a section; returns the keys of the deleted ones. Does nothing if either tree
     /// lacks the section.
     fn strip_unchanged(&mut self, running: &Tree, keys: &[&str]) -> Option<Vec<Arc<str>>> {
-        let (before, now) = (running.at(keys)?.members()?, self.tree.at(keys)?.members()?);
-        let (mut new, mut removed) = (Members::new(), Vec::new());
+        let before = running.at(keys)?.members()?;
+        let now = self.tree.at(keys)?.members()?;
+        let mut new = Members::new();
+        let mut removed = Vec::new();
         for item in before.diff(now) {
             match item {
                 DiffItem::Add(key, value) | DiffItem::Update { new: (key, value), .. } => {

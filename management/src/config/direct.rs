@@ -16,7 +16,7 @@ use api::types::config::{
 use api::types::history::{ArmRequest, CheckResponse, DiffResponse};
 use context::settings::{RUNNING, document};
 use model::Collection;
-use raft_store::{DocKey, DocumentOp, Expect, State};
+use raft_store::{DocumentOp, Expect, State};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -59,7 +59,8 @@ impl ConfigStore {
         to: Option<u64>,
     ) -> Result<(DiffResponse, Meta), ApiError> {
         let to = to.unwrap_or_else(|| stored::version(state));
-        let (old, new) = (tree_of(state, from)?, tree_of(state, to)?);
+        let old = tree_of(state, from)?;
+        let new = tree_of(state, to)?;
         let changes = masked_changes(&old, &new);
         let diff = DiffResponse {
             v1: from,
@@ -100,11 +101,7 @@ impl ConfigStore {
     /// [`ApiError::Internal`] if a stored tree cannot be parsed.
     pub fn check(&self, state: &State) -> Result<(CheckResponse, Meta), ApiError> {
         let running = running_tree(state)?;
-        let errors_of = |tree: &Tree| -> Vec<String> {
-            let errors = dry_run(tree, state).err().unwrap_or_default();
-            errors.iter().map(|e| format!("{}: {}", e.path, e.message)).collect()
-        };
-        let errors = errors_of(&running);
+        let errors = error_lines(&running, state);
         let mut warnings = Vec::new();
         if let Some(candidate) = candidate(state).filter(|candidate| candidate.tree != running) {
             let count = tree::differences(&running, &candidate.tree).len();
@@ -112,7 +109,7 @@ impl ConfigStore {
                 "the candidate edited by {} has {count} uncommitted changes",
                 candidate.author
             ));
-            let refused = errors_of(&candidate.tree);
+            let refused = error_lines(&candidate.tree, state);
             warnings.extend(refused.into_iter().map(|e| format!("the candidate is invalid: {e}")));
         }
         if let Some((unconfirmed, _)) = stored::load::<Confirm>(state, Collection::Config, CONFIRM)?
@@ -256,7 +253,7 @@ impl ConfigStore {
                 unconfirmed.author
             )));
         }
-        let confirm = Arc::new(Confirm {
+        let confirm = Confirm {
             deadline_ms: self.context.store.now().plus_secs(u64::from(timeout_secs)).0,
             previous: running_tree(&state)?,
             previous_version: stored::version(&state),
@@ -264,19 +261,17 @@ impl ConfigStore {
             description,
             window: true,
             kept: permissions::kept_sections(actor),
-        });
-        let key = DocKey::Named(CONFIRM.to_owned());
-
-        let ops = vec![
-            check(RUNNING, unchanged_since(&state, RUNNING)),
-            stored::put(&state, Collection::Config, key, &confirm, confirm.text(), Expect::Absent)?,
-        ];
+        };
         let pending = ConfirmPending {
             deadline: confirm.deadline_ms / 1000,
             previous_version: confirm.previous_version,
             author: confirm.author.clone(),
             description: confirm.description.clone(),
         };
+        let ops = vec![
+            check(RUNNING, unchanged_since(&state, RUNNING)),
+            confirm.into_op(&state, Expect::Absent)?,
+        ];
         let audit = AuditEvent::new("config.window_opened", "config/running")
             .after(json!({ "deadline": pending.deadline, "description": pending.description }));
         let revision = self.commit_as(actor, Write::from(ops).about(subject), audit).await?;
@@ -299,16 +294,26 @@ impl ConfigStore {
     }
 }
 
+/// Returns a line for each validation error of a tree.
+fn error_lines(tree: &Tree, state: &State) -> Vec<String> {
+    let errors = dry_run(tree, state).err().unwrap_or_default();
+    errors.iter().map(|error| format!("{}: {}", error.path, error.message)).collect()
+}
+
+fn invalid_path(error: &dyn std::fmt::Display) -> ApiError {
+    ApiError::invalid("path", error.to_string())
+}
+
+/// Returns the running tree with a user's changes. Null deletes a key, if there is one.
 fn edited(running: &Tree, changes: &[SetRequest]) -> Result<Tree, ApiError> {
-    let invalid = |error: &dyn std::fmt::Display| ApiError::invalid("path", error.to_string());
     let mut new = running.clone();
     for SetRequest { path, value } in changes {
-        let keys = keys(path).map_err(|e| invalid(&e))?;
+        let keys = keys(path).map_err(|e| invalid_path(&e))?;
         if !value.is_null() {
             tree::set(&mut new, &keys, typed(&keys, value.clone()).into())
-                .map_err(|e| invalid(&e))?;
+                .map_err(|e| invalid_path(&e))?;
         } else if new.at(&keys).is_some() {
-            tree::delete(&mut new, &keys).map_err(|e| invalid(&e))?;
+            tree::delete(&mut new, &keys).map_err(|e| invalid_path(&e))?;
         }
     }
     tree::check_depth(running, &new)?;
@@ -320,11 +325,12 @@ fn edited(running: &Tree, changes: &[SetRequest]) -> Result<Tree, ApiError> {
 fn amendments(tree: &Tree, values: &[SetRequest]) -> Result<Vec<Amendment>, ApiError> {
     let mut all = Vec::new();
     for SetRequest { path, value } in values {
-        let keys = keys(path).map_err(|e| ApiError::invalid("path", e.to_string()))?;
-        let current = tree.at(&keys);
-        if current != Some(&value.clone().into())
-            && (current.is_some() || value.as_str() != Some(""))
-        {
+        let keys = keys(path).map_err(|e| invalid_path(&e))?;
+        let is_unchanged = match tree.at(&keys) {
+            Some(current) => *current == Tree::from(value.clone()),
+            None => value.as_str() == Some(""),
+        };
+        if !is_unchanged {
             let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
             all.push(Amendment::put(&keys, value)?);
         }

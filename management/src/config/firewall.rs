@@ -26,22 +26,29 @@ pub(super) async fn firewall_errors(
     compiled: &Compiled,
 ) -> Vec<FieldError> {
     let Some(plane) = &context.dataplane else { return Vec::new() };
+    let wanted = &compiled.config.firewall;
+    let running = settings::running(state);
     // The kernel has already accepted an unchanged firewall.
-    let (wanted, running) = (&compiled.config.firewall, settings::running(state));
     if *wanted == running.config.firewall {
         return Vec::new();
     }
+    // Rules are independent, so checking the new ones is enough. Another GeoIP file, however, may lack the country of
+    // any rule.
     let is_same_file = wanted.countries_file == running.config.firewall.countries_file;
     let new = if is_same_file { &compiled.new_firewall } else { wanted };
-    // Syntax errors were reported earlier. Rules are independent, so checking the new ones is enough.
-    let Some(firewall) = new.plan().ok().filter(|firewall| !firewall.is_empty()) else {
+    // Syntax errors were reported earlier.
+    let Ok(firewall) = new.plan() else { return Vec::new() };
+    if firewall.is_empty() {
         return Vec::new();
-    };
-    let checked = async {
-        check_countries(&firewall, wanted.countries_file()).await?;
-        plane.check_firewall(&firewall, &cluster_access(state)).await.map_err(|e| e.to_string())
-    };
-    checked.await.err().map(|why| FieldError::new("firewall", why)).into_iter().collect()
+    }
+    if let Err(why) = check_countries(&firewall, wanted.countries_file()).await {
+        return vec![FieldError::new("firewall", why)];
+    }
+    let checked = plane.check_firewall(&firewall, &cluster_access(state)).await;
+    match checked {
+        Ok(()) => Vec::new(),
+        Err(error) => vec![FieldError::new("firewall", error.to_string())],
+    }
 }
 
 /// Rejects rules for a country that has no address in this node's GeoIP database.
@@ -64,8 +71,10 @@ fn amendments(before: &FirewallConfig, after: &FirewallConfig) -> Result<Vec<Ame
     }
     if before.max_states != after.max_states {
         let keys = ["firewall", "max_states"];
-        let put = |max| Amendment::put(&keys, &max);
-        all.push(after.max_states.map_or_else(|| Ok(Amendment::remove(&keys)), put)?);
+        all.push(match after.max_states {
+            Some(max) => Amendment::put(&keys, &max)?,
+            None => Amendment::remove(&keys),
+        });
     }
     items("rules", &before.rules, &after.rules, &mut all)?;
     items("nat", &before.nat, &after.nat, &mut all)?;
@@ -74,6 +83,7 @@ fn amendments(before: &FirewallConfig, after: &FirewallConfig) -> Result<Vec<Ame
     Ok(all)
 }
 
+/// Appends to `all` the amendments for one kind of firewall object, such as `rules`.
 fn items<T: PartialEq + Serialize>(
     kind: &str,
     before: &ById<T>,

@@ -3,9 +3,9 @@
 use api::types::config::{path, route_key};
 use api::types::{Configuration, FieldError};
 use context::{NodeContext, settings};
-use dataplane::Interfaces;
+use dataplane::{Interfaces, Link};
 use gateway::kernel::shared_addresses::Host;
-use model::{Node, NodeRole, StaticRoute};
+use model::{Node, NodeRole};
 use raft_store::State;
 use services::routing::interfaces::{
     OtherMember, Refusal, diverts, other_default_route, others_with_routes, refusals,
@@ -17,26 +17,31 @@ use std::net::IpAddr;
 /// Rejects settings for nodes that are not members. Existing settings pass, so that a member can be removed before its
 /// settings.
 pub(super) fn unknown_nodes(config: &Configuration, state: &State) -> Vec<FieldError> {
-    let before = settings::running(state);
-    let before = &before.config.nodes;
-    let is_known =
-        |name: &String| before.contains_key(name) || state.nodes().any(|node| node.name == *name);
-    let unknown = config.nodes.keys().filter(|name| !is_known(name));
-    let error = |name: &String| {
-        let location = path(&["nodes", name]);
-        FieldError::new(location, format!("there is no member named {name:?}"))
-    };
-    let mut errors: Vec<_> = unknown.map(error).collect();
-    let neighbors = &settings::running(state).config.bgp.neighbors;
-    for (id, neighbor) in
-        config.bgp.neighbors.iter().filter(|(id, new)| neighbors.get(*id) != Some(new))
-    {
-        if let Some(name) = neighbor.node.as_ref().filter(|name| !is_known(name)) {
+    let running = settings::running(state);
+    let before = &running.config;
+    let mut errors = Vec::new();
+    for name in config.nodes.keys() {
+        if !is_known_node(name, before, state) {
+            let location = path(&["nodes", name]);
+            errors.push(FieldError::new(location, format!("there is no member named {name:?}")));
+        }
+    }
+    for (id, neighbor) in &config.bgp.neighbors {
+        let is_changed = before.bgp.neighbors.get(id) != Some(neighbor);
+        if is_changed
+            && let Some(name) = &neighbor.node
+            && !is_known_node(name, before, state)
+        {
             let location = path(&["bgp", "neighbors", id, "node"]);
             errors.push(FieldError::new(location, format!("there is no member named {name:?}")));
         }
     }
     errors
+}
+
+/// Returns whether a node is a member, or has settings in the `running` configuration.
+fn is_known_node(name: &str, running: &Configuration, state: &State) -> bool {
+    running.nodes.contains_key(name) || state.nodes().any(|node| node.name == name)
 }
 
 /// Returns the member other than `node` whose Raft address is `address`.
@@ -75,7 +80,8 @@ pub(super) async fn interface_errors(
     config: &Configuration,
 ) -> Vec<FieldError> {
     let running = settings::running(state);
-    let (before, name) = (&running.config, &context.config.name);
+    let before = &running.config;
+    let name = &context.config.name;
     let is_same =
         before.nodes.get(name) == config.nodes.get(name) && before.routes == config.routes;
     if !context.has_kernel() || is_same {
@@ -90,14 +96,11 @@ pub(super) async fn interface_errors(
         Err(error) => return vec![FieldError::new("nodes", error.to_string())],
     };
     let members = others_with_routes(state, name, &links).await;
-    let refused = |config: &Configuration| {
-        let mut wanted = config.links_of(name);
-        let mut refused = remove_diverting_addresses(&mut wanted, &links, &members);
-        refused.extend(refusals(wanted, &links, &context.config));
-        refused
-    };
+    let now_refused = refused_settings(context, config, &links, &members);
+    let already_refused = refused_settings(context, before, &links, &members);
     let mut refused: BTreeSet<Refusal> =
-        refused(config).difference(&refused(before)).cloned().collect();
+        now_refused.difference(&already_refused).cloned().collect();
+    // A node's first gateway must not compete with a default route that the host has from elsewhere.
     let route = config.default_route_of(name);
     if let Some(interface) = route.as_ref().and_then(|route| route.interface.clone())
         && before.default_route_of(name).is_none()
@@ -105,16 +108,29 @@ pub(super) async fn interface_errors(
     {
         refused.insert(Refusal { interface, setting: "gateway", why });
     }
-    let error = |Refusal { interface, setting, why }: Refusal| {
+    let mut errors = Vec::new();
+    for Refusal { interface, setting, why } in refused {
         let keys = ["nodes", name.as_str(), "interfaces", &interface];
         let dot = if setting.is_empty() { "" } else { "." };
-        FieldError::new(format!("{}{dot}{setting}", path(&keys)), why)
-    };
-    let mut errors: Vec<_> = refused.into_iter().map(error).collect();
+        errors.push(FieldError::new(format!("{}{dot}{setting}", path(&keys)), why));
+    }
     if context.config.role == NodeRole::Data {
         errors.extend(route_errors(before, config, &members));
     }
     errors
+}
+
+/// Returns the interface settings in `config` that this host, which has `links`, would not apply.
+fn refused_settings(
+    context: &NodeContext,
+    config: &Configuration,
+    links: &[Link],
+    members: &[OtherMember],
+) -> BTreeSet<Refusal> {
+    let mut wanted = config.links_of(&context.config.name);
+    let mut refused = remove_diverting_addresses(&mut wanted, links, members);
+    refused.extend(refusals(wanted, links, &context.config));
+    refused
 }
 
 /// Returns the new conflicts between this host's addresses and those of groups, CGNAT and RADIUS.
@@ -127,18 +143,21 @@ pub(super) fn address_errors(
     let known = host.errors(state, &settings::running(state).config);
     let mut errors = host.errors(&compiled.after, &compiled.config);
     errors.retain(|error| !known.contains(error));
-    errors.extend(compiled.after.groups().filter_map(|new| {
-        let old = state
-            .group(new.id)
-            .filter(|old| old.owner == Some(context.me) && old.core_address != new.core_address)?;
-        let holder =
-            context.holder(new.core_address, state).filter(|node| node.id != context.me)?;
-        let why = format!(
-            "is the own address of {}; choose a spare one, or move the group there first",
-            holder.name
-        );
-        Some(FieldError::new(format!("groups.{}.core_address", old.name), why))
-    }));
+    // A group that is active here must not get another member's address as its core address.
+    for new in compiled.after.groups() {
+        let Some(old) = state.group(new.id) else { continue };
+        if old.owner == Some(context.me)
+            && old.core_address != new.core_address
+            && let Some(holder) = context.holder(new.core_address, state)
+            && holder.id != context.me
+        {
+            let why = format!(
+                "is the own address of {}; choose a spare one, or move the group there first",
+                holder.name
+            );
+            errors.push(FieldError::new(format!("groups.{}.core_address", old.name), why));
+        }
+    }
     errors
 }
 
@@ -148,14 +167,20 @@ fn route_errors(
     config: &Configuration,
     members: &[OtherMember],
 ) -> Vec<FieldError> {
-    let refused = |config: &Configuration| -> BTreeSet<(String, String)> {
-        let why = |route: StaticRoute| {
-            Some((route_key(route.destination, route.table), diverts(&route, members)?))
-        };
-        config.static_routes().into_iter().filter_map(why).collect()
-    };
-    let (before, now) = (refused(before), refused(config));
-    let error =
-        |(key, why): &(String, String)| FieldError::new(path(&["routes", key]), why.clone());
-    now.difference(&before).map(error).collect()
+    let before = diverting_routes(before, members);
+    let now = diverting_routes(config, members);
+    now.difference(&before)
+        .map(|(key, why)| FieldError::new(path(&["routes", key]), why.clone()))
+        .collect()
+}
+
+/// Returns the key of each static route that diverts traffic for one of `members`, with the reason.
+fn diverting_routes(config: &Configuration, members: &[OtherMember]) -> BTreeSet<(String, String)> {
+    let mut all = BTreeSet::new();
+    for route in config.static_routes() {
+        if let Some(why) = diverts(&route, members) {
+            all.insert((route_key(route.destination, route.table), why));
+        }
+    }
+    all
 }

@@ -21,8 +21,11 @@ pub(super) fn address_error(config: &Configuration, state: &State) -> Option<Fie
     let links = config.nodes.keys().flat_map(|node| config.links_of(node));
     let is_taken = links.flat_map(|link| link.addresses).any(|own| own.addr() == address)
         || (is_new && cluster_access(state).addresses.contains(&address));
+    if !is_taken {
+        return None;
+    }
     let why = "is the address of a cluster member: L2TP needs an address of its own";
-    is_taken.then(|| FieldError::new("l2tp.address", why))
+    Some(FieldError::new("l2tp.address", why))
 }
 
 /// Refuses a new endpoint address that this node or its router has on the core. The active node would claim it by ARP.
@@ -31,12 +34,15 @@ pub(super) fn core_address_error(
     state: &State,
     config: &L2tpConfig,
 ) -> Option<FieldError> {
-    let address =
-        config.address.filter(|_| config.address != running(state).config.l2tp.address)?;
+    let address = config.address?;
+    if config.address == running(state).config.l2tp.address {
+        return None;
+    }
     let next_hop = context.eligibility.findings().borrow().routes.next_hop;
     let holder = match context.holder(address, state) {
-        Some(node) => &node.name,
-        None => next_hop.filter(|hop| hop.router == address).map(|_| "the core router")?,
+        Some(node) => node.name.as_str(),
+        None if next_hop.is_some_and(|hop| hop.router == address) => "the core router",
+        None => return None,
     };
     Some(FieldError::new(
         "l2tp.address",
@@ -50,7 +56,9 @@ pub(super) fn warnings(
     Configuration { l2tp: config, uplinks, .. }: &Configuration,
 ) -> Vec<FieldError> {
     let mut all = Vec::new();
-    if let Some(address) = config.address.filter(|_| !uplinks.policies.is_empty()) {
+    if let Some(address) = config.address
+        && !uplinks.policies.is_empty()
+    {
         let mut matches =
             uplinks.policies.values().flat_map(|policy| policy.packets().unwrap_or_default());
         if !matches.any(|packets| packets.networks[0] == Some(IpAddr::V4(address).into())) {
@@ -83,7 +91,11 @@ fn effect(
 ) -> Option<(String, &'static str)> {
     const ENDS: &str = "ends tunnels and disconnects their subscribers";
     let peer = tunnel.saved.head.peer.ip();
-    let (name, lac) = old.lac(peer).filter(|_| old.address == Some(tunnel.address))?;
+    // A tunnel to an earlier endpoint address is not affected by this change.
+    if old.address != Some(tunnel.address) {
+        return None;
+    }
+    let (name, lac) = old.lac(peer)?;
     let group =
         after.groups().find(|group| new.group.as_ref().is_none_or(|name| *name == group.name));
     if new.address != old.address {
@@ -98,9 +110,10 @@ fn effect(
             path(&["l2tp", "lacs", name, "secret"]),
             "keeps open tunnels, but their hidden AVPs need the new secret at once",
         )),
-        Some(_) => (new.mtu != old.mtu).then(|| {
-            ("l2tp.mtu".to_owned(), "applies only to new calls, and sessions keep their MTU")
-        }),
+        Some(_) if new.mtu != old.mtu => {
+            Some(("l2tp.mtu".to_owned(), "applies only to new calls, and sessions keep their MTU"))
+        }
+        Some(_) => None,
     }
 }
 

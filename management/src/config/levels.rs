@@ -36,18 +36,27 @@ pub(super) fn find(tree: &Tree, pattern: &str) -> Vec<String> {
     found
 }
 
+/// Appends to `found` the paths that match `pattern` in the subtree at the path `keys`. In a pattern, `*` matches any
+/// key or item, and `=word` matches that value.
 fn walk(tree: &Tree, pattern: &[&str], keys: &[&str], found: &mut Vec<String>) {
-    let Some((&segment, rest)) = pattern.split_first() else { return found.push(path(keys)) };
+    let Some((&segment, rest)) = pattern.split_first() else {
+        found.push(path(keys));
+        return;
+    };
     match tree {
         Tree::Section(_) => {
-            let members = tree.members().into_iter().flatten();
-            for (key, member) in members.filter(|(key, _)| segment == "*" || segment == &***key) {
-                walk(member, rest, &[keys, &[&**key]].concat(), found);
+            for (key, member) in tree.members().into_iter().flatten() {
+                let key: &str = key;
+                if segment == "*" || segment == key {
+                    walk(member, rest, &[keys, &[key]].concat(), found);
+                }
             }
         }
         // Errors name a list as a whole.
         Tree::Value(Value::Array(items)) if segment == "*" => {
-            items.iter().for_each(|item| walk(&item.clone().into(), rest, keys, found));
+            for item in items {
+                walk(&item.clone().into(), rest, keys, found);
+            }
         }
         Tree::Value(Value::String(word)) if segment.strip_prefix('=') == Some(word) => {
             found.push(path(keys));

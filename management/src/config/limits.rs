@@ -3,7 +3,7 @@
 use super::stored::{self, CONFIRM, Confirm};
 use super::tree::Tree;
 use crate::subscribers::limits::survey::Survey;
-use api::types::config::{LimitNode, LimitTree, path};
+use api::types::config::{LimitTree, path};
 use api::types::{Configuration, FieldError};
 use context::NodeContext;
 use context::settings::{limit_tree, running};
@@ -27,7 +27,8 @@ fn is_rollback(tree: &Tree, state: &State) -> bool {
 ///
 /// The guarantees from LibreQoS do not count: their import replaces them only after the commit of the new rates.
 pub(super) fn guarantee_errors(
-    (tree, config): (&Tree, &Configuration),
+    tree: &Tree,
+    config: &Configuration,
     before: &State,
     after: &State,
 ) -> Vec<FieldError> {
@@ -47,16 +48,19 @@ pub(super) fn shortfalls(
     if config.limits.is_empty() || !after.plans().has_guarantees() {
         return Vec::new();
     }
-    let (old_tree, (new_tree, _)) = (limit_tree(before), LimitTree::compile(&config.limits));
-    let [old, new] = [(before, &*old_tree), (after, &new_tree)]
-        .map(|(state, tree)| Survey::of_customers(state.subscribers().filter(counts), state, tree));
+    let old_tree = limit_tree(before);
+    let (new_tree, _) = LimitTree::compile(&config.limits);
+    let old = Survey::of_customers(before.subscribers().filter(counts), before, &old_tree);
+    let new = Survey::of_customers(after.subscribers().filter(counts), after, &new_tree);
     let mut errors = Vec::new();
     for limit in new_tree.limits() {
-        let shortfall =
-            |survey: &Survey, limit: &LimitNode| survey.members(limit).shortfall_bps(limit);
-        let known = old_tree.get(&limit.name).map_or([0; 2], |limit| shortfall(&old, limit));
+        let old_shortfall = match old_tree.get(&limit.name) {
+            Some(old_limit) => old.members(old_limit).shortfall_bps(old_limit),
+            None => [0; 2],
+        };
+        let new_shortfall = new.members(limit).shortfall_bps(limit);
         for (direction, key, why) in new.members(limit).excesses(limit) {
-            if shortfall(&new, limit)[direction] > known[direction] {
+            if new_shortfall[direction] > old_shortfall[direction] {
                 errors.push(FieldError::new(path(&["limits", &limit.name, key]), why));
             }
         }
@@ -76,7 +80,10 @@ pub(super) fn departures(config: &Configuration, state: &State) -> Vec<FieldErro
     for session in state.sessions() {
         let Some((old, _)) = old_tree.of_session(session) else { continue };
         let new = new_tree.of_session(session);
-        if !new.is_some_and(|(new, _)| new_tree.upwards(new).any(|limit| limit.name == old.name)) {
+        // A session that moves to a limit below its old one still counts towards the old one.
+        let stays =
+            new.is_some_and(|(new, _)| new_tree.upwards(new).any(|limit| limit.name == old.name));
+        if !stays {
             *counts.entry(&old.name).or_default() += 1;
         }
     }
@@ -89,17 +96,19 @@ pub(super) fn departures(config: &Configuration, state: &State) -> Vec<FieldErro
 /// Names the limits' access ports that this node lacks. Port numbers are the same on all data nodes; a witness knows none.
 pub(crate) fn unknown_ports(context: &NodeContext, config: &Configuration) -> Vec<FieldError> {
     let own = Vec::from_iter(context.access_ports().map(|access| access.port));
-    let is_unknown = |text: &&String| {
-        !own.is_empty() && text.parse::<Line>().is_ok_and(|line| !own.contains(&line.port.0))
-    };
-    let ports = config.limits.iter().flat_map(|(name, limit)| {
-        limit.ports.iter().filter(is_unknown).map(move |port| {
-            let why = format!(
-                "{} has no access port {port}, so that matches nobody",
-                context.config.name
-            );
-            FieldError::new(path(&["limits", name, "ports"]), why)
-        })
-    });
-    ports.take(ERRORS_MAX).collect()
+    if own.is_empty() {
+        return Vec::new();
+    }
+    let mut errors = Vec::new();
+    for (name, limit) in &config.limits {
+        for port in &limit.ports {
+            let is_unknown = port.parse::<Line>().is_ok_and(|line| !own.contains(&line.port.0));
+            if is_unknown && errors.len() < ERRORS_MAX {
+                let node = &context.config.name;
+                let why = format!("{node} has no access port {port}, so that matches nobody");
+                errors.push(FieldError::new(path(&["limits", name, "ports"]), why));
+            }
+        }
+    }
+    errors
 }

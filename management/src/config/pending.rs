@@ -34,6 +34,10 @@ impl ConfigStore {
         let is_nat = |path: &[String]| path.get(1).is_some_and(|key| key == "nat");
         let sections: BTreeSet<String> =
             paths.iter().filter_map(|path| path.first().cloned()).collect();
+        let author = match &candidate {
+            Some(candidate) if !changes.is_empty() => Some(candidate.author.clone()),
+            Some(_) | None => None,
+        };
         Ok(Pending {
             firewall: paths.iter().any(|path| in_firewall(path) && !is_nat(path)),
             nat: paths.iter().any(|path| in_firewall(path) && is_nat(path)),
@@ -42,7 +46,7 @@ impl ConfigStore {
             pending: !changes.is_empty(),
             sections: sections.into_iter().collect(),
             count: changes.len(),
-            author: candidate.as_ref().filter(|_| !changes.is_empty()).map(|c| c.author.clone()),
+            author,
             version: stored::version(state),
             confirm_deadline: confirm.map(|(c, _)| c.deadline_ms / 1000),
         })
@@ -95,6 +99,7 @@ impl Watcher {
             }
             tokio::select! {
                 changed = self.applied.changed() => changed.ok()?,
+                // This returns only when the store stops and closes the channel.
                 _ = self.raft.wait_for(|_| false) => return None,
             }
             clock::until(Some(clock::now() + CHECK_INTERVAL)).await;

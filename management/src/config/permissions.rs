@@ -31,29 +31,48 @@ fn forbidden(actor: &Actor) -> BTreeMap<&'static str, Vec<Permission>> {
 fn differs(section: &str, before: &Tree, after: &Tree) -> bool {
     let keys: Vec<&str> = section.split('.').collect();
     // Only this part of the tree is parsed. Its parent may have thousands of rules, or be invalid for another reason.
-    let part = |tree: &Tree| {
-        let depth = (1..keys.len())
-            .find(|depth| tree.at(&keys[..*depth]).is_some_and(|at| at.members().is_none()));
-        let keys = &keys[..depth.unwrap_or(keys.len())];
-        tree.at(keys).map(|value| (keys, value.clone()))
+    let old = part(before, &keys);
+    let new = part(after, &keys);
+    if old == new {
+        return false;
+    }
+    match normalised(old) {
+        Some(old) => Some(old) != normalised(new),
+        None => true,
+    }
+}
+
+/// Returns the subtree at the path `keys`, with that path. If the path leads through a value, returns that value and
+/// its path instead.
+fn part<'a>(tree: &'a Tree, keys: &'a [&'a str]) -> Option<(&'a [&'a str], &'a Tree)> {
+    for depth in 1..keys.len() {
+        let parent = tree.at(&keys[..depth])?;
+        if parent.members().is_none() {
+            return Some((&keys[..depth], parent));
+        }
+    }
+    Some((keys, tree.at(keys)?))
+}
+
+/// Returns the canonical JSON of a configuration that has only this [`part`]; `None` if that cannot be parsed.
+fn normalised(part: Option<(&[&str], &Tree)>) -> Option<Value> {
+    let tree = match part {
+        Some((keys, value)) => {
+            keys.iter().rfold(Value::from(value), |inner, key| json!({ *key: inner }))
+        }
+        None => json!({}),
     };
-    let normalised = |part: Option<(&[&str], Tree)>| {
-        let tree = part.map_or_else(
-            || json!({}),
-            |(keys, value)| keys.iter().rfold(Value::from(&value), |all, key| json!({ *key: all })),
-        );
-        serde_json::to_value(serde_json::from_value::<Configuration>(tree).ok()?).ok()
-    };
-    let (old, new) = (part(before), part(after));
-    old != new && normalised(old).is_none_or(|old| Some(old) != normalised(new))
+    let config = serde_json::from_value::<Configuration>(tree).ok()?;
+    serde_json::to_value(config).ok()
 }
 
 /// Refuses the request if it affects a section that the actor may not change. `advice` is the next step.
 fn deny(actor: &Actor, is_affected: impl Fn(&str) -> bool, advice: &str) -> Result<(), ApiError> {
     let mut reasons = Vec::new();
-    for (section, missing) in
-        forbidden(actor).into_iter().filter(|(section, _)| is_affected(section))
-    {
+    for (section, missing) in forbidden(actor) {
+        if !is_affected(section) {
+            continue;
+        }
         let needs = missing.iter().map(|p| p.as_str()).collect::<Vec<_>>().join(", ");
         tracing::info!(
             event = "TANDEM-API-DENIED",

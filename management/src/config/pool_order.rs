@@ -36,9 +36,13 @@ pub(super) fn of(pool: &Pool, state: &State) -> u32 {
     }
     let deleted = deleted(state);
     let restored = deleted.iter().find(|old| old.name == pool.name && old.range == pool.range);
+    if let Some(restored) = restored {
+        return restored.order;
+    }
+    // The positions of deleted pools stay reserved, since a rollback may restore them.
     let others = state.pools_of(pool.group, pool.service).map(|other| other.options.order);
     let last = others.chain(deleted.iter().map(|old| old.order)).max();
-    restored.map(|old| old.order).or(last.map(|last| last.saturating_add(1))).unwrap_or(0)
+    last.map_or(0, |last| last.saturating_add(1))
 }
 
 /// Returns the operation that remembers the pools that `commands` delete.
@@ -48,8 +52,11 @@ pub(super) fn remember(commands: &[Command], state: &State) -> Option<DocumentOp
         let pool = state.pool(name)?;
         Some(Deleted { name: name.clone(), range: pool.range, order: pool.options.order })
     });
-    let mut removed = removed.peekable();
-    removed.peek()?;
-    let all: Vec<_> = removed.chain(deleted(state)).take(DELETED_MAX).collect();
+    let mut all = Vec::from_iter(removed);
+    if all.is_empty() {
+        return None;
+    }
+    all.extend(deleted(state));
+    all.truncate(DELETED_MAX);
     Some(document::put(Collection::Config, KEY, &all, Expect::Any))
 }

@@ -34,27 +34,44 @@ struct Credential<'a> {
     recipient: Vec<Value>,
 }
 
+/// Returns the secrets that `tree` has for one entry of [`CREDENTIALS`].
 fn credentials<'a>(
     tree: &'a Tree,
     (objects, secret, recipient): (&'a str, &'a str, &[&'a str]),
 ) -> Vec<Credential<'a>> {
     let keys: Vec<&str> = objects.split('.').collect();
-    let objects = match keys.strip_suffix(&["*"]) {
+    let objects: Vec<Vec<&'a str>> = match keys.strip_suffix(&["*"]) {
         Some(parent) => {
             let names = tree.at(parent).and_then(Tree::members).into_iter().flatten();
             names.map(|(name, _)| [parent, &[&**name]].concat()).collect()
         }
         None => vec![keys],
     };
-    let credential = |object: Vec<&'a str>| {
-        let keys = |key: &'a str| [&object[..], &[key]].concat();
-        let value = |key| tree.at(&keys(key)).map_or_else(|| default_at(&keys(key)), Value::from);
-        let recipient = recipient.iter().copied().map(value).collect();
-        Credential { keys: keys(secret), secret: value(secret), recipient }
-    };
-    objects.into_iter().map(credential).filter(|one| !one.secret.is_null()).collect()
+    let mut all = Vec::new();
+    for object in objects {
+        let value = value_or_default(tree, &object, secret);
+        if value.is_null() {
+            continue;
+        }
+        all.push(Credential {
+            keys: [&object[..], &[secret]].concat(),
+            secret: value,
+            recipient: recipient.iter().map(|key| value_or_default(tree, &object, key)).collect(),
+        });
+    }
+    all
 }
 
+/// Returns the value of `key` in the object at the path `object`, or its default.
+fn value_or_default(tree: &Tree, object: &[&str], key: &str) -> Value {
+    let keys = [object, &[key]].concat();
+    match tree.at(&keys) {
+        Some(value) => Value::from(value),
+        None => default_at(&keys),
+    }
+}
+
+/// Returns whether a request has the secret at any depth.
 fn contains(request: &Value, secret: &Value) -> bool {
     let members = request.as_object().into_iter().flat_map(|object| object.values());
     let mut inner = members.chain(request.as_array().into_iter().flatten());
@@ -68,9 +85,9 @@ fn errors(old: &Tree, new: &Tree, request: &[&Value]) -> Vec<FieldError> {
     for kind @ (_, _, settings) in CREDENTIALS {
         let stored = credentials(old, kind);
         for Credential { keys, secret, recipient } in credentials(new, kind) {
-            if !stored.iter().any(|old| old.secret == secret && old.recipient == recipient)
-                && !request.iter().any(|value| contains(value, &secret))
-            {
+            let has_same_recipient =
+                stored.iter().any(|old| old.secret == secret && old.recipient == recipient);
+            if !has_same_recipient && !request.iter().any(|value| contains(value, &secret)) {
                 let why = format!(
                     "is stored for another server: enter it again together with the new {}, or delete it first",
                     settings.join(" or ")
@@ -107,15 +124,18 @@ pub fn unmasked(
     request: &Value,
     old: &Value,
 ) -> Result<Value, ApiError> {
-    let in_tree = |object: &Value| {
-        let mut all = Tree::default();
-        tree::set(&mut all, keys, object.clone().into()).map_err(crate::errors::internal)?;
-        Ok::<_, ApiError>(all)
-    };
     let mut new = secrets::unmasked(keys, request.clone(), old);
     urls::restore(&secrets::owned(keys), &mut new, old)
         .map_err(|errors| ApiError::Invalid { errors })?;
-    check(actor, &in_tree(old)?, &in_tree(&new)?, &[request]).map(|()| new)
+    check(actor, &tree_with(keys, old)?, &tree_with(keys, &new)?, &[request])?;
+    Ok(new)
+}
+
+/// Returns a tree that has only `object`, at the path `keys`.
+fn tree_with(keys: &[&str], object: &Value) -> Result<Tree, ApiError> {
+    let mut all = Tree::default();
+    tree::set(&mut all, keys, object.clone().into()).map_err(crate::errors::internal)?;
+    Ok(all)
 }
 
 #[cfg(test)]

@@ -125,6 +125,21 @@ fn child_schema(schema: &'static Value, key: &str) -> Option<&'static Value> {
     named.or_else(|| schema.get("additionalProperties")).or_else(|| schema.get("items"))
 }
 
+/// Continues [`walk`] in the member or item `key` of a value whose schema is `parent`.
+fn walk_child(
+    key: String,
+    value: &mut Value,
+    parent: &'static Value,
+    keys: &mut Vec<String>,
+    at: &mut impl FnMut(&[String], &mut Value),
+) {
+    let Some(schema) = child_schema(parent, &key) else { return };
+    keys.push(key);
+    walk(value, schema, keys, at);
+    keys.pop();
+}
+
+/// Calls `at` for each secret in `value` that is set. `value` is at the path `keys`, and has this `schema`.
 fn walk(
     value: &mut Value,
     schema: &'static Value,
@@ -138,18 +153,16 @@ fn walk(
         }
         return;
     }
-    let mut inner = |key: String, value: &mut Value| {
-        let Some(schema) = child_schema(schema, &key) else { return };
-        keys.push(key);
-        walk(value, schema, keys, at);
-        keys.pop();
-    };
     match value {
         Value::Object(object) => {
-            object.iter_mut().for_each(|(key, value)| inner(key.clone(), value));
+            for (key, member) in object {
+                walk_child(key.clone(), member, schema, keys, at);
+            }
         }
         Value::Array(items) => {
-            items.iter_mut().enumerate().for_each(|(i, item)| inner(i.to_string(), item));
+            for (index, item) in items.iter_mut().enumerate() {
+                walk_child(index.to_string(), item, schema, keys, at);
+            }
         }
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
     }

@@ -30,7 +30,9 @@ pub(super) async fn service_errors(
     errors.extend(proxy_port_errors(config, state));
     let refusals = join_all(changes.iter().map(Change::refusal)).await;
     for (change, refusal) in changes.iter().zip(refusals) {
-        errors.extend(refusal.map(|why| FieldError::new(change.daemon.section, why)));
+        if let Some(why) = refusal {
+            errors.push(FieldError::new(change.daemon.section, why));
+        }
     }
     errors
 }
@@ -75,7 +77,8 @@ pub(super) async fn missing_daemons(
     let nodes = join_all(data.map(query)).await;
     let mut warnings = Vec::new();
     for Change { daemon, .. } in changes {
-        let (mut installed, mut missing_on) = (0, Vec::new());
+        let mut installed = 0;
+        let mut missing_on = Vec::new();
         for (node, services) in &nodes {
             match services.iter().find(|service| service.name == daemon.name) {
                 Some(service) if service.installed => installed += 1,
@@ -89,7 +92,8 @@ pub(super) async fn missing_daemons(
         if installed == 0 {
             return Err(not_installed(daemon));
         }
-        let (program, advice) = (daemon.program(), api::install_advice(daemon.tool.package));
+        let program = daemon.program();
+        let advice = api::install_advice(daemon.tool.package);
         let nodes = missing_on.join(" and ");
         let why = format!("{program} is missing on {nodes}: {advice} there");
         warnings.push(FieldError::new(daemon.section, why));
@@ -100,9 +104,8 @@ pub(super) async fn missing_daemons(
 impl ConfigStore {
     /// Returns warnings about data nodes that lack a daemon which the candidate configures.
     pub async fn missing_services(&self, state: &State) -> Vec<FieldError> {
-        let (Some(candidate), Ok(running)) = (stored::candidate(state), running_tree(state)) else {
-            return Vec::new();
-        };
+        let Some(candidate) = stored::candidate(state) else { return Vec::new() };
+        let Ok(running) = running_tree(state) else { return Vec::new() };
         let is_same = |daemon: &&Daemon| {
             let keys: Vec<_> = daemon.section.split('.').collect();
             candidate.tree.at(&keys) == running.at(&keys)

@@ -3,8 +3,8 @@
 use super::affected::validate;
 use super::commit::dry_run;
 use super::stored::{
-    CANDIDATE, CONFIRM, Candidate, Confirm, candidate, load, put, running_tree, unchanged_since,
-    version,
+    CANDIDATE, CONFIRM, Candidate, Confirm, candidate, candidate_tree, load, running_tree,
+    unchanged_since, version,
 };
 use super::tree::Tree;
 use super::urls::UrlVisibility;
@@ -21,7 +21,7 @@ use api::types::config::{
 use context::NodeContext;
 use context::settings::{RUNNING, document};
 use model::{Collection, Revision};
-use raft_store::{DocKey, Expect, State};
+use raft_store::{Expect, State};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use std::sync::Arc;
@@ -32,10 +32,10 @@ pub(super) const TRIES: u64 = 8;
 /// Returns the document that versions the tree `key`, and its revision. Falls back to the running document if the tree
 /// has none.
 fn subject(state: &State, key: &str) -> (Subject, Revision) {
-    let of = |key| Some(state.document(Collection::Config, key)?.modified);
-    let own = of(key).map(|revision| (key, revision));
-    let (key, revision) = own.unwrap_or((RUNNING, Revision(version(state))));
-    (Subject::document(Collection::Config, key), revision)
+    match state.document(Collection::Config, key) {
+        Some(own) => (Subject::document(Collection::Config, key), own.modified),
+        None => (Subject::document(Collection::Config, RUNNING), Revision(version(state))),
+    }
 }
 
 /// Returns the document that versions the tree `key`, after checking `If-Match` against its revision.
@@ -90,8 +90,7 @@ impl ConfigStore {
     /// [`ApiError::Internal`] if a stored tree cannot be parsed.
     pub fn view_candidate(&self, state: &State) -> Result<(ConfigView, Meta), ApiError> {
         let running = running_tree(state)?;
-        let edited = candidate(state);
-        let tree = edited.map_or_else(|| running.clone(), |edited| edited.tree.clone());
+        let tree = candidate_tree(state, &running);
         self.view_of(state, &tree, tree != running, CANDIDATE)
     }
 
@@ -126,7 +125,10 @@ impl ConfigStore {
         let edited = candidate(state);
         let candidate = edited.as_ref().map_or_else(|| running.clone(), |c| c.tree.clone());
         let changes = masked_changes(&running, &candidate);
-        let editors = edited.filter(|_| !changes.is_empty()).map(|edited| edited.editors.clone());
+        let editors = match edited {
+            Some(edited) if !changes.is_empty() => edited.editors.clone(),
+            Some(_) | None => Vec::new(),
+        };
         let (warnings, errors) = validate(&candidate, state);
         let response = CompareResponse {
             count: changes.len(),
@@ -134,7 +136,7 @@ impl ConfigStore {
             errors,
             warnings,
             changes,
-            editors: editors.unwrap_or_default(),
+            editors,
         };
         Ok((response, Meta::at(state.applied()).of(subject(state, CANDIDATE).1)))
     }
@@ -275,7 +277,7 @@ impl ConfigStore {
             let state = self.fresh().await?;
             let subject = check_version(&state, CANDIDATE, actor)?;
             let running = running_tree(&state)?;
-            let old = candidate(&state).map_or_else(|| running.clone(), |old| old.tree.clone());
+            let old = candidate_tree(&state, &running);
             let mut tree = old.clone();
             change(&mut tree, &old)?;
             tree::check_depth(&old, &tree)?;
@@ -286,16 +288,15 @@ impl ConfigStore {
                 .after(changes_json(&masked_changes(&old, &tree))?);
             let author = actor.username().to_owned();
             // A candidate without changes starts a new list of editors.
-            let previous = stored::candidate(&state).filter(|previous| previous.tree != running);
-            let mut editors = previous.map(|previous| previous.editors.clone()).unwrap_or_default();
+            let mut editors = match stored::candidate(&state) {
+                Some(previous) if previous.tree != running => previous.editors.clone(),
+                Some(_) | None => Vec::new(),
+            };
             if !editors.contains(&author) {
                 editors.push(author.clone());
             }
-            let candidate = Arc::new(Candidate { tree, author, editors });
-            let key = DocKey::Named(CANDIDATE.to_owned());
-            let expect = unchanged_since(&state, CANDIDATE);
-
-            let op = put(&state, Collection::Config, key, &candidate, candidate.text(), expect)?;
+            let candidate = Candidate { tree, author, editors };
+            let op = candidate.into_op(&state, unchanged_since(&state, CANDIDATE))?;
             let write = Write::from(vec![op]).attempt(attempt).about(subject);
             match self.commit_as(actor, write, audit).await {
                 Ok(revision) => {

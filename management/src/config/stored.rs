@@ -51,11 +51,25 @@ impl Candidate {
     pub(super) fn text(&self) -> Vec<u8> {
         self.tree.embed("tree", self)
     }
+
+    /// Returns the operation that stores this as the candidate.
+    pub(super) fn into_op(self, state: &State, expect: Expect) -> Result<DocumentOp, ApiError> {
+        let key = DocKey::Named(CANDIDATE.to_owned());
+        let text = self.text();
+        put(state, Collection::Config, key, &Arc::new(self), text, expect)
+    }
 }
 
 impl Confirm {
     pub(super) fn text(&self) -> Vec<u8> {
         self.previous.embed("previous", self)
+    }
+
+    /// Returns the operation that stores this as the pending commit.
+    pub(super) fn into_op(self, state: &State, expect: Expect) -> Result<DocumentOp, ApiError> {
+        let key = DocKey::Named(CONFIRM.to_owned());
+        let text = self.text();
+        put(state, Collection::Config, key, &Arc::new(self), text, expect)
     }
 }
 
@@ -74,6 +88,14 @@ pub(super) fn load<T: DeserializeOwned + Any + Send + Sync>(
 pub(super) fn candidate(state: &State) -> Option<Arc<Candidate>> {
     let document = state.document(Collection::Config, CANDIDATE)?;
     parsed::read(&document.value, |_| document::read(document).ok_or(())).ok()
+}
+
+/// Returns the tree that an edit starts from: that of the candidate, or `running` if there is no candidate.
+pub(super) fn candidate_tree(state: &State, running: &Tree) -> Tree {
+    match candidate(state) {
+        Some(candidate) => candidate.tree.clone(),
+        None => running.clone(),
+    }
 }
 
 /// Returns the running tree, including secrets.
@@ -149,11 +171,12 @@ fn base<'a>(
     collection: Collection,
     key: &'a DocKey,
 ) -> Option<(Collection, &'a str, &'a Document)> {
-    let own = match key {
-        DocKey::Named(key) => state.document(collection, key).map(|old| (collection, &**key, old)),
-        DocKey::FromRevision => None,
-    };
+    if let DocKey::Named(key) = key
+        && let Some(replaced) = state.document(collection, key)
+    {
+        return Some((collection, key.as_str(), replaced));
+    }
     let archive = Collection::ConfigArchive;
-    let newest = || state.documents_rev(archive, None, 1).next();
-    own.or_else(|| newest().map(|(key, document)| (archive, key, document)))
+    let (key, newest) = state.documents_rev(archive, None, 1).next()?;
+    Some((archive, key, newest))
 }

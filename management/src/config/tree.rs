@@ -163,11 +163,14 @@ impl Tree {
         match self {
             Self::Section(section) => {
                 if let Some(text) = section.text.get() {
-                    return out.extend_from_slice(text);
+                    out.extend_from_slice(text);
+                    return;
                 }
+                // Only leaf sections and large ones cache their text.
                 let is_small = section.members.len() <= LARGE;
                 if is_small && section.members.values().any(|member| member.members().is_some()) {
-                    return section.write(out);
+                    section.write(out);
+                    return;
                 }
                 let text = section.text.get_or_init(|| {
                     let mut text = Vec::new();
@@ -253,13 +256,17 @@ pub(super) fn delete<K: AsRef<str>>(tree: &mut Tree, keys: &[K]) -> Result<(), T
     section(at).remove(last.as_ref()).map(|_| ()).ok_or_else(|| TreeError::Absent(path(keys)))
 }
 
+/// Fails if the path `parents` leads to or through a value. Sections on it may be absent.
 fn check_parents<K: AsRef<str>>(tree: &Tree, parents: &[K]) -> Result<(), TreeError> {
-    let mut at = Some(tree);
+    let mut at = tree;
     for depth in 0..=parents.len() {
-        if matches!(at, Some(Tree::Value(_))) {
+        let Some(members) = at.members() else {
             return Err(TreeError::NotASection(path(&parents[..depth])));
+        };
+        match parents.get(depth).and_then(|key| members.get(key.as_ref())) {
+            Some(child) => at = child,
+            None => break,
         }
-        at = at.and_then(|value| value.at(&[parents.get(depth)?]));
     }
     Ok(())
 }
@@ -328,44 +335,61 @@ pub(super) fn differences<'a>(before: &'a Tree, after: &'a Tree) -> Vec<Differen
     all
 }
 
+/// Continues [`compare`] in the member `key` of the sections at the path `keys`.
+fn compare_member<'a>(
+    key: &str,
+    before: Option<&'a Tree>,
+    after: Option<&'a Tree>,
+    keys: &mut Vec<String>,
+    all: &mut Vec<Difference<'a>>,
+) {
+    keys.push(key.to_owned());
+    compare(before, after, keys, all);
+    keys.pop();
+}
+
+/// Appends to `all` the differences between two subtrees at the path `keys`.
 fn compare<'a>(
     before: Option<&'a Tree>,
     after: Option<&'a Tree>,
     keys: &mut Vec<String>,
     all: &mut Vec<Difference<'a>>,
 ) {
-    // Treat an absent subtree as an empty section.
-    let members = |tree: Option<&'a Tree>| tree.map_or(Some(None), |tree| tree.members().map(Some));
-    let (old, new) = match (members(before), members(after)) {
-        (Some(old), Some(new)) if old.into_iter().chain(new).any(|members| !members.is_empty()) => {
-            (old, new)
+    let old = before.and_then(Tree::members);
+    let new = after.and_then(Tree::members);
+    // A value differs as a whole, and so does an empty section that is added or removed. Otherwise an absent subtree
+    // counts as an empty section.
+    let has_value = matches!(before, Some(Tree::Value(_))) || matches!(after, Some(Tree::Value(_)));
+    let is_empty = old.is_none_or(Members::is_empty) && new.is_none_or(Members::is_empty);
+    if has_value || is_empty {
+        if before != after {
+            all.push(Difference { keys: keys.clone(), before, after });
         }
-        _ => {
-            if before != after {
-                all.push(Difference { keys: keys.clone(), before, after });
-            }
-            return;
-        }
-    };
-    let mut inner = |key: &str, before: Option<&'a Tree>, after: Option<&'a Tree>| {
-        keys.push(key.to_owned());
-        compare(before, after, keys, all);
-        keys.pop();
-    };
+        return;
+    }
     match (old, new) {
         (Some(old), Some(new)) => {
             for item in old.diff(new) {
-                match item {
-                    DiffItem::Add(key, value) => inner(key, None, Some(value)),
-                    DiffItem::Remove(key, value) => inner(key, Some(value), None),
+                let (key, before, after) = match item {
+                    DiffItem::Add(key, value) => (key, None, Some(value)),
+                    DiffItem::Remove(key, value) => (key, Some(value), None),
                     DiffItem::Update { old: (key, old), new: (_, new) } => {
-                        inner(key, Some(old), Some(new));
+                        (key, Some(old), Some(new))
                     }
-                }
+                };
+                compare_member(key, before, after, keys, all);
             }
         }
-        (Some(old), None) => old.iter().for_each(|(key, value)| inner(key, Some(value), None)),
-        (None, Some(new)) => new.iter().for_each(|(key, value)| inner(key, None, Some(value))),
+        (Some(old), None) => {
+            for (key, value) in old {
+                compare_member(key, Some(value), None, keys, all);
+            }
+        }
+        (None, Some(new)) => {
+            for (key, value) in new {
+                compare_member(key, None, Some(value), keys, all);
+            }
+        }
         (None, None) => {}
     }
 }

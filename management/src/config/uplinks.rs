@@ -14,13 +14,12 @@ pub(super) fn uplink_errors(
     new: &UplinksConfig,
 ) -> Vec<FieldError> {
     let running = running(state);
-    let changed = new
-        .gateways
-        .iter()
-        .filter(|(id, gateway)| running.config.uplinks.gateways.get(*id) != Some(gateway));
-    let refused = changed
-        .filter_map(|(id, gateway)| Some((id, interface_of(gateway, context, state).err()?)));
-    refused
-        .map(|(id, why)| FieldError::new(path(&["uplinks", "gateways", id, "interface"]), why))
-        .collect()
+    let mut errors = Vec::new();
+    for (id, gateway) in &new.gateways {
+        let is_changed = running.config.uplinks.gateways.get(id) != Some(gateway);
+        if is_changed && let Err(why) = interface_of(gateway, context, state) {
+            errors.push(FieldError::new(path(&["uplinks", "gateways", id, "interface"]), why));
+        }
+    }
+    errors
 }
