@@ -48,28 +48,34 @@ pub(crate) fn problems(
     all
 }
 
+/// Reports members whose timer profiles differ.
 fn mixed_profiles(state: &State, statuses: &BTreeMap<NodeId, Status>) -> Option<Problem> {
-    let known = || {
-        state
-            .nodes()
-            .filter_map(|node| Some((&node.name, statuses.get(&node.id)?.profile.as_ref()?)))
-    };
-    let distinct: BTreeSet<_> = known().map(|(_, profile)| profile).collect();
-    (distinct.len() > 1).then(|| {
-        let each: Vec<_> = known().map(|(name, profile)| format!("{name} has {profile}")).collect();
-        let next_step =
-            format!("{}. Set the same cluster.profile in every bngd.toml.", each.join(", "));
-        HealthCheck::Timers.warning("The members have different timer profiles", next_step)
-    })
+    let profiles: Vec<_> = state
+        .nodes()
+        .filter_map(|node| Some((&node.name, statuses.get(&node.id)?.profile.as_ref()?)))
+        .collect();
+    let distinct: BTreeSet<_> = profiles.iter().map(|(_, profile)| profile).collect();
+    if distinct.len() <= 1 {
+        return None;
+    }
+    let each: Vec<_> =
+        profiles.iter().map(|(name, profile)| format!("{name} has {profile}")).collect();
+    let next_step =
+        format!("{}. Set the same cluster.profile in every bngd.toml.", each.join(", "));
+    Some(HealthCheck::Timers.warning("The members have different timer profiles", next_step))
 }
 
-/// Only a release with health checks reports its timer profile.
+/// Reports the members whose release has no health checks.
 fn older_release(state: &State, statuses: &BTreeMap<NodeId, Status>) -> Option<Problem> {
+    // Only a release with health checks reports its timer profile.
     let is_older = |id: &NodeId| statuses.get(id).is_some_and(|status| status.profile.is_none());
     let older = state.nodes().filter(|node| is_older(&node.id)).map(|node| node.name.as_str());
     let older = older.collect::<Vec<_>>().join(", ");
+    if older.is_empty() {
+        return None;
+    }
     let cause = format!("An older release without health checks runs on {older}");
-    (!older.is_empty()).then(|| HealthCheck::Redundancy.warning(cause, "Finish the upgrade."))
+    Some(HealthCheck::Redundancy.warning(cause, "Finish the upgrade."))
 }
 
 /// Queries the members and returns the cluster's problems; `None` once the node has stopped.

@@ -136,16 +136,22 @@ impl Live {
     /// Returns the latest value of a series; 0 before the first sample.
     pub fn value(&self, name: &str) -> f64 {
         let newest = self.recorder().newest();
-        let at = NAMES.iter().position(|n| *n == name);
-        newest.zip(at).and_then(|((_, values), at)| values.get(at).copied()).unwrap_or(0.0)
+        let Some((_, values)) = newest else { return 0.0 };
+        match NAMES.iter().position(|n| *n == name) {
+            Some(at) => values[at],
+            None => 0.0,
+        }
     }
 
     /// Returns the latest value of every series.
     pub fn snapshot(&self, node: String) -> MetricsSnapshot {
         let newest = self.recorder().newest();
-        let (at, values) = newest
-            .map_or_else(Default::default, |(at_s, values)| (Some(wall_s(at_s)), named(values)));
-        MetricsSnapshot { node, at, values }
+        match newest {
+            Some((at_s, values)) => {
+                MetricsSnapshot { node, at: Some(wall_s(at_s)), values: named(values) }
+            }
+            None => MetricsSnapshot { node, at: None, values: BTreeMap::new() },
+        }
     }
 
     /// Returns the points of one series.
@@ -155,7 +161,8 @@ impl Live {
     pub fn series(&self, query: &SeriesQuery, node: String) -> Result<Series, ApiError> {
         let limit = usize::try_from(query.limit.unwrap_or(u32::MAX)).unwrap_or(usize::MAX);
         let age_s = query.until.map_or(0, |until| clock::wall().as_secs().saturating_sub(until));
-        let (now_s, range_s) = (now_s(), u64::from(query.range_secs()));
+        let now_s = now_s();
+        let range_s = u64::from(query.range_secs());
         // A caller's "now" is a moment ago, which must not select a coarser tier.
         let until_s = if age_s < 10 { now_s } else { now_s.saturating_sub(age_s) };
         let range = until_s.saturating_sub(range_s)..=until_s;
@@ -273,12 +280,14 @@ impl Sampler {
 
     /// Returns the values for the interval since the last call; `None` on the first call.
     pub fn sample(&mut self, daemon: &Process) -> Option<[f64; SERIES]> {
-        let (now, totals) = (clock::now(), Self::totals(daemon));
+        let now = clock::now();
+        let totals = Self::totals(daemon);
         let (then, before) = self.before.replace((now, totals))?;
         let seconds = now.since(then).as_secs_f64().max(0.001);
         // Saturate, because a recreated counter restarts at 0.
         let rate = |after: u64, before: u64| float(after.saturating_sub(before)) / seconds;
-        let (new, old) = (totals.traffic, before.traffic);
+        let new = totals.traffic;
+        let old = before.traffic;
         let ticks = float(totals.ticks.saturating_sub(before.ticks)).max(1.0);
         let host_info = host::info();
         let member = daemon.member.get();

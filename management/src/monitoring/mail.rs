@@ -27,7 +27,10 @@ const UNSENT: &str = "Email notices cannot be sent";
 
 /// Returns a problem while notices cannot be sent.
 pub(crate) fn problem(state: &State) -> Option<Problem> {
-    let error = running(state).config.mail.enabled.then(|| JOB.progress(state).error)??;
+    if !running(state).config.mail.enabled {
+        return None;
+    }
+    let error = JOB.progress(state).error?;
     let next_step =
         format!("{error}. The Raft leader sends them, so every member must reach the server.");
     Some(HealthCheck::Services.warning(UNSENT, next_step))
@@ -38,13 +41,15 @@ pub(crate) async fn run(context: NodeContext) {
     let mut debounce = Debounce::default();
     while let Some(state) = JOB.turn(&context).await {
         let settings = running(&state);
-        let (config, mut before) = (&settings.config.mail, JOB.progress(&state));
+        let config = &settings.config.mail;
+        let mut before = JOB.progress(&state);
         let is_first = before.since_ms == 0;
         if is_first {
             before.since_ms =
                 state.document(Collection::Config, RUNNING).map_or(1, |config| config.at.0);
         }
-        let (mut current, mut next_steps) = (Vec::new(), BTreeMap::new());
+        let mut current = Vec::new();
+        let mut next_steps = BTreeMap::new();
         if config.events.contains(&MailEvent::Alert) {
             let Some(all) = context.health.cluster_problems() else { continue };
             // A failed backup has its own notice, and one about email would come too late.
@@ -53,15 +58,19 @@ pub(crate) async fn run(context: NodeContext) {
             next_steps = all.map(|problem| (problem.cause, problem.next_step)).collect();
             current = debounce.lasting(next_steps.keys().cloned().collect(), &before, clock::now());
         }
+        let backup =
+            if settings.config.s3_backup.enabled { Some(backup::status(&state)) } else { None };
         let facts = Facts {
             now: context.store.now(),
             takeovers: state.takeovers().collect(),
             alerts: current,
             next_steps,
-            backup: Some(backup::status(&state)).filter(|_| settings.config.s3_backup.enabled),
+            backup,
         };
         let (notices, after) = before.update(&facts, &config.events);
-        if (after == before && !is_first) || !JOB.claim(&context, &state, 2 * smtp::TIMEOUT).await {
+        // The first turn stores `since_ms`, even if it has nothing to report.
+        let has_work = is_first || after != before;
+        if !has_work || !JOB.claim(&context, &state, 2 * smtp::TIMEOUT).await {
             continue;
         }
         let (progress, pause) = match notices::message(&notices) {
@@ -70,13 +79,9 @@ pub(crate) async fn run(context: NodeContext) {
                 Ok(()) => (Reported { error: None, ..after }, PAUSE),
                 Err(error) => {
                     warn!(event = "TANDEM-MAIL-FAILED", %error, "cannot send email; retrying");
-                    (
-                        Reported {
-                            error: Some(format!("{}: {error}", context.config.name)),
-                            ..before
-                        },
-                        RETRY_DELAY,
-                    )
+                    // The progress stays as it was, so the same notices are due at the next turn.
+                    let error = Some(format!("{}: {error}", context.config.name));
+                    (Reported { error, ..before }, RETRY_DELAY)
                 }
             },
         };

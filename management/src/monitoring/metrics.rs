@@ -57,16 +57,18 @@ fn seconds_up(daemon: &Process) -> u64 {
     clock::now().since(daemon.started).as_secs()
 }
 
+/// Returns a row for each count, with its name as the value of the label `name`.
+fn labelled(name: &'static str, counts: &[(&str, u64)]) -> Rows {
+    counts.iter().map(|(value, n)| (label(name, value), *n)).collect()
+}
+
 fn access(text: &mut Text, counts: &AccessCounts, rejected_connections: u64) {
-    let rows = |name: &'static str, rows: &[(&str, u64)]| {
-        rows.iter().map(|(value, n)| (label(name, value), *n)).collect()
-    };
     let logins = [
         ("succeeded", counts.logins_succeeded),
         ("failed", counts.logins_failed),
         ("locked", counts.logins_locked),
     ];
-    text.counter("tandem_api_logins_total", "Logins, by outcome.", rows("outcome", &logins));
+    text.counter("tandem_api_logins_total", "Logins, by outcome.", labelled("outcome", &logins));
     let refused = [
         ("credential", counts.unauthorized),
         ("permission", counts.forbidden),
@@ -75,7 +77,7 @@ fn access(text: &mut Text, counts: &AccessCounts, rejected_connections: u64) {
     text.counter(
         "tandem_api_refused_total",
         "Rejected API requests, by reason: invalid credential, missing permission or connection limit.",
-        rows("reason", &refused),
+        labelled("reason", &refused),
     );
 }
 
@@ -137,8 +139,15 @@ fn paths(text: &mut Text, member: &Member) {
     );
 }
 
+/// Returns the row of a duration in microseconds; 0 if there is none.
+fn microseconds(duration: Option<std::time::Duration>) -> Rows {
+    one(u64::try_from(duration.unwrap_or_default().as_micros()).unwrap_or(u64::MAX))
+}
+
 fn health(text: &mut Text, member: &Member) {
-    if let Some((now, max)) = dataplane::tracked_flows().filter(|_| member.context.has_kernel()) {
+    if let Some((now, max)) = dataplane::tracked_flows()
+        && member.context.has_kernel()
+    {
         text.gauge("tandem_conntrack_flows", "Entries in the conntrack table.", one(now));
         text.gauge("tandem_conntrack_flows_max", "Capacity of the conntrack table.", one(max));
     }
@@ -152,23 +161,21 @@ fn health(text: &mut Text, member: &Member) {
             "Active CGNAT port mappings.",
             one(plane.mappings_count()),
         );
-        let behind = member.nat_sync.backlog();
-        let rows = |value: fn(usize, u128) -> u128| {
-            let row = |(node, count, time): &(_, usize, std::time::Duration)| {
-                let value = value(*count, time.as_millis());
-                (label("node", node), u64::try_from(value).unwrap_or(u64::MAX))
-            };
-            behind.iter().map(row).collect::<Rows>()
-        };
+        let mut counts = Rows::new();
+        let mut ages = Rows::new();
+        for (node, count, age) in member.nat_sync.backlog() {
+            counts.push((label("node", node), u64::try_from(count).unwrap_or(u64::MAX)));
+            ages.push((label("node", node), u64::try_from(age.as_millis()).unwrap_or(u64::MAX)));
+        }
         text.gauge(
             "tandem_nat_mappings_behind",
             "CGNAT mappings not yet replicated to a data node.",
-            rows(|count, _| u128::try_from(count).unwrap_or(u128::MAX)),
+            counts,
         );
         text.gauge(
             "tandem_nat_mappings_behind_milliseconds",
             "Age of the oldest CGNAT mapping not yet replicated to a data node.",
-            rows(|_, ms| ms),
+            ages,
         );
     }
     let rows = Fault::ALL.map(|fault| {
@@ -183,18 +190,15 @@ fn health(text: &mut Text, member: &Member) {
     let help = "1 while this node is too slow for its timer profile, by cause.";
     text.gauge("tandem_node_slow", help, slow.into());
     let disk = member.context.store.disk();
-    let us = |d: Option<std::time::Duration>| {
-        one(u64::try_from(d.unwrap_or_default().as_micros()).unwrap_or(u64::MAX))
-    };
     text.gauge(
         "tandem_log_write_recent_microseconds",
         "Median latency of recent Raft log writes, including the flush.",
-        us(disk.recent),
+        microseconds(disk.recent),
     );
     text.gauge(
         "tandem_log_write_unfinished_microseconds",
         "Age of the oldest unfinished Raft log write; 0 if there is none.",
-        us(disk.unfinished),
+        microseconds(disk.unfinished),
     );
 }
 
@@ -210,21 +214,24 @@ fn problems(text: &mut Text, samples: &Samples) {
 }
 
 fn holds(text: &mut Text, member: &Member, quorum: QuorumSample) {
-    let (status, state) = (member.context.status(), member.context.store.state());
-    let rows = |value: fn(u64) -> u64| {
-        let remaining_s = |group| status.holds.get(&group).copied().unwrap_or(0);
-        let row = |g: &model::Group| (label("group", &g.name), value(remaining_s(g.id)));
-        state.groups().map(row).collect()
-    };
+    let status = member.context.status();
+    let state = member.context.store.state();
+    let mut held = Rows::new();
+    let mut remaining = Rows::new();
+    for group in state.groups() {
+        let remaining_s = status.holds.get(&group.id).copied().unwrap_or(0);
+        held.push((label("group", &group.name), u64::from(remaining_s > 0)));
+        remaining.push((label("group", &group.name), remaining_s));
+    }
     text.gauge(
         "tandem_group_hold",
         "1 while this node has a hold that lets it forward without a quorum.",
-        rows(|remaining_s| u64::from(remaining_s > 0)),
+        held,
     );
     text.gauge(
         "tandem_group_hold_remaining_seconds",
         "Time until this node's hold expires unless it is renewed.",
-        rows(|remaining_s| remaining_s),
+        remaining,
     );
     text.gauge(
         "tandem_forwarding_without_quorum",
@@ -234,8 +241,11 @@ fn holds(text: &mut Text, member: &Member, quorum: QuorumSample) {
 }
 
 fn groups(text: &mut Text, member: &Member, groups: &[GroupSample]) {
-    let (mut sessions, mut fences) = (Rows::new(), Rows::new());
-    let (mut epochs, mut waiting, mut conflicts) = (Rows::new(), Rows::new(), Rows::new());
+    let mut sessions = Rows::new();
+    let mut fences = Rows::new();
+    let mut epochs = Rows::new();
+    let mut waiting = Rows::new();
+    let mut conflicts = Rows::new();
     let state = member.context.store.state();
     for group in groups {
         let labels = label("group", &group.name);
@@ -271,31 +281,34 @@ fn groups(text: &mut Text, member: &Member, groups: &[GroupSample]) {
     );
 }
 
+/// Returns a row for each pool that has this value.
+fn pool_rows(pools: &[PoolSample], value: fn(&PoolSample) -> Option<u64>) -> Rows {
+    pools.iter().filter_map(|pool| Some((label("pool", &pool.name), value(pool)?))).collect()
+}
+
 fn pools(text: &mut Text, pools: &[PoolSample]) {
-    let rows = |value: fn(&PoolSample) -> Option<u64>| {
-        pools.iter().filter_map(|pool| Some((label("pool", &pool.name), value(pool)?))).collect()
-    };
     text.gauge(
         "tandem_pool_addresses",
         "Addresses in the range of a pool.",
-        rows(|pool| Some(pool.addresses.total)),
+        pool_rows(pools, |pool| Some(pool.addresses.total)),
     );
     text.gauge(
         "tandem_pool_addresses_free",
         "Addresses of a pool that are available for dynamic assignment.",
-        rows(|pool| Some(pool.addresses.free)),
+        pool_rows(pools, |pool| Some(pool.addresses.free)),
     );
     text.gauge(
         "tandem_pool_port_blocks",
         "CGNAT port blocks of a pool's public addresses.",
-        rows(|pool| Some(pool.port_blocks?.blocks)),
+        pool_rows(pools, |pool| Some(pool.port_blocks?.blocks)),
     );
     text.gauge(
         "tandem_pool_port_blocks_free",
         "Unassigned CGNAT port blocks of a pool's public addresses.",
-        rows(|pool| pool.port_blocks.map(|nat| nat.blocks.saturating_sub(nat.used))),
+        pool_rows(pools, |pool| pool.port_blocks.map(|nat| nat.blocks.saturating_sub(nat.used))),
     );
-    let (mut all, mut free) = (Rows::new(), Rows::new());
+    let mut all = Rows::new();
+    let mut free = Rows::new();
     for pool in pools {
         for usage in &pool.prefixes {
             let labels = label("pool", &pool.name).and("use", usage.purpose.label());
@@ -343,23 +356,25 @@ fn radius(text: &mut Text, member: &Member, samples: &Samples) {
 }
 
 fn ports(text: &mut Text, ports: &[PortCounters]) {
-    let rows = |values: fn(&PortCounters) -> [u64; 2]| {
-        let both = ports.iter().flat_map(|port| {
-            let labels =
-                |direction| label("interface", &port.interface).and("direction", direction);
-            ["in", "out"].map(labels).into_iter().zip(values(port))
-        });
-        both.collect()
-    };
+    let mut bytes = Rows::new();
+    let mut packets = Rows::new();
+    for port in ports {
+        let inbound = label("interface", &port.interface).and("direction", "in");
+        let outbound = label("interface", &port.interface).and("direction", "out");
+        bytes.push((inbound.clone(), port.bytes_in));
+        bytes.push((outbound.clone(), port.bytes_out));
+        packets.push((inbound, port.packets_in));
+        packets.push((outbound, port.packets_out));
+    }
     text.counter(
         "tandem_port_bytes_total",
         "Bytes of the Ethernet frames on an access or core port, while SNMP is enabled.",
-        rows(|port| [port.bytes_in, port.bytes_out]),
+        bytes,
     );
     text.counter(
         "tandem_port_packets_total",
         "Ethernet frames on an access or core port, while SNMP is enabled.",
-        rows(|port| [port.packets_in, port.packets_out]),
+        packets,
     );
 }
 
@@ -407,10 +422,13 @@ fn drops(text: &mut Text, member: &Member) {
 
 /// Writes the metrics of managed services.
 fn services(text: &mut Text, member: &Member) {
-    let (mut running, mut restarts) = (Rows::new(), Rows::new());
+    let mut running = Rows::new();
+    let mut restarts = Rows::new();
     for (name, is_running, exits) in member.services.counts() {
         let labels = label("service", name);
-        running.extend(is_running.map(|is_running| (labels.clone(), u64::from(is_running))));
+        if let Some(is_running) = is_running {
+            running.push((labels.clone(), u64::from(is_running)));
+        }
         restarts.push((labels, exits));
     }
     text.gauge(

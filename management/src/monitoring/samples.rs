@@ -5,7 +5,7 @@ use api::types::radius::RadiusServerStatus;
 use context::settings::running;
 use dataplane::PortCounters;
 use gateway::member::Member;
-use model::{Epoch, Group, GroupId, Pool, SessionCounts};
+use model::{Epoch, GroupId, SessionCounts};
 use raft_store::{Ipv6Usage, NatUsage, PoolUsage, Role};
 
 /// A redundancy group, as this node sees it.
@@ -56,29 +56,35 @@ pub(super) struct Samples {
 
 impl Samples {
     pub(super) fn of(member: &Member) -> Self {
-        let (context, state) = (&member.context, member.context.store.state());
+        let context = &member.context;
+        let state = context.store.state();
         let open = context.lease.status().borrow().open.clone();
         let raft = context.store.status().borrow().clone();
         let is_forwarding_without = context.no_quorum_since.borrow().is_some();
-        let group = |group: &Group| {
+        let mut groups = Vec::new();
+        for group in state.groups() {
             let is_active = open.contains_key(&group.id);
             let active_node = if is_active { Some(context.me) } else { group.owner };
-            GroupSample {
+            groups.push(GroupSample {
                 id: group.id,
                 name: group.name.clone(),
                 epoch: group.epoch,
                 is_active,
                 active_node: active_node.map(|id| state.node_name(id)),
                 sessions: state.session_counts(group.id),
-            }
-        };
-        let pool = |pool: &Pool| PoolSample {
+            });
+        }
+        let pools = state.pools().map(|pool| PoolSample {
             name: pool.name.clone(),
             addresses: state.pool_usage(&pool.name).unwrap_or_default(),
             port_blocks: state.nat_usage(&pool.name),
             prefixes: state.ipv6_usage(&pool.name),
+        });
+        let pools = pools.collect();
+        let ports = match &context.dataplane {
+            Some(plane) if running(&state).config.snmp.enabled => plane.port_counters(),
+            Some(_) | None => Vec::new(),
         };
-        let plane = context.dataplane.as_ref().filter(|_| running(&state).config.snmp.enabled);
         Self {
             node: context.config.name.clone(),
             quorum: QuorumSample {
@@ -87,11 +93,11 @@ impl Samples {
                 has_leader: context.store.has_leader(),
                 is_forwarding_without,
             },
-            groups: state.groups().map(group).collect(),
-            pools: state.pools().map(pool).collect(),
+            groups,
+            pools,
             radius: member.radius.status(),
             problems: context.health.cluster_problems().unwrap_or_default(),
-            ports: plane.map(|plane| plane.port_counters()).unwrap_or_default(),
+            ports,
         }
     }
 }

@@ -60,16 +60,23 @@ struct Driver {
 impl Driver {
     /// Returns the MIB and the current samples; `None` once SNMP is disabled or the node stops.
     fn current(&self) -> Option<(Mib, Samples)> {
-        let (store, member) = (&self.context.store, self.member.upgrade()?);
+        let store = &self.context.store;
+        let member = self.member.upgrade()?;
         let settings = running(&store.state());
-        let is_on = settings.config.snmp.enabled && store.status().has_changed().is_ok();
-        is_on.then(|| (Mib(snmpd::mib_root(&settings.config.snmp)), Samples::of(&member)))
+        // The status channel closes when the store stops.
+        let is_store_running = store.status().has_changed().is_ok();
+        if !settings.config.snmp.enabled || !is_store_running {
+            return None;
+        }
+        Some((Mib(snmpd::mib_root(&settings.config.snmp)), Samples::of(&member)))
     }
 
     /// Sends the traps that are due. Returns false if the session no longer has the right subtrees.
     fn check(&mut self, agent: &mut Subagent, subtrees: &[Oid], now: Tick) -> bool {
-        let current = self.current().filter(|(mib, samples)| mib.subtrees(samples) == subtrees);
-        let Some((mib, samples)) = current else { return false };
+        let Some((mib, samples)) = self.current() else { return false };
+        if mib.subtrees(&samples) != subtrees {
+            return false;
+        }
         if agent.is_registered() {
             self.expected_since = now;
             self.context.health.report(NAME, None);
@@ -94,8 +101,9 @@ impl Driver {
             priority: SUBAGENT_PRIORITY,
         };
         let mut agent = Subagent::open(&config, clock::now());
-        let (mut objects, mut stale_at, mut check_at) =
-            (Objects::default(), Tick::ZERO, Tick::ZERO);
+        let mut objects = Objects::default();
+        let mut stale_at = Tick::ZERO;
+        let mut check_at = Tick::ZERO;
         let mut buffer = vec![0; READ_BYTES];
         loop {
             let now = clock::now();
@@ -111,12 +119,14 @@ impl Driver {
                 biased;
                 written = writer.write(agent.output()), if !agent.output().is_empty() => agent.on_written(written?),
                 read = reader.read(&mut buffer) => {
-                    let (read, now) = (read?, clock::now());
+                    let read = read?;
+                    let now = clock::now();
                     if read == 0 {
                         return Err(Detached::Closed);
                     }
                     if now >= stale_at && let Some((mib, samples)) = self.current() {
-                        (objects, stale_at) = (mib.objects(&samples), now + SNAPSHOT_AGE_MAX);
+                        objects = mib.objects(&samples);
+                        stale_at = now + SNAPSHOT_AGE_MAX;
                     }
                     agent.on_input(&buffer[..read], &objects, now)?;
                 }
@@ -128,23 +138,22 @@ impl Driver {
     /// Reports a lasting failure. A snmpd that does not run is a problem of the managed services.
     fn report(&mut self, error: &Detached) {
         debug!(%error, "no AgentX session");
-        let (now, health) = (clock::now(), &self.context.health);
+        let now = clock::now();
+        let health = &self.context.health;
         if !self.member.upgrade().is_some_and(|member| member.services.is_running(SNMP.name)) {
             self.expected_since = now;
         }
-        let problem = (now.since(self.expected_since) >= DETACHED_MAX).then(|| {
-            HealthCheck::Snmp.warning(
-                format!(
-                    "The SNMP agent of {} has no sessions, port counters or traps",
-                    self.context.config.name
-                ),
-                format!("Cause: {error}. See TANDEM-SNMP-DETACHED in the list of events."),
-            )
-        });
-        if problem.is_some() && !health.has(NAME) {
+        if now.since(self.expected_since) < DETACHED_MAX {
+            health.report(NAME, None);
+            return;
+        }
+        if !health.has(NAME) {
             warn!(event = "TANDEM-SNMP-DETACHED", %error, "cannot attach to snmpd; retrying");
         }
-        health.report(NAME, problem);
+        let name = &self.context.config.name;
+        let cause = format!("The SNMP agent of {name} has no sessions, port counters or traps");
+        let next_step = format!("Cause: {error}. See TANDEM-SNMP-DETACHED in the list of events.");
+        health.report(NAME, Some(HealthCheck::Snmp.warning(cause, next_step)));
     }
 }
 
@@ -161,14 +170,16 @@ pub async fn serve(member: Weak<Member>, context: NodeContext, path: &Path) {
     driver.context.health.report(NAME, None);
 }
 
+/// Turns the port counters on or off. Only a failure to turn them on is a problem.
 fn count_ports(context: &NodeContext, is_on: bool) {
     let error = context.dataplane.as_ref().and_then(|plane| plane.set_port_counting(is_on).err());
-    let problem = error.filter(|_| is_on).map(|error| {
-        HealthCheck::Snmp.warning(
+    let problem = match error {
+        Some(error) if is_on => Some(HealthCheck::Snmp.warning(
             format!("{} does not count the traffic of its ports", context.config.name),
             format!("Cause: {error}. Disable and enable SNMP to try again."),
-        )
-    });
+        )),
+        Some(_) | None => None,
+    };
     context.health.report(PORT_COUNTERS, problem);
 }
 
@@ -176,7 +187,8 @@ fn count_ports(context: &NodeContext, is_on: bool) {
 pub(crate) async fn run(member: Weak<Member>, context: NodeContext) {
     while has_managed_services(&context) {
         let state = context.store.state();
-        let (is_enabled, seen) = (running(&state).config.snmp.enabled, version(&state));
+        let is_enabled = running(&state).config.snmp.enabled;
+        let seen = version(&state);
         drop(state);
         count_ports(&context, is_enabled);
         serve(member.clone(), context.clone(), &snmpd::socket(&context.config.name)).await;

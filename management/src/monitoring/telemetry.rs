@@ -57,9 +57,8 @@ static LINES: OnceLock<(String, bool)> = OnceLock::new();
 /// Returns the log filter and the log format: `text` or `json`.
 #[must_use]
 pub fn lines() -> (&'static str, &'static str) {
-    LINES.get().map_or(("info", "text"), |(filter, json)| {
-        (filter.as_str(), if *json { "json" } else { "text" })
-    })
+    let Some((filter, json)) = LINES.get() else { return ("info", "text") };
+    (filter.as_str(), if *json { "json" } else { "text" })
 }
 
 /// Failure to initialize logging or tracing.
@@ -155,14 +154,17 @@ fn widened(filter: &str) -> String {
 
 /// Returns the directives whose target is an alias, rewritten to the modules that it stands for.
 fn alias_copies<'a>(directives: impl Iterator<Item = &'a str>) -> Vec<String> {
-    let copies = |directive: &'a str| {
-        TARGET_ALIASES.iter().filter_map(move |(alias, module)| {
-            let rest = directive.trim().strip_prefix(alias)?;
-            (rest.is_empty() || rest.starts_with([':', '=', '[']))
-                .then(|| format!("{module}{rest}"))
-        })
-    };
-    directives.flat_map(copies).collect()
+    let mut copies = Vec::new();
+    for directive in directives {
+        for (alias, module) in TARGET_ALIASES {
+            let Some(rest) = directive.trim().strip_prefix(alias) else { continue };
+            // The alias must be a whole name: `node` does not match `nodes`.
+            if rest.is_empty() || rest.starts_with([':', '=', '[']) {
+                copies.push(format!("{module}{rest}"));
+            }
+        }
+    }
+    copies
 }
 
 /// Initializes logging and tracing for the process. Must run in a Tokio runtime.

@@ -13,7 +13,6 @@ use api::types::{
     SubscriberOrder, SubscriberQuery, SubscriberSummary, SubscriberTotals, TypeFilter,
 };
 use context::peer::Status;
-use context::reach::Reach;
 use dataplane::Counters;
 use gateway::member::Member;
 use model::{
@@ -40,6 +39,36 @@ fn has_name(state: &State, session: &Session, name: &str) -> bool {
             && state.customer_of(session).is_some_and(|customer| customer.username == name))
 }
 
+/// Returns whether a session passes the filters of `query`, except for its addresses. `term` is its parsed search text.
+fn matches_query(
+    state: &State,
+    session: &Arc<Session>,
+    query: &SubscriberQuery,
+    term: Option<&SearchTerm>,
+) -> bool {
+    query.service.is_none_or(|kind| SessionType::from(kind) == SessionType::from(&session.kind))
+        && query.username.as_ref().is_none_or(|name| has_name(state, session, name))
+        && query.mac.is_none_or(|mac| session.attachment.mac == mac)
+        && query.after.is_none_or(|after| session.id > after)
+        && term.is_none_or(|term| term.matches(state, session))
+}
+
+/// Returns the page of `found` that `query` selects, in its order.
+fn page<'a>(
+    found: impl Iterator<Item = &'a Arc<Session>>,
+    query: &SubscriberQuery,
+    member: &Member,
+) -> Vec<&'a Arc<Session>> {
+    let limit = usize::try_from(query.limit()).unwrap_or(usize::MAX);
+    let Some(order) = query.order else { return found.take(limit).collect() };
+    let mut all: Vec<_> = found.collect();
+    sort(&mut all, order, member);
+    if query.reverse {
+        all.reverse();
+    }
+    all.into_iter().skip(query.offset.unwrap_or(0)).take(limit).collect()
+}
+
 /// Returns the sessions that match `query`.
 pub fn subscribers(
     state: &State,
@@ -47,14 +76,8 @@ pub fn subscribers(
     query: &SubscriberQuery,
 ) -> Vec<SubscriberSummary> {
     let term = query.search.as_deref().map(|text| SearchTerm::parse(text, query.partial));
-    let matches = |s: &&Arc<Session>| {
-        query.service.is_none_or(|q| SessionType::from(q) == SessionType::from(&s.kind))
-            && query.username.as_ref().is_none_or(|q| has_name(state, s, q))
-            && query.mac.is_none_or(|q| s.attachment.mac == q)
-            && query.after.is_none_or(|after| s.id > after)
-            && term.as_ref().is_none_or(|term| term.matches(state, s))
-    };
-    let limit = usize::try_from(query.limit()).unwrap_or(usize::MAX);
+    let matches = |s: &&Arc<Session>| matches_query(state, s, query, term.as_ref());
+    // An address has one holder, which an index finds.
     if query.ip.is_some() || query.ipv6.is_some() {
         let by_ipv4 = query.ip.and_then(|address| state.session_by_address(address));
         let by_ipv6 = query.ipv6.and_then(|address| state.session_by_ipv6(address));
@@ -64,43 +87,33 @@ pub fn subscribers(
         };
         return one.filter(matches).map(|s| summary(state, member, s)).into_iter().collect();
     }
-    let summaries = |found: &mut dyn Iterator<Item = &Arc<Session>>| {
-        let found = found.filter(matches);
-        let first: Vec<_> = match query.order {
-            None => found.take(limit).collect(),
-            Some(order) => {
-                let mut all: Vec<_> = found.collect();
-                sort(&mut all, order, member);
-                if query.reverse {
-                    all.reverse();
-                }
-                all.into_iter().skip(query.offset.unwrap_or(0)).take(limit).collect()
-            }
-        };
-        first.into_iter().map(|s| summary(state, member, s)).collect()
+    // The index of names covers only PPP sessions.
+    let is_ppp = matches!(query.service, Some(TypeFilter::Pppoe | TypeFilter::L2tp));
+    let sessions = match &query.username {
+        Some(name) if is_ppp => {
+            let named = state.pppoe_in_any_spelling(name).into_iter();
+            page(named.filter_map(|id| state.session(id)).filter(matches), query, member)
+        }
+        Some(_) | None => page(state.sessions_after(query.after).filter(matches), query, member),
     };
-    if let (Some(name), Some(TypeFilter::Pppoe | TypeFilter::L2tp)) =
-        (&query.username, query.service)
-    {
-        return summaries(
-            &mut state.pppoe_in_any_spelling(name).into_iter().filter_map(|id| state.session(id)),
-        );
-    }
-    summaries(&mut state.sessions_after(query.after))
+    sessions.into_iter().map(|s| summary(state, member, s)).collect()
+}
+
+fn highest_first(sessions: &mut [&Arc<Session>], key: impl Fn(&Session) -> u64) {
+    sessions.sort_by_cached_key(|session| Reverse(key(session)));
 }
 
 fn sort(sessions: &mut [&Arc<Session>], order: SubscriberOrder, member: &Member) {
-    let mut highest_first = |key: &dyn Fn(&Session) -> u64| {
-        sessions.sort_by_cached_key(|session| Reverse(key(session)));
-    };
     match order {
-        SubscriberOrder::Rate => highest_first(&|s| {
+        SubscriberOrder::Rate => highest_first(sessions, |s| {
             let [down, up] = member.line_history.rate(s.id);
             down.saturating_add(up)
         }),
-        SubscriberOrder::Download => highest_first(&|s| member.traffic.known(s.id).bytes_down),
-        SubscriberOrder::Upload => highest_first(&|s| member.traffic.known(s.id).bytes_up),
-        SubscriberOrder::Since => highest_first(&|s| s.started_at.0),
+        SubscriberOrder::Download => {
+            highest_first(sessions, |s| member.traffic.known(s.id).bytes_down);
+        }
+        SubscriberOrder::Upload => highest_first(sessions, |s| member.traffic.known(s.id).bytes_up),
+        SubscriberOrder::Since => highest_first(sessions, |s| s.started_at.0),
         SubscriberOrder::Username => sessions.sort_by(|a, b| a.username.cmp(&b.username)),
         SubscriberOrder::Address => sessions.sort_by_key(|s| s.address),
     }
@@ -108,12 +121,16 @@ fn sort(sessions: &mut [&Arc<Session>], order: SubscriberOrder, member: &Member)
 
 /// Returns the session counts of all groups, by type.
 pub fn totals(state: &State) -> SubscriberTotals {
-    let sum = |of: fn(model::SessionCounts) -> u64| {
-        state.groups().map(|g| of(state.session_counts(g.id))).sum()
-    };
-    let (pppoe, l2tp, dhcp, statics): (u64, u64, u64, u64) =
-        (sum(|n| n.pppoe), sum(|n| n.l2tp), sum(|n| n.dhcp), sum(|n| n.statics));
-    SubscriberTotals { total: pppoe + l2tp + dhcp + statics, pppoe, l2tp, dhcp, statics }
+    let mut totals = SubscriberTotals { total: 0, pppoe: 0, l2tp: 0, dhcp: 0, statics: 0 };
+    for group in state.groups() {
+        let model::SessionCounts { pppoe, l2tp, dhcp, statics } = state.session_counts(group.id);
+        totals.pppoe += pppoe;
+        totals.l2tp += l2tp;
+        totals.dhcp += dhcp;
+        totals.statics += statics;
+        totals.total += pppoe + l2tp + dhcp + statics;
+    }
+    totals
 }
 
 /// Returns the name of a session's group, or its ID if the group is unknown.
@@ -135,8 +152,8 @@ pub(crate) fn state_name(s: &Session) -> &'static str {
 }
 
 fn summary(state: &State, member: &Member, s: &Session) -> SubscriberSummary {
-    let (counters, [bps_out, bps_in]) =
-        (member.traffic.known(s.id), member.line_history.rate(s.id));
+    let counters = member.traffic.known(s.id);
+    let [bps_out, bps_in] = member.line_history.rate(s.id);
     SubscriberSummary {
         id: s.id,
         session_type: SessionType::from(&s.kind),
@@ -156,11 +173,8 @@ fn summary(state: &State, member: &Member, s: &Session) -> SubscriberSummary {
     }
 }
 
-/// Returns the circuit ID and remote ID that the access network supplied.
-fn agent_ids(s: &Session) -> (Option<String>, Option<String>) {
-    let non_empty = |name: String| Some(name).filter(|name| !name.is_empty());
-    let AgentIds { circuit_id, remote_id, .. } = s.agent_ids();
-    (non_empty(circuit_id), non_empty(remote_id))
+fn non_empty(text: String) -> Option<String> {
+    if text.is_empty() { None } else { Some(text) }
 }
 
 /// Returns the details of a session.
@@ -170,7 +184,7 @@ pub fn subscriber(
     counters: Counters,
     serving: ForwardingStatus,
 ) -> SubscriberDetail {
-    let (circuit_id, remote_id) = agent_ids(s);
+    let AgentIds { circuit_id, remote_id, .. } = s.agent_ids();
     let (sid, lease, hostname) = match &s.kind {
         SessionKind::Ppp(_) => (s.kind.pppoe_sid(), None, None),
         SessionKind::Dhcp(d) => (None, Some(d.expires_at.as_secs()), Some(d.hostname.clone())),
@@ -220,8 +234,8 @@ pub fn subscriber(
         l2tp: crate::subscribers::tunnels::call(state, s),
         lease_expires_at: lease,
         hostname,
-        circuit_id,
-        remote_id,
+        circuit_id: non_empty(circuit_id),
+        remote_id: non_empty(remote_id),
         router_mac: Some(s.station().mac).filter(|mac| *mac != s.attachment.mac),
         nat: s.nat.map(NatBlockInfo::from),
         extra_blocks: s.extra_blocks.iter().map(|extra| extra.block.into()).collect(),
@@ -271,24 +285,40 @@ pub fn members(member: &Member) -> Vec<types::Member> {
     state.nodes().map(|n| types::Member::from_node(n, votes(n.id))).collect()
 }
 
+/// Returns whether the node that Raft names as the leader has failed or is cut off. Raft keeps the last leader when no
+/// successor can be elected.
+fn is_leader_lost(member: &Member, raft: &raft_store::RaftStatus, statuses: &Statuses) -> bool {
+    let Some(leader) = raft.leader else { return false };
+    if has_store_failed(statuses, leader) {
+        return true;
+    }
+    // Missing heartbeats say nothing if this node's own store has failed, since it then receives none.
+    if !member.context.store.has_leader() && !has_store_failed(statuses, raft.node) {
+        return true;
+    }
+    // Missing heartbeats are noticed only after ten election timeouts. So if no majority responds, a leader that is
+    // missing or unconfirmed counts as lost at once.
+    let has_majority =
+        context::lease::membership(&raft.membership).has_quorum(|id| statuses.contains_key(&id));
+    let is_confirmed = if leader == raft.node {
+        raft.leads_within(CONFIRMED_WITHIN)
+    } else {
+        statuses.contains_key(&leader)
+    };
+    !has_majority && !is_confirmed
+}
+
+fn has_store_failed(statuses: &Statuses, node: NodeId) -> bool {
+    statuses.get(&node).is_some_and(|status| status.store_failure.is_some())
+}
+
 /// Returns the cluster status, given the statuses of the nodes that responded.
 pub fn cluster(member: &Member, statuses: &Statuses) -> ClusterStatus {
     let state = member.context.store.state();
     let mut raft = member.context.store.status().borrow().clone();
-    // Raft keeps the last leader when no successor can be elected.
-    let has_failed = |id: &NodeId| statuses.get(id).is_some_and(|s| s.store_failure.is_some());
-    // With its own store failed, this node hears no heartbeats.
-    let is_silent = !member.context.store.has_leader() && !has_failed(&raft.node);
-    // That takes ten election timeouts, so without a majority, a leader that is missing or unconfirmed counts as lost at once.
-    let has_majority =
-        context::lease::membership(&raft.membership).has_quorum(|id| statuses.contains_key(&id));
-    let is_unconfirmed = |id: NodeId| match id == raft.node {
-        true => !raft.leads_within(CONFIRMED_WITHIN),
-        false => !statuses.contains_key(&id),
-    };
-    let is_lost = is_silent || (!has_majority && raft.leader.is_some_and(is_unconfirmed));
-    raft.leader.take_if(|id| is_lost || has_failed(id));
-    let name = |id: NodeId| state.node_name(id);
+    if is_leader_lost(member, &raft, statuses) {
+        raft.leader = None;
+    }
     let applied = state.applied().0;
     let nodes = state
         .nodes()
@@ -317,7 +347,7 @@ pub fn cluster(member: &Member, statuses: &Statuses) -> ClusterStatus {
         .collect();
     let status = ClusterStatus {
         cluster_id: member.identity.cluster_id.clone(),
-        leader: raft.leader.map(name),
+        leader: raft.leader.map(|id| state.node_name(id)),
         term: raft.term,
         revision: state.applied(),
         nodes,
@@ -344,47 +374,80 @@ fn raft_state(raft: &raft_store::RaftStatus, id: NodeId, voter: bool, in_raft: b
     }
 }
 
-fn group(member: &Member, state: &State, g: &Group, statuses: &Statuses) -> GroupStatus {
-    let fence_of = |id: NodeId| {
-        statuses
-            .get(&id)
-            .map(|s| if s.open.contains_key(&g.id) { Fence::Open } else { Fence::Shut })
+/// Returns the state of a node's fence for a group.
+fn fence(status: &Status, g: &Group) -> Fence {
+    if status.open.contains_key(&g.id) { Fence::Open } else { Fence::Shut }
+}
+
+/// Returns the first reason why a node could not take over a group; `None` if it is eligible.
+fn ineligibility(
+    member: &Member,
+    state: &State,
+    g: &Group,
+    node: NodeId,
+    statuses: &Statuses,
+) -> Option<String> {
+    let Some(status) = statuses.get(&node) else { return Some("it does not respond".to_owned()) };
+    if let Some(why) = &status.ineligible {
+        return Some(why.clone());
+    }
+    if let Some(reach) = status.reach.get(&g.id) {
+        if let Some(why) = reach.refusal() {
+            return Some(why);
+        }
+        // A standby is also compared with the active node, whose place it would take.
+        let active = g.owner.and_then(|owner| statuses.get(&owner)?.reach.get(&g.id));
+        if let Some(active) = active
+            && g.owner != Some(node)
+            && reach.cannot_replace(active)
+        {
+            return Some(reach.deficit(active));
+        }
+    }
+    if let Some(why) = member.context.tie(g, node, state) {
+        return Some(why);
+    }
+    if status.programmed.is_some_and(|programmed| programmed >= g.revision) {
+        None
+    } else {
+        Some(format!("its kernel has not reached revision {}", g.revision))
+    }
+}
+
+/// Returns a data node's status for a group.
+fn group_node(
+    member: &Member,
+    state: &State,
+    g: &Group,
+    node: &model::Node,
+    statuses: &Statuses,
+) -> GroupNodeStatus {
+    let status = statuses.get(&node.id);
+    let reach = status.and_then(|status| status.reach.get(&g.id));
+    let reason = ineligibility(member, state, g, node.id, statuses);
+    // A node without any working port serves no part of the group, and is not eligible.
+    let shortfall = match reach {
+        Some(reach) if !reach.working.is_empty() => reach.shortfall(state, g),
+        Some(_) | None => None,
     };
-    let active = g.owner.and_then(|owner| statuses.get(&owner)?.reach.get(&g.id));
+    GroupNodeStatus {
+        name: node.name.clone(),
+        programmed_revision: status.and_then(|status| status.programmed),
+        eligible: reason.is_none(),
+        shortfall,
+        unserved_sessions: reach.is_some_and(|reach| {
+            state.ports_in_use(g.id).any(|port| !reach.working.contains(&port))
+        }),
+        reason,
+        fence: status.map(|status| fence(status, g)),
+    }
+}
+
+fn group(member: &Member, state: &State, g: &Group, statuses: &Statuses) -> GroupStatus {
     let nodes = state
         .nodes()
-        .filter(|n| n.role == NodeRole::Data)
-        .map(|n| {
-            let status = statuses.get(&n.id);
-            let programmed = status.and_then(|s| s.programmed);
-            let reach = status.and_then(|s| s.reach.get(&g.id));
-            let deficit = reach.zip(active).filter(|(own, active)| own.cannot_replace(active));
-            let deficit =
-                deficit.filter(|_| Some(n.id) != g.owner).map(|(own, active)| own.deficit(active));
-            let no_port = reach.and_then(Reach::refusal).or(deficit);
-            let shortfall = reach.and_then(|reach| reach.shortfall(state, g));
-            let tie = member.context.tie(g, n.id, state);
-            let reason = match status {
-                None => Some("it does not respond".to_owned()),
-                Some(status) if status.ineligible.is_some() => status.ineligible.clone(),
-                Some(_) if no_port.is_some() => no_port,
-                Some(_) if tie.is_some() => tie,
-                Some(_) if programmed.is_some_and(|p| p >= g.revision) => None,
-                Some(_) => Some(format!("its kernel has not reached revision {}", g.revision)),
-            };
-            GroupNodeStatus {
-                name: n.name.clone(),
-                programmed_revision: programmed,
-                eligible: reason.is_none(),
-                shortfall: shortfall
-                    .filter(|_| reach.is_some_and(|reach| !reach.working.is_empty())),
-                unserved_sessions: reach.is_some_and(|reach| {
-                    state.ports_in_use(g.id).any(|port| !reach.working.contains(&port))
-                }),
-                reason,
-                fence: fence_of(n.id),
-            }
-        })
+        .filter(|node| node.role == NodeRole::Data)
+        .map(|node| group_node(member, state, g, node, statuses))
         .collect();
     // Without a quorum, an operator may have made another node active than the Raft log names.
     let forced =
@@ -399,7 +462,7 @@ fn group(member: &Member, state: &State, g: &Group, statuses: &Statuses) -> Grou
         virtual_mac: g.virtual_mac(),
         owner: owner.and_then(|o| state.node(o)).map(|n| n.name.clone()),
         epoch: g.epoch,
-        fence: owner.and_then(fence_of),
+        fence: owner_status.map(|status| fence(status, g)),
         revision: g.revision,
         sessions: SessionCounts { pppoe, l2tp, dhcp, statics },
         strangers: member.vrid_conflicts.of(g),

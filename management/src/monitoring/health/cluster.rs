@@ -22,13 +22,18 @@ fn no_quorum(status: &ClusterStatus) -> Option<Problem> {
 }
 
 fn two_voters(status: &ClusterStatus, has_one_voter: bool) -> Option<Problem> {
+    if status.nodes.iter().filter(|node| node.voter).count() != 2 {
+        return None;
+    }
+    // A pair with one voter has two for a moment, while the vote follows the groups.
+    if has_one_voter && status.nodes.len() <= 2 {
+        return None;
+    }
     let next_step = "The failure of either stops all traffic. Add a witness with `bngctl cluster add NAME --role witness`.";
-    // A pair has two for a moment while the vote follows the groups.
-    let is_pair = status.nodes.iter().filter(|node| node.voter).count() == 2
-        && (status.nodes.len() > 2 || !has_one_voter);
-    is_pair.then(|| HealthCheck::Redundancy.warning("The cluster has only two voters", next_step))
+    Some(HealthCheck::Redundancy.warning("The cluster has only two voters", next_step))
 }
 
+/// Reports the worst of a member's states: a failed store, no response, or a drain.
 fn member(status: &ClusterStatus, node: &NodeStatus) -> Option<Problem> {
     let name = &node.name;
     if let Some(reason) = &node.store_failure {
@@ -37,18 +42,19 @@ fn member(status: &ClusterStatus, node: &NodeStatus) -> Option<Problem> {
                 .warning(format!("The store of {name} has failed"), format!("Cause: {reason}.")),
         )
     } else if !node.reachable {
-        let voters = || status.nodes.iter().filter(|node| node.voter);
-        let is_last = node.voter
-            && voters().filter(|node| node.reachable).count() == voters().count() / 2 + 1;
-        let risk = if is_last { "One more node failure loses the quorum. " } else { "" };
+        let voters = status.nodes.iter().filter(|node| node.voter).count();
+        let reachable = status.nodes.iter().filter(|node| node.voter && node.reachable).count();
+        let is_bare_majority = node.voter && reachable == voters / 2 + 1;
+        let risk = if is_bare_majority { "One more node failure loses the quorum. " } else { "" };
         let next_step =
             format!("{risk}Check its power, its management link and `systemctl status bngd`.");
         Some(HealthCheck::Redundancy.warning(format!("{name} is unreachable"), next_step))
-    } else {
+    } else if node.drained {
+        let cause = format!("{name} is drained for maintenance");
         let next_step = format!("When the work is done, run `bngctl node undrain {name}`.");
-        node.drained.then(|| {
-            HealthCheck::Redundancy.warning(format!("{name} is drained for maintenance"), next_step)
-        })
+        Some(HealthCheck::Redundancy.warning(cause, next_step))
+    } else {
+        None
     }
 }
 
@@ -59,31 +65,38 @@ fn reasons<'a>(nodes: impl Iterator<Item = &'a GroupNodeStatus>) -> String {
     nodes.filter_map(reason).collect::<Vec<_>>().join(" ")
 }
 
+/// Reports a group whose active node, if it has one, is not known to forward.
 fn outage(status: &ClusterStatus, group: &GroupStatus) -> Option<Problem> {
+    if group.fence == Some(Fence::Open) {
+        return None;
+    }
     let has_data_node = status.nodes.iter().any(|n| n.role == NodeRole::Data && n.reachable);
-    let next_step = group.quorum_notice().or_else(|| status.quorum_notice()).unwrap_or_else(|| {
-        match has_data_node {
-            true => {
-                format!("See `bngctl group show {}`. {}", group.name, reasons(group.nodes.iter()))
-            }
-            false => "No data node is reachable: check their power and links.".to_owned(),
+    let next_step = match group.quorum_notice().or_else(|| status.quorum_notice()) {
+        Some(notice) => notice,
+        None if has_data_node => {
+            format!("See `bngctl group show {}`. {}", group.name, reasons(group.nodes.iter()))
         }
-    });
+        None => "No data node is reachable: check their power and links.".to_owned(),
+    };
     // Without a leader, this node may be the one that is cut off.
-    let cause =
-        match group.owner.as_ref().filter(|_| group.fence.is_none() && status.leader.is_none()) {
-            Some(owner) => format!(
-                "Possible outage in {}: this node cannot reach {owner}, which was active",
-                group.name
-            ),
-            None => format!("Outage in {}: no node is forwarding", group.name),
-        };
-    (group.fence != Some(Fence::Open))
-        .then(|| HealthCheck::Forwarding.warning(cause, next_step.trim_end()).critical_if(true))
+    let may_be_cut_off = group.fence.is_none() && status.leader.is_none();
+    let cause = match &group.owner {
+        Some(owner) if may_be_cut_off => format!(
+            "Possible outage in {}: this node cannot reach {owner}, which was active",
+            group.name
+        ),
+        Some(_) | None => format!("Outage in {}: no node is forwarding", group.name),
+    };
+    Some(HealthCheck::Forwarding.warning(cause, next_step.trim_end()).critical_if(true))
 }
 
+/// Reports a group that forwards on a hold or without a quorum.
 fn hold(group: &GroupStatus) -> Option<Problem> {
-    let next_step = group.quorum_notice().filter(|_| group.fence == Some(Fence::Open))?;
+    // For a group that does not forward, `outage` includes the notice.
+    if group.fence != Some(Fence::Open) {
+        return None;
+    }
+    let next_step = group.quorum_notice()?;
     Some(match group.no_quorum_since {
         Some(since) => {
             let since = api::types::timestamp(model::UnixMs(since.saturating_mul(1000)));
@@ -96,34 +109,42 @@ fn hold(group: &GroupStatus) -> Option<Problem> {
     })
 }
 
-/// A cluster with one data node has no standby by design.
+/// Reports a forwarding group that no other node could take over.
 fn no_standby(group: &GroupStatus) -> Option<Problem> {
-    let standbys = || group.nodes.iter().filter(|node| Some(&node.name) != group.owner.as_ref());
-    let is_missing = group.fence == Some(Fence::Open)
-        && group.nodes.len() > 1
-        && !standbys().any(|node| node.eligible);
-    is_missing.then(|| {
-        HealthCheck::Redundancy
-            .warning(format!("No eligible standby for {}", group.name), reasons(standbys()))
-    })
+    // A cluster with one data node has no standby by design.
+    if group.fence != Some(Fence::Open) || group.nodes.len() <= 1 {
+        return None;
+    }
+    let standbys =
+        Vec::from_iter(group.nodes.iter().filter(|node| Some(&node.name) != group.owner.as_ref()));
+    if standbys.iter().any(|node| node.eligible) {
+        return None;
+    }
+    let cause = format!("No eligible standby for {}", group.name);
+    Some(HealthCheck::Redundancy.warning(cause, reasons(standbys.into_iter())))
 }
 
 /// Reports the nodes that reach only part of the group, and an active node that is not eligible.
 fn shortfalls(group: &GroupStatus) -> impl Iterator<Item = Problem> + '_ {
     group.nodes.iter().filter_map(|node| {
         let is_active = node.fence == Some(Fence::Open);
-        let cause = format!("{} cannot serve all of {}: {}", node.name, group.name, node.shortfall.as_ref()?);
+        let shortfall = node.shortfall.as_ref()?;
+        let cause = format!("{} cannot serve all of {}: {shortfall}", node.name, group.name);
         let next_step = "Check the cable and the switch, and that every data node has the same [[dataplane.access]] ports.";
         // A port without subscribers may just not be cabled yet.
-        Some(HealthCheck::Ports.warning(cause, next_step).critical_if(is_active && node.unserved_sessions))
+        let is_critical = is_active && node.unserved_sessions;
+        Some(HealthCheck::Ports.warning(cause, next_step).critical_if(is_critical))
     })
 }
 
 fn vrid_conflict(group: &GroupStatus) -> Option<Problem> {
+    if group.strangers.is_empty() {
+        return None;
+    }
     let who: Vec<_> = group.strangers.iter().map(ToString::to_string).collect();
     let cause = format!("VRID conflict: {} uses the VRID of {}", who.join(", "), group.name);
     let next_step = "Packets go to the wrong router. Give one of the two another VRID.";
-    (!who.is_empty()).then(|| HealthCheck::Forwarding.warning(cause, next_step))
+    Some(HealthCheck::Forwarding.warning(cause, next_step))
 }
 
 /// Reports the paths that are down between reachable nodes, once for both directions.
@@ -132,7 +153,8 @@ fn failed_paths(status: &ClusterStatus) -> impl Iterator<Item = Problem> {
     let mut all = BTreeSet::new();
     for node in &status.nodes {
         for path in node.paths.iter().filter(|path| !path.up && is_reachable(&path.to)) {
-            let (first, second) = ((&node.name).min(&path.to), (&node.name).max(&path.to));
+            let first = (&node.name).min(&path.to);
+            let second = (&node.name).max(&path.to);
             all.insert(format!("The {} path between {first} and {second} is down", path.kind));
         }
     }

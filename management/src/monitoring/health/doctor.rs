@@ -34,7 +34,8 @@ const FAILOVER_CHECKS: [HealthCheck; 4] =
 
 /// Runs all checks on all members.
 pub async fn diagnose(member: &Member) -> Diagnosis {
-    let (context, state) = (&member.context, member.context.store.state());
+    let context = &member.context;
+    let state = context.store.state();
     let ids: Vec<NodeId> = state.nodes().map(|node| node.id).collect();
     let checks = &request::Checks { is_active: true };
     let responses = join_all(ids.iter().map(|node| context.request(*node, checks, TIMEOUT))).await;
@@ -57,7 +58,7 @@ pub async fn diagnose(member: &Member) -> Diagnosis {
                     HealthCheck::Services.warning(cause, format!("Cause: {error}. See its log.")),
                 );
             }
-            // The cluster's problems say so.
+            // The cluster's problems already name a node that does not respond at all.
             Err(_) => {}
         }
     }
@@ -108,8 +109,9 @@ impl ActiveCheck {
 
     /// Runs the check, and reports its problems to the node's health. Returns the rest, which only `doctor` shows.
     async fn run(self, member: &Member, is_doctor: bool) -> Diagnosis {
-        let (context, mut found) = (&member.context, Diagnosis::default());
-        let outcomes = match self {
+        let context = &member.context;
+        let mut found = Diagnosis::default();
+        let outcomes: Vec<Outcome> = match self {
             Self::ReturnPaths => {
                 found.routes = return_path::check(context).await;
                 if found.routes.iter().any(|route| route_problem(route).is_some()) {
@@ -128,12 +130,14 @@ impl ActiveCheck {
             Self::Snmp => snmp::check(context).await,
             Self::Limits => limits(member).await,
         };
-        found.notes = outcomes
-            .iter()
-            .flatten()
-            .map(|note| format!("{}: {note}", context.config.name))
-            .collect();
-        context.health.report(self.source(), outcomes.into_iter().filter_map(Result::err));
+        let mut problems = Vec::new();
+        for outcome in outcomes {
+            match outcome {
+                Ok(note) => found.notes.push(format!("{}: {note}", context.config.name)),
+                Err(problem) => problems.push(problem),
+            }
+        }
+        context.health.report(self.source(), problems);
         found
     }
 }
@@ -150,21 +154,31 @@ pub(super) struct Schedule {
 
 impl Schedule {
     pub(super) async fn run_due(&mut self, member: &Member) {
-        let (context, settings) = (&member.context, running(&member.context.store.state()));
+        let context = &member.context;
+        let settings = running(&context.store.state());
         let radius = Some((settings.config.radius.clone(), node::is_active(context)));
         let mail = Some(settings.config.mail.clone());
         let operator_login = settings.config.operator_login.clone();
-        let is_due = |check: &ActiveCheck| match check {
-            _ if context.health.has(check.source()) => true,
+        let current = Self { radius, mail, operator_login };
+        let due =
+            ActiveCheck::ALL.into_iter().filter(|check| self.is_due(*check, &current, member));
+        join_all(due.map(|check| check.run(member, false))).await;
+        *self = current;
+    }
+
+    /// Returns whether a check must run, given the `current` settings.
+    fn is_due(&self, check: ActiveCheck, current: &Self, member: &Member) -> bool {
+        // A check that has failed is repeated until it passes.
+        if member.context.health.has(check.source()) {
+            return true;
+        }
+        match check {
             ActiveCheck::ReturnPaths | ActiveCheck::Limits | ActiveCheck::Snmp => true,
-            ActiveCheck::Radius => radius != self.radius || is_radius_in_doubt(member),
-            ActiveCheck::OperatorLogin => operator_login != self.operator_login,
-            ActiveCheck::Mail => mail != self.mail,
+            ActiveCheck::Radius => current.radius != self.radius || is_radius_in_doubt(member),
+            ActiveCheck::OperatorLogin => current.operator_login != self.operator_login,
+            ActiveCheck::Mail => current.mail != self.mail,
             ActiveCheck::Nics => false,
-        };
-        join_all(ActiveCheck::ALL.into_iter().filter(is_due).map(|check| check.run(member, false)))
-            .await;
-        *self = Self { radius, mail, operator_login };
+        }
     }
 }
 
@@ -180,16 +194,18 @@ fn is_radius_in_doubt(member: &Member) -> bool {
 
 /// Handles a [`request::Checks`].
 pub(crate) async fn check_here(member: &Member, checks: request::Checks) -> Diagnosis {
-    let (context, mut all) = (&member.context, Diagnosis::default());
+    let context = &member.context;
+    let mut all = Diagnosis::default();
     let refreshed = tokio::time::timeout(REFRESH_TIMEOUT, refresh_failed_checks(member, &checks));
     // After a timeout, the earlier results stand.
     let _ = join(routes::check(context), refreshed).await;
     context.health.report("node", node::problems(member));
     context.health.report("l2tp", l2tp::core_problems(context).await);
-    let active = ActiveCheck::ALL.into_iter().filter(|_| checks.is_active);
-    for found in join_all(active.map(|check| check.run(member, true))).await {
-        all.notes.extend(found.notes);
-        all.routes.extend(found.routes);
+    if checks.is_active {
+        for found in join_all(ActiveCheck::ALL.map(|check| check.run(member, true))).await {
+            all.notes.extend(found.notes);
+            all.routes.extend(found.routes);
+        }
     }
     Diagnosis { problems: context.problems(), ..all }
 }
@@ -198,7 +214,7 @@ pub(crate) async fn check_here(member: &Member, checks: request::Checks) -> Diag
 async fn refresh_failed_checks(member: &Member, checks: &request::Checks) {
     let neighbors = member.services.confirm_down_neighbors();
     if checks.is_active {
-        // The active checks follow, and no failover does.
+        // The caller is `doctor` and not a failover. All active checks run next anyway.
         return neighbors.await;
     }
     let mut lease = member.context.lease.status();
@@ -214,10 +230,10 @@ pub(super) type Outcome = Result<String, Problem>;
 
 fn route_problem(route: &CoreRoute) -> Option<Problem> {
     let network = &route.network;
-    let check = route.via.map_or_else(
-        || "Check the core router's import filters and `bngctl routing status`".to_owned(),
-        |via| format!("Route it to {via} on the core router"),
-    );
+    let check = match route.via {
+        Some(via) => format!("Route it to {via} on the core router"),
+        None => "Check the core router's import filters and `bngctl routing status`".to_owned(),
+    };
     let next_step = format!(
         "{check}, and let its ACLs and uRPF accept it as a source. If they must drop the test packets, set dataplane.test_routes = false in bngd.toml."
     );
@@ -245,49 +261,63 @@ pub(super) fn test_login(server: &str) -> RadiusTestRequest {
     }
 }
 
+/// Sends a test login to one authentication server.
+async fn radius_server(member: &Member, server: &str) -> Outcome {
+    let why = match member.radius.check_login(&test_login(server)).await {
+        Ok(test) => match test.outcome {
+            RadiusTestOutcome::Accepted => {
+                return Ok(format!(
+                    "the RADIUS server {server} accepts a user that does not exist; check that this is intended"
+                ));
+            }
+            RadiusTestOutcome::Rejected => {
+                return Ok(format!("the RADIUS server {server} answers"));
+            }
+            RadiusTestOutcome::NoResponse => test.remarks.join(" "),
+        },
+        Err(why) => why,
+    };
+    let name = &member.context.config.name;
+    let cause = format!("The RADIUS server {server} does not answer a test login from {name}");
+    Err(HealthCheck::Radius.warning(cause, why))
+}
+
+/// Returns whether an authentication server responds to this node's real logins.
+fn has_answered(server: &RadiusServerStatus) -> bool {
+    node::is_authentication(server) && server.up && !server.untested
+}
+
+/// Tests the authentication servers on a data node, and records for its eligibility whether all of them fail.
 async fn radius(member: &Member) -> Vec<Outcome> {
-    let (name, settings) = (&member.context.config.name, running(&member.context.store.state()));
-    let servers = settings.config.radius.authentication.servers.keys();
-    let tests =
-        servers.filter(|_| member.context.config.role == NodeRole::Data).map(|server| async move {
-            let why = match member.radius.check_login(&test_login(server)).await {
-                Ok(test) if test.outcome == RadiusTestOutcome::Accepted => {
-                    return Ok(format!("the RADIUS server {server} accepts a user that does not exist; check that this is intended"));
-                }
-                Ok(test) if test.outcome != RadiusTestOutcome::NoResponse => {
-                    return Ok(format!("the RADIUS server {server} answers"));
-                }
-                Ok(test) => test.remarks.join(" "),
-                Err(why) => why,
-            };
-            Err(HealthCheck::Radius.warning(
-                format!("The RADIUS server {server} does not answer a test login from {name}"),
-                why,
-            ))
-        });
-    let outcomes = join_all(tests).await;
-    // A server may ignore only the test user.
-    let has_answered = |server: &RadiusServerStatus| {
-        node::is_authentication(server) && server.up && !server.untested
+    let settings = running(&member.context.store.state());
+    let outcomes = if member.context.config.role == NodeRole::Data {
+        let servers = settings.config.radius.authentication.servers.keys();
+        join_all(servers.map(|server| radius_server(member, server))).await
+    } else {
+        Vec::new()
     };
     let lacks_radius = settings.config.radius.login != LoginOrder::Local
         && !outcomes.is_empty()
         && outcomes.iter().all(Result::is_err);
     member.context.eligibility.update_findings(|findings| findings.lacks_radius = lacks_radius);
+    // A server may ignore only the test user, so the failure is not critical while real logins get responses.
     let is_critical = lacks_radius
         && node::is_active(&member.context)
         && !member.radius.status().iter().any(has_answered);
     outcomes.into_iter().map(|outcome| outcome.map_err(|p| p.critical_if(is_critical))).collect()
 }
 
-/// A server that is not known to support Status-Server gets one only on an operator's command.
+/// Tests the accounting servers on a data node, with Status-Server.
 async fn accounting(member: &Member, is_doctor: bool) -> Vec<Outcome> {
-    let (name, settings) = (&member.context.config.name, running(&member.context.store.state()));
+    let name = &member.context.config.name;
+    let settings = running(&member.context.store.state());
     let config = &settings.config.radius.accounting;
-    let is_due =
-        member.context.config.role == NodeRole::Data && (is_doctor || config.status_server);
-    let servers = config.servers.keys().filter(|_| is_due);
-    let tests = servers.map(|server| async move {
+    // A server that is not known to support Status-Server gets one only on an operator's command.
+    let may_send = is_doctor || config.status_server;
+    if member.context.config.role != NodeRole::Data || !may_send {
+        return Vec::new();
+    }
+    let tests = config.servers.keys().map(|server| async move {
         let what = format!("RADIUS accounting server {server}");
         match member.radius.test_accounting(server).await {
             Ok(()) => Ok(format!("the {what} answers")),
@@ -304,12 +334,19 @@ async fn accounting(member: &Member, is_doctor: bool) -> Vec<Outcome> {
 
 /// Any member may be the leader, which sends the mail.
 async fn mail(member: &Member) -> Option<Outcome> {
-    let (name, settings) = (&member.context.config.name, running(&member.context.store.state()));
-    let config = Some(&settings.config.mail).filter(|config| config.enabled)?;
-    Some(mail::connect(config, TIMEOUT / 2).await.map(|()| "the mail server accepts its connection".to_owned()).map_err(|error| {
-        let next_step = format!("{error}. The Raft leader sends the notices, so every member must reach the server.");
-        HealthCheck::Services.warning(format!("{name} cannot send email"), next_step)
-    }))
+    let name = &member.context.config.name;
+    let settings = running(&member.context.store.state());
+    let config = &settings.config.mail;
+    if !config.enabled {
+        return None;
+    }
+    let Err(error) = mail::connect(config, TIMEOUT / 2).await else {
+        return Some(Ok("the mail server accepts its connection".to_owned()));
+    };
+    let next_step = format!(
+        "{error}. The Raft leader sends the notices, so every member must reach the server."
+    );
+    Some(Err(HealthCheck::Services.warning(format!("{name} cannot send email"), next_step)))
 }
 
 /// Each data node checks the ports. The rest is the same on every member, so only the leader checks it.
@@ -340,14 +377,15 @@ async fn nics(member: &Member) -> Vec<Outcome> {
     if !context.has_kernel() || context.dataplane.is_none() {
         return Vec::new();
     }
-    let (name, release) = (&context.config.name, dataplane::host::kernel_release());
-    let mut outcomes = vec![match dataplane::host::is_tested_kernel(&release) {
-        true => Ok(format!("Linux {release}")),
-        false => Err(HealthCheck::Dataplane.warning(
-            format!("{name} runs Linux {release}, which is not tested"),
-            "Boot Linux 6.1 or newer.",
-        )),
-    }];
+    let name = &context.config.name;
+    let release = dataplane::host::kernel_release();
+    let mut outcomes = Vec::new();
+    if dataplane::host::is_tested_kernel(&release) {
+        outcomes.push(Ok(format!("Linux {release}")));
+    } else {
+        let cause = format!("{name} runs Linux {release}, which is not tested");
+        outcomes.push(Err(HealthCheck::Dataplane.warning(cause, "Boot Linux 6.1 or newer.")));
+    }
     let access = context.access_ports().map(|port| port.interface.as_str());
     let interfaces: std::collections::BTreeSet<_> =
         access.chain(context.config.core().interfaces()).collect();
@@ -355,18 +393,23 @@ async fn nics(member: &Member) -> Vec<Outcome> {
         // An interface that is missing is a fault already.
         for nic in dataplane::nic::describe(interface).await.unwrap_or_default() {
             let driver = nic.driver.as_deref().unwrap_or("virtual");
-            outcomes.push(match nic.remarks.is_empty() {
-                true => {
-                    Ok(format!("{} ({driver}, MTU {}) has {} XDP", nic.name, nic.mtu, nic.mode))
-                }
-                false => Err(HealthCheck::Dataplane.warning(
-                    format!("The NIC {} of {name} limits forwarding", nic.name),
-                    nic.remarks.join(" "),
-                )),
-            });
+            if nic.remarks.is_empty() {
+                let note = format!("{} ({driver}, MTU {}) has {} XDP", nic.name, nic.mtu, nic.mode);
+                outcomes.push(Ok(note));
+            } else {
+                let cause = format!("The NIC {} of {name} limits forwarding", nic.name);
+                outcomes.push(Err(HealthCheck::Dataplane.warning(cause, nic.remarks.join(" "))));
+            }
         }
     }
     outcomes
+}
+
+/// Returns the problems that a node finds without its active checks; none if it does not respond.
+async fn passive_problems(member: &Member, node: NodeId) -> Vec<Problem> {
+    let checks = request::Checks { is_active: false };
+    let found = member.context.request(node, &checks, PASSIVE_TIMEOUT).await;
+    found.map(|found| found.problems).unwrap_or_default()
 }
 
 /// Returns the target for an operator's failover: `to`, or a node that passes its checks if others do not.
@@ -378,37 +421,33 @@ pub async fn fit_target(
     group: &Group,
     to: Option<NodeId>,
 ) -> Result<Option<NodeId>, ApiError> {
-    let (context, state) = (&member.context, member.context.store.state());
-    let failures = async |node: NodeId| {
-        let found =
-            context.request(node, &request::Checks { is_active: false }, PASSIVE_TIMEOUT).await;
-        found.map(|found| found.problems).unwrap_or_default()
-    };
+    let state = member.context.store.state();
     let Some(owner) = group.owner else { return Ok(to) };
     let is_candidate = |node: &&model::Node| {
         node.role == NodeRole::Data && node.id != owner && to.is_none_or(|to| to == node.id)
     };
     let candidates: Vec<NodeId> = state.nodes().filter(is_candidate).map(|node| node.id).collect();
-    let mut found = join_all(candidates.iter().map(|node| failures(*node))).await;
-    found.iter_mut().for_each(|problems| problems.retain(|p| FAILOVER_CHECKS.contains(&p.check)));
+    let mut found = join_all(candidates.iter().map(|node| passive_problems(member, *node))).await;
+    for problems in &mut found {
+        problems.retain(|problem| FAILOVER_CHECKS.contains(&problem.check));
+    }
     if found.iter().all(Vec::is_empty) {
         return Ok(to);
     }
-    let own = failures(owner).await;
-    found
-        .iter_mut()
-        .for_each(|problems| problems.retain(|p| own.iter().all(|own| own.check != p.check)));
+    // A failover makes nothing worse if the active node fails the same check.
+    let of_owner = passive_problems(member, owner).await;
+    for problems in &mut found {
+        problems.retain(|problem| of_owner.iter().all(|other| other.check != problem.check));
+    }
     if found.iter().all(Vec::is_empty) {
         return Ok(to);
     }
     let passing = candidates.iter().zip(&found).find(|(_, problems)| problems.is_empty());
-    passing.map(|(node, _)| Some(*node)).ok_or_else(|| {
-        let causes: Vec<&str> =
-            found.iter().flatten().map(|problem| problem.cause.as_str()).collect();
-        let message = format!(
-            "{}. See `bngctl doctor`, or use --force (`force` in the API)",
-            causes.join("; ")
-        );
-        ApiError::NotEligible { message }
-    })
+    if let Some((node, _)) = passing {
+        return Ok(Some(*node));
+    }
+    let causes: Vec<&str> = found.iter().flatten().map(|problem| problem.cause.as_str()).collect();
+    let message =
+        format!("{}. See `bngctl doctor`, or use --force (`force` in the API)", causes.join("; "));
+    Err(ApiError::NotEligible { message })
 }

@@ -28,29 +28,34 @@ pub(super) fn idle_lacs(state: &State) -> Vec<Problem> {
 
 fn mtu_problem(node: &str, port: &str, port_mtu: u32, session_mtu: u16) -> Option<Problem> {
     let needed = u32::from(session_mtu) + u32::from(OVERHEAD_BYTES);
-    (port_mtu < needed).then(|| {
-        HealthCheck::L2tp.warning(
-            format!("The MTU of the core port {port} of {node} is too small for L2TP"),
-            format!("It is {port_mtu}, so new sessions get a smaller MTU. Raise it to {needed} on the whole path to the LACs, or lower l2tp.mtu by {}.", needed - port_mtu),
-        )
-    })
+    if port_mtu >= needed {
+        return None;
+    }
+    let cause = format!("The MTU of the core port {port} of {node} is too small for L2TP");
+    let next_step = format!(
+        "It is {port_mtu}, so new sessions get a smaller MTU. Raise it to {needed} on the whole path to the LACs, or lower l2tp.mtu by {}.",
+        needed - port_mtu
+    );
+    Some(HealthCheck::L2tp.warning(cause, next_step))
 }
 
 /// Checks that this node's core ports can carry the tunnels.
 pub(super) async fn core_problems(context: &NodeContext) -> Vec<Problem> {
     let settings = running(&context.store.state());
-    let (config, name) = (&settings.config.l2tp, &context.config.name);
-    let applies = config.address.is_some() && context.has_kernel();
-    let Some(plane) = context.config.dataplane.as_ref().filter(|_| applies) else {
+    let config = &settings.config.l2tp;
+    let name = &context.config.name;
+    let Some(address) = config.address else { return Vec::new() };
+    if !context.has_kernel() {
         return Vec::new();
-    };
+    }
+    let Some(plane) = &context.config.dataplane else { return Vec::new() };
     // An interface that cannot be read is a fault already.
     let links = host::links().await.unwrap_or_default();
     let ports = links.iter().filter(|link| plane.core.has(&link.name));
     let mut all = Vec::from_iter(
         ports.filter_map(|port| mtu_problem(name, &port.name, port.mtu, config.mtu)),
     );
-    if config.address.is_some_and(|address| context.has_core_address(address)) {
+    if context.has_core_address(address) {
         let cause = format!("l2tp.address is an address of the core port of {name}");
         all.push(
             HealthCheck::L2tp

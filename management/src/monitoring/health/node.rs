@@ -55,9 +55,13 @@ pub(super) fn problems(member: &Member) -> Vec<Problem> {
     all
 }
 
+/// Reports the faults that make this node ineligible.
 fn faults(context: &NodeContext) -> Vec<Problem> {
-    let (name, is_active) = (&context.config.name, is_active(context));
-    let problem = |(fault, description): (&Fault, &String)| {
+    let name = &context.config.name;
+    let is_active = is_active(context);
+    let faults = context.eligibility.subscribe();
+    let mut all = Vec::new();
+    for (fault, description) in faults.borrow().iter() {
         let (check, what) = match fault {
             Fault::Carrier => (HealthCheck::Ports, "has lost its access or core link"),
             Fault::Interface => (HealthCheck::Ports, "cannot use an interface"),
@@ -68,27 +72,27 @@ fn faults(context: &NodeContext) -> Vec<Problem> {
             }
             Fault::Routing => (HealthCheck::Routing, "has no BGP or OSPF neighbour"),
             Fault::L2tp => (HealthCheck::L2tp, "cannot open the UDP port for L2TP"),
-            // Its status reports the first at once, and the second ends by itself.
-            Fault::Store | Fault::Listening => return None,
+            // The node's status reports a failed store at once, and listening ends by itself.
+            Fault::Store | Fault::Listening => continue,
         };
         let next_step =
             format!("Cause: {description}. See \"Why a node is not eligible\" in the runbook.");
-        Some(
-            check
-                .warning(format!("{name} {what}"), next_step)
-                .critical_if(is_active && fault.impairs_forwarding()),
-        )
-    };
-    context.eligibility.subscribe().borrow().iter().filter_map(problem).collect()
+        let problem = check.warning(format!("{name} {what}"), next_step);
+        all.push(problem.critical_if(is_active && fault.impairs_forwarding()));
+    }
+    all
 }
 
-/// Ports may be listed before their group is created, so this needs all of them to be without one.
+/// Reports a node whose access ports are all for groups that do not exist.
 fn unknown_group(context: &NodeContext) -> Option<Problem> {
-    let (state, name) = (context.store.state(), &context.config.name);
+    let state = context.store.state();
+    let name = &context.config.name;
     let groups = Vec::from_iter(state.groups().map(|group| &*group.name));
-    let is_idle =
-        !groups.is_empty() && context.access_ports().all(|port| !groups.contains(&&*port.group));
-    let group = &context.access_ports().next().filter(|_| is_idle)?.group;
+    // Ports may be listed before their group is created, so one port with a group is enough.
+    if groups.is_empty() || context.access_ports().any(|port| groups.contains(&&*port.group)) {
+        return None;
+    }
+    let group = &context.access_ports().next()?.group;
     let cause =
         format!("The access ports of {name} are for the group {group}, which does not exist");
     let next_step =
@@ -96,15 +100,16 @@ fn unknown_group(context: &NodeContext) -> Option<Problem> {
     Some(HealthCheck::Ports.warning(cause, next_step))
 }
 
-/// The only voter cannot hand over, since that takes a write.
+/// Reports a hung disk of the only voter. That node cannot hand over, since that takes a write.
 fn hung_voter(context: &NodeContext) -> Option<Problem> {
     let is_alone = context.store.status().borrow().is_only_voter();
     let is_hung = context.store.disk().unfinished.is_some_and(|took| took >= HUNG_AFTER);
-    (is_alone && is_hung).then(|| {
-        let cause = format!("The disk of {} hangs, so nobody can log in", context.config.name);
-        let next_step = "Repair the disk. If there is a standby, you can instead power this node off and run `bngctl cluster recover` there.";
-        HealthCheck::Disk.warning(cause, next_step).critical_if(true)
-    })
+    if !is_alone || !is_hung {
+        return None;
+    }
+    let cause = format!("The disk of {} hangs, so nobody can log in", context.config.name);
+    let next_step = "Repair the disk. If there is a standby, you can instead power this node off and run `bngctl cluster recover` there.";
+    Some(HealthCheck::Disk.warning(cause, next_step).critical_if(true))
 }
 
 fn reverted_members(context: &NodeContext) -> Vec<Problem> {
@@ -125,25 +130,35 @@ pub(super) fn is_authentication(server: &RadiusServerStatus) -> bool {
     server.purpose == "authentication"
 }
 
-/// Only an active node sends requests, so only its view is current. A server counts as down until the next login, so without
-/// `has_failed_logins` the test login decides.
+/// Reports the RADIUS servers that do not respond to this node's real requests.
 fn radius(member: &Member, has_failed_logins: bool) -> Vec<Problem> {
-    let servers = if is_active(&member.context) { member.radius.status() } else { Vec::new() };
+    // Only an active node sends requests, so only its view is current.
+    if !is_active(&member.context) {
+        return Vec::new();
+    }
+    let name = &member.context.config.name;
+    let servers = member.radius.status();
     let can_log_in = servers.iter().any(|server| server.up && is_authentication(server));
-    let down = servers
-        .iter()
-        .filter(|server| !server.up && (has_failed_logins || !is_authentication(server)));
-    let problems = down.map(|server| {
-        let (name, purpose) = (&member.context.config.name, &server.purpose);
-        let cause = format!("The RADIUS {purpose} server {} does not answer {name}", server.address);
+    let mut all = Vec::new();
+    for server in servers.iter().filter(|server| !server.up) {
+        // An authentication server counts as down until the next login. Without recent failures, the test login decides.
+        if is_authentication(server) && !has_failed_logins {
+            continue;
+        }
+        let cause = format!(
+            "The RADIUS {} server {} does not answer {name}",
+            server.purpose, server.address
+        );
         let next_step = "`bngctl radius test USER` names the cause. Check the server, its list of clients and the secret.";
-        HealthCheck::Radius.warning(cause, next_step).critical_if(is_authentication(server) && !can_log_in)
-    });
-    problems.collect()
+        let is_critical = is_authentication(server) && !can_log_in;
+        all.push(HealthCheck::Radius.warning(cause, next_step).critical_if(is_critical));
+    }
+    all
 }
 
 fn neighbors(member: &Member) -> Vec<Problem> {
-    let (name, routing) = (&member.context.config.name, member.services.routing());
+    let name = &member.context.config.name;
+    let routing = member.services.routing();
     let down = routing.neighbors.iter().filter(|neighbor| !neighbor.is_up).map(|neighbor| {
         let cause =
             format!("The {} neighbour {} of {name} is down", neighbor.protocol, neighbor.name);
@@ -156,23 +171,25 @@ fn neighbors(member: &Member) -> Vec<Problem> {
 }
 
 fn uplinks(member: &Member) -> Vec<Problem> {
-    let (status, is_active) = (member.uplinks.status(&member.context), is_active(&member.context));
-    let (name, next_step) = (&status.node, "See `bngctl uplink status`.");
+    let status = member.uplinks.status(&member.context);
+    let is_active = is_active(&member.context);
+    let name = &status.node;
+    let next_step = "See `bngctl uplink status`.";
     let is_down = |id: &&String| status.gateways[*id].state == GatewayState::Down;
     let down: Vec<&String> = status.gateways.keys().filter(is_down).collect();
     let is_cut_off =
         down.len() == status.gateways.len() || status.groups.values().any(Vec::is_empty);
-    let down = down.iter().map(|id| {
+    let mut all = Vec::new();
+    for id in down {
         let cause = format!("The uplink {id} of {name} is down");
-        HealthCheck::Routing.warning(cause, next_step).critical_if(is_active && is_cut_off)
-    });
-    let refused = status.problem.iter().map(|why| {
-        HealthCheck::Routing.warning(
-            format!("{name} cannot program its uplinks"),
-            format!("Cause: {why}. {next_step}"),
-        )
-    });
-    down.chain(refused).collect()
+        let problem = HealthCheck::Routing.warning(cause, next_step);
+        all.push(problem.critical_if(is_active && is_cut_off));
+    }
+    if let Some(why) = &status.problem {
+        let cause = format!("{name} cannot program its uplinks");
+        all.push(HealthCheck::Routing.warning(cause, format!("Cause: {why}. {next_step}")));
+    }
+    all
 }
 
 /// Tells whether some counters have risen lately.
@@ -185,8 +202,10 @@ struct Recent {
 impl Recent {
     fn has_risen(&mut self, member: &Member, labels: &[&str], within: Duration) -> bool {
         let counts = member.counters.all().into_iter();
-        let count = counts.filter(|(_, label, _)| labels.contains(label)).map(|(.., n)| n).sum();
-        if std::mem::replace(&mut self.count, count) != count {
+        let count: u64 =
+            counts.filter(|(_, label, _)| labels.contains(label)).map(|(.., n)| n).sum();
+        if count != self.count {
+            self.count = count;
             self.risen_at = Some(clock::now());
         }
         self.risen_at.is_some_and(|at| clock::now() < at + within)

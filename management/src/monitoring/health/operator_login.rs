@@ -11,7 +11,8 @@ use futures::future::join_all;
 
 async fn check_server(context: &NodeContext, server: &str) -> Option<Outcome> {
     let test = radius::test(context, &test_login(server), TIMEOUT / 2).await.ok()?;
-    let (what, remarks) = (format!("operators' RADIUS server {server}"), test.remarks.join(" "));
+    let what = format!("operators' RADIUS server {server}");
+    let remarks = test.remarks.join(" ");
     let fault = match test.outcome {
         RadiusTestOutcome::Rejected => return Some(Ok(format!("the {what} answers"))),
         RadiusTestOutcome::Accepted => "gives a role to a user that does not exist, when asked by",

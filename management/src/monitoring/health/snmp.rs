@@ -18,8 +18,9 @@ async fn route(own: IpAddr, receiver: SocketAddr) -> std::io::Result<()> {
 
 pub(super) async fn check(context: &NodeContext) -> Vec<Outcome> {
     let settings = running(&context.store.state());
-    let (snmp, node, own) =
-        (&settings.config.snmp, &context.config.name, context.config.raft_addr.ip());
+    let snmp = &settings.config.snmp;
+    let node = &context.config.name;
+    let own = context.config.raft_addr.ip();
     let mut all = Vec::new();
     if !snmp.enabled || !has_managed_services(context) {
         return all;

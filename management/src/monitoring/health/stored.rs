@@ -13,10 +13,8 @@ const ACCOUNTING_WAIT_MAX_S: u64 = 300;
 
 pub(super) fn problems(state: &State, now: UnixMs) -> Vec<Problem> {
     let mut all = capacity(state);
-    if state
-        .accounting()
-        .next()
-        .is_some_and(|oldest| oldest.at.as_secs() + ACCOUNTING_WAIT_MAX_S < now.as_secs())
+    if let Some(oldest) = state.accounting().next()
+        && oldest.at.as_secs() + ACCOUNTING_WAIT_MAX_S < now.as_secs()
     {
         let cause = "Accounting records have waited for more than five minutes";
         all.push(HealthCheck::Radius.warning(cause, "See `bngctl radius status`."));
@@ -46,26 +44,38 @@ pub(super) fn problems(state: &State, now: UnixMs) -> Vec<Problem> {
 fn nearly_full(what: &str, used: u64, total: u64, remedy: &str) -> Option<Problem> {
     let is_nearly_full =
         total > 0 && u128::from(used) * 100 >= u128::from(total) * u128::from(FULL_PERCENT);
+    if !is_nearly_full {
+        return None;
+    }
     let next_step = format!("{used} of {total} are in use. {remedy}");
-    is_nearly_full
-        .then(|| HealthCheck::Pools.warning(format!("{what} are nearly used up"), next_step))
+    Some(HealthCheck::Pools.warning(format!("{what} are nearly used up"), next_step))
 }
 
 fn capacity(state: &State) -> Vec<Problem> {
-    let sessions = (state.sessions().len() as u64, SESSIONS_MAX as u64);
+    let sessions = state.sessions().len() as u64;
     let remedy = "Further subscribers need another cluster.";
-    let mut all =
-        Vec::from_iter(nearly_full("The cluster's sessions", sessions.0, sessions.1, remedy));
+    let mut all = Vec::from_iter(nearly_full(
+        "The cluster's sessions",
+        sessions,
+        SESSIONS_MAX as u64,
+        remedy,
+    ));
     for name in state.pools().map(|pool| &pool.name) {
+        // The name of each resource, with its used and total amount.
+        let mut resources = Vec::new();
         // A pool without sessions that has no free address holds only reservations.
-        let addresses = state.pool_usage(name).filter(|usage| usage.sessions > 0);
-        let addresses = addresses.map(|usage| ("addresses", usage.total - usage.free, usage.total));
-        let blocks = state.nat_usage(name).map(|usage| ("port blocks", usage.used, usage.blocks));
-        let ipv6 = state
-            .ipv6_usage(name)
-            .into_iter()
-            .map(|usage| ("IPv6 prefixes", usage.total - usage.free, usage.total));
-        for (what, used, total) in addresses.into_iter().chain(blocks).chain(ipv6) {
+        if let Some(usage) = state.pool_usage(name)
+            && usage.sessions > 0
+        {
+            resources.push(("addresses", usage.total - usage.free, usage.total));
+        }
+        if let Some(usage) = state.nat_usage(name) {
+            resources.push(("port blocks", usage.used, usage.blocks));
+        }
+        for usage in state.ipv6_usage(name) {
+            resources.push(("IPv6 prefixes", usage.total - usage.free, usage.total));
+        }
+        for (what, used, total) in resources {
             all.extend(nearly_full(
                 &format!("The {what} of pool {name}"),
                 used,

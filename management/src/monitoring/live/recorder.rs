@@ -83,6 +83,13 @@ pub(super) struct SavedTier {
     rows: Vec<(u64, Vec<[f32; 3]>)>,
 }
 
+/// Returns the span of one series in a saved row; zeros if the row lacks that series.
+fn saved_span(row: &[[f32; 3]], series: usize) -> Span {
+    let Some(span) = row.get(series) else { return Span::default() };
+    let [mean, min, max] = span.map(f64::from);
+    Span { mean, min, max }
+}
+
 /// Result of a query: points with their start times, oldest first.
 #[derive(Debug, PartialEq)]
 pub(super) struct QueryResult {
@@ -133,15 +140,16 @@ impl<const N: usize> Recorder<N> {
     /// Returns all rows, including the unfinished ones, with their times converted by `to_wall`.
     #[expect(clippy::cast_possible_truncation, reason = "values are only displayed")]
     pub(super) fn save(&self, to_wall: impl Fn(u64) -> u64) -> Vec<SavedTier> {
-        let row = |row: &Row<N>| {
-            let spans = row.spans.map(|span| [span.mean, span.min, span.max].map(|v| v as f32));
-            (to_wall(row.at_s), spans.to_vec())
-        };
-        let tier = |tier: &Tier<N>| {
-            let rows = tier.rows.iter().chain(tier.open.as_ref().map(|open| &open.row));
-            SavedTier { interval_s: tier.interval_s, rows: rows.map(row).collect() }
-        };
-        self.tiers.iter().map(tier).collect()
+        let mut saved = Vec::new();
+        for tier in &self.tiers {
+            let mut rows = Vec::new();
+            for row in tier.rows.iter().chain(tier.open.as_ref().map(|open| &open.row)) {
+                let spans = row.spans.map(|span| [span.mean, span.min, span.max].map(|v| v as f32));
+                rows.push((to_wall(row.at_s), spans.to_vec()));
+            }
+            saved.push(SavedTier { interval_s: tier.interval_s, rows });
+        }
+        saved
     }
 
     /// Fills an empty recorder with saved rows. Those after `now_s` are left out, since the clock has stepped back.
@@ -153,15 +161,11 @@ impl<const N: usize> Recorder<N> {
                 // Converting to Unix time may have moved a row by a second.
                 let begins =
                     (at_s.saturating_add(tier.interval_s / 2)) / tier.interval_s * tier.interval_s;
-                if begins <= now_s && tier.open.as_ref().is_none_or(|open| open.row.at_s < begins) {
-                    let span = |series| {
-                        let [mean, min, max] = values
-                            .get(series)
-                            .map_or([0.0; 3], |span: &[f32; 3]| span.map(f64::from));
-                        Span { mean, min, max }
-                    };
+                let is_in_order = tier.open.as_ref().is_none_or(|open| open.row.at_s < begins);
+                if begins <= now_s && is_in_order {
                     tier.close();
-                    let row = Row { at_s: begins, spans: std::array::from_fn(span) };
+                    let spans = std::array::from_fn(|series| saved_span(values, series));
+                    let row = Row { at_s: begins, spans };
                     tier.open = Some(OpenRow { row, samples: 1 });
                 }
             }

@@ -39,7 +39,8 @@ impl Live {
         if self.recorder().newest().is_none() {
             return;
         }
-        let (wall_s, now_s) = (clock::wall().as_secs(), now_s());
+        let wall_s = clock::wall().as_secs();
+        let now_s = now_s();
         let to_wall = |at_s: u64| (at_s + wall_s).saturating_sub(now_s);
         let node = self.recorder().save(to_wall);
         let named =
@@ -55,7 +56,8 @@ impl Live {
             Ok(saved) => saved,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return,
             Err(error) => {
-                return warn!(%error, file = FILE, "cannot read the saved graphs; they start empty");
+                warn!(%error, file = FILE, "cannot read the saved graphs; they start empty");
+                return;
             }
         };
         self.recorder().restore(&saved.node, now_s());

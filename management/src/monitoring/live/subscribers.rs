@@ -10,12 +10,15 @@ fn percent(used: u64, total: u64) -> f64 {
     100.0 * float(used) / float(total.max(1))
 }
 
+/// Returns the download and the upload series of `name`.
+fn traffic(name: &str, [down, up]: [u64; 2]) -> [(String, f64); 2] {
+    [(format!("{name}.bps_down"), float(down)), (format!("{name}.bps_up"), float(up))]
+}
+
 /// Returns the name and current value of each series.
 pub(super) fn sample(member: &Member) -> Vec<(String, f64)> {
-    let (state, rates) = (member.context.store.state(), member.line_history.group_rates());
-    let traffic = |name: &str, [down, up]: [u64; 2]| {
-        [(format!("{name}.bps_down"), float(down)), (format!("{name}.bps_up"), float(up))]
-    };
+    let state = member.context.store.state();
+    let rates = member.line_history.group_rates();
     let total = [0, 1]
         .map(|direction| rates.values().map(|rate| rate[direction]).fold(0, u64::saturating_add));
     let mut values = traffic("subscribers", total).to_vec();
@@ -26,12 +29,13 @@ pub(super) fn sample(member: &Member) -> Vec<(String, f64)> {
         ));
     }
     for name in state.pools().map(|pool| &pool.name).take(SERIES_MAX) {
-        let used = state
-            .pool_usage(name)
-            .map(|pool| percent(pool.total.saturating_sub(pool.free), pool.total));
-        values.extend(used.map(|used| (format!("pool.{name}.addresses_percent"), used)));
-        let used = state.nat_usage(name).map(|nat| percent(nat.used, nat.blocks));
-        values.extend(used.map(|used| (format!("pool.{name}.blocks_percent"), used)));
+        if let Some(pool) = state.pool_usage(name) {
+            let used = percent(pool.total.saturating_sub(pool.free), pool.total);
+            values.push((format!("pool.{name}.addresses_percent"), used));
+        }
+        if let Some(nat) = state.nat_usage(name) {
+            values.push((format!("pool.{name}.blocks_percent"), percent(nat.used, nat.blocks)));
+        }
     }
     values.truncate(SERIES_MAX);
     values

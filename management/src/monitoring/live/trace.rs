@@ -49,7 +49,7 @@ impl Traces {
         self.0.drain(..self.0.len().saturating_sub(kept));
     }
 
-    /// Puts those of the `earlier` samples, oldest first, in front that are older than all others.
+    /// Prepends the samples of `earlier`, which is sorted oldest first, that are older than all present ones.
     pub(super) fn restore(&mut self, earlier: Vec<Trace>) {
         for trace in earlier.into_iter().rev() {
             if self.0.front().is_none_or(|first| trace.at < first.at) {

@@ -27,12 +27,10 @@ impl List {
     /// Connects, and returns the stored samples too.
     fn open(config: DashboardConfig, key: String) -> RedisResult<(Self, Vec<Trace>)> {
         let info = config.valkey_url.as_str().into_connection_info()?;
-        let settings = config
-            .valkey_password
-            .iter()
-            .fold(info.redis_settings().clone(), |settings, password| {
-                settings.set_password(password.expose())
-            });
+        let mut settings = info.redis_settings().clone();
+        if let Some(password) = &config.valkey_password {
+            settings = settings.set_password(password.expose());
+        }
         let mut connection = redis::Client::open(info.set_redis_settings(settings))?
             .get_connection_with_timeout(TIMEOUT)?;
         connection.set_read_timeout(Some(TIMEOUT))?;
@@ -52,7 +50,8 @@ impl List {
         let Some(newest) = samples.last() else { return Ok(self) };
         let texts: Vec<_> =
             samples.iter().filter_map(|sample| serde_json::to_vec(sample).ok()).collect();
-        let (key, length) = (&self.key, i64::from(self.config.history_s));
+        let key = &self.key;
+        let length = i64::from(self.config.history_s);
         let mut commands = redis::pipe();
         commands
             .cmd("RPUSH")
@@ -99,16 +98,14 @@ async fn write(
 
 /// Writes each second's sample while that is enabled, until the store stops.
 pub async fn run(live: &Live, context: &NodeContext, key: &str) {
-    let (mut list, mut has_failed) = (None, false);
+    let mut list = None;
+    let mut has_failed = false;
     loop {
         let is_open = list.is_some();
         let has_work = |state: &State| is_open || running(state).config.dashboard.valkey_enabled;
-        let Some(config) = next_turn(context, &has_work)
-            .await
-            .map(|state| running(&state).config.dashboard.clone())
-        else {
-            return;
-        };
+        let Some(state) = next_turn(context, &has_work).await else { return };
+        let config = running(&state).config.dashboard.clone();
+        drop(state);
         let previous = list.take();
         let written = if config.valkey_enabled {
             write(live, previous, config, key.to_owned()).await.map(Some)
@@ -117,9 +114,14 @@ pub async fn run(live: &Live, context: &NodeContext, key: &str) {
         };
         live.is_in_valkey.store(matches!(written, Ok(Some(_))), Ordering::Relaxed);
         match written {
-            Ok(open) => (list, has_failed) = (open, false),
+            Ok(open) => {
+                list = open;
+                has_failed = false;
+            }
             Err(why) => {
-                if !std::mem::replace(&mut has_failed, true) {
+                // An outage is logged only once.
+                if !has_failed {
+                    has_failed = true;
                     warn!(
                         event = "TANDEM-VALKEY-FAILED",
                         why, "cannot store the dashboard history; retrying"

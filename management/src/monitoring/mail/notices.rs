@@ -64,15 +64,20 @@ impl Reported {
         let mut after = Self { alerts: facts.alerts.iter().cloned().collect(), ..self.clone() };
         let mut notices = Vec::new();
         let oldest = self.since_ms.max(facts.now.0.saturating_sub(TAKEOVER_AGE_MAX_MS));
-        let is_complete =
-            |one: &&&Takeover| one.gap.is_some() || one.at.0 + GAP_WAIT_MS < facts.now.0;
-        for takeover in
-            facts.takeovers.iter().filter(|one| one.at.0 >= oldest).take_while(is_complete)
-        {
+        for takeover in facts.takeovers.iter().filter(|one| one.at.0 >= oldest) {
+            // A notice waits a moment for the measured outage. Later takeovers wait too, so that they stay in order.
+            let is_complete = takeover.gap.is_some() || takeover.at.0 + GAP_WAIT_MS < facts.now.0;
+            if !is_complete {
+                break;
+            }
             let reported = after.epochs.entry(takeover.group.to_string()).or_default();
-            if std::mem::replace(reported, takeover.epoch.0.max(*reported)) < takeover.epoch.0 {
-                let text = takeover.from.as_ref().map(|from| describe(takeover, from));
-                notices.extend(text.map(|text| (MailEvent::Failover, text)));
+            if takeover.epoch.0 <= *reported {
+                continue;
+            }
+            *reported = takeover.epoch.0;
+            // Without a previous active node, it is no failover.
+            if let Some(from) = &takeover.from {
+                notices.push((MailEvent::Failover, describe(takeover, from)));
             }
         }
         let raised =
@@ -83,13 +88,18 @@ impl Reported {
         let ended = self.alerts.difference(&after.alerts).map(|text| format!("Resolved: {text}"));
         notices.extend(raised.chain(ended).map(|text| (MailEvent::Alert, text)));
         if let Some(S3BackupStatus { stored, stored_at, error }) = &facts.backup {
-            (after.backup_stored_at, after.backup_fails) = (*stored_at, error.is_some());
+            after.backup_stored_at = *stored_at;
+            after.backup_fails = error.is_some();
             if after.backup_fails != self.backup_fails {
-                let failed = error.as_ref().map(|why| format!("The backup to S3 failed\n  {why}"));
-                let text = failed.unwrap_or_else(|| "Resolved: The backup to S3 failed".to_owned());
+                let text = match error {
+                    Some(why) => format!("The backup to S3 failed\n  {why}"),
+                    None => "Resolved: The backup to S3 failed".to_owned(),
+                };
                 notices.push((MailEvent::BackupFailed, text));
             }
-            if let Some(object) = stored.as_ref().filter(|_| *stored_at != self.backup_stored_at) {
+            if let Some(object) = stored
+                && *stored_at != self.backup_stored_at
+            {
                 let text =
                     format!("A backup was stored in S3\n  {}, {} bytes", object.key, object.size);
                 notices.push((MailEvent::BackupDone, text));
@@ -100,11 +110,14 @@ impl Reported {
     }
 }
 
+/// Returns the suffix that counts the notices that are not shown.
+fn more(count: usize) -> String {
+    if count > 0 { format!(" (and {count} more)") } else { String::new() }
+}
+
 /// Returns the subject and body of a message with these notices, unless there are none.
 pub(super) fn message(notices: &[String]) -> Option<(String, String)> {
     let first = notices.first()?.lines().next()?;
-    let more =
-        |count: usize| if count > 0 { format!(" (and {count} more)") } else { String::new() };
     let listed = &notices[..notices.len().min(LISTED_MAX)];
     let body = format!("{}\n{}", listed.join("\n\n"), more(notices.len() - listed.len()));
     Some((format!("{first}{}", more(notices.len() - 1)), body))
@@ -125,17 +138,21 @@ impl Debounce {
         reported: &Reported,
         now: Tick,
     ) -> Vec<String> {
-        if now.since(std::mem::replace(&mut self.checked_at, now)) > ALERT_DELAY {
+        // After a pause in the checks, it is unknown whether an alert has lasted throughout.
+        if now.since(self.checked_at) > ALERT_DELAY {
             self.seen.clear();
         }
+        self.checked_at = now;
         self.seen.retain(|alert, _| current.contains(alert));
-        let mut lasts = |alert: &String| {
-            now.since(*self.seen.entry(alert.clone()).or_insert(now)) >= ALERT_DELAY
-        };
-        current
-            .into_iter()
-            .filter(|alert| lasts(alert) || reported.alerts.contains(alert))
-            .collect()
+        let mut lasting = Vec::new();
+        for alert in current {
+            let first_seen = *self.seen.entry(alert.clone()).or_insert(now);
+            // A new leader has only just seen an alert that its predecessor reported, and must not call it resolved.
+            if now.since(first_seen) >= ALERT_DELAY || reported.alerts.contains(&alert) {
+                lasting.push(alert);
+            }
+        }
+        lasting
     }
 }
 

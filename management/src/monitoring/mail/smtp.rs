@@ -39,7 +39,9 @@ fn transport(
         .port(config.port)
         .hello_name(ClientId::Domain(domain))
         .tls(tls(config)?);
-    if let Some(password) = config.password.as_ref().filter(|_| !config.username.is_empty()) {
+    if let Some(password) = &config.password
+        && !config.username.is_empty()
+    {
         let login = Credentials::new(config.username.clone(), password.expose().to_owned());
         transport = transport.credentials(login);
     }

@@ -8,7 +8,8 @@ use raft_store::State;
 
 pub(super) fn write(text: &mut Text, state: &State) {
     let all = Vec::from_iter(state.tunnels().map(|tunnel| tunnels::tunnel(state, tunnel)));
-    let (mut tunnels, mut sessions) = (Rows::new(), Rows::new());
+    let mut tunnels = Rows::new();
+    let mut sessions = Rows::new();
     for name in running(state).config.l2tp.lacs.keys() {
         let own = Vec::from_iter(all.iter().filter(|tunnel| tunnel.lac.as_ref() == Some(name)));
         tunnels.extend(L2tpTunnelState::ALL.map(|wanted| {

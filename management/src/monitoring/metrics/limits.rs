@@ -3,35 +3,36 @@
 use super::{Rows, Text, label};
 use context::NodeContext;
 use context::settings::limit_tree;
-use dataplane::LimitLoad;
 
 pub(super) fn write(text: &mut Text, context: &NodeContext) {
     let Some(plane) = &context.dataplane else { return };
-    let (tree, loads) = (limit_tree(&context.store.state()), plane.shared_limit_loads());
-    let rows = |value: fn(&LimitLoad, u64) -> u64| {
-        let mut rows = Rows::new();
-        for limit in tree.limits() {
-            let rates = [("up", limit.rate.up_bps), ("down", limit.rate.down_bps)];
-            for (load, (direction, bps)) in loads.get(&limit.name).into_iter().flatten().zip(rates)
-            {
-                let labels = label("limit", &limit.name).and("direction", direction);
-                rows.push((labels, value(load, bps)));
-            }
+    let tree = limit_tree(&context.store.state());
+    let loads = plane.shared_limit_loads();
+    let mut rates = Rows::new();
+    let mut bytes = Rows::new();
+    let mut dropped = Rows::new();
+    let mut congested = Rows::new();
+    let mut shares = Rows::new();
+    for limit in tree.limits() {
+        let Some(loads) = loads.get(&limit.name) else { continue };
+        let directions = [("up", limit.rate.up_bps), ("down", limit.rate.down_bps)];
+        for (load, (direction, bps)) in loads.iter().zip(directions) {
+            let labels = label("limit", &limit.name).and("direction", direction);
+            rates.push((labels.clone(), bps));
+            bytes.push((labels.clone(), load.bytes));
+            dropped.push((labels.clone(), load.dropped));
+            congested.push((labels.clone(), load.congested_ms));
+            shares.push((labels, load.share_permille.into()));
         }
-        rows
-    };
+    }
     let help = "Configured rate of a shared limit; 0 is unlimited.";
-    text.gauge("tandem_limit_rate_bits_per_second", help, rows(|_, bps| bps));
+    text.gauge("tandem_limit_rate_bits_per_second", help, rates);
     let help = "Bytes that this node has forwarded for a shared limit's members.";
-    text.counter("tandem_limit_bytes_total", help, rows(|load, _| load.bytes));
+    text.counter("tandem_limit_bytes_total", help, bytes);
     let help = "Packets that this node has dropped because a shared limit was full.";
-    text.counter("tandem_limit_dropped_total", help, rows(|load, _| load.dropped));
+    text.counter("tandem_limit_dropped_total", help, dropped);
     let help = "Time for which a shared limit was full on this node.";
-    text.counter(
-        "tandem_limit_congested_milliseconds_total",
-        help,
-        rows(|load, _| load.congested_ms),
-    );
+    text.counter("tandem_limit_congested_milliseconds_total", help, congested);
     let help = "Thousandths of their rates that a shared limit leaves its members on this node.";
-    text.gauge("tandem_limit_share_permille", help, rows(|load, _| load.share_permille.into()));
+    text.gauge("tandem_limit_share_permille", help, shares);
 }

@@ -1,32 +1,30 @@
 //! Metrics of routing neighbours and of the relay.
 
 use super::{Rows, Text, label, one};
-use api::types::routing::RoutingNeighbor;
 use gateway::member::Member;
 
 pub(super) fn write(text: &mut Text, member: &Member) {
     let routing = member.services.routing();
-    let rows = |value: fn(&RoutingNeighbor) -> Option<u64>| -> Rows {
-        let row = |one: &RoutingNeighbor| {
-            Some((label("protocol", one.protocol).and("neighbor", &one.name), value(one)?))
-        };
-        routing.neighbors.iter().filter_map(row).collect()
-    };
-    text.gauge(
-        "tandem_routing_neighbor_up",
-        "1 while a BGP or OSPF neighbour is up.",
-        rows(|one| Some(one.is_up.into())),
-    );
+    let mut up = Rows::new();
+    let mut received = Rows::new();
+    let mut sent = Rows::new();
+    for neighbor in &routing.neighbors {
+        let labels = label("protocol", neighbor.protocol).and("neighbor", &neighbor.name);
+        if let Some(count) = neighbor.prefixes_received {
+            received.push((labels.clone(), count));
+        }
+        if let Some(count) = neighbor.prefixes_sent {
+            sent.push((labels.clone(), count));
+        }
+        up.push((labels, u64::from(neighbor.is_up)));
+    }
+    text.gauge("tandem_routing_neighbor_up", "1 while a BGP or OSPF neighbour is up.", up);
     text.gauge(
         "tandem_routing_prefixes_received",
         "Routes accepted from a BGP neighbour.",
-        rows(|one| one.prefixes_received),
+        received,
     );
-    text.gauge(
-        "tandem_routing_prefixes_sent",
-        "Routes announced to a BGP neighbour.",
-        rows(|one| one.prefixes_sent),
-    );
+    text.gauge("tandem_routing_prefixes_sent", "Routes announced to a BGP neighbour.", sent);
     text.counter(
         "tandem_routing_rejected_routes_total",
         "BGP routes into subscriber or management networks that were rejected.",

@@ -66,7 +66,8 @@ impl Text {
 
     /// Returns the body of the response.
     pub(super) fn finish(self) -> String {
-        let (mut registry, mut body) = (Registry::default(), String::new());
+        let mut registry = Registry::default();
+        let mut body = String::new();
         registry.register_collector(Box::new(self));
         encode_registry(&mut body, &registry).expect("writing to a string does not fail");
         body

@@ -74,7 +74,8 @@ fn gauge_row(name: String, gauges: &[u64]) -> Row {
 }
 
 fn pool_row(pool: &PoolSample) -> Row {
-    let (total, free) = (pool.addresses.total, pool.addresses.free);
+    let total = pool.addresses.total;
+    let free = pool.addresses.free;
     let (blocks, used) = pool.port_blocks.map_or((0, 0), |nat| (nat.blocks, nat.used));
     gauge_row(pool.name.clone(), &[total, total.saturating_sub(free), blocks, used])
 }
@@ -125,6 +126,7 @@ impl Mib {
         let mut taken = BTreeSet::new();
         for (name, columns) in rows {
             let mut index = index_of(&name);
+            // Two names may have the same hash. The later row then takes the next free index.
             while !taken.insert(index) {
                 index += 1;
             }
@@ -138,16 +140,19 @@ impl Mib {
     pub(super) fn objects(&self, samples: &Samples) -> Objects {
         let Samples { node, quorum, groups, pools, radius, problems, ports } = samples;
         let mut objects = Objects::default();
-        let active = || groups.iter().filter(|group| group.is_active);
-        let sessions: [u64; 4] =
-            std::array::from_fn(|kind| active().map(|group| by_type(group.sessions)[kind]).sum());
+        let mut sessions = [0_u64; 4];
+        for group in groups.iter().filter(|group| group.is_active) {
+            for (sum, count) in sessions.iter_mut().zip(by_type(group.sessions)) {
+                *sum += count;
+            }
+        }
         let total = Value::gauge(sessions.iter().sum());
         objects.insert(Oid::new(&CISCO_ACTIVE_SESSIONS), &[0], total.clone());
         let own = [Value::text(node), Value::text(env!("CARGO_PKG_VERSION")), total];
         self.scalars(&mut objects, NODE, own.into_iter().chain(sessions.map(Value::gauge)));
         let count =
             |severity| problems.iter().filter(|one| one.severity == severity).count() as u64;
-        // The health check notices that well before Raft gives up on a leader.
+        // The health check notices a lost quorum well before Raft gives up on a leader.
         let is_quorum_lost = problems.iter().any(|one| {
             one.check == HealthCheck::Quorum && one.severity == ProblemSeverity::Critical
         });

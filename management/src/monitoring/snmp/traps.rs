@@ -55,6 +55,7 @@ impl Traps {
         // Of several problems with one cause, the most urgent comes first and counts.
         let current = BTreeMap::from_iter(current.iter().rev().map(|one| (&one.cause, one)));
         self.seen.retain(|cause, _| current.contains_key(cause));
+        // A problem that has ended stays raised until its trap is sent.
         self.raised.retain(|cause, problem| {
             current.contains_key(cause) || !send(mib.problem(ProblemChange::Cleared, problem))
         });

@@ -23,8 +23,11 @@ pub fn limit_members(
     let size = SubscriberQuery { limit: query.limit, ..SubscriberQuery::default() }.limit();
     let mut all = state.sessions_after(query.after).filter_map(|session| {
         let (limit, matched_by) = tree.of_session(session)?;
+        if !subtree.contains(&limit.position) {
+            return None;
+        }
         let guaranteed = session.policy.guaranteed.unwrap_or_default();
-        subtree.contains(&limit.position).then(|| LimitMember {
+        Some(LimitMember {
             session: super::summary(state, member, session),
             limit: limit.name.clone(),
             matched_by,
@@ -33,6 +36,7 @@ pub fn limit_members(
         })
     });
     let members = Vec::from_iter(all.by_ref().take(usize::try_from(size).unwrap_or(usize::MAX)));
-    let next = all.next().and(members.last()).map(|last| last.session.id);
+    let has_more = all.next().is_some();
+    let next = if has_more { members.last().map(|last| last.session.id) } else { None };
     Ok(LimitMemberList { count: members.len(), members, next })
 }

@@ -29,7 +29,6 @@ pub(super) enum SearchTerm {
 impl SearchTerm {
     pub(super) fn parse(text: &str, is_partial: bool) -> Self {
         let text = text.trim();
-        let lowercase = || text.to_lowercase();
         if let Some(pool) = text.strip_prefix("pool:") {
             Self::Pool(pool.trim().to_owned())
         } else if let Ok(address) = text.parse() {
@@ -38,22 +37,24 @@ impl SearchTerm {
             Self::Public(public)
         } else if let Ok(address) = text.parse() {
             Self::Ipv6(address)
-        } else if let Some(network) = text.parse().ok().filter(|_| text.contains('/')) {
+        } else if text.contains('/')
+            && let Ok(network) = text.parse()
+        {
             Self::Network(network)
         } else if let Ok(mac) = text.parse() {
-            Self::Mac(mac, lowercase())
+            Self::Mac(mac, text.to_lowercase())
         } else if is_partial {
             Self::Part(text.parse().ok().map(SessionId), Needle::new(text))
         } else {
-            Self::Text(text.parse().ok().map(SessionId), lowercase())
+            Self::Text(text.parse().ok().map(SessionId), text.to_lowercase())
         }
     }
 
     pub(super) fn matches(&self, state: &State, session: &Arc<Session>) -> bool {
-        let has_public_address =
-            |address: Ipv4Addr| session.nat.is_some_and(|nat| nat.public == address);
         match self {
-            Self::Address(address) => session.address == *address || has_public_address(*address),
+            Self::Address(address) => {
+                session.address == *address || session.nat.is_some_and(|nat| nat.public == *address)
+            }
             Self::Public(public) => {
                 let holder = state.session_by_nat(*public.ip(), public.port());
                 holder.is_some_and(|holder| holder.id == session.id)

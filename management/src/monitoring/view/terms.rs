@@ -28,17 +28,32 @@ pub(super) fn timeout_at(session: &Session) -> Option<UnixMs> {
     Some(session.started_at.plus_secs(timeout_s.into()))
 }
 
+/// Returns the byte count at which a quota of `bytes` ends, if `before` bytes preceded it. A quota of 0 is unlimited.
+fn quota_end(bytes: u64, before: u64) -> Option<u64> {
+    if bytes == 0 { None } else { Some(bytes.saturating_add(before)) }
+}
+
 pub(super) fn volume(session: &Session) -> Option<VolumeInfo> {
     let quota = session.term(|terms| terms.quota)?;
-    let (down, up) = (session.policy.before_quota_down_bytes, session.policy.before_quota_up_bytes);
-    let limit = |bytes: u64, before: u64| (bytes > 0).then(|| bytes.saturating_add(before));
+    let down = session.policy.before_quota_down_bytes;
+    let up = session.policy.before_quota_up_bytes;
     Some(VolumeInfo {
-        total_bytes: limit(quota.total_bytes, down.saturating_add(up)),
-        down_bytes: limit(quota.down_bytes, down),
-        up_bytes: limit(quota.up_bytes, up),
+        total_bytes: quota_end(quota.total_bytes, down.saturating_add(up)),
+        down_bytes: quota_end(quota.down_bytes, down),
+        up_bytes: quota_end(quota.up_bytes, up),
     })
 }
 
+/// Returns whether a pool's network or a static route other than a default route contains `route`.
+fn is_covered(state: &State, route: IpNet) -> bool {
+    let settings = context::settings::running(state);
+    let of_pools = state.pools().flat_map(|pool| pool.networks()).map(IpNet::from);
+    let static_routes = settings.config.routes.keys().filter_map(|net| net.parse::<IpNet>().ok());
+    let mut networks = of_pools.chain(static_routes);
+    networks.any(|net| net.prefix_len() > 0 && net.contains(&route))
+}
+
+/// Returns the parts of a session's terms that have no effect, each with the reason.
 pub(crate) fn warnings(state: &State, session: &Session) -> Vec<String> {
     let unusable = session.authorisation.iter().flat_map(|given| &given.terms.unusable);
     let mut all: Vec<String> =
@@ -49,21 +64,9 @@ pub(crate) fn warnings(state: &State, session: &Session) -> Vec<String> {
             None => format!("{route} is not routed: it overlaps a core network, a CGNAT range, a member's address or an L2TP tunnel"),
         });
     }
-    let static_routes = || {
-        context::settings::running(state)
-            .config
-            .routes
-            .keys()
-            .filter_map(|net| net.parse().ok())
-            .collect::<Vec<IpNet>>()
-    };
-    for route in session
-        .routes()
-        .filter(|route| route.addr().is_ipv4() && route.prefix_len() < Session::ROUTE_LEN_MIN)
-    {
-        let of_pools = state.pools().flat_map(|pool| pool.networks()).map(IpNet::from);
-        if !of_pools.chain(static_routes()).any(|net| net.prefix_len() > 0 && net.contains(&route))
-        {
+    for route in session.routes() {
+        let is_large = route.addr().is_ipv4() && route.prefix_len() < Session::ROUTE_LEN_MIN;
+        if is_large && !is_covered(state, route) {
             all.push(format!(
                 "{route} gets no traffic without a static route, since it is larger than a /{}",
                 Session::ROUTE_LEN_MIN
@@ -138,9 +141,9 @@ fn plan_warnings(state: &State, session: &Session) -> Vec<String> {
             !matches!(source, Source::Plan | Source::Pool | Source::Quota | Source::Line)
         };
         let source = terms.rate_sources.iter().find(overrides);
-        all.extend(source.map(|source| {
-            format!("the {} rate overrides that of plan {}", source.label(), plan.name)
-        }));
+        if let Some(source) = source {
+            all.push(format!("the {} rate overrides that of plan {}", source.label(), plan.name));
+        }
     }
     all
 }
