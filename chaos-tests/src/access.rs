@@ -96,6 +96,7 @@ pub async fn run(args: AccessArgs) -> Result<()> {
     checks.report(boottime_now().since(started))
 }
 
+/// Connects all kinds of subscribers, and checks them at first, after a failover and after the failback.
 async fn scenario(checks: &mut Checks, quiet: bool) -> Result<()> {
     let plan = Plan {
         tagging: Tagging::Mixed,
@@ -217,17 +218,21 @@ pub(crate) fn adjust(request: &mut InitRequest) {
     }
 }
 
-/// Like [`adjust`], but moves all addresses except the first of the DHCP and CGNAT pools into a further range. That of
-/// the CGNAT pool is outside its network.
+/// Like [`adjust`], but leaves only the first address in the main range of the DHCP and CGNAT pools, and gives each pool
+/// an extra range. The extra range of the CGNAT pool lies outside the pool's network.
 fn with_extra_ranges(request: &mut InitRequest) {
     adjust(request);
-    for pool in request.pools.iter_mut().filter(|p| p.service == "dhcp" || p.nat.is_some()) {
+    for pool in &mut request.pools {
+        let has_nat = pool.nat.is_some();
+        if pool.service != "dhcp" && !has_nat {
+            continue;
+        }
         let Ok(model::Ipv4Range { first, last }) = pool.range.parse() else { continue };
-        let skipped = if pool.nat.is_some() { 256 } else { 1 };
+        let skipped = if has_nat { 256 } else { 1 };
         let second = std::net::Ipv4Addr::from_bits(first.to_bits() + skipped);
         pool.range = format!("{first}-{first}");
         pool.extra_ranges = vec![format!("{second}-{last}")];
-        if pool.nat.is_some() {
+        if has_nat {
             pool.prefix_len = 24;
         }
     }
@@ -273,15 +278,19 @@ impl Site {
         self.find(&query).await?.with_context(|| format!("the API has no session for {ip}"))
     }
 
+    /// Returns the session that matches `query`, and fails if several match.
     async fn find(&self, query: &SubscriberQuery) -> Result<Option<SubscriberDetail>> {
         let level = ReadLevel::Linearizable;
         let list = self.lab.cluster.request(async |c| c.subscribers(query, level).await).await?;
         ensure!(list.count <= 1, "{} sessions for {query:?}", list.count);
         let Some(session) = list.sessions.first() else { return Ok(None) };
-        self.lab.cluster.request(async |c| c.subscriber(session.id, level).await).await.map(Some)
+        let detail =
+            self.lab.cluster.request(async |c| c.subscriber(session.id, level).await).await?;
+        Ok(Some(detail))
     }
 }
 
+/// Checks that every session has survived and that the group has moved. Returns the details for the report.
 fn kept(measured: &Measured, from: NodeName, to: NodeName) -> Result<String> {
     let kept = measured.kept;
     ensure!(kept.kept == PPPOE + DHCP, "{} of {} kept: {kept:?}", kept.kept, PPPOE + DHCP);

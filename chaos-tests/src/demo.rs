@@ -4,7 +4,6 @@ mod proxy;
 
 use crate::counters::Watch;
 use crate::lab::cluster::{GROUP, Profile, Settings};
-
 use crate::lab::faults::Fault;
 use crate::lab::outcome::measured_during;
 use crate::lab::probe::{Losses, Percentiles};
@@ -51,56 +50,55 @@ pub fn prepare() -> Result<()> {
 /// # Errors
 /// Returns an error if a step fails, a session is lost, two nodes were active at once, or counters miss packets.
 pub async fn run(args: DemoArgs) -> Result<Option<Lab>> {
-    let quiet = args.json;
+    let narrator = Narrator { quiet: args.json };
     let plan = Plan::new(args.pppoe, args.dhcp);
     let plain = Settings::plain(plan.pppoe, 3600, "policer")?;
     let settings = Settings { profile: args.profile, ..plain };
-    let mut lab = Lab::start_connected(plan, settings, quiet).await?;
-    let print = |text: String| {
-        if !quiet {
-            println!("{text}");
-        }
-    };
-    print(format!("\n{}", cluster_table(&lab.cluster.status().await?)));
+    let mut lab = Lab::start_connected(plan, settings, args.json).await?;
+    narrator.show_cluster(&lab).await?;
+
     let owner = lab.cluster.owner().await?;
     let counters = Watch::start(&lab).await?;
     counters.wait_replicated(&lab).await?;
     let stalls = Stalls::watch();
-    let before = counters.snapshot(&lab).await?;
-    print(format!(
+    let before_kill = counters.snapshot(&lab).await?;
+
+    narrator.say(&format!(
         "killing the active node, {owner}, with SIGKILL while all sessions carry traffic ..."
     ));
     let kill = lab.measure(Fault::Kill).await?;
-    report(&print, "kill", &kill);
-    let after = counters.snapshot(&lab).await?;
-    let missing_kill = Watch::missing(&before, &after);
-    print(format!("\n{}", cluster_table(&lab.cluster.status().await?)));
-    print(format!("planned failover back to {owner} ..."));
+    narrator.show_outage("kill", &kill);
+    let after_kill = counters.snapshot(&lab).await?;
+    let missing_kill = Watch::missing(&before_kill, &after_kill);
+    narrator.show_cluster(&lab).await?;
+
+    narrator.say(&format!("planned failover back to {owner} ..."));
     let planned = lab.measure(Fault::Planned).await?;
-    report(&print, "planned", &planned);
-    let missing_planned = Watch::missing(&after, &counters.snapshot(&lab).await?);
-    print(format!(
+    narrator.show_outage("planned", &planned);
+    let after_planned = counters.snapshot(&lab).await?;
+    let missing_planned = Watch::missing(&after_kill, &after_planned);
+    narrator.say(&format!(
         "  uncounted packets per session, at most: {missing_kill} after the kill, {missing_planned} after the planned failover"
     ));
+
     counters.verdict()?;
     let owners = lab.watcher.owners_max();
-    let (kill_gap, planned_gap) = (kill.gap(), planned.gap());
     let kept = kill.kept.kept.min(planned.kept.kept);
     let total = args.pppoe + args.dhcp;
-    print(format!(
+    narrator.say(&format!(
         "\nkept {kept}/{total} sessions; active nodes at the same time: at most {owners}"
     ));
     if args.json {
-        let gap = |p: Percentiles| json!({"p50": p.p50, "max": p.max});
         let line = json!({
             "sessions": {"pppoe": args.pppoe, "dhcp": args.dhcp},
             "kept": kept,
-            "gap_ms": {"kill": gap(kill_gap), "planned": gap(planned_gap)},
+            "gap_ms": {"kill": gap_json(&kill), "planned": gap_json(&planned)},
             "owners_on_wire_max": owners,
             "packets_uncounted_max": {"kill": missing_kill, "planned": missing_planned},
         });
         println!("{line}");
     }
+
     ensure!(kept == total, "{} of {total} sessions were lost or had to reconnect", total - kept);
     ensure!(owners == 1, "{owners} nodes sent from the virtual MAC at the same time");
     let counted = check_counted(missing_kill, missing_planned, Watch::between_reports(&lab));
@@ -118,18 +116,45 @@ fn check_counted(missing_kill: u64, missing_planned: u64, bound: u64) -> Result<
     Ok(())
 }
 
-fn report(print: &impl Fn(String), name: &str, m: &Measured) {
-    let (up, down) = (Percentiles::of_gaps(&[&m.up]), Percentiles::of_gaps(&[&m.down]));
-    let (lost_up, lost_down) = (Losses::of(&m.up), Losses::of(&m.down));
-    print(format!(
-        "  {name}: traffic outage upstream p50 {} ms, max {} ms; downstream p50 {} ms, max {} ms (probes every 5 ms)",
-        up.p50, up.max, down.p50, down.max
-    ));
-    print(format!(
-        "  probes lost per session: upstream p50 {}, max {}; downstream p50 {}, max {}",
-        lost_up.p50, lost_up.max, lost_down.p50, lost_down.max
-    ));
-    print(format!("  kept {}/{} sessions", m.kept.kept, m.kept.sessions));
+/// Returns the median and the longest outage of a fault, for the line of JSON.
+fn gap_json(measured: &Measured) -> serde_json::Value {
+    let gap = measured.gap();
+    json!({"p50": gap.p50, "max": gap.max})
+}
+
+/// Prints the demo's progress, unless it is quiet.
+struct Narrator {
+    quiet: bool,
+}
+
+impl Narrator {
+    fn say(&self, text: &str) {
+        if !self.quiet {
+            println!("{text}");
+        }
+    }
+
+    async fn show_cluster(&self, lab: &Lab) -> Result<()> {
+        let status = lab.cluster.status().await?;
+        self.say(&format!("\n{}", cluster_table(&status)));
+        Ok(())
+    }
+
+    fn show_outage(&self, name: &str, measured: &Measured) {
+        let up = Percentiles::of_gaps(&[&measured.up]);
+        let down = Percentiles::of_gaps(&[&measured.down]);
+        self.say(&format!(
+            "  {name}: traffic outage upstream p50 {} ms, max {} ms; downstream p50 {} ms, max {} ms (probes every 5 ms)",
+            up.p50, up.max, down.p50, down.max
+        ));
+        let lost_up = Losses::of(&measured.up);
+        let lost_down = Losses::of(&measured.down);
+        self.say(&format!(
+            "  probes lost per session: upstream p50 {}, max {}; downstream p50 {}, max {}",
+            lost_up.p50, lost_up.max, lost_down.p50, lost_down.max
+        ));
+        self.say(&format!("  kept {}/{} sessions", measured.kept.kept, measured.kept.sessions));
+    }
 }
 
 /// Prints commands to try. On a terminal it keeps the subscribers connected until Ctrl-C; otherwise it leaves the nodes

@@ -44,6 +44,23 @@ pub fn skip(json: bool) -> bool {
     true
 }
 
+/// The reply that an Access-Request must get.
+#[derive(Clone, Copy)]
+enum Reply {
+    Accept,
+    Reject,
+}
+
+/// Returns a password as the attribute that makes `radclient` use PAP.
+fn pap(password: &str) -> String {
+    format!("User-Password = \"{password}\"")
+}
+
+/// Returns a password as the attribute that makes `radclient` use CHAP.
+fn chap(password: &str) -> String {
+    format!("CHAP-Password = \"{password}\"")
+}
+
 /// The lab of a RADIUS run.
 struct Run {
     server: FreeRadius,
@@ -51,6 +68,7 @@ struct Run {
     http: reqwest::Client,
     /// Name and password of a batch-created user.
     batch_user: (String, String),
+    /// The name of each check, and its error if it failed.
     checks: Vec<(String, Option<String>)>,
     quiet: bool,
 }
@@ -62,21 +80,19 @@ struct Run {
 pub async fn run(args: RadiusArgs) -> Result<()> {
     let started = boottime_now();
     let mut run = Run::start(args.json).await?;
-    run.users("all nodes up");
-    run.session("all nodes up", None).await;
+    run.check_logins("all nodes up");
+    run.check_accounting("all nodes up", None).await;
     run.check_disable().await;
 
     // FreeRADIUS tries the first node first.
     let first = NodeName(0);
     for (when, fault) in [("first node killed", Fault::Kill), ("first node hangs", Fault::Pause)] {
-        run.session(when, Some((fault, first))).await;
-        run.users(when);
+        run.check_accounting(when, Some((fault, first))).await;
+        run.check_logins(when);
         fault.heal(&mut run.cluster, first)?;
-        let whole = run
-            .cluster
+        run.cluster
             .wait("the cluster is healthy again", RECOVER, |s| run.cluster.is_ready(s))
-            .await;
-        whole?;
+            .await?;
     }
 
     let failed = run.checks.iter().filter(|(_, error)| error.is_some()).count();
@@ -90,23 +106,27 @@ pub async fn run(args: RadiusArgs) -> Result<()> {
 }
 
 impl Run {
+    /// Starts the cluster and a FreeRADIUS that uses it, and creates the users.
     async fn start(quiet: bool) -> Result<Self> {
         let step = spinner(quiet, "cluster: starting 2 data nodes and a witness");
         let settings = Settings { profile: Profile::Wan, ..Settings::plain(1, 3600, "policer")? };
         let cluster = Cluster::start(Topology { nodes: DATA_NODES + 1 }, settings).await?;
         step.finish_with_message("cluster: 2 data nodes and a witness are up");
+
         let set = SetRequest { path: "api.freeradius.token".into(), value: json!(TOKEN) };
         cluster.request(async |c| c.config_set(&set).await).await?;
         cluster.request(async |c| c.config_commit(&CommitRequest::default()).await).await?;
-        let ca_pem = cluster.data(NodeName(0)).join("identity/ca.pem");
+
+        let ca_path = cluster.data(NodeName(0)).join("identity/ca.pem");
         let ca_pem =
-            std::fs::read_to_string(&ca_pem).with_context(|| ca_pem.display().to_string())?;
+            std::fs::read_to_string(&ca_path).with_context(|| ca_path.display().to_string())?;
         let http = reqwest::Client::builder()
             .tls_certs_only([reqwest::Certificate::from_pem(ca_pem.as_bytes())?])
             .timeout(RECOVER)
             .build()?;
         let server = server::start(TOKEN, &ca_pem)?;
         eventually("freeradius is ready", RECOVER, || async { server.ready() }).await?;
+
         let batch_user = (String::new(), String::new());
         let mut run = Self { server, cluster, http, batch_user, checks: Vec::new(), quiet };
         run.batch_user = run.make_users().await?;
@@ -132,51 +152,49 @@ impl Run {
         });
         let answer = self.http.post(url).bearer_auth(TOKEN).json(&body).send().await?;
         ensure!(answer.status() == 201, "{}: {}", answer.status(), answer.text().await?);
-        let mut batch_user: RadiusBatch = answer.json().await?;
-        ensure!(batch_user.users.len() == 300, "{} users", batch_user.users.len());
-        batch_user.user_credentials.pop().context("the batch returned no credentials")
+        let mut batch: RadiusBatch = answer.json().await?;
+        ensure!(batch.users.len() == 300, "{} users", batch.users.len());
+        batch.user_credentials.pop().context("the batch returned no credentials")
     }
 
+    /// Sends a request to FreeRADIUS and returns the output of `radclient`.
     fn send(&mut self, port: &str, kind: &str, attributes: &str) -> Result<String> {
         self.server.check()?;
         let answer = radclient(&format!("127.0.0.1:{port}"), kind, SECRET, attributes);
         answer.with_context(|| format!("the end of its log: {}", self.server.log()))
     }
 
-    fn login(&mut self, username: &str, credential: &str, accepted: bool) -> Result<()> {
+    /// Sends an Access-Request and checks the reply.
+    fn login(&mut self, username: &str, credential: &str, expected: Reply) -> Result<()> {
         let attributes = format!("User-Name = \"{username}\", {credential}\n");
         let text = self.send("1812", "auth", &attributes)?;
-        let want = if accepted { "Received Access-Accept" } else { "Received Access-Reject" };
+        let want = match expected {
+            Reply::Accept => "Received Access-Accept",
+            Reply::Reject => "Received Access-Reject",
+        };
         ensure!(text.contains(want), "not {want}: {text}");
         Ok(())
     }
 
     /// Checks that correct passwords are accepted and wrong ones rejected.
-    fn users(&mut self, when: &str) {
-        let (subscriber, (batch_user, password)) = (user_name(0), self.batch_user.clone());
-        for (what, username, credential, accepted) in [
-            ("PAP accepted", &subscriber, format!("User-Password = \"{PASSWORD}\""), true),
-            ("CHAP accepted", &subscriber, format!("CHAP-Password = \"{PASSWORD}\""), true),
-            (
-                "user of a batch accepted",
-                &batch_user,
-                format!("User-Password = \"{password}\""),
-                true,
-            ),
-            ("wrong password rejected", &batch_user, "User-Password = \"wrong\"".to_owned(), false),
-            ("wrong CHAP rejected", &batch_user, "CHAP-Password = \"wrong\"".to_owned(), false),
-            (
-                "quoted name rejected",
-                &"x\\\"y".to_owned(),
-                "User-Password = \"x\"".to_owned(),
-                false,
-            ),
+    fn check_logins(&mut self, when: &str) {
+        let subscriber = user_name(0);
+        let (batch_user, password) = self.batch_user.clone();
+        let name_with_quote = "x\\\"y".to_owned();
+        for (what, username, credential, expected) in [
+            ("PAP accepted", &subscriber, pap(PASSWORD), Reply::Accept),
+            ("CHAP accepted", &subscriber, chap(PASSWORD), Reply::Accept),
+            ("user of a batch accepted", &batch_user, pap(&password), Reply::Accept),
+            ("wrong password rejected", &batch_user, pap("wrong"), Reply::Reject),
+            ("wrong CHAP rejected", &batch_user, chap("wrong"), Reply::Reject),
+            ("quoted name rejected", &name_with_quote, pap("x"), Reply::Reject),
         ] {
-            let outcome = self.login(username, &credential, accepted);
+            let outcome = self.login(username, &credential, expected);
             self.note(what, when, outcome);
         }
     }
 
+    /// Sends an Accounting-Request and checks that it is acknowledged.
     fn report(&mut self, session: &str, status: &str, lasted_s: u32) -> Result<()> {
         let attributes = format!(
             "User-Name = \"{}\", Acct-Session-Id = \"{session}\", Acct-Status-Type = {status}, \
@@ -191,12 +209,17 @@ impl Run {
 
     /// Sends Start, Interim-Update and Stop with `fault` in between, and checks that a surviving node has exactly one
     /// record.
-    async fn session(&mut self, when: &str, fault: Option<(Fault, NodeName)>) {
-        let outcome = self.reported(&when.replace(' ', "-"), fault).await;
+    async fn check_accounting(&mut self, when: &str, fault: Option<(Fault, NodeName)>) {
+        let outcome = self.account_for_session(&when.replace(' ', "-"), fault).await;
         self.note("accounting start, interim, stop", when, outcome);
     }
 
-    async fn reported(&mut self, id: &str, fault: Option<(Fault, NodeName)>) -> Result<()> {
+    /// Runs the steps of [`Self::check_accounting`] for the session `id`.
+    async fn account_for_session(
+        &mut self,
+        id: &str,
+        fault: Option<(Fault, NodeName)>,
+    ) -> Result<()> {
         self.report(id, "Start", 0).context("start")?;
         if let Some((fault, node)) = fault {
             fault.inject(&mut self.cluster, node).await?;
@@ -205,8 +228,10 @@ impl Run {
         let open = self.record(id).await?;
         ensure!(open.stop_time.is_none() && open.usage.session_time == Some(60), "{open:?}");
         self.report(id, "Stop", 90).context("stop")?;
+        // Reports may arrive late. This one must neither reopen the record nor lower its counters.
         self.report(id, "Interim-Update", 60).context("a late interim")?;
         let over = self.record(id).await?;
+        // The Stop has reported one gigaword and 90 octets.
         let octets = Some((1 << 32) + 90);
         ensure!(over.stop_time.is_some() && over.usage.input_octets == octets, "{over:?}");
         Ok(())
@@ -218,8 +243,7 @@ impl Run {
         let answer = self.http.get(url).bearer_auth(TOKEN).send().await?;
         ensure!(answer.status() == 200, "{}", answer.status());
         let all: Vec<AccountingRecord> = answer.json().await?;
-        let is_it = |r: &AccountingRecord| r.attributes.session_id.as_deref() == Some(id);
-        let mut found = all.into_iter().filter(is_it);
+        let mut found = all.into_iter().filter(|r| r.attributes.session_id.as_deref() == Some(id));
         let record = found.next().with_context(|| format!("no record of {id}"))?;
         ensure!(found.next().is_none(), "more than one record of {id}");
         Ok(record)
@@ -233,10 +257,10 @@ impl Run {
 
     async fn disable_and_enable(&mut self) -> Result<()> {
         let (name, password) = self.batch_user.clone();
-        for is_active in [false, true] {
+        for (is_active, expected) in [(false, Reply::Reject), (true, Reply::Accept)] {
             let request = RadiusUserUpdate { is_active };
             self.cluster.request(async |c| c.update_radius_user(&name, &request).await).await?;
-            self.login(&name, &format!("User-Password = \"{password}\""), is_active)?;
+            self.login(&name, &pap(&password), expected)?;
         }
         Ok(())
     }

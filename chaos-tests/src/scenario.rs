@@ -44,9 +44,12 @@ pub struct Lab {
 /// # Errors
 /// The failed checks and their reasons.
 pub(crate) fn judge<S: fmt::Display>(checks: &[(S, Option<String>)]) -> Result<()> {
-    let failed =
-        checks.iter().filter_map(|(what, error)| Some(format!("{what}: {}", error.as_ref()?)));
-    let failed: Vec<String> = failed.collect();
+    let mut failed = Vec::new();
+    for (what, error) in checks {
+        if let Some(error) = error {
+            failed.push(format!("{what}: {error}"));
+        }
+    }
     ensure!(
         failed.is_empty(),
         "{} of {} checks failed: {}",
@@ -128,6 +131,7 @@ impl Lab {
         let total = u64::try_from(pppoe + dhcp)?;
         let bar = if quiet { ProgressBar::hidden() } else { ProgressBar::new(total) };
         bar.set_style(ProgressStyle::with_template("subscribers: {bar:40} {pos}/{len} {msg}")?);
+        // The subscribers are numbered with all PPPoE ones first.
         let first_dhcp = self.subscribers.plan().pppoe;
         for i in (0..pppoe).chain(first_dhcp..first_dhcp + dhcp) {
             if self.subscribers.shared().seen[i].address().is_none() {
@@ -137,9 +141,10 @@ impl Lab {
         let within = Duration::from_secs(60) + Duration::from_millis(10) * u32::try_from(total)?;
         eventually("all subscribers are up", within, || async {
             self.subscribers.check()?;
-            let up = self.subscribers.up();
-            bar.set_position(u64::try_from(up.0 + up.1)?);
-            ensure!(up == (pppoe, dhcp), "{} PPPoE and {} DHCP are up", up.0, up.1);
+            let (pppoe_up, dhcp_up) = self.subscribers.up();
+            bar.set_position(u64::try_from(pppoe_up + dhcp_up)?);
+            let are_all_up = pppoe_up == pppoe && dhcp_up == dhcp;
+            ensure!(are_all_up, "{pppoe_up} PPPoE and {dhcp_up} DHCP are up");
             Ok(())
         })
         .await?;
@@ -155,7 +160,7 @@ impl Lab {
     /// Fails if a session carries no traffic.
     pub async fn flowing(&self, since: Tick) -> Result<()> {
         eventually("every probed session carries traffic in both directions", RECOVER, || async {
-            ensure!(self.subscribers.all_flowing(since), "{}", self.silent(since));
+            ensure!(self.subscribers.all_flowing(since), "{}", self.describe_silence(since));
             Ok(())
         })
         .await
@@ -168,7 +173,7 @@ impl Lab {
     pub async fn probe_all(&self) -> Result<()> {
         let since = boottime_now();
         self.subscribers.probe_all(true);
-        let heard = eventually(
+        let outcome = eventually(
             "every session carries traffic in both directions",
             PROBE_ALL_TIMEOUT,
             || async {
@@ -177,17 +182,18 @@ impl Lab {
                 ensure!(silent.is_empty(), "{} are silent, such as {first:?}", silent.len());
                 Ok(())
             },
-        );
-        let heard = heard.await;
+        )
+        .await;
         self.subscribers.probe_all(false);
-        heard
+        outcome
     }
 
-    fn silent(&self, since: Tick) -> String {
-        let seen = || self.subscribers.probed().filter(|s| s.address().is_some());
-        let up = seen().filter(|s| s.up.last() <= since).count();
-        let down = seen().filter(|s| s.down.last() <= since).count();
-        format!("no traffic: {up} upstream, {down} downstream, of {} sessions", seen().count())
+    /// Says how many of the probed sessions have carried no traffic after `since`.
+    fn describe_silence(&self, since: Tick) -> String {
+        let online: Vec<_> = self.subscribers.probed().filter(|s| s.address().is_some()).collect();
+        let up = online.iter().filter(|s| s.up.last() <= since).count();
+        let down = online.iter().filter(|s| s.down.last() <= since).count();
+        format!("no traffic: {up} upstream, {down} downstream, of {} sessions", online.len())
     }
 
     /// Waits until the cluster is healthy.
@@ -195,10 +201,8 @@ impl Lab {
     /// # Errors
     /// Fails on timeout.
     pub async fn wait_ready(&self, within: Duration) -> Result<()> {
-        self.cluster
-            .wait("the cluster is healthy", within, |s| self.cluster.is_ready(s))
-            .await
-            .map(|_| ())
+        self.cluster.wait("the cluster is healthy", within, |s| self.cluster.is_ready(s)).await?;
+        Ok(())
     }
 
     /// Injects `fault` on the active node, measures the outage, heals the fault and waits for a healthy cluster.
@@ -207,11 +211,13 @@ impl Lab {
     /// Fails if the sessions do not flow again or the cluster does not recover.
     pub async fn measure(&mut self, fault: Fault) -> Result<Measured> {
         let node = self.cluster.owner().await?;
-        let mark = self.subscribers.mark();
+        // Sessions must survive from the first mark on, but gaps count only from the second.
+        let before_warm_up = self.subscribers.mark();
         self.flowing(boottime_now() + WARM_UP).await?;
-        let mark_again = self.subscribers.mark();
+        let after_warm_up = self.subscribers.mark();
         let leader = self.cluster.status().await?.leader;
         let led = leader.is_some_and(|leader| leader == node.to_string());
+
         let injected_at = boottime_now();
         fault.inject(&mut self.cluster, node).await?;
         // The kernel of a dead daemon forwards until its fence expires, so only traffic after the ownership change
@@ -224,14 +230,15 @@ impl Lab {
         if fault == Fault::Pause {
             pause(PAUSE.saturating_sub(boottime_now().since(injected_at))).await;
         }
-        let (up, down) = self.subscribers.gaps(&mark_again);
+        let (up, down) = self.subscribers.gaps(&after_warm_up);
+
         let healed_at = boottime_now();
         fault.heal(&mut self.cluster, node)?;
         let sessions = u32::try_from(self.subscribers.plan().total())?;
         self.wait_ready(REJOIN + REJOIN_PER_SESSION * sessions).await?;
         let recovery = boottime_now().since(healed_at);
         self.probe_all().await?;
-        let kept = self.subscribers.kept(&mark);
+        let kept = self.subscribers.kept(&before_warm_up);
         end_check(Ok(Measured { node, led, up, down, kept, recovery }))
     }
 
@@ -261,24 +268,23 @@ pub fn spinner(quiet: bool, text: &str) -> ProgressBar {
 #[must_use]
 pub fn cluster_table(status: &api::types::ClusterStatus) -> String {
     let mut out = String::from("NODE  ROLE     RAFT      REVISION  STATE    FENCE  PROGRAMMED\n");
+    let group = status.groups.first();
     for node in &status.nodes {
         let role = match node.role {
             model::NodeRole::Data => "data",
             model::NodeRole::Witness => "witness",
         };
-        let applied = node.applied.map_or_else(|| "-".into(), |a| a.to_string());
-        let group = status.groups.first();
-        let here = group.and_then(|g| g.nodes.iter().find(|n| n.name == node.name));
-        let owns = group.is_some_and(|g| g.owner.as_deref() == Some(&node.name));
-        let fence = match here.and_then(|h| h.fence) {
+        let applied = or_dash(node.applied);
+        let in_group = group.and_then(|g| g.nodes.iter().find(|n| n.name == node.name));
+        let is_active = group.is_some_and(|g| g.owner.as_deref() == Some(&node.name));
+        let fence = match in_group.and_then(|n| n.fence) {
             Some(model::Fence::Open) => "open",
             Some(model::Fence::Shut) => "shut",
             None => "-",
         };
-        let programmed =
-            here.and_then(|h| h.programmed_revision).map_or_else(|| "-".into(), |p| p.to_string());
+        let programmed = or_dash(in_group.and_then(|n| n.programmed_revision));
         let state = match node.role {
-            _ if owns => "active",
+            _ if is_active => "active",
             model::NodeRole::Data => "standby",
             model::NodeRole::Witness => "-",
         };
@@ -288,10 +294,19 @@ pub fn cluster_table(status: &api::types::ClusterStatus) -> String {
             node.raft_state.to_string()
         );
     }
-    let (cluster, group) = (&status.cluster_id, cluster::GROUP);
-    let epoch = status.groups.first().map_or(0, |g| g.epoch.0);
+    let epoch = group.map_or(0, |g| g.epoch.0);
     out + &format!(
-        "cluster {cluster}, group {group} at epoch {epoch}, revision {}\n",
+        "cluster {}, group {} at epoch {epoch}, revision {}\n",
+        status.cluster_id,
+        cluster::GROUP,
         status.revision
     )
+}
+
+/// Formats a table cell that may have no value.
+fn or_dash(value: Option<impl fmt::Display>) -> String {
+    match value {
+        Some(value) => value.to_string(),
+        None => "-".to_owned(),
+    }
 }

@@ -12,14 +12,16 @@ use crate::lab::subscribers::{Plan, Tagging};
 use crate::scenario::Lab;
 use anyhow::{Result, ensure};
 use api::types::config::Ipv6Config;
-use api::types::problem::{Diagnosis, Problem};
+use api::types::problem::{Diagnosis, Problem, ReturnPath};
 use api::types::{InitRequest, NatInit};
 use dataplane::boottime_now;
 use std::time::Duration;
 
 /// The Overview must show a mistake within this time, and be green again as soon after its repair.
 const NOTICED_WITHIN: Duration = Duration::from_secs(30);
+/// Number of PPPoE and of DHCP subscribers.
 const EACH: usize = 6;
+/// Size of each node's own file system, which one of the mistakes fills.
 const DISK_BYTES: u64 = 256 << 20;
 
 /// Command-line options of the scenario.
@@ -60,9 +62,18 @@ fn adjust(request: &mut InitRequest) {
 /// # Errors
 /// Fails if a check fails, or on a lab error.
 pub async fn run(args: SiteArgs) -> Result<()> {
-    let (started, mut checks) = (boottime_now(), Checks::new(args.json));
-    let forward = ["-qw", "net.ipv4.ip_forward=1", "net.ipv6.conf.all.forwarding=1"];
-    command("nsenter", &[&["--net=/run/netns/tdm-core", "sysctl"], &forward[..]].concat())?;
+    let started = boottime_now();
+    let mut checks = Checks::new(args.json);
+    command(
+        "nsenter",
+        &[
+            "--net=/run/netns/tdm-core",
+            "sysctl",
+            "-qw",
+            "net.ipv4.ip_forward=1",
+            "net.ipv6.conf.all.forwarding=1",
+        ],
+    )?;
     // No check depends on the lease, and a stall of the host must not add problems.
     let plain = Settings::plain(EACH, 3600, "policer")?;
     let settings =
@@ -70,6 +81,7 @@ pub async fn run(args: SiteArgs) -> Result<()> {
     let probe_interval = Duration::from_millis(20);
     let plan = Plan { tagging: Tagging::Mixed, probe_interval, ..Plan::new(EACH, EACH) };
     let mut lab = Lab::start_connected(plan, settings, args.json).await?;
+
     checks.note("healthy", "a healthy site shows no warning", healthy(&lab).await);
     mistakes::run(&mut lab, &mut checks, &args).await?;
     probes::run(&mut lab, &mut checks).await;
@@ -82,10 +94,12 @@ pub async fn run(args: SiteArgs) -> Result<()> {
     checks.report(boottime_now().since(started))
 }
 
+/// Joins the causes of all problems into one line.
 fn causes(problems: &[Problem]) -> String {
     problems.iter().map(|problem| problem.cause.as_str()).collect::<Vec<_>>().join("; ")
 }
 
+/// Requests the diagnosis that `bngctl doctor` prints.
 async fn doctor(lab: &Lab) -> Result<Diagnosis> {
     lab.cluster.request(async |c| c.with_timeout(NOTICED_WITHIN).diagnose().await).await
 }
@@ -105,18 +119,22 @@ async fn healthy(lab: &Lab) -> Result<String> {
     })
     .await?;
     lab.flowing(boottime_now()).await?;
-    let tested = found
-        .routes
-        .iter()
-        .filter(|route| route.return_path == api::types::problem::ReturnPath::Works);
+    let tested = found.routes.iter().filter(|route| route.return_path == ReturnPath::Works);
     ensure!(tested.count() == found.routes.len(), "not all routes were tested: {:?}", found.routes);
     Ok(format!("{} routes tested", found.routes.len()))
 }
 
-/// Returns the active node and the standby.
-async fn roles(lab: &Lab) -> Result<[NodeName; 2]> {
+/// The two data nodes.
+#[derive(Clone, Copy)]
+struct Roles {
+    active: NodeName,
+    standby: NodeName,
+}
+
+/// Returns the current roles of the data nodes.
+async fn roles(lab: &Lab) -> Result<Roles> {
     let active = lab.cluster.owner().await?;
-    Ok([active, NodeName(1 - active.0)])
+    Ok(Roles { active, standby: NodeName(1 - active.0) })
 }
 
 /// Returns the group's epoch, which rises with each move.

@@ -67,8 +67,12 @@ impl Checks {
     /// Records a skipped check. `cargo xtask test` counts the `SKIPPED:` lines.
     pub(crate) fn skip(&mut self, section: &'static str, name: &str, why: &str) {
         eprintln!("SKIPPED: {section}: {name}: {why}");
-        let (name, detail) = (name.to_owned(), why.to_owned());
-        self.rows.push(Row { section, name, outcome: None, detail });
+        self.rows.push(Row {
+            section,
+            name: name.to_owned(),
+            outcome: None,
+            detail: why.to_owned(),
+        });
     }
 
     fn count(&self, outcome: Option<Outcome>) -> usize {
@@ -103,7 +107,12 @@ impl Checks {
         took: Duration,
     ) -> Result<()> {
         if let Value::Object(summary) = self.json(took) {
-            figures.extend(summary.into_iter().filter(|(key, _)| self.quiet || key != "checks"));
+            for (key, value) in summary {
+                let is_printed_already = key == "checks" && !self.quiet;
+                if !is_printed_already {
+                    figures.insert(key, value);
+                }
+            }
         }
         println!("{}", Value::Object(figures));
         self.judge()
@@ -114,8 +123,12 @@ impl Checks {
     /// # Errors
     /// Lists the failed checks.
     pub(crate) fn judge(&self) -> Result<()> {
-        let error = |r: &Row| r.is_failure().then(|| r.detail.clone());
-        judge(&self.rows.iter().map(|r| (&r.name, error(r))).collect::<Vec<_>>())
+        let mut checks = Vec::new();
+        for row in &self.rows {
+            let error = if row.is_failure() { Some(row.detail.clone()) } else { None };
+            checks.push((&row.name, error));
+        }
+        judge(&checks)
     }
 
     /// Returns the JSON summary.

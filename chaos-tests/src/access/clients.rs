@@ -143,10 +143,11 @@ impl RealClient {
         std::fs::write(&script, SCRIPT.replace("LOG", &log).replace("NAME", program.name()))?;
         run("chmod", &["755", &script.display().to_string()])?;
         std::fs::write(dir.join("dhclient.conf"), DHCLIENT_CONF)?;
-        let is_6 = program == Program::Dhcpcd6;
-        std::fs::write(dir.join("dhcpcd.conf"), if is_6 { DHCPCD6_CONF } else { DHCPCD_CONF })?;
+        let dhcpcd_conf = if program == Program::Dhcpcd6 { DHCPCD6_CONF } else { DHCPCD_CONF };
+        std::fs::write(dir.join("dhcpcd.conf"), dhcpcd_conf)?;
         std::fs::write(dir.join("leases"), "")?;
-        let (out, err) = (File::create(dir.join("out"))?, File::create(dir.join("err"))?);
+        let out = File::create(dir.join("out"))?;
+        let err = File::create(dir.join("err"))?;
         let child = command(program, &ns, &dir)
             .stdin(Stdio::null())
             .stdout(out)

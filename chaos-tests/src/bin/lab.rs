@@ -119,6 +119,7 @@ fn main() -> ExitCode {
     }
 }
 
+/// Runs a task. For one that needs the lab network, it also builds the network and removes it afterwards.
 fn run(task: Task) -> Result<()> {
     match task {
         Task::Clean => {
@@ -173,7 +174,8 @@ fn run(task: Task) -> Result<()> {
     signals.thread_block()?;
     let outcome = catch_unwind(AssertUnwindSafe(|| in_lab(task, signals)))
         .unwrap_or_else(|_| Err(anyhow!("the lab panicked; see above")));
-    if matches!(outcome, Ok(true)) {
+    let is_left_running = matches!(outcome, Ok(true));
+    if is_left_running {
         return Ok(());
     }
     if outcome.is_err() {
@@ -207,7 +209,11 @@ fn in_lab(task: Task, signals: SigSet) -> Result<bool> {
             _ = hangup.recv(), if !outlives_terminal => Err(anyhow!("the terminal closed")),
             kept = work(task) => outcome::end_check(kept),
         };
-        check_for_panics(&daemon_logs()).inspect_err(|_| outcome::note_violation())?;
+        if let Err(error) = check_for_panics(&daemon_logs()) {
+            // No stall of the host excuses a panic.
+            outcome::note_violation();
+            return Err(error);
+        }
         match kept? {
             Some(lab) => demo::keep(lab).await,
             None => Ok(false),
@@ -218,9 +224,13 @@ fn in_lab(task: Task, signals: SigSet) -> Result<bool> {
 /// Whether this process inherited `signal` as ignored.
 fn is_ignored(signal: Signal) -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
-    mask.is_some_and(|mask| mask >> (signal as i32 - 1) & 1 == 1)
+    let Some(mask) = status.lines().find_map(|line| line.strip_prefix("SigIgn:")) else {
+        return false;
+    };
+    let Ok(mask) = u64::from_str_radix(mask.trim(), 16) else { return false };
+    // The lowest bit stands for signal 1.
+    let bit = signal as i32 - 1;
+    (mask >> bit) & 1 == 1
 }
 
 /// Runs a task; returns the lab if it should keep running.

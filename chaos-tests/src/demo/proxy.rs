@@ -15,10 +15,11 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Listens in the parent process's network namespace, on the API port if it is free.
 fn listen() -> Result<std::net::TcpListener> {
     let outside = File::open(format!("/proc/{}/ns/net", nix::unistd::getppid()))?;
+    // `setns` moves the calling thread, so a short-lived thread binds the socket. The socket stays in that namespace.
     let bound = std::thread::spawn(move || {
         setns(outside, CloneFlags::CLONE_NEWNET)?;
-        let at = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-        std::net::TcpListener::bind(&[at(API_PORT), at(0)][..])
+        let addresses = [API_PORT, 0].map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
+        std::net::TcpListener::bind(&addresses[..])
     });
     let listener = bound.join().map_err(|_| anyhow!("the listener thread panicked"))??;
     listener.set_nonblocking(true)?;

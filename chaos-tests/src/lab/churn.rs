@@ -46,6 +46,8 @@ impl Churn {
 
     /// Disconnects all its subscribers.
     pub fn stop(&self, subscribers: &Subscribers) {
-        self.hosts.iter().for_each(|host| subscribers.disconnect(*host));
+        for &host in &self.hosts {
+            subscribers.disconnect(host);
+        }
     }
 }

@@ -111,14 +111,12 @@ impl Settings {
     /// # Errors
     /// Fails if the daemon was not built.
     pub fn plain(users: usize, lease_s: u32, shaper: &'static str) -> Result<Self> {
-        let shapers = [shaper; DATA_NODES];
-        let (bngd, profile) = (sibling("bngd")?, Profile::Default);
         Ok(Self {
-            bngd,
+            bngd: sibling("bngd")?,
             users,
             lease_s,
-            shapers,
-            profile,
+            shapers: [shaper; DATA_NODES],
+            profile: Profile::Default,
             own_disks: false,
             tmpfs_bytes: None,
             own_clocks: false,
@@ -162,10 +160,9 @@ impl Cluster {
         let mut this = Self { topology, settings, children, clients, preferred, starts };
         if this.settings.has_second_switch {
             this.topology.add_switch("acc2")?;
-            let plug = |i| {
-                this.topology.plug(&node_ns(i), "acc2", "acc2", &format!("acc2-{}", NodeName(i)))
-            };
-            (0..DATA_NODES).try_for_each(plug)?;
+            for node in (0..DATA_NODES).map(NodeName) {
+                this.topology.plug(&node_ns(node.0), "acc2", "acc2", &format!("acc2-{node}"))?;
+            }
         }
         for node in (0..this.topology.nodes).map(NodeName) {
             this.write_config(node)?;
@@ -198,7 +195,9 @@ impl Cluster {
         call: impl AsyncFn(&client::Client) -> Result<client::Answer<T>, client::ClientError>,
     ) -> Result<T> {
         let start = self.preferred.load(Ordering::Relaxed);
-        let (key, mut errors) = (format!("lab-{:016x}", rand::random::<u64>()), Vec::new());
+        // Every node gets the same idempotency key, so that the cluster recognises a repeated write.
+        let key = format!("lab-{:016x}", rand::random::<u64>());
+        let mut errors = Vec::new();
         for turn in 0..self.nodes() {
             let at = (start + turn) % self.nodes();
             match call(&self.clients[at].with_idempotency_key(&key)).await {
@@ -300,8 +299,11 @@ impl Cluster {
         wall_clock::set(&self.topology.data_dir(node.0).join("clock"), offset_s)
     }
 
+    /// The last node is the witness, unless it is one of the simulated data nodes.
     fn is_witness(&self, node: NodeName) -> bool {
-        node.0 + 1 == self.nodes() && node.0 >= self.settings.simulated
+        let is_last = node.0 + 1 == self.nodes();
+        let is_simulated = node.0 < self.settings.simulated;
+        is_last && !is_simulated
     }
 
     /// Data directory of a node's daemon.
@@ -403,6 +405,7 @@ impl Cluster {
         let owner = self.owner().await?;
         let standby = (0..DATA_NODES).map(NodeName).find(|node| *node != owner);
         let request = FailoverRequest { to: standby.map(|node| node.to_string()), force: false };
+        // `request` tries the next node after any error. A refusal is kept, so that a later success does not hide it.
         let refusal = OnceLock::new();
         let call = async |client: &client::Client| {
             let answer = client.failover(GROUP, &request).await;
@@ -420,13 +423,17 @@ impl Cluster {
         Ok(moved?.took_ms)
     }
 
+    /// Returns the process of a node's daemon.
+    fn child(&self, node: NodeName) -> Result<&Child> {
+        self.children[node.0].as_ref().with_context(|| format!("{node} is not running"))
+    }
+
     /// Sends a signal to a node's daemon.
     ///
     /// # Errors
     /// Fails if the process is not running.
     pub fn signal(&self, node: NodeName, signal: Signal) -> Result<()> {
-        let child =
-            self.children[node.0].as_ref().with_context(|| format!("{node} is not running"))?;
+        let child = self.child(node)?;
         kill(Pid::from_raw(i32::try_from(child.id())?), signal)?;
         Ok(())
     }
@@ -450,13 +457,17 @@ impl Cluster {
     /// Fails if the daemon is not running.
     pub fn kill_without_services(&mut self, node: NodeName) -> Result<Vec<std::fs::File>> {
         let process = self.children[node.0].as_ref().context("it is not running")?.id();
-        let files = std::fs::read_dir(format!("/proc/{process}/fd"))?.flatten().map(|fd| fd.path());
-        let is_pipe = |path: &PathBuf| {
-            path.read_link().is_ok_and(|target| target.to_string_lossy().starts_with("pipe:"))
-        };
-        let open = |path| std::fs::File::options().read(true).write(true).open(path).ok();
-        let pipes = files.filter(is_pipe).filter_map(open).collect();
-        self.kill(node).map(|()| pipes)
+        let mut pipes = Vec::new();
+        for descriptor in std::fs::read_dir(format!("/proc/{process}/fd"))?.flatten() {
+            let path = descriptor.path();
+            let is_pipe =
+                path.read_link().is_ok_and(|target| target.to_string_lossy().starts_with("pipe:"));
+            if is_pipe && let Ok(pipe) = File::options().read(true).write(true).open(&path) {
+                pipes.push(pipe);
+            }
+        }
+        self.kill(node)?;
+        Ok(pipes)
     }
 
     /// Starts a node's daemon. A previous process gets 2 s to exit and is then killed.
@@ -465,6 +476,7 @@ impl Cluster {
     /// Fails if the daemon cannot be started.
     pub fn ensure_running(&mut self, node: NodeName) -> Result<()> {
         if let Some(mut child) = self.children[node.0].take() {
+            // A paused daemon must run again before it can exit by itself.
             let _ = kill(Pid::from_raw(i32::try_from(child.id())?), Signal::SIGCONT);
             for _ in 0..40 {
                 if child.try_wait()?.is_some() {
@@ -491,7 +503,8 @@ impl Cluster {
 
     /// Exit status of a daemon that exited by itself; `None` if it is running or the lab killed it.
     pub fn ended(&mut self, node: NodeName) -> Option<ExitStatus> {
-        self.children[node.0].as_mut().and_then(|c| c.try_wait().ok().flatten())
+        let child = self.children[node.0].as_mut()?;
+        child.try_wait().ok()?
     }
 
     /// Memory use of a node's daemon in bytes, by proc(5) field: `VmRSS` (current) or `VmHWM` (peak). Excludes eBPF
@@ -500,8 +513,7 @@ impl Cluster {
     /// # Errors
     /// Fails if the process is not running.
     pub fn memory_bytes(&self, node: NodeName, what: &str) -> Result<u64> {
-        let child =
-            self.children[node.0].as_ref().with_context(|| format!("{node} is not running"))?;
+        let child = self.child(node)?;
         let status = std::fs::read_to_string(format!("/proc/{}/status", child.id()))?;
         let line = status.lines().find_map(|line| line.strip_prefix(what)?.strip_prefix(':'));
         let kib = line.and_then(|rest| rest.trim().strip_suffix(" kB"));

@@ -53,7 +53,8 @@ impl Fault {
         match self {
             Self::Kill => cluster.kill(node),
             Self::Pause => cluster.signal(node, Signal::SIGSTOP),
-            // The paths to the other nodes first: a machine without power cannot report that its ports are down.
+            // The paths to the other nodes go down first, because a machine without power cannot report that its ports
+            // are down.
             Self::Power if cluster.is_routed() => routed_links(node, "down"),
             Self::Power => links(node, &["mgmt", "core", "acc"], false),
             Self::Partition => {
@@ -95,6 +96,7 @@ impl fmt::Display for Fault {
     }
 }
 
+/// Sets all links of a node on a routed core `up` or `down`, at the switch end.
 fn routed_links(node: NodeName, state: &str) -> Result<()> {
     let ports = [
         format!("mgmt-{node}"),
@@ -112,8 +114,10 @@ fn routed_links(node: NodeName, state: &str) -> Result<()> {
 pub fn is_up(cable: &str, node: NodeName) -> Result<bool> {
     let shown =
         run("ip", &["-n", "tdm-sw", "-o", "link", "show", "dev", &format!("{cable}-{node}")])?;
-    let flags = shown.split_once('<').and_then(|(_, rest)| rest.split_once('>'));
-    Ok(flags.is_some_and(|(flags, _)| flags.split(',').any(|f| f == "UP")))
+    // `ip` prints the flags as in `<BROADCAST,MULTICAST,UP>`.
+    let Some((_, rest)) = shown.split_once('<') else { return Ok(false) };
+    let Some((flags, _)) = rest.split_once('>') else { return Ok(false) };
+    Ok(flags.split(',').any(|flag| flag == "UP"))
 }
 
 /// Sets a node's links down or up at the switch end, in one `ip` process.

@@ -112,7 +112,8 @@ impl FreeRadius {
     /// # Errors
     /// Includes the end of its log.
     pub fn check(&mut self) -> Result<()> {
-        let ended = self.child.as_mut().map(Child::try_wait).transpose()?.flatten();
+        let Some(child) = &mut self.child else { return Ok(()) };
+        let ended = child.try_wait()?;
         ensure!(ended.is_none(), "freeradius exited: {}", self.log());
         Ok(())
     }

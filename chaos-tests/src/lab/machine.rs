@@ -55,12 +55,13 @@ pub fn missing() -> Result<Option<String>> {
 
 fn cgroup_root() -> Result<Option<PathBuf>> {
     let mounts = fs::read_to_string("/proc/mounts")?;
-    let found = mounts.lines().find_map(|line| {
-        let mut fields = line.split(' ').skip(1);
-        let (place, kind) = (fields.next()?, fields.next()?);
-        (kind == "cgroup2").then(|| PathBuf::from(place))
-    });
-    Ok(found)
+    for line in mounts.lines() {
+        let fields: Vec<&str> = line.split(' ').collect();
+        if let [_device, place, "cgroup2", ..] = fields[..] {
+            return Ok(Some(PathBuf::from(place)));
+        }
+    }
+    Ok(None)
 }
 
 fn cgroup_of(node: usize) -> Result<PathBuf> {
@@ -138,8 +139,8 @@ impl Machine {
             .envs(env.iter().copied())
             .stdin(Stdio::null())
             .output()?;
-        let (stdout, stderr) =
-            (String::from_utf8_lossy(&out.stdout), String::from_utf8_lossy(&out.stderr));
+        let stdout = String::from_utf8_lossy(&out.stdout);
+        let stderr = String::from_utf8_lossy(&out.stderr);
         ensure!(
             out.status.success(),
             "on n{}, {program} {}: {}\n{stdout}{stderr}",
@@ -262,9 +263,12 @@ pub fn init(node: usize) -> Result<()> {
     mount_system_dirs(&root)?;
     fs::write(root.join("etc/hostname"), format!("n{}\n", node + 1))?;
     for unit in MASKED {
-        symlink("/dev/null", root.join("etc/systemd/system").join(unit)).or_else(|e| {
-            if e.kind() == std::io::ErrorKind::AlreadyExists { Ok(()) } else { Err(e) }
-        })?;
+        // After a reboot the link already exists in the upper layer.
+        if let Err(error) = symlink("/dev/null", root.join("etc/systemd/system").join(unit))
+            && error.kind() != std::io::ErrorKind::AlreadyExists
+        {
+            return Err(error.into());
+        }
     }
     std::env::set_current_dir(&root)?;
     // pivot_root(".", ".") stacks the old root on the new one, where it can be detached.

@@ -89,6 +89,7 @@ fn run() -> MutexGuard<'static, Run> {
     RUN.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// Marks a failure as [`Spoiled`] if `stall` is long enough to have caused it.
 fn spoil<T>(result: Result<T>, stall: Duration) -> Result<T> {
     if Outcome::of(&result) == Outcome::Failed && stall >= SPOILING_STALL {
         return result.map_err(|error| error.context(Spoiled(stall)));

@@ -102,7 +102,9 @@ impl QuorumFault {
             Self::WitnessThenStandby | Self::FlapOnHold => {
                 drain_witness(cluster, true).await?;
                 stop(cluster, WITNESS).await?;
-                violation = wait_for_hold(cluster, true).await.err().map(|e| format!("{e:#}"));
+                if let Err(error) = wait_for_hold(cluster, true).await {
+                    violation = Some(format!("{error:#}"));
+                }
                 let active = cluster.owner().await.unwrap_or(active);
                 cluster.kill(standby_of(active))?;
                 if self == Self::FlapOnHold {
@@ -117,9 +119,8 @@ impl QuorumFault {
                 !is_up("acc2", active)?
             }
             Self::StandbyAndWitness => {
-                [standby_of(active), WITNESS]
-                    .into_iter()
-                    .try_for_each(|node| cluster.kill(node))?;
+                cluster.kill(standby_of(active))?;
+                cluster.kill(WITNESS)?;
                 true
             }
             Self::DisksFull => fill_disks(cluster, active).await?,
@@ -145,7 +146,9 @@ impl Outstanding {
                 wait_for_hold(cluster, false).await
             }
             QuorumFault::DisksFull => {
-                nodes().try_for_each(|node| disk::free(&cluster.data(node)))?;
+                for node in nodes() {
+                    disk::free(&cluster.data(node))?;
+                }
                 if let Some(node) = start_stopped(cluster)?.first() {
                     self.violation = Some(format!("{node} exited because its disk was full"));
                 }
@@ -191,12 +194,15 @@ async fn fill_disks(cluster: &Cluster, active: NodeName) -> Result<bool> {
     let before = failures(cluster)?;
     let followers = [standby_of(active), WITNESS, active].into_iter().filter(|n| *n != leader);
     let followers: Vec<NodeName> = followers.collect();
-    followers.iter().try_for_each(|node| disk::fill(&cluster.data(*node)))?;
+    for &node in &followers {
+        disk::fill(&cluster.data(node))?;
+    }
     let failed = eventually("the followers' stores fail", FAILURE_MAX, || async {
         let text = format!("{:0>1000}", boottime_now().as_ns());
         let rows: String = (0..IMPORTED).map(|i| format!("bulk{i},pw,{text},{text}\n")).collect();
         let file = format!("username,password,plan,note\n{rows}").into_bytes();
-        let (client, query) = (cluster.client(leader), Default::default());
+        let client = cluster.client(leader);
+        let query = Default::default();
         // Once the followers have failed, the import waits for a quorum.
         let import = client.import_users(file, &query, |_| {});
         let imported =
@@ -205,15 +211,20 @@ async fn fill_disks(cluster: &Cluster, active: NodeName) -> Result<bool> {
         ensure!(followers.iter().all(|n| now[n.0] > before[n.0]), "import: {imported:?}");
         Ok(())
     });
-    let has_failed = failed.await.inspect_err(|error| eprintln!("lab: {error:#}")).is_ok();
+    let stores_failed = failed.await;
+    if let Err(error) = &stores_failed {
+        eprintln!("lab: {error:#}");
+    }
     disk::fill(&cluster.data(leader))?;
-    Ok(has_failed)
+    Ok(stores_failed.is_ok())
 }
 
 /// Starts the daemons that are not running, and returns them.
 fn start_stopped(cluster: &mut Cluster) -> Result<Vec<NodeName>> {
     let stopped: Vec<NodeName> = nodes().filter(|node| !cluster.is_running(*node)).collect();
-    stopped.iter().try_for_each(|node| cluster.ensure_running(*node))?;
+    for &node in &stopped {
+        cluster.ensure_running(node)?;
+    }
     Ok(stopped)
 }
 
@@ -258,9 +269,10 @@ fn has_hold(metrics: &str) -> bool {
 
 /// Returns how often each node has logged a failure of its store.
 fn failures(cluster: &Cluster) -> Result<Vec<usize>> {
-    let count = |node| {
+    let mut counts = Vec::new();
+    for node in nodes() {
         let log = std::fs::read(cluster.log_path(node))?;
-        Ok(String::from_utf8_lossy(&log).matches(STORE_FAILED).count())
-    };
-    nodes().map(count).collect()
+        counts.push(String::from_utf8_lossy(&log).matches(STORE_FAILED).count());
+    }
+    Ok(counts)
 }

@@ -72,9 +72,11 @@ impl Cpu {
     }
 }
 
+/// Reads a CPU's steal time from the text of `/proc/stat`: the eighth column, in ticks of 10 ms.
 fn steal_time(stat: &str, cpu: usize) -> Option<Duration> {
     let times = stat.lines().find_map(|line| line.strip_prefix(&format!("cpu{cpu} ")))?;
-    Some(Duration::from_millis(10 * times.split_whitespace().nth(7)?.parse::<u64>().ok()?))
+    let ticks: u64 = times.split_whitespace().nth(7)?.parse().ok()?;
+    Some(Duration::from_millis(10 * ticks))
 }
 
 /// The stalls of one CPU.

@@ -126,7 +126,10 @@ impl Topology {
     /// Creates the access, core and management bridges as plain learning switches.
     fn switch(&self) -> Result<()> {
         ip_batch(Some("tdm-sw"), "link set lo up\n")?;
-        ["acc", "core", "mgmt"].into_iter().try_for_each(|bridge| self.add_switch(bridge))
+        for bridge in ["acc", "core", "mgmt"] {
+            self.add_switch(bridge)?;
+        }
+        Ok(())
     }
 
     /// Adds an isolated bridge.
@@ -152,13 +155,14 @@ impl Topology {
         self.node(i, false)
     }
 
-    fn node(&self, i: usize, data: bool) -> Result<()> {
+    /// Connects node `i` to the management network, and a data node also to the access and core networks.
+    fn node(&self, i: usize, is_data_node: bool) -> Result<()> {
         let ns = node_ns(i);
         let n = i + 1;
         ip_batch(Some(&ns), "link set lo up\n")?;
         self.plug(&ns, "mgmt", "mgmt", &format!("mgmt-n{n}"))?;
         ip_batch(Some(&ns), &format!("addr add {}/24 dev mgmt\n", mgmt(i)))?;
-        if data {
+        if is_data_node {
             self.plug(&ns, "acc", "acc", &format!("acc-n{n}"))?;
             self.plug(&ns, "core", "core", &format!("core-n{n}"))?;
             ip_batch(Some(&ns), &core_addresses(i, "core"))?;
@@ -199,10 +203,10 @@ impl Topology {
     /// Fails on a kernel error.
     pub fn add_link(&self, name: &str, ends: [(&str, &str); 2]) -> Result<()> {
         self.add_switch(name)?;
-        let mut ends = ends.into_iter().zip(["a", "b"]);
-        ends.try_for_each(|((ns, inside), end)| {
-            self.plug(ns, inside, name, &format!("{name}-{end}"))
-        })
+        for ((ns, inside), end) in ends.into_iter().zip(["a", "b"]) {
+            self.plug(ns, inside, name, &format!("{name}-{end}"))?;
+        }
+        Ok(())
     }
 
     /// Connects a namespace to a lab switch with a veth pair.
@@ -228,10 +232,11 @@ impl Topology {
         ip_batch(Some(ns), &format!("link set {inside} mtu {ACCESS_MTU} up\n"))?;
         for (place, dev) in [(switch, outside), (ns, inside)] {
             let net = format!("--net=/run/netns/{place}");
-            let args = ["nsenter", &net, "ethtool", "-K", dev];
-            let off = OFFLOADS.iter().flat_map(|offload| [*offload, "off"]);
-            let args: Vec<&str> = args.into_iter().chain(off).collect();
-            run(args[0], &args[1..])?;
+            let mut args = vec![net.as_str(), "ethtool", "-K", dev];
+            for offload in OFFLOADS {
+                args.extend([offload, "off"]);
+            }
+            run("nsenter", &args)?;
         }
         Ok(())
     }
@@ -320,7 +325,8 @@ impl Topology {
     /// Fails on a kernel error.
     pub fn renew_nodes(&self, data: usize) -> Result<()> {
         for i in 0..self.nodes {
-            let (ns, name) = (node_ns(i), node_name(i));
+            let ns = node_ns(i);
+            let name = node_name(i);
             kill_processes(&ns)?;
             let cables: &[&str] = if i < data { &["mgmt", "acc", "core"] } else { &["mgmt"] };
             let gone = cables.iter().map(|cable| format!("link del {cable}-{name}\n"));
@@ -354,10 +360,11 @@ impl Topology {
 pub fn mgmt_bytes() -> Result<u64> {
     let shown = run("ip", &["-n", "tdm-sw", "-s", "-j", "link", "show"])?;
     let links: Vec<serde_json::Value> = serde_json::from_str(&shown)?;
-    let of_node = |link: &&serde_json::Value| {
-        link["ifname"].as_str().is_some_and(|name| name.starts_with("mgmt-n"))
-    };
-    Ok(links.iter().filter(of_node).filter_map(|l| l["stats64"]["rx"]["bytes"].as_u64()).sum())
+    let node_ports = links
+        .iter()
+        .filter(|link| link["ifname"].as_str().is_some_and(|name| name.starts_with("mgmt-n")));
+    // What a node sends, its port on the switch receives.
+    Ok(node_ports.filter_map(|link| link["stats64"]["rx"]["bytes"].as_u64()).sum())
 }
 
 /// Gives this process and its children their own `/run` and BPF file system, so that several labs can run at once. Call
@@ -396,7 +403,9 @@ fn kill_processes(ns: &str) -> Result<()> {
 /// Fails if the cleanup is incomplete.
 pub fn clean() -> Result<usize> {
     let namespaces = netns::existing()?;
-    namespaces.iter().try_for_each(|ns| kill_processes(ns))?;
+    for ns in &namespaces {
+        kill_processes(ns)?;
+    }
     for ns in &namespaces {
         run("ip", &["netns", "del", ns])?;
     }

@@ -219,10 +219,11 @@ async fn sample(mut views: Vec<FenceView>, shared: Arc<Shared>) -> Result<()> {
 /// after the first.
 fn both_open(first: &[Sample], again: &[Sample]) -> Option<Tick> {
     let middle = first.iter().map(|l| l.end).max()?;
-    let stood = first.iter().zip(again).filter(|(a, b)| a.until == b.until && a.until > middle);
-    (stood.count() > 1).then_some(middle)
+    let open = first.iter().zip(again).filter(|(a, b)| a.until == b.until && a.until > middle);
+    if open.count() > 1 { Some(middle) } else { None }
 }
 
+/// Captures on one link of a node until the watcher stops, and records its sending intervals and violations.
 async fn watch(prefix: &str, side: Side, node: usize, shared: Arc<Shared>) -> Result<()> {
     let cable = format!("{prefix}-{}", node_name(node));
     let vmac = MacAddr::virtual_router(VRID).0;
@@ -232,22 +233,28 @@ async fn watch(prefix: &str, side: Side, node: usize, shared: Arc<Shared>) -> Re
     let mut bufs = vec![vec![0u8; CAPTURE_BYTES]; 64];
     let mut received: Vec<Received> = Vec::with_capacity(64);
     while !shared.stop.load(Ordering::Acquire) {
+        // After a full batch more frames may be waiting, so the next read follows at once.
         if received.len() < bufs.len() {
             pause(BATCH_INTERVAL).await;
         }
         received.clear();
         let batch = tokio::time::timeout(POLL, socket.recv_batch(&mut bufs, &mut received)).await;
-        if let Ok(Err(_)) = batch {
-            // The link is down and will come back.
-            tokio::task::yield_now().await;
-        }
-        let n = batch.map_or(0, |arrived| arrived.unwrap_or(0));
+        let count = match batch {
+            Ok(Ok(count)) => count,
+            Ok(Err(_)) => {
+                // The link is down and will come back.
+                tokio::task::yield_now().await;
+                0
+            }
+            Err(_timeout) => 0,
+        };
         {
             let mut found = lock(&shared.intervals);
             let intervals = found.entry(cable.clone()).or_default();
-            for (buf, frame) in bufs.iter().zip(&received).take(n) {
+            for (buf, frame) in bufs.iter().zip(&received).take(count) {
                 let at = frame.at.unwrap_or_else(boottime_now);
-                if buf.get(6..12) == Some(&vmac[..]) {
+                let source_mac = buf.get(6..12);
+                if source_mac == Some(&vmac[..]) {
                     note(intervals, at);
                 }
                 checker.frame(at, &buf[..frame.len.min(buf.len())])?;
@@ -262,6 +269,7 @@ async fn watch(prefix: &str, side: Side, node: usize, shared: Arc<Shared>) -> Re
     Ok(())
 }
 
+/// Extends the last interval to a frame that was sent `at`, or begins a new interval after a pause.
 fn note(intervals: &mut Vec<Interval>, at: Tick) {
     match intervals.last_mut() {
         Some(open) if at <= open.last + PAUSE => open.last = open.last.max(at),
@@ -274,18 +282,18 @@ fn note(intervals: &mut Vec<Interval>, at: Tick) {
 pub fn owners_max(intervals: &Intervals) -> usize {
     let mut most = 0;
     for side in ["acc-", "core-"] {
+        // Each interval adds a sender at its first frame, and removes that sender just after its last frame.
         let mut edges: Vec<(Tick, i32)> = Vec::new();
-        for interval in
-            intervals.iter().filter(|(cable, _)| cable.starts_with(side)).flat_map(|(_, s)| s)
-        {
+        let cables = intervals.iter().filter(|(cable, _)| cable.starts_with(side));
+        for interval in cables.flat_map(|(_, of_cable)| of_cable) {
             edges.push((interval.first, 1));
             edges.push((interval.last + Duration::from_nanos(1), -1));
         }
         edges.sort_unstable();
-        let mut now = 0;
+        let mut senders = 0;
         for (_, step) in edges {
-            now += step;
-            most = most.max(now);
+            senders += step;
+            most = most.max(senders);
         }
     }
     usize::try_from(most).unwrap_or(0)

@@ -1,8 +1,8 @@
 //! The mistakes: how each is made and undone, and what `doctor` must say.
 
-use super::{NOTICED_WITHIN, SiteArgs, causes, doctor, healthy, roles};
+use super::{NOTICED_WITHIN, Roles, SiteArgs, causes, doctor, healthy, roles};
 use crate::access::checks::Checks;
-use crate::lab::cluster::{GROUP, NodeName, eventually};
+use crate::lab::cluster::{Cluster, GROUP, NodeName, eventually};
 use crate::lab::netns::ip_batch;
 use crate::lab::topology::node_ns;
 use crate::lab::{disk, loss};
@@ -16,7 +16,7 @@ use dataplane::boottime_now;
 
 const WITNESS: NodeName = NodeName(2);
 
-/// A change to the site. `{s}` stands for the standby's name.
+/// A change to the site. `{s}` stands for the standby's name, and `{a}` for the active node's own core address.
 #[derive(Clone, Copy)]
 enum Change {
     /// `ip` commands in a namespace, and those that undo them.
@@ -28,14 +28,20 @@ enum Change {
     /// Sets and commits a section of the configuration.
     Config(&'static str, &'static str),
     /// Kills the standby, the witness, or both.
-    Stop {
-        standby: bool,
-        witness: bool,
-    },
+    Stop { standby: bool, witness: bool },
+    /// Drains the standby.
     Drain,
+    /// Fills the standby's disk.
     FillDisk,
     /// A forward chain on the standby that drops everything.
     HostFirewall,
+}
+
+/// What to do with a [`Change`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Step {
+    Make,
+    Undo,
 }
 
 /// The additional expectations for a mistake.
@@ -95,24 +101,35 @@ const MISTAKES: [Mistake; 28] = [
 /// # Errors
 /// Fails if the site is not healthy again afterwards.
 pub(super) async fn run(lab: &mut Lab, checks: &mut Checks, args: &SiteArgs) -> Result<()> {
-    let is_selected = |(name, ..): &&Mistake| match args.quick {
-        true => QUICK.contains(name),
-        false => args.only.is_empty() || args.only.iter().any(|word| name.contains(word)),
-    };
-    for &(name, change, cause, kind) in MISTAKES.iter().filter(is_selected) {
+    for (name, change, cause, kind) in MISTAKES {
+        if !is_selected(name, args) {
+            continue;
+        }
         let nodes = roles(lab).await?;
-        change.apply(lab, nodes, true).await.with_context(|| format!("make {name}"))?;
-        checks.note("mistakes", name, judge(lab, nodes[1], &fill(cause, nodes), kind).await);
-        change.apply(lab, nodes, false).await.with_context(|| format!("undo {name}"))?;
+        change.apply(lab, nodes, Step::Make).await.with_context(|| format!("make {name}"))?;
+        let outcome = judge(lab, nodes.standby, &fill(cause, nodes), kind).await;
+        checks.note("mistakes", name, outcome);
+        change.apply(lab, nodes, Step::Undo).await.with_context(|| format!("undo {name}"))?;
         healthy(lab).await.with_context(|| format!("after {name}"))?;
     }
     Ok(())
 }
 
-fn fill(text: &str, [active, standby]: [NodeName; 2]) -> String {
-    text.replace("{s}", &standby.to_string()).replace("{a}", &format!("10.254.0.{}", 11 + active.0))
+/// Whether the command line selects the mistake `name`.
+fn is_selected(name: &str, args: &SiteArgs) -> bool {
+    if args.quick {
+        return QUICK.contains(&name);
+    }
+    args.only.is_empty() || args.only.iter().any(|word| name.contains(word))
 }
 
+/// Replaces the placeholders of a [`Change`] or a cause.
+fn fill(text: &str, nodes: Roles) -> String {
+    let active_address = format!("10.254.0.{}", 11 + nodes.active.0);
+    text.replace("{s}", &nodes.standby.to_string()).replace("{a}", &active_address)
+}
+
+/// Checks that the Overview and `doctor` name `cause`, and that a failover to an ineligible standby is refused.
 async fn judge(lab: &Lab, standby: NodeName, cause: &str, kind: Kind) -> Result<String> {
     let made_at = boottime_now();
     eventually("the Overview names the cause", NOTICED_WITHIN, || async {
@@ -127,7 +144,7 @@ async fn judge(lab: &Lab, standby: NodeName, cause: &str, kind: Kind) -> Result<
     if kind == Kind::Unfit {
         let request = FailoverRequest { to: Some(standby.to_string()), force: false };
         let client = lab.cluster.client(WITNESS).with_timeout(NOTICED_WITHIN);
-        // The standby may have been the leader.
+        // The standby may have been the leader, so the request is repeated until another node is elected.
         let refusal = eventually("there is a leader", NOTICED_WITHIN, || async {
             let refusal = client.failover(GROUP, &request).await.err();
             ensure!(
@@ -145,12 +162,15 @@ async fn judge(lab: &Lab, standby: NodeName, cause: &str, kind: Kind) -> Result<
 
 impl Change {
     /// Makes the change, or undoes it.
-    async fn apply(self, lab: &mut Lab, nodes: [NodeName; 2], is_made: bool) -> Result<()> {
-        let (cluster, standby) = (&mut lab.cluster, nodes[1]);
+    async fn apply(self, lab: &mut Lab, nodes: Roles, step: Step) -> Result<()> {
+        let cluster = &mut lab.cluster;
+        let standby = nodes.standby;
+        let is_made = step == Step::Make;
         match self {
             Ip(ns, make, undo) => {
                 let ns = if ns == STANDBY { node_ns(standby.0) } else { ns.to_owned() };
-                ip_batch(Some(&ns), &(fill(if is_made { make } else { undo }, nodes) + "\n"))
+                let commands = if is_made { make } else { undo };
+                ip_batch(Some(&ns), &(fill(commands, nodes) + "\n"))
             }
             Nft(rule) if is_made => {
                 let chain =
@@ -171,25 +191,27 @@ impl Change {
                 let back = RollbackRequest { version: None, back: None };
                 let client = cluster.client(WITNESS).with_timeout(NOTICED_WITHIN);
                 if is_made {
-                    client.config_set(&set).await
+                    client.config_set(&set).await?;
                 } else {
-                    client.config_rollback(&back).await
-                }?;
-                Ok(client.config_commit(&CommitRequest::default()).await.map(drop)?)
+                    client.config_rollback(&back).await?;
+                }
+                client.config_commit(&CommitRequest::default()).await?;
+                Ok(())
             }
-            Stop { standby: with_standby, witness } => {
-                let nodes = [with_standby.then_some(standby), witness.then_some(WITNESS)];
-                nodes.into_iter().flatten().try_for_each(|node| {
-                    if is_made { cluster.kill(node) } else { cluster.spawn(node) }
-                })
+            Stop { standby: stops_standby, witness: stops_witness } => {
+                if stops_standby {
+                    stop_or_start(cluster, standby, step)?;
+                }
+                if stops_witness {
+                    stop_or_start(cluster, WITNESS, step)?;
+                }
+                Ok(())
             }
             Drain => {
                 let status = cluster.status().await?;
                 let node = status.nodes.iter().find(|node| node.name == standby.to_string());
-                let (id, request) = (
-                    node.context("no standby")?.id,
-                    DrainRequest { drained: is_made, force: false },
-                );
+                let id = node.context("no standby")?.id;
+                let request = DrainRequest { drained: is_made, force: false };
                 cluster.request(async |c| c.drain(id, request).await).await.map(drop)
             }
             HostFirewall => {
@@ -200,5 +222,13 @@ impl Change {
             FillDisk if is_made => disk::fill(&cluster.data(standby)),
             FillDisk => disk::free(&cluster.data(standby)),
         }
+    }
+}
+
+/// Makes or undoes [`Change::Stop`] for one node.
+fn stop_or_start(cluster: &mut Cluster, node: NodeName, step: Step) -> Result<()> {
+    match step {
+        Step::Make => cluster.kill(node),
+        Step::Undo => cluster.spawn(node),
     }
 }

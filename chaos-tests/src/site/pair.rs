@@ -1,6 +1,6 @@
 //! Two data nodes without a witness.
 
-use super::{NOTICED_WITHIN, epoch, roles};
+use super::{NOTICED_WITHIN, Roles, epoch, roles};
 use crate::access::checks::Checks;
 use crate::lab::cluster::{NodeName, eventually, pause};
 use crate::lab::faults::Fault;
@@ -42,51 +42,69 @@ pub(super) async fn run(lab: &mut Lab, checks: &mut Checks) {
 }
 
 /// Waits until both nodes are ready, and only the active one votes.
-async fn is_pair(lab: &Lab) -> Result<String> {
-    let is_settled = |s: &ClusterStatus| {
-        let is_right = |n: &api::types::NodeStatus| {
-            n.reachable && n.voter == (s.groups[0].owner.as_ref() == Some(&n.name))
-        };
-        s.nodes.len() == 2
-            && s.nodes.iter().all(is_right)
-            && s.groups[0].nodes.iter().all(|n| n.eligible)
-            && s.problems.is_empty()
-    };
+async fn wait_for_pair(lab: &Lab) -> Result<String> {
     lab.cluster.wait("only the active node votes", NOTICED_WITHIN, is_settled).await?;
-    lab.flowing(boottime_now()).await.map(|()| String::new())
+    lab.flowing(boottime_now()).await?;
+    Ok(String::new())
 }
 
+/// Whether the cluster consists of two healthy nodes, of which only the active one votes.
+fn is_settled(status: &ClusterStatus) -> bool {
+    if status.nodes.len() != 2 {
+        return false;
+    }
+    for node in &status.nodes {
+        if !node.reachable {
+            return false;
+        }
+        let is_active = status.groups[0].owner.as_ref() == Some(&node.name);
+        if node.voter != is_active {
+            return false;
+        }
+    }
+    status.groups[0].nodes.iter().all(|node| node.eligible) && status.problems.is_empty()
+}
+
+/// Returns a node's API for requests that take long.
+fn slow_client(lab: &Lab, node: NodeName) -> client::Client {
+    lab.cluster.client(node).with_timeout(NOTICED_WITHIN)
+}
+
+/// Checks that the witness cannot be removed while the standby is down, and then removes it.
 async fn remove_witness(lab: &mut Lab) -> Result<String> {
-    let ([active, standby], status) = (roles(lab).await?, lab.cluster.status().await?);
+    let Roles { active, standby } = roles(lab).await?;
+    let status = lab.cluster.status().await?;
     let witness = status.nodes.iter().find(|node| node.name == "n3").context("no witness")?.id;
     lab.cluster.kill(standby)?;
-    let removed =
-        lab.cluster.client(active).with_timeout(NOTICED_WITHIN).remove_member(witness).await;
+    let removed = slow_client(lab, active).remove_member(witness).await;
     let refusal = removed.err().context("it was removed while the standby was down")?;
     ensure!(refusal.to_string().contains("would have no quorum"), "{refusal}");
     lab.cluster.spawn(standby)?;
     super::healthy(lab).await?;
     lab.cluster.retire(NodeName(2), NOTICED_WITHIN).await?;
-    is_pair(lab).await
+    wait_for_pair(lab).await
 }
 
 /// Checks that the traffic outlasts a lease without `node`, and starts it again.
 async fn goes_on_without(lab: &mut Lab, node: NodeName) -> Result<String> {
     lab.flowing(boottime_now() + WATCHED).await?;
     lab.cluster.ensure_running(node)?;
-    is_pair(lab).await
+    wait_for_pair(lab).await
 }
 
 async fn kill_standby(lab: &mut Lab) -> Result<String> {
-    let ([_, standby], before) = (roles(lab).await?, epoch(lab).await?);
+    let standby = roles(lab).await?.standby;
+    let before = epoch(lab).await?;
     lab.cluster.kill(standby)?;
     goes_on_without(lab, standby).await?;
     ensure!(epoch(lab).await? == before, "the group moved");
     Ok(String::new())
 }
 
+/// Stops the active node gracefully. With `moves_first`, that node has handed the group over just before.
 async fn stop_active(lab: &mut Lab, moves_first: bool) -> Result<String> {
-    let ([active, _], until) = (roles(lab).await?, boottime_now() + NOTICED_WITHIN);
+    let active = roles(lab).await?.active;
+    let until = boottime_now() + NOTICED_WITHIN;
     if moves_first {
         lab.cluster.planned().await?;
     }
@@ -98,23 +116,24 @@ async fn stop_active(lab: &mut Lab, moves_first: bool) -> Result<String> {
     goes_on_without(lab, active).await
 }
 
-/// The former voter boots without its management link, so only the port probes can tell it of the takeover.
+/// Kills the active node, recovers the cluster on the standby, and lets the old node rejoin.
 async fn take_over(lab: &mut Lab) -> Result<String> {
-    let ([old, new], mark) = (roles(lab).await?, lab.subscribers.mark());
+    let Roles { active: old, standby: new } = roles(lab).await?;
+    let mark = lab.subscribers.mark();
     let request =
         RecoverRequest { cluster_id: lab.cluster.status().await?.cluster_id, up_to: None };
-    let client = |lab: &Lab, node| lab.cluster.client(node).with_timeout(NOTICED_WITHIN);
     let token = lab.cluster.bootstrap(new)?;
-    client(lab, new)
-        .recover(&request, &token)
-        .await
-        .err()
-        .context("it recovered beside the voter")?;
+    // The standby must refuse to take over while the voter is alive.
+    let too_early = slow_client(lab, new).recover(&request, &token).await;
+    ensure!(too_early.is_err(), "it recovered beside the voter");
+
     lab.cluster.kill(old)?;
     let killed_at = boottime_now();
-    client(lab, new).recover(&request, &token).await?;
+    slow_client(lab, new).recover(&request, &token).await?;
     lab.flowing(boottime_now() + WATCHED).await?;
     let took_s = boottime_now().since(killed_at).as_secs_f64();
+
+    // The former voter boots without its management link, so it can learn of the takeover only from the port probes.
     Fault::Partition.inject(&mut lab.cluster, old).await?;
     lab.cluster.spawn(old)?;
     let marker = lab.cluster.data(old).join("taken-out");
@@ -122,14 +141,16 @@ async fn take_over(lab: &mut Lab) -> Result<String> {
         Ok(marker.metadata()?)
     })
     .await?;
+
     Fault::Partition.heal(&mut lab.cluster, old)?;
-    let (request, token) = (RejoinRequest { token: None }, lab.cluster.bootstrap(old)?);
+    let request = RejoinRequest { token: None };
+    let token = lab.cluster.bootstrap(old)?;
     eventually("it rejoins", NOTICED_WITHIN, || async {
-        Ok(client(lab, old).rejoin(&request, &token).await?)
+        Ok(slow_client(lab, old).rejoin(&request, &token).await?)
     })
     .await?;
     ensure!(lab.cluster.data(old).join("raft.old").is_dir(), "its old store is gone");
-    is_pair(lab).await?;
+    wait_for_pair(lab).await?;
     let kept = lab.subscribers.kept(&mark);
     ensure!(
         kept.kept == kept.sessions && lab.watcher.owners_max() == 1,

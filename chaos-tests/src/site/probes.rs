@@ -1,6 +1,6 @@
 //! Port faults that must cause a failover, and disturbances that must not.
 
-use super::{NOTICED_WITHIN, epoch, healthy, roles};
+use super::{NOTICED_WITHIN, Roles, epoch, healthy, roles};
 use crate::access::checks::Checks;
 use crate::lab::cluster::{GROUP, eventually, pause};
 use crate::lab::faults::Fault;
@@ -55,18 +55,19 @@ async fn with_rule(
 ) -> Result<String> {
     let chain = format!("type filter hook ingress device {port} priority 0; {rule};");
     loss::nft(&[&format!("table netdev fault {{ chain port {{ {chain} }}; }}")])?;
+    // The block holds back an error until the rule has been removed.
     let checked = async {
         check.await?;
         lab.flowing(boottime_now()).await
-    };
-    let checked = checked.await;
+    }
+    .await;
     loss::nft(&["delete table netdev fault"])?;
     checked.and(healthy(lab).await)
 }
 
 /// Checks that the group moves while the switch applies `rule` to the active node's core port.
 async fn leaves_core(lab: &Lab, rule: &str) -> Result<String> {
-    let [active, standby] = roles(lab).await?;
+    let Roles { active, standby } = roles(lab).await?;
     let moved = eventually("the group moves", NOTICED_WITHIN, || async {
         ensure!(lab.cluster.owner().await? == standby, "not yet");
         Ok(())
@@ -74,8 +75,9 @@ async fn leaves_core(lab: &Lab, rule: &str) -> Result<String> {
     with_rule(lab, &format!("core-{active}"), rule, moved).await
 }
 
+/// Checks that the active node is named when its port drops a VLAN, and that the group can then be moved.
 async fn lost_vlan(lab: &Lab) -> Result<String> {
-    let [active, standby] = roles(lab).await?;
+    let Roles { active, standby } = roles(lab).await?;
     let moved = async {
         let cause = format!("{active} lacks VLANs");
         let is_named =
@@ -88,8 +90,10 @@ async fn lost_vlan(lab: &Lab) -> Result<String> {
     with_rule(lab, &format!("acc-{active}"), "vlan id 100 drop", moved).await
 }
 
+/// Forces the group onto a standby whose access port is silent, and checks that the group comes back by itself.
 async fn forced(lab: &mut Lab) -> Result<String> {
-    let ([active, standby], before) = (roles(lab).await?, epoch(lab).await?);
+    let Roles { active, standby } = roles(lab).await?;
+    let before = epoch(lab).await?;
     Fault::SilentPort.inject(&mut lab.cluster, standby).await?;
     let undone = async {
         let is_unfit = |s: &api::types::ClusterStatus| {
@@ -99,6 +103,7 @@ async fn forced(lab: &mut Lab) -> Result<String> {
         let request = FailoverRequest { to: Some(standby.to_string()), force: true };
         lab.cluster.client(active).with_timeout(NOTICED_WITHIN).failover(GROUP, &request).await?;
         eventually("the group is back", NOTICED_WITHIN, || async {
+            // The epoch rises once for the forced move, and once for the move back.
             ensure!(
                 epoch(lab).await? >= before + 2 && lab.cluster.owner().await? == active,
                 "not yet"
@@ -107,8 +112,8 @@ async fn forced(lab: &mut Lab) -> Result<String> {
         })
         .await?;
         lab.flowing(boottime_now()).await
-    };
-    let undone = undone.await;
+    }
+    .await;
     Fault::SilentPort.heal(&mut lab.cluster, standby)?;
     undone.and(healthy(lab).await)
 }
@@ -121,7 +126,8 @@ fn set_isolated(state: &str) -> Result<()> {
 
 /// Isolation makes the nodes broadcast their probes, so a subscriber can record them.
 async fn isolated(lab: &Lab) -> Result<String> {
-    let (before, mark) = (epoch(lab).await?, lab.subscribers.mark());
+    let before = epoch(lab).await?;
+    let mark = lab.subscribers.mark();
     let socket = netns::within("tdm-sub", || Ok(PacketSocket::open_all("acc")?))?;
     set_isolated("on")?;
     let recorded = tokio::time::timeout(WATCHED, async {
@@ -137,21 +143,30 @@ async fn isolated(lab: &Lab) -> Result<String> {
         let probe = recorded.await.context("no probe was broadcast")??;
         let until = boottime_now() + WATCHED;
         while boottime_now() < until {
-            let altered = |_| {
-                let (mut frame, at) = (probe.clone(), rand::random_range(7..probe.len()));
-                frame[at] ^= rand::random::<u8>() & if at / 2 == 6 { 0 } else { 3 };
-                frame
-            };
-            let frames: Vec<Vec<u8>> = (0..BURST).map(altered).collect();
+            let frames: Vec<Vec<u8>> = (0..BURST).map(|_| altered(&probe)).collect();
             socket.send_batch(&frames.iter().map(Vec::as_slice).collect::<Vec<_>>())?;
             pause(BURST_PAUSE).await;
         }
         lab.flowing(boottime_now()).await
-    };
-    let flooded = flooded.await;
+    }
+    .await;
     set_isolated("off")?;
     flooded?;
-    let (moves, kept) = (epoch(lab).await? - before, lab.subscribers.kept(&mark));
+    let moves = epoch(lab).await? - before;
+    let kept = lab.subscribers.kept(&mark);
     ensure!(moves == 0 && kept.kept == kept.sessions, "{moves} moves, {kept:?}");
     healthy(lab).await
+}
+
+/// Returns a copy of a probe with up to two bits of one byte flipped. A copy without a flipped bit is a replay.
+///
+/// The destination address, the first byte of the source address and the EtherType never change.
+fn altered(probe: &[u8]) -> Vec<u8> {
+    let mut frame = probe.to_vec();
+    let at = rand::random_range(7..probe.len());
+    let is_ethertype = (12..14).contains(&at);
+    if !is_ethertype {
+        frame[at] ^= rand::random::<u8>() & 0b11;
+    }
+    frame
 }

@@ -25,8 +25,12 @@ impl Cluster {
         if self.settings.continues {
             text += "without_quorum = \"continue\"\n";
         }
-        if let Some(shaper) = self.settings.shapers.get(node.0).filter(|_| !witness) {
-            let frr = self.settings.frr_socket.map(|of| format!("frr_socket = {:?}\n", of(node.0)));
+        if !witness && let Some(shaper) = self.settings.shapers.get(node.0) {
+            let frr = match self.settings.frr_socket {
+                Some(socket_of) => format!("frr_socket = {:?}\n", socket_of(node.0)),
+                None => String::new(),
+            };
+            // The text is still in `[cluster]` here, the section of `additional_addresses`.
             let core = if self.settings.is_routed {
                 text += &format!("additional_addresses = [\"{}\"]\n", loopback(node.0));
                 "routed_core = [\"core1\", \"core2\"]"
@@ -37,8 +41,7 @@ impl Cluster {
                 "core = \"core\""
             };
             text += &format!(
-                "\n[dataplane]\n{core}\nxdp = \"generic\"\nshaper = \"{shaper}\"\n{}\n[[dataplane.access]]\ninterface = \"acc\"\ngroup = \"{GROUP}\"\n{}",
-                frr.unwrap_or_default(),
+                "\n[dataplane]\n{core}\nxdp = \"generic\"\nshaper = \"{shaper}\"\n{frr}\n[[dataplane.access]]\ninterface = \"acc\"\ngroup = \"{GROUP}\"\n{}",
                 self.settings.more_access
             );
             if self.settings.has_second_switch {
@@ -56,9 +59,10 @@ impl Cluster {
     /// # Errors
     /// Fails if the cluster is not healthy again in time.
     pub async fn set_continues(&mut self, continues: bool) -> Result<()> {
-        if std::mem::replace(&mut self.settings.continues, continues) == continues {
+        if self.settings.continues == continues {
             return Ok(());
         }
+        self.settings.continues = continues;
         for node in (0..self.nodes()).map(NodeName) {
             self.write_config(node)?;
             self.signal(node, Signal::SIGTERM)?;

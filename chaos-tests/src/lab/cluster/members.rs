@@ -4,10 +4,10 @@ use super::{
     ADMIN, Cluster, GROUP, JOIN_TIMEOUT, NodeName, PASSWORD, client_of, eventually, user_name,
 };
 use crate::lab::topology::{self, VRID};
-use anyhow::{Context as _, Result, anyhow};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use api::types::{
     AdminInit, ClusterStatus, GroupInit, InitRequest, JoinRequest, JoinTokenRequest, LoginRequest,
-    NodeStatus, PoolInit, SubscriberInit,
+    PoolInit, SubscriberInit,
 };
 use model::{NodeId, NodeRole, Secret};
 use std::time::Duration;
@@ -22,6 +22,7 @@ impl Cluster {
         self.by_name(&status.leader.unwrap_or_default())
     }
 
+    /// Bootstraps the cluster on the first node, and joins the others.
     pub(super) async fn form(&mut self) -> Result<()> {
         self.wait_for_api(NodeName(0)).await?;
         let slow = client_of(0, JOIN_TIMEOUT)?;
@@ -34,15 +35,19 @@ impl Cluster {
     /// # Errors
     /// Fails if the backup is refused, or the cluster does not form in time.
     pub async fn restore(&mut self, backup: &std::path::Path, key: &Secret) -> Result<()> {
-        let nodes = (0..self.nodes()).map(NodeName);
-        nodes.clone().try_for_each(|node| self.wipe(node))?;
-        nodes.clone().try_for_each(|node| self.spawn(node))?;
+        for node in (0..self.nodes()).map(NodeName) {
+            self.wipe(node)?;
+        }
+        for node in (0..self.nodes()).map(NodeName) {
+            self.spawn(node)?;
+        }
         self.wait_for_api(NodeName(0)).await?;
         let slow = client_of(0, JOIN_TIMEOUT)?;
         slow.restore(std::fs::File::open(backup)?, key, false, &self.bootstrap(NodeName(0))?)
             .await?;
         eventually("the restored node leads", JOIN_TIMEOUT, || async {
-            slow.health().await?.data.has_leader.then_some(()).context("there is no leader")
+            ensure!(slow.health().await?.data.has_leader, "there is no leader");
+            Ok(())
         })
         .await?;
         self.join_others(&slow).await
@@ -106,11 +111,7 @@ impl Cluster {
         let member = members.iter().find(|m| m.name == name);
         let id = member.with_context(|| format!("{name} is not a member"))?.id;
         let removed = self.request(async |c| c.remove_member(id).await).await;
-        let is_removed = |s: &ClusterStatus| {
-            let leads = |n: &NodeStatus| s.leader.as_ref() == Some(&n.name);
-            s.nodes.iter().all(|n| n.id != id) && s.nodes.iter().any(leads)
-        };
-        let gone = self.wait("the member is removed", within, is_removed).await;
+        let gone = self.wait("the member is removed", within, |s| is_removed(s, id)).await;
         // The response may be lost although the member was removed. Raft's own membership change may also lack a
         // quorum; it completes when the quorum returns.
         if removed.is_err() {
@@ -153,11 +154,6 @@ impl Cluster {
     }
 
     fn init_request(&self) -> InitRequest {
-        let pool = |name: &str, service: &str, net: u8| PoolInit {
-            dns: vec!["192.0.2.53".into(), "192.0.2.54".into()],
-            lease_s: self.settings.lease_s,
-            ..pool(name, service, net)
-        };
         let mut request = InitRequest {
             config: None,
             cluster_name: "lab".into(),
@@ -170,7 +166,7 @@ impl Cluster {
                 services: vec!["pppoe".into(), "dhcp".into()],
                 preferred: vec![],
             }],
-            pools: vec![pool("pppoe", "pppoe", 64), pool("dhcp", "dhcp", 65)],
+            pools: vec![self.default_pool("pppoe", 64), self.default_pool("dhcp", 65)],
             subscribers: (0..self.settings.users)
                 .map(|i| SubscriberInit {
                     username: user_name(i),
@@ -184,6 +180,22 @@ impl Cluster {
         (self.settings.adjust)(&mut request);
         request
     }
+
+    /// Returns a pool that is named after its service, with DNS servers and the lab's lease time.
+    fn default_pool(&self, service: &str, net: u8) -> PoolInit {
+        PoolInit {
+            dns: vec!["192.0.2.53".into(), "192.0.2.54".into()],
+            lease_s: self.settings.lease_s,
+            ..pool(service, service, net)
+        }
+    }
+}
+
+/// Whether the member `id` has left the cluster, and one of the remaining members leads it.
+fn is_removed(status: &ClusterStatus, id: NodeId) -> bool {
+    let is_member = status.nodes.iter().any(|node| node.id == id);
+    let has_leader = status.nodes.iter().any(|node| status.leader.as_ref() == Some(&node.name));
+    !is_member && has_leader
 }
 
 /// Returns a pool for 100.`net`.0.0/16. The last address is left free so that tests can move the gateway there.
