@@ -22,7 +22,7 @@ pub(super) fn parse(text: &str) -> Result<Url, ClientError> {
         _ => return Err(bad("the scheme must be https")),
     }
     // The parser drops the default port of a scheme, so only the text shows whether 443 was given.
-    let has_port = url.port().is_some() || full.ends_with(":443");
+    let has_port = url.port().is_some() || authority(&full).ends_with(":443");
     if url.scheme() == "https" && !has_port {
         url.set_port(Some(DEFAULT_PORT)).map_err(|()| bad("it cannot have a port"))?;
     }
@@ -30,6 +30,11 @@ pub(super) fn parse(text: &str) -> Result<Url, ClientError> {
         return Err(bad("only scheme, host, port and path are allowed"));
     }
     Ok(url)
+}
+
+/// Returns the part of a URL between the scheme and the path.
+fn authority(url: &str) -> &str {
+    url.split('/').nth(2).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -44,6 +49,8 @@ mod tests {
             ("bng1.example.net", Some("https://bng1.example.net:8443/")),
             ("[2001:db8::1]:9000", Some("https://[2001:db8::1]:9000/")),
             ("https://host:443", Some("https://host/")),
+            ("https://host:443/", Some("https://host/")),
+            ("host:443/tandem", Some("https://host/tandem")),
             ("http://127.0.0.1:80", Some("http://127.0.0.1/")),
             ("http://[::1]:8080/", Some("http://[::1]:8080/")),
             ("http://192.0.2.1:8443", None),
