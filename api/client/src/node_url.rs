@@ -26,7 +26,8 @@ pub(super) fn parse(text: &str) -> Result<Url, ClientError> {
     if url.scheme() == "https" && !has_port {
         url.set_port(Some(DEFAULT_PORT)).map_err(|()| bad("it cannot have a port"))?;
     }
-    if url.query().is_some() || url.fragment().is_some() || !url.username().is_empty() {
+    let has_credentials = !url.username().is_empty() || url.password().is_some();
+    if url.query().is_some() || url.fragment().is_some() || has_credentials {
         return Err(bad("only scheme, host, port and path are allowed"));
     }
     Ok(url)
@@ -57,6 +58,7 @@ mod tests {
             ("ftp://192.0.2.1", None),
             ("https://", None),
             ("https://u:p@192.0.2.1", None),
+            ("https://:p@192.0.2.1", None),
             ("https://192.0.2.1/?x=1", None),
         ];
         for (text, want) in rows {
