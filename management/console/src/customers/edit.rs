@@ -11,7 +11,7 @@ use api::types::local_user::{LocalUser, LocalUserRequest};
 use askama::Template;
 use axum::Form;
 use axum::extract::Path;
-use axum::http::Method;
+use axum::http::{Method, StatusCode};
 use axum::response::Response;
 use model::parse_rate;
 
@@ -136,13 +136,23 @@ async fn store(
         None => form.given("username").ok_or_else(|| invalid("username", "is required"))?,
     };
     let path = api_path(&username);
-    let request = match (name, user.get::<LocalUser>(&path).await) {
-        // The PUT would overwrite the customer who already has the name.
-        (None, Ok(_)) => return Err(invalid("username", "belongs to another customer")),
-        (None, Err(_)) => request(form)?,
-        (Some(_), present) => request(&refreshed(form, &present?))?,
+    let present = user.get::<LocalUser>(&path).await;
+    let request = if name.is_some() {
+        request(&refreshed(form, &present?))?
+    } else {
+        require_absent(present.map(drop))?;
+        request(form)?
     };
     user.send::<LocalUser>(Method::PUT, &path, Some(&request)).await
+}
+
+/// Fails unless the lookup of a new customer's name found nothing, because the PUT would overwrite a customer who has it.
+fn require_absent(lookup: Result<(), RequestError>) -> Result<(), RequestError> {
+    match lookup {
+        Ok(()) => Err(invalid("username", "belongs to another customer")),
+        Err(error) if error.status == StatusCode::NOT_FOUND => Ok(()),
+        Err(error) => Err(error),
+    }
 }
 
 /// Stores the customer and opens the customer's page, or shows the form again with the errors.
@@ -176,6 +186,13 @@ pub(super) async fn delete(user: User, Path(name): Path<String>) -> Result<Respo
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_name_is_free_only_if_the_lookup_says_not_found() {
+        assert!(require_absent(Err(api::ApiError::not_found("customer").into())).is_ok());
+        assert!(require_absent(Err(api::ApiError::internal("no response").into())).is_err());
+        assert!(require_absent(Ok(())).is_err());
+    }
 
     #[test]
     fn a_stale_form_changes_only_what_was_edited() {
