@@ -48,7 +48,8 @@ impl Row {
     }
 
     /// Returns a cell as it is in the file, for passwords. Only spaces outside quotes are removed.
-    pub(crate) fn verbatim(&self, at: usize) -> &str {
+    #[must_use]
+    pub fn verbatim(&self, at: usize) -> &str {
         let Some(&end) = self.ends.get(at) else { return "" };
         let start = at.checked_sub(1).map_or(0, |before| self.ends[before]);
         self.text.get(start as usize..end as usize).unwrap_or_default()
@@ -131,17 +132,19 @@ fn trim_unquoted<'a>(cell: &'a str, raw: &str) -> &'a str {
 
 /// Reads at most `rows_max` rows, and of each at most one cell more than it may have.
 fn read(text: &str, separator: u8, rows_max: usize) -> Result<Vec<Row>, TableError> {
-    let mut reader = csv::ReaderBuilder::new();
-    reader.has_headers(false).flexible(true).delimiter(separator);
+    let mut builder = csv::ReaderBuilder::new();
+    builder.has_headers(false).flexible(true).delimiter(separator);
+    // The limit is renewed after each row, so that an open quote cannot make one row of the whole file.
+    let mut reader = builder.from_reader(text.as_bytes().take(ROW_BYTES_MAX as u64));
     let mut rows = Vec::new();
-    let (mut reader, mut row) =
-        (reader.from_reader(text.as_bytes().take(ROW_BYTES_MAX as u64)), csv::StringRecord::new());
+    let mut row = csv::StringRecord::new();
     let malformed = |error: csv::Error| TableError::Row {
         line: error.position().map_or(0, csv::Position::line),
         why: error.to_string(),
     };
     while rows.len() < rows_max {
-        let (line, has_row) = (reader.position().line(), reader.read_record(&mut row));
+        let line = reader.position().line();
+        let has_row = reader.read_record(&mut row);
         if reader.get_ref().limit() == 0 {
             let why = format!("is longer than {} MiB: check its quotes", ROW_BYTES_MAX >> 20);
             return Err(TableError::Row { line, why });
@@ -161,9 +164,8 @@ fn read(text: &str, separator: u8, rows_max: usize) -> Result<Vec<Row>, TableErr
         if !is_border && !row.as_slice().trim().is_empty() {
             let cells = row.iter().take(COLUMNS_MAX + 1);
             let filled = cells.clone().skip(1).filter(|cell| !cell.trim().is_empty());
-            let has_split_text = [true, false]
-                .iter()
-                .all(|has_space| filled.clone().any(|cell| cell.starts_with(' ') == *has_space));
+            let has_split_text = filled.clone().any(|cell| cell.starts_with(' '))
+                && filled.clone().any(|cell| !cell.starts_with(' '));
             rows.push(Row {
                 has_split_text,
                 ..Row::new(line, cells.map(|cell| trim_unquoted(cell, raw)))
@@ -186,17 +188,18 @@ fn has_swallowed_rows(row: &Row, separator: u8) -> bool {
     })
 }
 
-/// Picks the separator that splits the most rows into the same number of cells (at least two).
+/// Returns how many of the first rows a separator splits into the same number of cells (at least two).
+fn score(text: &str, separator: u8) -> usize {
+    let rows = read(text, separator, FIRST_ROWS).unwrap_or_default();
+    let widths: Vec<usize> = rows.iter().map(|row| row.cells().len()).filter(|n| *n > 1).collect();
+    let counts = widths.iter().map(|width| widths.iter().filter(|other| *other == width).count());
+    counts.max().unwrap_or(0)
+}
+
+/// Picks the separator with the highest [`score`].
 fn separator(text: &str) -> u8 {
-    let score = |separator: &u8| {
-        let widths: Vec<usize> = read(text, *separator, FIRST_ROWS)
-            .map(|rows| rows.iter().map(|row| row.cells().len()).filter(|n| *n > 1).collect())
-            .unwrap_or_default();
-        let count_equal = |width: &usize| widths.iter().filter(|other| *other == width).count();
-        widths.iter().map(count_equal).max().unwrap_or(0)
-    };
     // On a tie, the first separator wins.
-    SEPARATORS.into_iter().rev().max_by_key(score).unwrap_or(b',')
+    SEPARATORS.into_iter().rev().max_by_key(|separator| score(text, *separator)).unwrap_or(b',')
 }
 
 impl Table {

@@ -63,12 +63,16 @@ fn is_short_text(text: &str) -> bool {
 
 /// Parses a row. `columns` has the column positions from the header row, if there is one.
 fn user(row: &Row, columns: Option<[Option<usize>; 5]>) -> Result<NewRadiusUser, String> {
-    let cells = match columns {
-        Some(columns) => columns.map(|at| at.map_or("", |at| row.cell(at))),
-        None if row.cells().len() == COLUMNS.len() => std::array::from_fn(|at| row.cell(at)),
+    let columns = match columns {
+        Some(columns) => columns,
+        None if row.cells().len() == COLUMNS.len() => std::array::from_fn(Some),
         None => return Err("Improper CSV format.".to_owned()),
     };
-    let [username, secret, email, first_name, last_name] = cells;
+    let [username, _, email, first_name, last_name] =
+        columns.map(|at| at.map_or("", |at| row.cell(at)));
+    // Spaces inside the quotes belong to a password.
+    let [_, password_column, ..] = columns;
+    let secret = password_column.map_or("", |at| row.verbatim(at));
     if ![username, email, first_name, last_name].into_iter().all(is_short_text) {
         return Err("a field must be at most 150 bytes, without control characters".to_owned());
     }
@@ -174,4 +178,17 @@ pub(super) fn request(fields: &Fields) -> Result<BatchRequest, DialectError> {
         }
     };
     validator.done(BatchRequest { name, expiration_date, users })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_password_keeps_the_spaces_inside_its_quotes() {
+        let users = rows(b"a,\"cleartext$x \",,,\nb, cleartext$y ,,,\n").unwrap();
+        let passwords: Vec<_> =
+            users.iter().map(|user| user.password.as_ref().unwrap().expose()).collect();
+        assert_eq!(passwords, ["x ", "y"]);
+    }
 }
