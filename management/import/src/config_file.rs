@@ -48,14 +48,14 @@ pub fn convert(
         let name = decoded.encoding.name();
         return Err(file_error(format!("is not valid {name}: name its encoding with --encoding")));
     }
-    let (text, mut site) = (&decoded.text, Site::default());
-    let named = |mut conversion: Conversion, format: &str| {
-        (conversion.report.format, conversion.report.dry_run) = (format.to_owned(), query.dry_run);
-        conversion
-    };
+
+    let text = &decoded.text;
+    let mut site = Site::default();
+    // LibreQoS has no servers or pools, so its values need neither a group nor `Site::finish`.
     if libreqos::read(text, candidate, &mut site)? {
-        return Ok(named(site.into_conversion(), "LibreQoS"));
+        return Ok(labelled(site.into_conversion(), "LibreQoS", query));
     }
+
     let format = if accel_ppp::is_configuration(text) {
         accel_ppp::read(text, &mut site).map(|()| "accel-ppp")
     } else if syntax::vyos::has_server(text) {
@@ -68,7 +68,15 @@ pub fn convert(
     if site.services.is_empty() {
         return Err(file_error("has no enabled PPPoE, L2TP, IPoE or DHCP server"));
     }
-    Ok(named(site.finish(query.group.as_deref(), candidate)?, format))
+    let conversion = site.finish(query.group.as_deref(), candidate)?;
+    Ok(labelled(conversion, format, query))
+}
+
+/// Adds the file's format to the report, and whether this is a dry run.
+fn labelled(mut conversion: Conversion, format: &str, query: &ConvertQuery) -> Conversion {
+    conversion.report.format = format.to_owned();
+    conversion.report.dry_run = query.dry_run;
+    conversion
 }
 
 fn unknown_format() -> ApiError {

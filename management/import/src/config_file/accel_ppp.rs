@@ -38,6 +38,7 @@ struct Line<'a> {
     text: &'a str,
 }
 
+/// Returns the lines that are neither empty nor comments, each with its section.
 fn lines(text: &str) -> impl Iterator<Item = Line<'_>> {
     let mut section = "";
     (1..).zip(text.lines().map(str::trim)).filter_map(move |(number, text)| {
@@ -46,7 +47,10 @@ fn lines(text: &str) -> impl Iterator<Item = Line<'_>> {
             return None;
         }
         let text = if section == "modules" { text.split('#').next()?.trim_end() } else { text };
-        (!text.is_empty() && !text.starts_with('#')).then_some(Line { number, section, text })
+        if text.is_empty() || text.starts_with('#') {
+            return None;
+        }
+        Some(Line { number, section, text })
     })
 }
 
@@ -57,6 +61,19 @@ pub(super) fn is_configuration(text: &str) -> bool {
 /// Returns the value of a `key=value` among comma-separated options.
 fn option<'a>(list: &'a str, key: &str) -> Option<&'a str> {
     list.split(',').find_map(|part| part.trim().strip_prefix(key)?.strip_prefix('='))
+}
+
+/// Returns the port that a server's option `key` sets, or else the `usual` port.
+fn port_option(options: &str, key: &str, usual: u16) -> Result<u16, Reason> {
+    match option(options, key) {
+        Some(port) => parse(port),
+        None => Ok(usual),
+    }
+}
+
+/// Parses a rate in kbit/s, and returns it in bit/s.
+fn kilobits(text: &str) -> Result<u64, Reason> {
+    Ok(u64::from(parse::<u32>(text)?) * 1000)
 }
 
 fn is_on(value: &str) -> bool {
@@ -92,13 +109,14 @@ impl Reader<'_> {
     }
 
     fn ppp(&mut self, key: &str, value: &str) -> Result<(), Reason> {
+        // Without a PPPoE or L2TP server, the whole section is skipped.
         self.server(ServiceName::Pppoe)?;
         match key {
             "mtu" | "mru" | "max-mtu" => {
                 if self.modules.contains("pppoe") {
                     self.daemon.ppp.mtu(&self.origin, value)?;
                 }
-                // A larger one needs `ppp-max-mtu`, since it does not fit a tunnel on Ethernet.
+                // A larger MTU needs `ppp-max-mtu`, since it does not fit a tunnel on Ethernet.
                 if let Some(lns) = &mut self.daemon.lns
                     && parse::<u16>(value)? <= L2tpConfig::default().mtu
                 {
@@ -147,7 +165,8 @@ impl Reader<'_> {
     }
 
     fn pppoe(&mut self, key: &str, value: &str) -> Result<(), Reason> {
-        let (origin, ppp) = (&self.origin, &mut self.daemon.ppp);
+        let origin = &self.origin;
+        let ppp = &mut self.daemon.ppp;
         match &*key.to_ascii_lowercase() {
             "ac-name" => self.site.ac_name = Some((origin.clone(), value.to_owned())),
             "service-name" => value.split(',').try_for_each(|name| ppp.service(origin, name))?,
@@ -170,7 +189,8 @@ impl Reader<'_> {
     }
 
     fn l2tp(&mut self, key: &str, value: &str) -> Result<(), Reason> {
-        let (origin, has_pppoe) = (&self.origin, self.modules.contains("pppoe"));
+        let origin = &self.origin;
+        let has_pppoe = self.modules.contains("pppoe");
         let lns = self.daemon.lns.get_or_insert_default();
         match key {
             "bind" => return Err(OLD_ENDPOINT),
@@ -210,8 +230,10 @@ impl Reader<'_> {
             ("interface", _) => {
                 self.server(ServiceName::Dhcp)?.has_ipv6 |=
                     option(value, "ipv6").is_some_and(is_on);
-                let subnet = option(value, "range").map(parse).transpose()?;
-                self.daemon.subnets.extend(subnet.map(|subnet| (origin, subnet)));
+                if let Some(subnet) = option(value, "range") {
+                    self.daemon.subnets.push((origin, parse(subnet)?));
+                }
+                // The line is still reported, since the interface itself is not taken.
                 return Err(PORT);
             }
             ("start", "dhcpv4") | ("mode", "L2") | ("password", "username") => {}
@@ -239,23 +261,24 @@ impl Reader<'_> {
     fn radius_server(&mut self, key: &str, value: &str) -> Result<(), Reason> {
         let (host, rest) = value.split_once(',').ok_or("has no secret")?;
         let (secret, options) = rest.split_once(',').unwrap_or((rest, ""));
-        let port = |key, usual| option(options, key).map_or(Ok(usual), parse::<u16>);
-        let (host, ports) = match (key, host.rsplit_once(':')) {
-            ("auth-server", Some((host, port))) => (host, [parse(port)?, 0]),
-            ("auth-server", None) => (host, [AUTHENTICATION_PORT, 0]),
-            ("acct-server", Some((host, port))) => (host, [0, parse(port)?]),
-            ("acct-server", None) => (host, [0, ACCOUNTING_PORT]),
+        // `auth-server` and `acct-server` have the port after the host, and no options after the secret.
+        let (host, authentication_port, accounting_port) = match (key, host.rsplit_once(':')) {
+            ("auth-server", Some((host, port))) => (host, parse::<u16>(port)?, 0),
+            ("auth-server", None) => (host, AUTHENTICATION_PORT, 0),
+            ("acct-server", Some((host, port))) => (host, 0, parse::<u16>(port)?),
+            ("acct-server", None) => (host, 0, ACCOUNTING_PORT),
             _ => (
                 host,
-                [port("auth-port", AUTHENTICATION_PORT)?, port("acct-port", ACCOUNTING_PORT)?],
+                port_option(options, "auth-port", AUTHENTICATION_PORT)?,
+                port_option(options, "acct-port", ACCOUNTING_PORT)?,
             ),
         };
         self.daemon.radius_servers.push(RadiusServer {
             origin: self.origin.clone(),
             address: parse(host).or(Err(NO_ADDRESS))?,
             secret: if key == "server" { secret } else { rest }.to_owned(),
-            authentication_port: ports[0],
-            accounting_port: ports[1],
+            authentication_port,
+            accounting_port,
             is_backup: options.split(',').any(|option| option.trim() == "backup"),
         });
         Ok(())
@@ -311,9 +334,11 @@ impl Reader<'_> {
     fn chap_secrets(&mut self, key: &str, value: &str) -> Result<(), Reason> {
         match key {
             "gw-ip-address" => {
-                let network =
-                    parse::<Ipv4Net>(value).ok().filter(|_| self.modules.contains("ipoe"));
-                self.daemon.networks.extend(network.map(|network| (self.origin.clone(), network)));
+                if self.modules.contains("ipoe")
+                    && let Ok(network) = parse::<Ipv4Net>(value)
+                {
+                    self.daemon.networks.push((self.origin.clone(), network));
+                }
                 let address = parse(value.split('/').next().unwrap_or_default())?;
                 self.daemon.gateway.get_or_insert(address);
                 Ok(())
@@ -336,7 +361,9 @@ impl Reader<'_> {
                     option(value, "name").or(parts.next().filter(|name| !name.contains('=')));
                 let pool = self.daemon.pool(&self.origin, name.unwrap_or_default());
                 pool.ranges.push(addresses);
-                pool.next = option(value, "next").map(str::to_owned).or(pool.next.take());
+                if let Some(next) = option(value, "next") {
+                    pool.next = Some(next.to_owned());
+                }
             }
             _ => return Err(UNSUPPORTED),
         }
@@ -349,20 +376,23 @@ impl Reader<'_> {
         }
         let mut parts = value.split(',');
         let (network, len) = parts.next().zip(parts.next()).ok_or(INVALID)?;
-        let (origin, is_delegated) = (self.origin.clone(), key == "delegate");
-        let prefixes =
-            Prefixes { origin, network: parse(network)?, len: parse(len)?, is_delegated };
+        let prefixes = Prefixes {
+            origin: self.origin.clone(),
+            network: parse(network)?,
+            len: parse(len)?,
+            is_delegated: key == "delegate",
+        };
         self.daemon.prefixes.push((option(value, "name").unwrap_or_default().to_owned(), prefixes));
         Ok(())
     }
 
     fn shaper(&mut self, key: &str, value: &str) -> Result<(), Reason> {
-        let (origin, shaper) = (self.origin.clone(), &mut self.daemon.shaper);
+        let origin = self.origin.clone();
+        let shaper = &mut self.daemon.shaper;
         match key {
             "rate-limit" => {
                 let (down, up) = value.split_once('/').unwrap_or((value, value));
-                let bps = |kbit| parse::<u32>(kbit).map(|kbit| u64::from(kbit) * 1000);
-                self.daemon.rate = Some(Rate { down_bps: bps(down)?, up_bps: bps(up)? });
+                self.daemon.rate = Some(Rate { down_bps: kilobits(down)?, up_bps: kilobits(up)? });
             }
             "attr" | "attr-down" | "attr-up" | "vendor" | "rate-multiplier"
                 if !self.daemon.has_radius =>
@@ -383,16 +413,21 @@ impl Reader<'_> {
     }
 
     fn line(&mut self, &Line { number, section, text }: &Line<'_>) -> Result<(), Reason> {
-        // Ranges and addresses stand alone, and may have options of their own.
-        let pair = text.split_once('=').filter(|(key, _)| !key.contains(','));
-        let (key, value) =
-            pair.map_or(("", text), |(key, value)| (key.trim_end(), value.trim_start()));
+        let (key, value) = match text.split_once('=') {
+            Some((key, value)) if !key.contains(',') => (key.trim_end(), value.trim_start()),
+            // Ranges and addresses stand alone, and may have options of their own.
+            Some(_) | None => ("", text),
+        };
+
+        // These refusals are reported for the section as a whole.
         self.origin = Origin { line: number, setting: format!("[{}]", keyword(section)) };
         if text.starts_with("$include") {
             return Err("includes another file: put that file's text in its place");
         }
         if TUNNELS.contains(&section) {
-            self.daemon.tunnel_pools.extend((key == "ip-pool").then(|| value.to_owned()));
+            if key == "ip-pool" {
+                self.daemon.tunnel_pools.insert(value.to_owned());
+            }
             return Err(TUNNEL);
         }
         if MODULES.iter().any(|(name, module)| *name == section && !self.modules.contains(module)) {
@@ -401,6 +436,7 @@ impl Reader<'_> {
         if OTHER_SECTIONS.contains(&section) || key == "verbose" {
             return Err(OTHER_SUBJECT);
         }
+
         let name = if section == "modules" { text } else { key };
         self.origin.setting =
             format!("[{}] {}", keyword(section), keyword(name)).trim_end().to_owned();
@@ -437,22 +473,32 @@ pub(super) fn read(text: &str, site: &mut Site) -> Result<(), ApiError> {
         has_local_users: modules.contains("chap-secrets"),
         ..Daemon::default()
     };
+    // L2TP shares the settings of the PPPoE server.
     for (module, service) in
         [("pppoe", ServiceName::Pppoe), ("l2tp", ServiceName::Pppoe), ("ipoe", ServiceName::Dhcp)]
     {
-        daemon.servers.extend(modules.contains(module).then(|| (service, Server::default())));
+        if modules.contains(module) {
+            daemon.servers.insert(service, Server::default());
+        }
     }
     if modules.contains("l2tp") {
-        daemon.lns.insert(Lns::default()).own_pool = modules.contains("pppoe").then(String::new);
+        let lns = daemon.lns.insert(Lns::default());
+        // Beside PPPoE, L2TP uses the unnamed pool unless its section names another.
+        if modules.contains("pppoe") {
+            lns.own_pool = Some(String::new());
+        }
     }
     if daemon.has_local_users {
         site.note("The customers are in chap-secrets. After the commit, import that with `bngctl subscriber import`.");
     }
+
     let mut reader = Reader { site, daemon, modules, origin: Origin::default() };
     for line in lines(text) {
         let result = reader.line(&line);
         reader.site.or_skip(&reader.origin, result);
     }
+
+    // A pool that PPPoE uses too is not L2TP's own.
     if let Some(mut lns) = reader.daemon.lns.take() {
         lns.own_pool.take_if(|pool| reader.daemon.uses(ServiceName::Pppoe, pool));
         reader.daemon.lns = Some(lns);

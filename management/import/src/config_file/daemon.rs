@@ -78,6 +78,7 @@ pub(super) struct Daemon {
 }
 
 impl Shaper {
+    /// Returns the entry of `radius.attributes` for a rate attribute; `None` if Tandem understands it without one.
     fn mapping(
         &self,
         meaning: AttributeMeaning,
@@ -88,18 +89,24 @@ impl Shaper {
         let unit = units.iter().find(|(factor, _)| (multiplier / factor - 1.0).abs() < 1e-6);
         let (_, unit) =
             unit.ok_or("a rate's unit must be bit/s, kbit/s or Mbit/s: see `radius.attributes`")?;
-        let is = |built_in: &str| name.eq_ignore_ascii_case(built_in);
-        let is_usual =
-            is("Filter-Id") && meaning == AttributeMeaning::RateDownUp && *unit == "kbit";
-        if is_usual || is("Cisco-AVPair") || is("Mikrotik-Rate-Limit") {
+
+        let is_usual = name.eq_ignore_ascii_case("Filter-Id")
+            && meaning == AttributeMeaning::RateDownUp
+            && *unit == "kbit";
+        let is_built_in = name.eq_ignore_ascii_case("Cisco-AVPair")
+            || name.eq_ignore_ascii_case("Mikrotik-Rate-Limit");
+        if is_usual || is_built_in {
             return Ok(None);
         }
-        let is_number = |text: &str| text.parse::<u32>().is_ok();
-        let attribute = match (is_number(name) && !self.vendor.is_empty(), is_number(&self.vendor))
-        {
-            (true, true) => format!("26.{}.{name}", self.vendor),
-            (true, false) => return Err("write it as 26.VENDOR.NUMBER in `radius.attributes`"),
-            (false, _) => name.to_owned(),
+
+        // The number of a vendor's attribute is unique only together with the vendor's number.
+        let is_vendors_number = name.parse::<u32>().is_ok() && !self.vendor.is_empty();
+        let attribute = if !is_vendors_number {
+            name.to_owned()
+        } else if self.vendor.parse::<u32>().is_ok() {
+            format!("26.{}.{name}", self.vendor)
+        } else {
+            return Err("write it as 26.VENDOR.NUMBER in `radius.attributes`");
         };
         Ok(Some(AttributeConfig {
             attribute,
@@ -110,7 +117,10 @@ impl Shaper {
     }
 
     fn finish(mut self, site: &mut Site) {
-        if let Some((origin, _)) = self.multiplier.as_ref().filter(|_| self.attributes.is_empty()) {
+        // A multiplier without an attribute applies to accel-ppp's default attribute.
+        if self.attributes.is_empty()
+            && let Some((origin, _)) = &self.multiplier
+        {
             self.attributes.push((
                 origin.clone(),
                 AttributeMeaning::RateDownUp,
@@ -145,12 +155,12 @@ impl Daemon {
 
     /// Returns the gateway and network with which IPoE would assign a pool's addresses.
     fn network_of(&self, pool: &NamedPool) -> Option<Ipv4Net> {
-        let gateway = pool.gateway.or(self.gateway);
-        let implied =
-            gateway.and_then(|gateway| Ipv4Net::new(gateway, self.netmask.unwrap_or(24)).ok());
-        let implied = implied.filter(|_| {
-            !self.servers.contains_key(&ServiceName::Pppoe) || self.networks.is_empty()
-        });
+        // Beside PPPoE, an IPoE server that lists networks gets only those.
+        let may_imply = !self.servers.contains_key(&ServiceName::Pppoe) || self.networks.is_empty();
+        let implied = match pool.gateway.or(self.gateway) {
+            Some(gateway) if may_imply => Ipv4Net::new(gateway, self.netmask.unwrap_or(24)).ok(),
+            Some(_) | None => None,
+        };
         let first = pool.ranges.first()?.first;
         let networks =
             self.networks.iter().take(super::pools::POOLS_MAX).map(|(_, network)| *network);
@@ -163,29 +173,33 @@ impl Daemon {
     }
 
     fn new_pool(&self, origin: &Origin, name: &str, service: ServiceName) -> Pool {
-        let lease_s = self.lease_s.filter(|_| service == ServiceName::Dhcp);
+        let lease_s = if service == ServiceName::Dhcp { self.lease_s } else { None };
         Pool { dns: self.dns.clone(), rate: self.rate, lease_s, ..Pool::new(origin, name, service) }
     }
 
+    /// Converts one of the daemon's pools. Its service follows from the servers that use it, and from its gateway.
     fn convert(&self, name: &str, theirs: &NamedPool) -> Result<Pool, Reason> {
-        let [for_pppoe, for_ipoe] =
-            [ServiceName::Pppoe, ServiceName::Dhcp].map(|service| self.uses(service, name));
+        let for_ipoe = self.uses(ServiceName::Dhcp, name);
         let is_for_l2tp =
             !for_ipoe && self.lns.as_ref().is_some_and(|lns| lns.own_pool.as_deref() == Some(name));
-        let for_pppoe = for_pppoe || is_for_l2tp;
+        let for_pppoe = self.uses(ServiceName::Pppoe, name) || is_for_l2tp;
         if !for_pppoe && !for_ipoe && self.tunnel_pools.contains(name) {
             return Err("is the pool of PPTP or SSTP");
         }
-        let has = |service| self.servers.contains_key(&service);
-        let may_be_ipoe =
-            has(ServiceName::Dhcp) && (!for_pppoe || (for_ipoe && self.admits_unknown_hosts()));
-        let (service, gateway) = match self.network_of(theirs).filter(|_| may_be_ipoe) {
+
+        let has_ipoe = self.servers.contains_key(&ServiceName::Dhcp);
+        let has_pppoe = self.servers.contains_key(&ServiceName::Pppoe);
+        // A pool that both servers use becomes a DHCP pool that PPPoE shares, if IPoE admits unknown hosts.
+        let may_be_ipoe = has_ipoe && (!for_pppoe || (for_ipoe && self.admits_unknown_hosts()));
+        let network = if may_be_ipoe { self.network_of(theirs) } else { None };
+        let (service, gateway) = match network {
             Some(network) => (ServiceName::Dhcp, Some(network)),
-            None if for_pppoe || (has(ServiceName::Pppoe) && !for_ipoe) => {
+            None if for_pppoe || (has_pppoe && !for_ipoe) => {
                 (ServiceName::Pppoe, theirs.gateway.or(self.gateway).map(Ipv4Net::from))
             }
             None => return Err("no gateway of the IPoE server is in its network"),
         };
+
         let is_first =
             is_for_l2tp || self.servers.get(&service).is_some_and(|server| server.pool == name);
         Ok(Pool {
@@ -201,13 +215,13 @@ impl Daemon {
 
     /// Adds a pool for each IPoE network that has none.
     fn add_networks(&self, pools: &mut Vec<Pool>) {
-        let with_gateway = |(origin, subnet): &'_ (Origin, Ipv4Net)| {
+        let subnets = self.subnets.iter().filter_map(|(origin, subnet)| {
             let gateway = Ipv4Net::new(subnet.hosts().next()?, subnet.prefix_len()).ok()?;
             Some((origin.clone(), gateway, self.admits_unknown_hosts()))
-        };
+        });
         let assigned =
             self.networks.iter().map(|(origin, network)| (origin.clone(), *network, false));
-        let all = self.subnets.iter().filter_map(with_gateway).chain(assigned);
+        let all = subnets.chain(assigned);
         for (origin, gateway, is_default) in all.take(super::pools::POOLS_MAX + 1) {
             let has_it =
                 |pool: &Pool| pool.service == ServiceName::Dhcp && pool.gateway == Some(gateway);
@@ -227,26 +241,29 @@ impl Daemon {
         }
     }
 
+    /// Returns the server of a pool's service, if IPv6 is enabled for it.
+    fn ipv6_server(&self, pool: &Pool) -> Option<&Server> {
+        self.servers.get(&pool.service).filter(|server| server.has_ipv6)
+    }
+
+    /// Whether `pool` is the first pool of a server that takes these prefixes from the IPv6 pool `name`.
+    fn gets_prefixes(&self, pool: &Pool, name: &str, prefixes: &Prefixes) -> bool {
+        let Some(server) = self.ipv6_server(pool) else { return false };
+        let own = if prefixes.is_delegated { &server.delegated_pool } else { &server.ipv6_pool };
+        let first = if server.pool.is_empty() { UNNAMED } else { &server.pool };
+        let is_first = (pool.is_default && !pool.is_for_l2tp) || pool.name == first;
+        own == name && is_first
+    }
+
     /// Gives IPv6 networks to the first pool of the server that uses them, or else to the pool of their name.
     fn add_prefixes(&self, site: &mut Site, pools: &mut [Pool]) {
         for (name, prefixes) in &self.prefixes {
-            let server_of =
-                |pool: &Pool| self.servers.get(&pool.service).filter(|server| server.has_ipv6);
-            let uses_it = |pool: &Pool| {
-                server_of(pool).is_some_and(|server| {
-                    let own = if prefixes.is_delegated {
-                        &server.delegated_pool
-                    } else {
-                        &server.ipv6_pool
-                    };
-                    let first = if server.pool.is_empty() { UNNAMED } else { &server.pool };
-                    own == name && ((pool.is_default && !pool.is_for_l2tp) || pool.name == first)
-                })
-            };
             let known = &pools[..pools.len().min(super::pools::POOLS_MAX)];
-            let named =
-                || known.iter().position(|pool| pool.name == *name && server_of(pool).is_some());
-            match known.iter().position(uses_it).or_else(named) {
+            let by_server = known.iter().position(|pool| self.gets_prefixes(pool, name, prefixes));
+            let by_name = known
+                .iter()
+                .position(|pool| pool.name == *name && self.ipv6_server(pool).is_some());
+            match by_server.or(by_name) {
                 Some(at) => pools[at].ipv6.push(prefixes.clone()),
                 None if self.servers.values().all(|server| !server.has_ipv6) => {
                     site.skip(&prefixes.origin, "IPv6 is not enabled for the server");
@@ -274,16 +291,22 @@ impl Daemon {
             if senders.is_empty() {
                 senders.extend(self.radius_servers.iter().map(|server| server.address));
             }
-            let sender =
-                |address| CoaSender { origin: origin.clone(), address, secret: secret.clone() };
-            site.senders.extend(senders.into_iter().map(sender));
+            for address in senders {
+                site.senders.push(CoaSender {
+                    origin: origin.clone(),
+                    address,
+                    secret: secret.clone(),
+                });
+            }
         }
         site.servers.append(&mut self.radius_servers);
         std::mem::take(&mut self.shaper).finish(site);
     }
 
+    /// Hands the daemon's pools, servers and settings over to `site`.
     pub(super) fn finish(mut self, site: &mut Site) {
         site.services.extend(self.servers.keys());
+        // An open DHCP server would answer on all access ports, so PPPoE's subscribers could bypass their login.
         if self.is_open
             && self.servers.contains_key(&ServiceName::Dhcp)
             && site.services.contains(&ServiceName::Pppoe)
@@ -291,18 +314,25 @@ impl Daemon {
             self.is_open = false;
             site.note(NOT_OPEN);
         }
+
         let mut pools = Vec::new();
         for (name, theirs) in &self.pools {
-            let pool = match pools.len() < super::pools::POOLS_MAX {
-                true => self.convert(name, theirs),
-                false => Err(super::pools::TOO_MANY),
+            let pool = if pools.len() < super::pools::POOLS_MAX {
+                self.convert(name, theirs)
+            } else {
+                Err(super::pools::TOO_MANY)
             };
-            pools.extend(site.or_skip(&theirs.origin, pool));
+            if let Some(pool) = site.or_skip(&theirs.origin, pool) {
+                pools.push(pool);
+            }
         }
         self.add_networks(&mut pools);
         self.add_prefixes(site, &mut pools);
         if let Some(mut lns) = self.lns.take() {
-            lns.own_pool.take_if(|_| pools.iter().all(|pool| !pool.is_for_l2tp));
+            // If L2TP's own pool is not taken, the LACs get no service name to select it.
+            if !pools.iter().any(|pool| pool.is_for_l2tp) {
+                lns.own_pool = None;
+            }
             site.lns = Some(lns);
         }
         site.pools.append(&mut pools);
@@ -317,7 +347,8 @@ impl Daemon {
     pub(super) fn add_dns(&mut self, text: &str) -> Result<(), Reason> {
         let server = super::pools::dns_server(text)?;
         let of_family = self.dns.iter().filter(|other| other.is_ipv4() == server.is_ipv4());
-        if of_family.count() >= if server.is_ipv4() { 4 } else { 3 } {
+        let count_max = if server.is_ipv4() { 4 } else { 3 };
+        if of_family.count() >= count_max {
             return Err("a pool has at most four DNS servers for IPv4, and three for IPv6");
         }
         self.dns.push(server);

@@ -30,7 +30,8 @@ impl Lns {
         let networks = match parse::<Ipv4Net>(text) {
             Ok(network) => vec![network.trunc()],
             Err(_) => {
-                range(text).map(|range| Ipv4Subnets::new(range.first, range.last, 0))?.collect()
+                let range = range(text)?;
+                Ipv4Subnets::new(range.first, range.last, 0).collect()
             }
         };
         if self.lacs.len() + networks.len() > L2tpConfig::LACS_MAX {
@@ -54,12 +55,17 @@ impl Lns {
     }
 
     fn add_lacs(&self, site: &mut Site) {
-        if let Some((origin, _)) = self.secret.as_ref().filter(|(_, secret)| is_masked(secret)) {
-            return site.skip(origin, "is hidden or empty, so no LAC is taken");
+        if let Some((origin, secret)) = &self.secret {
+            // Without their secret, the LACs would be admitted unchecked.
+            if is_masked(secret) {
+                site.skip(origin, "is hidden or empty, so no LAC is taken");
+                return;
+            }
+            if self.lacs.is_empty() {
+                site.skip(origin, "no LAC is allowed to use it");
+            }
         }
-        if let Some((origin, _)) = self.secret.as_ref().filter(|_| self.lacs.is_empty()) {
-            site.skip(origin, "no LAC is allowed to use it");
-        }
+
         for (origin, network) in &self.lacs {
             if network.prefix_len() == 0 {
                 if self.secret.is_none() {

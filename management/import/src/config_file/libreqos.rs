@@ -60,6 +60,7 @@ fn limit_name(node: &str) -> String {
     }));
     let words = unaccented.split(|c: char| !c.is_ascii_alphanumeric());
     let name = Vec::from_iter(words.filter(|word| !word.is_empty())).join("-");
+    // Names in other scripts could all be reduced to the same stem, so a suffix keeps them apart.
     let has_lost_letters = unaccented.contains(|c: char| c.is_alphanumeric() && !c.is_ascii());
     match name.as_str() {
         "" => with_suffix("node", node),
@@ -68,11 +69,12 @@ fn limit_name(node: &str) -> String {
     }
 }
 
-/// Returns the description of a node's limit: `NAME [ID]`, or `NAME` if the limit has another one.
+/// Returns the description of a node's limit: `NAME [ID]`, or `NAME` if the limit has another name.
 fn description(limit: &str, node: &str, id: Option<&str>) -> Option<String> {
     match id {
         Some(id) => Some(format!("{node} [{id}]")),
-        None => (limit != node).then(|| node.to_owned()),
+        None if limit != node => Some(node.to_owned()),
+        None => None,
     }
 }
 

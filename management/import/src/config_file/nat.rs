@@ -57,28 +57,31 @@ impl SourceNat {
         }
     }
 
+    /// Whether it applies to all addresses of the pool.
     fn covers(&self, pool: &Pool) -> bool {
-        let is_covered = |range: &Ipv4Range| {
+        if self.sources.is_empty() {
+            return pool.private_block().is_some();
+        }
+        pool.ranges.iter().all(|range| {
             self.sources
                 .iter()
                 .any(|source| source.first <= range.first && range.last <= source.last)
-        };
-        match self.sources.len() {
-            0 => pool.private_block().is_some(),
-            _ => pool.ranges.iter().all(is_covered),
-        }
+        })
     }
 
     /// Whether it gives port blocks to a part of the pool.
     fn has_blocks_for(&self, pool: &Pool) -> bool {
-        let touches = |source: &Ipv4Range| pool.ranges.iter().any(|range| range.overlaps(*source));
-        self.ports.is_some() && self.public().is_some() && self.sources.iter().any(touches)
+        self.ports.is_some()
+            && self.public().is_some()
+            && self.sources.iter().any(|source| pool.overlaps(*source))
     }
 }
 
 /// Returns the positions of the rules that translate a pool: those with port blocks, or else one for all of it.
 fn rules_for(site: &mut Site, pool: &Pool, rules: &[SourceNat]) -> Vec<usize> {
-    let (mut first_by_interface, mut blocks) = (BTreeMap::new(), Vec::new());
+    // On each outgoing interface, the first rule that covers the pool hides the later rules.
+    let mut first_by_interface = BTreeMap::new();
+    let mut blocks = Vec::new();
     for (at, rule) in rules.iter().enumerate() {
         if !first_by_interface.contains_key(&rule.interface) && rule.has_blocks_for(pool) {
             blocks.push(at);
@@ -93,24 +96,32 @@ fn rules_for(site: &mut Site, pool: &Pool, rules: &[SourceNat]) -> Vec<usize> {
         return blocks;
     }
     let best = first_by_interface.values().copied().min_by_key(|at| (rules[*at].rank(), *at));
-    if let Some(best) = best.filter(|_| first_by_interface.len() > 1) {
+    if first_by_interface.len() > 1
+        && let Some(best) = best
+    {
         let line = rules[best].origins[0].line;
         site.note(format!("NAT differs by outgoing interface. Check that the rule in line {line} is the one for the Internet."));
     }
     Vec::from_iter(best)
 }
 
-/// Adds a rule for each network of the file's rule that has a part of the pool. Those must spare the `exempt` addresses.
+/// Adds a rule for each network of the file's rule that has a part of the pool. If those networks have `exempt`
+/// addresses, the rules are for the pool's own ranges instead.
 fn masquerade(site: &mut Site, pool: &Pool, rule: &SourceNat, exempt: &[Ipv4Range]) {
-    let touches =
-        |addresses: &Ipv4Range| pool.ranges.iter().any(|range| range.overlaps(*addresses));
-    let block = pool.private_block().filter(|_| rule.sources.is_empty()).map(whole);
-    let mut sources = Vec::from_iter(rule.sources.iter().copied().chain(block).filter(touches));
+    let mut sources = rule.sources.clone();
+    if sources.is_empty()
+        && let Some(block) = pool.private_block()
+    {
+        sources.push(whole(block));
+    }
+    sources.retain(|source| pool.overlaps(*source));
     if sources.iter().any(|source| exempt.iter().any(|range| range.overlaps(*source))) {
         sources.clone_from(&pool.ranges);
     }
     let networks = sources.iter().flat_map(|source| Ipv4Subnets::new(source.first, source.last, 0));
-    for network in networks.filter(|network| touches(&whole(*network))).map(|net| net.to_string()) {
+    for network in
+        networks.filter(|network| pool.overlaps(whole(*network))).map(|net| net.to_string())
+    {
         let name = format!("import-{}", network.replace(['.', '/'], "-"));
         let ours = json!({ "nat_type": "masquerade", "src_addr": network });
         site.set(&rule.origins[0], &["firewall", "nat", &name], ours);
@@ -128,34 +139,39 @@ struct Cgnat<'a> {
     public: Ipv4Range,
 }
 
+/// Returns the number of port blocks of this size on the public addresses.
+fn block_count(public: Ipv4Range, size: u16) -> u64 {
+    let size = u64::from(size.max(1));
+    public.count() * (65_536 / size).saturating_sub(FIRST_PORT.div_ceil(size))
+}
+
 /// Adds CGNAT to pools. Those that share a public range need one block size.
 fn add_cgnat(site: &mut Site, all: &[Cgnat<'_>]) {
     for Cgnat { pool, rule, public } in all {
-        let sharing = || all.iter().filter(|other| other.public == *public);
-        let addresses: u64 = sharing().map(|other| other.pool.size()).sum();
-        let blocks = |size: u16| {
-            let size = u64::from(size.max(1));
-            public.count() * (65_536 / size).saturating_sub(FIRST_PORT.div_ceil(size))
-        };
-        let fitting = BLOCK_SIZES.into_iter().find(|size| blocks(*size) >= addresses);
-        let given = sharing().find_map(|other| other.rule.ports);
+        let sharing: Vec<_> = all.iter().filter(|other| other.public == *public).collect();
+        let addresses: u64 = sharing.iter().map(|other| other.pool.size()).sum();
+        let fitting = BLOCK_SIZES.into_iter().find(|size| block_count(*public, *size) >= addresses);
+        let given = sharing.iter().find_map(|other| other.rule.ports);
         let smallest = BLOCK_SIZES[BLOCK_SIZES.len() - 1];
         let wanted = given.or(fitting).unwrap_or(smallest);
         // The old gateway's blocks need not start at a multiple of their size, and subscribers may have shared one.
         let smaller = (smallest..wanted).step_by(16).rev();
         let mut sizes = std::iter::once(wanted).chain(smaller);
-        let ports_per_block = sizes.find(|size| blocks(*size) >= addresses).unwrap_or(wanted);
+        let ports_per_block =
+            sizes.find(|size| block_count(*public, *size) >= addresses).unwrap_or(wanted);
         if ports_per_block != wanted {
             site.note(format!(
                 "The blocks on {public} have {ports_per_block} ports instead of {wanted}, so that each subscriber gets one."
             ));
         }
+
         let ours = NatConfig::new(public.to_string(), ports_per_block);
         site.set(&rule.origins[0], &["pools", &pool.name, "nat"], ours);
-        let blocks = blocks(ports_per_block);
-        let shortage = match blocks < addresses {
-            true => format!(" They have port blocks for only {blocks} of {addresses} subscribers."),
-            false => String::new(),
+        let blocks = block_count(*public, ports_per_block);
+        let shortage = if blocks < addresses {
+            format!(" They have port blocks for only {blocks} of {addresses} subscribers.")
+        } else {
+            String::new()
         };
         site.note(format!(
             "Route the CGNAT addresses {public} to the group's core address. No host may keep one.{shortage}"
@@ -177,10 +193,12 @@ pub(super) fn add<'a>(
     for rule in &mut rules {
         rule.sources = merged(std::mem::take(&mut rule.sources));
     }
-    let (mut used, mut cgnat) = (BTreeSet::<usize>::new(), Vec::new());
     let kept = existing.iter().filter(|(name, _)| !site.has(&["pools", name]));
     let ranges = kept.flat_map(|(_, pool)| pool.extra_ranges.iter().chain([&pool.range]));
     let mut exempt = Vec::from_iter(ranges.filter_map(AddressRange::get));
+
+    let mut used = BTreeSet::<usize>::new();
+    let mut cgnat = Vec::new();
     let mut masqueraded = Vec::new();
     for pool in pools {
         let mut own = rules_for(site, pool, &rules);
@@ -195,6 +213,7 @@ pub(super) fn add<'a>(
                 None => masqueraded.push((pool, rule)),
             },
             Translation::To(first) => {
+                // A pool has one public range, so the largest is taken.
                 let ranges = merged(own.iter().filter_map(|at| rules[*at].public()).collect());
                 let public = ranges.into_iter().max_by_key(|range| range.count()).unwrap_or(first);
                 own.retain(|at| rules[*at].public().is_some_and(|range| range.overlaps(public)));
@@ -203,7 +222,11 @@ pub(super) fn add<'a>(
         }
         used.extend(own);
     }
-    masqueraded.iter().for_each(|(pool, rule)| masquerade(site, pool, rule, &exempt));
+
+    // Only now are all exempt addresses known.
+    for (pool, rule) in &masqueraded {
+        masquerade(site, pool, rule, &exempt);
+    }
     add_cgnat(site, &cgnat);
     let unused = rules.iter().enumerate().filter(|(at, _)| !used.contains(at));
     for origin in unused.flat_map(|(_, rule)| &rule.origins) {
@@ -219,7 +242,7 @@ pub(super) fn add<'a>(
 pub(super) fn block_size(ports: &str) -> Option<u16> {
     let (first, last) = ports.split_once('-')?;
     let count = last.parse::<u16>().ok()?.checked_sub(first.parse().ok()?)?;
-    (count < 32_768).then(|| count + 1)
+    if count < 32_768 { Some(count + 1) } else { None }
 }
 
 /// Parses an address, a range or a whole network.

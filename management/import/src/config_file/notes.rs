@@ -12,8 +12,40 @@ fn is_default(pool: &PoolConfig) -> bool {
     !(pool.on_request || pool.restricted || has_selector)
 }
 
-/// A condition, and the note for the pools that meet it.
-type Check<'a> = (&'a dyn Fn(&Pool) -> bool, &'a str);
+/// Whether the group keeps a default pool that would be used before `pool`.
+fn follows_existing(site: &Site, pool: &Pool, group: &str, candidate: &Configuration) -> bool {
+    let mut kept = candidate.pools.iter().filter(|(name, _)| !site.has(&["pools", name]));
+    pool.is_default_everywhere()
+        && kept.any(|(_, old)| old.group == group && old.service == pool.service && is_default(old))
+}
+
+/// Whether another pool continues in `pool`.
+fn is_next(pool: &Pool, all: &[&Pool]) -> bool {
+    all.iter().any(|other| other.next.as_deref().map(name).as_ref() == Some(&pool.name))
+}
+
+/// Whether a pool has neither CGNAT nor a masquerade rule.
+fn is_untranslated(site: &Site, pool: &Pool, masqueraded: &[&str]) -> bool {
+    !site.has(&["pools", &pool.name, "nat"]) && !masqueraded.contains(&&*pool.name)
+}
+
+/// Adds `text` with the names of the pools to which it applies, if there are any.
+fn note_pools(
+    site: &mut Site,
+    pools: &[&Pool],
+    text: &str,
+    applies: impl Fn(&Site, &Pool) -> bool,
+) {
+    let mut names = Vec::new();
+    for pool in pools {
+        if applies(site, pool) {
+            names.push(pool.name.as_str());
+        }
+    }
+    if !names.is_empty() {
+        site.note(format!("{text}: {}.", names.join(", ")));
+    }
+}
 
 /// Adds the notes about the pools that are taken.
 pub(super) fn add(
@@ -24,71 +56,45 @@ pub(super) fn add(
     candidate: &Configuration,
 ) {
     let pools = Vec::from_iter(pools.iter().filter(|pool| site.has(&["pools", &pool.name])));
-    let lacks = |site: &Site, pool: &Pool, key| !site.has(&["pools", &pool.name, key]);
-    let is_next = |pool: &Pool| {
-        pools.iter().any(|other| other.next.as_deref().map(name).as_ref() == Some(&pool.name))
+
+    let text = "Route these pools to the group's core address, once the old gateway has stopped assigning them";
+    note_pools(site, &pools, text, |site, pool| is_untranslated(site, pool, masqueraded));
+
+    let text = "These replace the pools of the same name";
+    note_pools(site, &pools, text, |_, pool| candidate.pools.contains_key(&pool.name));
+
+    let text = "The group's existing pools are used before these, with their own rates, unless you delete them or set their `on_request`";
+    note_pools(site, &pools, text, |site, pool| follows_existing(site, pool, group, candidate));
+
+    let text = "These serve only subscribers for whom RADIUS, a plan or a customer record names the pool or an address";
+    note_pools(site, &pools, text, |_, pool| !pool.is_default && !is_next(pool, &pools));
+
+    let text =
+        "These are restricted to the walled garden, since a firewall rule drops their addresses";
+    note_pools(site, &pools, text, |_, pool| pool.is_restricted);
+
+    let text = if candidate.dhcp.customers_only {
+        "These admit only known customers. For every DHCP client, delete `dhcp.customers_only`"
+    } else {
+        "These admit every DHCP client, on all access ports"
     };
-    let stays_before = |pool: &Pool| {
-        let mut existing = candidate.pools.iter().filter(|(name, _)| !site.has(&["pools", name]));
-        pool.is_default_everywhere()
-            && existing.any(|(_, old)| {
-                old.group == group && old.service == pool.service && is_default(old)
-            })
-    };
-    let checks: [Check<'_>; 9] = [
-        (
-            &|pool| lacks(site, pool, "nat") && !masqueraded.contains(&&*pool.name),
-            "Route these pools to the group's core address, once the old gateway has stopped assigning them",
-        ),
-        (
-            &|pool| candidate.pools.contains_key(&pool.name),
-            "These replace the pools of the same name",
-        ),
-        (
-            &stays_before,
-            "The group's existing pools are used before these, with their own rates, unless you delete them or set their `on_request`",
-        ),
-        (
-            &|pool| !pool.is_default && !is_next(pool),
-            "These serve only subscribers for whom RADIUS, a plan or a customer record names the pool or an address",
-        ),
-        (
-            &|pool| pool.is_restricted,
-            "These are restricted to the walled garden, since a firewall rule drops their addresses",
-        ),
-        (
-            &|pool| {
-                pool.service == ServiceName::Dhcp
-                    && pool.is_default
-                    && !site.has(&["radius", "dhcp"])
-            },
-            if candidate.dhcp.customers_only {
-                "These admit only known customers. For every DHCP client, delete `dhcp.customers_only`"
-            } else {
-                "These admit every DHCP client, on all access ports"
-            },
-        ),
-        (&|pool| lacks(site, pool, "dns"), "These have no DNS server: set their `dns`"),
-        (
-            &|pool| pool.gateway.is_some_and(|gateway| pool.dns.contains(&gateway.addr().into())),
-            "These name their gateway as DNS server, which needs `dns.enabled`",
-        ),
-        (
-            &|pool| {
-                pool.private_block().is_some()
-                    && lacks(site, pool, "nat")
-                    && !masqueraded.contains(&&*pool.name)
-            },
-            "These have private addresses and no NAT. Unless a router behind Tandem translates them, set their `nat`",
-        ),
-    ];
-    let note = |(applies, text): &Check<'_>| {
-        let names =
-            Vec::from_iter(pools.iter().filter(|pool| applies(pool)).map(|pool| &*pool.name));
-        (!names.is_empty()).then(|| format!("{text}: {}.", names.join(", ")))
-    };
-    let notes = Vec::from_iter(checks.iter().filter_map(note));
-    notes.into_iter().for_each(|note| site.note(note));
+    note_pools(site, &pools, text, |site, pool| {
+        pool.service == ServiceName::Dhcp && pool.is_default && !site.has(&["radius", "dhcp"])
+    });
+
+    let text = "These have no DNS server: set their `dns`";
+    note_pools(site, &pools, text, |site, pool| !site.has(&["pools", &pool.name, "dns"]));
+
+    let text = "These name their gateway as DNS server, which needs `dns.enabled`";
+    note_pools(site, &pools, text, |_, pool| {
+        pool.gateway.is_some_and(|gateway| pool.dns.contains(&gateway.addr().into()))
+    });
+
+    let text = "These have private addresses and no NAT. Unless a router behind Tandem translates them, set their `nat`";
+    note_pools(site, &pools, text, |site, pool| {
+        pool.private_block().is_some() && is_untranslated(site, pool, masqueraded)
+    });
+
     add_general(site, &pools, candidate);
 }
 

@@ -1,6 +1,6 @@
 //! Address pools, with their DNS servers and IPv6 networks.
 
-use super::site::{INVALID, Origin, Reason, Site, parse};
+use super::site::{Origin, Reason, Site, parse};
 pub(super) use api::types::config::addressing::POOLS_MAX;
 use api::types::config::addressing::{DNS_MAX, EXTRA_RANGES_MAX};
 use api::types::config::{Ipv6Config, ServiceName, rate_text};
@@ -53,9 +53,13 @@ pub(super) struct Prefixes {
 
 /// Parses an address, a range, or an address up to the end of its network.
 pub(super) fn range(text: &str) -> Result<Ipv4Range, Reason> {
-    let from_network = |net: Ipv4Net| Ipv4Range { first: net.addr(), last: net.broadcast() };
-    let address = || parse::<Ipv4Addr>(text).map(Ipv4Range::from);
-    parse(text).or_else(|_| parse(text).map(from_network)).or_else(|_| address()).or(Err(INVALID))
+    if let Ok(range) = parse::<Ipv4Range>(text) {
+        return Ok(range);
+    }
+    if let Ok(network) = parse::<Ipv4Net>(text) {
+        return Ok(Ipv4Range { first: network.addr(), last: network.broadcast() });
+    }
+    parse::<Ipv4Addr>(text).map(Ipv4Range::from)
 }
 
 pub(super) fn whole(network: Ipv4Net) -> Ipv4Range {
@@ -75,19 +79,20 @@ pub(super) fn merged(mut ranges: Vec<Ipv4Range>) -> Vec<Ipv4Range> {
     ranges
 }
 
+/// Returns the parts of `ranges` below and above `hole`.
 fn without(ranges: &[Ipv4Range], hole: Ipv4Range) -> Vec<Ipv4Range> {
-    let parts = |range: &Ipv4Range| {
-        let below = (range.first < hole.first).then(|| Ipv4Range {
-            first: range.first,
-            last: range.last.min((hole.first.to_bits() - 1).into()),
-        });
-        let above = (hole.last < range.last).then(|| Ipv4Range {
-            first: range.first.max((hole.last.to_bits() + 1).into()),
-            last: range.last,
-        });
-        below.into_iter().chain(above)
-    };
-    ranges.iter().flat_map(parts).collect()
+    let mut parts = Vec::new();
+    for range in ranges {
+        if range.first < hole.first {
+            let before_hole = Ipv4Addr::from(hole.first.to_bits() - 1);
+            parts.push(Ipv4Range { first: range.first, last: range.last.min(before_hole) });
+        }
+        if hole.last < range.last {
+            let after_hole = Ipv4Addr::from(hole.last.to_bits() + 1);
+            parts.push(Ipv4Range { first: range.first.max(after_hole), last: range.last });
+        }
+    }
+    parts
 }
 
 /// Whether one of some [`merged`] ranges has all of `part`.
@@ -107,8 +112,10 @@ pub(super) fn private_block(address: Ipv4Addr) -> Option<Ipv4Net> {
 /// Refuses a DNS server that only the old gateway itself can reach.
 pub(super) fn dns_server(text: &str) -> Result<IpAddr, Reason> {
     let address: IpAddr = parse(text)?;
-    let is_host = !(address.is_loopback() || address.is_unspecified() || address.is_multicast());
-    is_host.then_some(address).ok_or("subscribers cannot reach this address")
+    if address.is_loopback() || address.is_unspecified() || address.is_multicast() {
+        return Err("subscribers cannot reach this address");
+    }
+    Ok(address)
 }
 
 /// Returns the name that a pool has here.
@@ -148,6 +155,11 @@ impl Pool {
         self.ranges.iter().find_map(|range| private_block(range.first))
     }
 
+    /// Whether the pool has some of these addresses.
+    pub(super) fn overlaps(&self, addresses: Ipv4Range) -> bool {
+        self.ranges.iter().any(|range| range.overlaps(addresses))
+    }
+
     pub(super) fn is_default_everywhere(&self) -> bool {
         self.is_default && self.vlans.is_empty() && !self.is_for_l2tp
     }
@@ -155,7 +167,9 @@ impl Pool {
     /// Removes from the ranges what cannot be assigned: gateways, other pools' addresses, and what is outside the network.
     fn trim(&mut self, site: &mut Site, gateways: &[Ipv4Addr], earlier: &[Self]) {
         let mut ranges = merged(std::mem::take(&mut self.ranges));
-        if let Some(network) = self.gateway.filter(|_| self.service == ServiceName::Dhcp) {
+        if self.service == ServiceName::Dhcp
+            && let Some(network) = self.gateway
+        {
             let Ipv4Range { first, last } = whole(network);
             if ranges.iter().any(|range| range.first < first || last < range.last) {
                 site.skip(&self.origin, "a part of it is outside its gateway's network");
@@ -163,6 +177,7 @@ impl Pool {
             ranges = without(&ranges, Ipv4Range { first: Ipv4Addr::UNSPECIFIED, last: first });
             ranges = without(&ranges, Ipv4Range { first: last, last: Ipv4Addr::BROADCAST });
         }
+
         let mut is_cut = ranges.len() > RANGES_MAX;
         ranges.truncate(RANGES_MAX);
         for other in earlier {
@@ -173,21 +188,24 @@ impl Pool {
                 }
             }
         }
-        if self.gateway.is_none() {
-            let first = ranges.first().map(|range| range.first.to_bits());
+
+        // Without a gateway, the pool's first address becomes the gateway.
+        if self.gateway.is_none()
+            && let Some(range) = ranges.first()
+        {
+            let first = range.first.to_bits();
             // A network's own address makes a poor gateway.
-            let host =
-                first.map(|first| Ipv4Addr::from(first + u32::from(first.is_multiple_of(256))));
-            self.gateway = host.map(Ipv4Net::from);
-            ranges = host.map_or(Vec::new(), |host| {
-                without(&ranges, Ipv4Range { first: Ipv4Addr::UNSPECIFIED, last: host })
-            });
+            let host = Ipv4Addr::from(if first.is_multiple_of(256) { first + 1 } else { first });
+            self.gateway = Some(Ipv4Net::from(host));
+            ranges = without(&ranges, Ipv4Range { first: Ipv4Addr::UNSPECIFIED, last: host });
         }
         for gateway in gateways {
-            // The network's own address would remain as a range by itself.
+            // Before a gateway that ends in .1, the network's own address would remain as a range by itself.
             let before = gateway.to_bits() - u32::from(gateway.octets()[3] == 1);
             ranges = without(&ranges, Ipv4Range { first: before.into(), last: *gateway });
         }
+
+        // The holes may have split the ranges.
         is_cut |= ranges.len() > RANGES_MAX;
         ranges.truncate(RANGES_MAX);
         if is_cut {
@@ -203,8 +221,10 @@ impl Pool {
         all: &[Self],
         gateways: &[Ipv4Addr],
     ) -> Option<Self> {
-        let network =
-            self.gateway.filter(|_| self.service == ServiceName::Dhcp && all.len() < POOLS_MAX)?;
+        if self.service != ServiceName::Dhcp || all.len() >= POOLS_MAX {
+            return None;
+        }
+        let network = self.gateway?;
         let taken = all.iter().flat_map(|pool| pool.ranges.iter().copied());
         let reserved = gateways
             .iter()
@@ -216,8 +236,10 @@ impl Pool {
         ranges.retain(|range| site.fixed.range(range.first..=range.last).next().is_some());
         ranges.truncate(RANGES_MAX);
         let name = name(&format!("fixed-{}", self.name));
-        let is_needed = !ranges.is_empty() && all.iter().all(|pool| pool.name != name);
-        is_needed.then(|| Self {
+        if ranges.is_empty() || all.iter().any(|pool| pool.name == name) {
+            return None;
+        }
+        Some(Self {
             name,
             ranges,
             is_default: false,
@@ -233,18 +255,22 @@ impl Pool {
         if self.service == ServiceName::Dhcp {
             return gateway.prefix_len();
         }
+
+        // A PPP pool gets the largest network that it fills, so that no other addresses are routed to it.
         let first = self.ranges[0];
-        let is_filled = |network: &Ipv4Net| {
+        for network in (8..=29).filter_map(|len| Ipv4Net::new(first.first, len).ok()) {
             let own = [
                 first,
                 gateway.addr().into(),
                 network.network().into(),
                 network.broadcast().into(),
             ];
-            own.into_iter().fold(vec![whole(*network)], |rest, own| without(&rest, own)).is_empty()
-        };
-        let around = (8..=29).filter_map(|len| Ipv4Net::new(first.first, len).ok());
-        around.filter(is_filled).map(|network| network.prefix_len()).next().unwrap_or(32)
+            let rest = own.into_iter().fold(vec![whole(network)], |rest, own| without(&rest, own));
+            if rest.is_empty() {
+                return network.prefix_len();
+            }
+        }
+        32
     }
 
     fn add_ipv6(&self, site: &mut Site) {
@@ -272,7 +298,9 @@ impl Pool {
                 continue;
             }
             *key = Some(ipnet::IpNet::from(network.trunc()).into());
-            ours.delegated_len = if *is_delegated { *len } else { ours.delegated_len };
+            if *is_delegated {
+                ours.delegated_len = *len;
+            }
             first.get_or_insert(origin);
         }
         if let Some(origin) = first {
@@ -280,51 +308,63 @@ impl Pool {
         }
     }
 
+    /// Sets the values of this pool, which is one of `all`.
     fn add(&self, site: &mut Site, group: &str, all: &[Self]) {
         let Some(gateway) = self.gateway else { return };
         let mut base = json!({
             "group": group, "service": self.service, "range": self.ranges[0],
             "gateway": gateway.addr(), "prefix_len": self.prefix_len(gateway),
         });
-        let vlans = Vec::from_iter(self.vlans.iter().map(u16::to_string)).join(",");
-        let rates = self.rate.map(|rate| [rate.down_bps, rate.up_bps].map(rate_text));
-        // Without one of these, the pool would serve other subscribers than it did, or at other rates.
-        let terms = [
-            ("on_request", (!self.is_default).then_some(json!(true))),
-            ("vlans", (self.is_default && !vlans.is_empty()).then(|| json!(vlans))),
-            ("service_names", self.is_for_l2tp.then(|| json!([super::l2tp::SERVICE_NAME]))),
-            ("pppoe", self.is_shared.then_some(json!(true))),
-            ("restricted", self.is_restricted.then_some(json!(true))),
-            ("rate_down", rates.as_ref().map(|rates| json!(rates[0]))),
-            ("rate_up", rates.as_ref().map(|rates| json!(rates[1]))),
-            ("plan", self.plan.as_ref().map(|plan| json!(plan))),
-        ];
-        for (key, value) in terms.into_iter().filter_map(|(key, value)| Some((key, value?))) {
-            base[key] = value;
+
+        // Without one of these, the pool would serve other subscribers than it did, or at other rates. So they are part
+        // of one value, which is taken or left out as a whole.
+        if !self.is_default {
+            base["on_request"] = json!(true);
+        }
+        if self.is_default && !self.vlans.is_empty() {
+            let vlans = Vec::from_iter(self.vlans.iter().map(u16::to_string)).join(",");
+            base["vlans"] = json!(vlans);
+        }
+        if self.is_for_l2tp {
+            base["service_names"] = json!([super::l2tp::SERVICE_NAME]);
+        }
+        if self.is_shared {
+            base["pppoe"] = json!(true);
+        }
+        if self.is_restricted {
+            base["restricted"] = json!(true);
+        }
+        if let Some(rate) = self.rate {
+            base["rate_down"] = json!(rate_text(rate.down_bps));
+            base["rate_up"] = json!(rate_text(rate.up_bps));
+        }
+        if let Some(plan) = &self.plan {
+            base["plan"] = json!(plan);
         }
         site.set(&self.origin, &["pools", &self.name], base);
-        let next = self.next.as_deref().map(name);
-        let takes_default = |other: &Self| {
-            next.as_ref() == Some(&other.name)
-                && other.is_default_everywhere()
-                && !self.is_default_everywhere()
-        };
-        let next = match all.iter().any(takes_default) {
-            true => site.or_skip(
-                &self.origin,
-                Err("its next pool is a default, and would cease to be one"),
-            ),
-            false => next,
-        };
+
+        let mut next = self.next.as_deref().map(name);
+        let is_next_a_default = all
+            .iter()
+            .any(|other| next.as_ref() == Some(&other.name) && other.is_default_everywhere());
+        if is_next_a_default && !self.is_default_everywhere() {
+            site.skip(&self.origin, "its next pool is a default, and would cease to be one");
+            next = None;
+        }
+
+        // Each of these is a value of its own, so the pool stays if one is invalid.
+        if self.ranges.len() > 1 {
+            site.set(&self.origin, &["pools", &self.name, "extra_ranges"], &self.ranges[1..]);
+        }
         let dns = Vec::from_iter(self.dns.iter().filter(|server| server.is_ipv4()).take(DNS_MAX));
-        let details = [
-            ("extra_ranges", (self.ranges.len() > 1).then(|| json!(self.ranges[1..]))),
-            ("dns", (!dns.is_empty()).then(|| json!(dns))),
-            ("lease_s", self.lease_s.map(|seconds| json!(seconds))),
-            ("next", next.map(|next| json!(next))),
-        ];
-        for (key, value) in details.into_iter().filter_map(|(key, value)| Some((key, value?))) {
-            site.set(&self.origin, &["pools", &self.name, key], value);
+        if !dns.is_empty() {
+            site.set(&self.origin, &["pools", &self.name, "dns"], dns);
+        }
+        if let Some(seconds) = self.lease_s {
+            site.set(&self.origin, &["pools", &self.name, "lease_s"], seconds);
+        }
+        if let Some(next) = next {
+            site.set(&self.origin, &["pools", &self.name, "next"], next);
         }
         self.add_ipv6(site);
     }
@@ -332,7 +372,7 @@ impl Pool {
 
 /// Adds the file's pools to a group, and returns them as they are taken.
 pub(super) fn add(site: &mut Site, group: &str) -> Vec<Pool> {
-    let (mut theirs, mut pools) = (std::mem::take(&mut site.pools), Vec::<Pool>::new());
+    let mut theirs = std::mem::take(&mut site.pools);
     // Where ranges overlap, the default pools keep theirs.
     theirs.sort_by_key(|pool| (!pool.is_default, pool.is_for_l2tp));
     for pool in theirs.split_off(theirs.len().min(POOLS_MAX)) {
@@ -340,6 +380,8 @@ pub(super) fn add(site: &mut Site, group: &str) -> Vec<Pool> {
     }
     let gateways = BTreeSet::from_iter(theirs.iter().filter_map(|pool| Some(pool.gateway?.addr())));
     let gateways = Vec::from_iter(gateways);
+
+    let mut pools = Vec::<Pool>::new();
     for mut pool in theirs {
         let ours = name(&pool.name);
         if pools.iter().any(|other| other.name == ours) {
@@ -356,14 +398,18 @@ pub(super) fn add(site: &mut Site, group: &str) -> Vec<Pool> {
         }
         pools.push(Pool { name: ours, ..pool });
     }
+
     let blocked = merged(std::mem::take(&mut site.blocked));
     for at in 0..pools.len() {
-        let rest = pools[at].for_fixed_addresses(site, &pools, &gateways);
-        pools.extend(rest);
+        if let Some(rest) = pools[at].for_fixed_addresses(site, &pools, &gateways) {
+            pools.push(rest);
+        }
     }
     for pool in &mut pools {
         pool.is_restricted = pool.ranges.iter().all(|range| is_within(&blocked, *range));
     }
-    pools.iter().for_each(|pool| pool.add(site, group, &pools));
+    for pool in &pools {
+        pool.add(site, group, &pools);
+    }
     pools
 }

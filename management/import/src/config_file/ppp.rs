@@ -17,6 +17,7 @@ pub(super) struct Ppp {
     delays: Vec<(Origin, PadoDelay)>,
 }
 
+/// Adds an item, unless the list has it already.
 fn push<T: PartialEq>(list: &mut Vec<(Origin, T)>, origin: &Origin, item: T) -> Result<(), Reason> {
     if list.iter().all(|(_, other)| *other != item) {
         if list.len() == ITEMS_MAX {
@@ -78,9 +79,9 @@ impl Ppp {
     pub(super) fn finish(mut self, site: &mut Site) {
         set_list(site, "auth", &self.protocols);
         if self.accepts_any_service {
-            self.services
-                .iter()
-                .for_each(|(origin, _)| site.skip(origin, "every service name is accepted"));
+            for (origin, _) in &self.services {
+                site.skip(origin, "every service name is accepted");
+            }
         } else {
             set_list(site, "services", &self.services);
         }

@@ -65,13 +65,15 @@ fn add_list<'a>(
 
 /// Adds the servers and CoA clients. Returns the NAS-IP-Address that applies to them.
 pub(super) fn add(site: &mut Site, group: &GroupConfig, candidate: &Configuration) -> String {
-    let (mut servers, senders) =
-        (std::mem::take(&mut site.servers), std::mem::take(&mut site.senders));
+    let mut servers = std::mem::take(&mut site.servers);
+    let senders = std::mem::take(&mut site.senders);
     let unused = servers
         .extract_if(.., |server| server.authentication_port == 0 && server.accounting_port == 0);
-    unused.for_each(|server| {
-        site.skip(&server.origin, "serves neither authentication nor accounting")
-    });
+    for server in unused {
+        site.skip(&server.origin, "serves neither authentication nor accounting");
+    }
+
+    // Backup servers come last.
     servers.sort_by_key(|server| server.is_backup);
     for (section, usual) in
         [("authentication", AUTHENTICATION_PORT), ("accounting", ACCOUNTING_PORT)]
@@ -80,14 +82,18 @@ pub(super) fn add(site: &mut Site, group: &GroupConfig, candidate: &Configuratio
             let is_accounting = usual == ACCOUNTING_PORT;
             let port =
                 if is_accounting { server.accounting_port } else { server.authentication_port };
-            let unusual = Some(port).filter(|port| *port != usual);
-            (port != 0).then_some((&server.origin, server.address, unusual, &*server.secret))
+            if port == 0 {
+                return None;
+            }
+            let unusual = if port == usual { None } else { Some(port) };
+            Some((&server.origin, server.address, unusual, &*server.secret))
         });
         add_list(site, [section, "servers"], hosts);
     }
     let hosts =
         senders.iter().map(|sender| (&sender.origin, sender.address, None, &*sender.secret));
     add_list(site, ["coa", "senders"], hosts);
+
     let core_address = group.core_address.get().map(|core| Address::from(core.addr()));
     let nas_address = candidate.radius.nas_address.clone().or(core_address).unwrap_or_default();
     if !servers.is_empty() {
@@ -105,15 +111,20 @@ pub(super) fn add(site: &mut Site, group: &GroupConfig, candidate: &Configuratio
 
 /// Deletes the hosts that an earlier import has added and this file does not have, if it uses RADIUS.
 pub(super) fn remove_earlier(site: &mut Site, Configuration { radius, .. }: &Configuration) {
-    let names = (radius
+    // `add` sets this address only if the file has servers.
+    if !site.has(&["radius", "nas_address"]) {
+        return;
+    }
+    let authentication = radius
         .authentication
         .servers
         .keys()
-        .map(|name| ["radius", "authentication", "servers", name]))
-    .chain(radius.accounting.servers.keys().map(|name| ["radius", "accounting", "servers", name]))
-    .chain(radius.coa.senders.keys().map(|name| ["radius", "coa", "senders", name]));
-    let has_servers = site.has(&["radius", "nas_address"]);
-    for keys in names.filter(|keys| has_servers && keys[3].starts_with(NAME_PREFIX)) {
+        .map(|name| ["radius", "authentication", "servers", name]);
+    let accounting =
+        radius.accounting.servers.keys().map(|name| ["radius", "accounting", "servers", name]);
+    let coa = radius.coa.senders.keys().map(|name| ["radius", "coa", "senders", name]);
+    let all = authentication.chain(accounting).chain(coa);
+    for keys in all.filter(|keys| keys[3].starts_with(NAME_PREFIX)) {
         if !site.has(&keys) {
             site.require(&keys, serde_json::Value::Null);
         }

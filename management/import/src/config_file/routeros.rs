@@ -18,7 +18,7 @@ use api::ApiError;
 use api::types::config::ServiceName;
 use encoding_rs::Encoding;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
 const POOLS: &str = "ip pool";
 const IPV6_POOLS: &str = "ipv6 pool";
@@ -125,20 +125,21 @@ impl Entry {
 
 /// Parses a time such as `1d2h`, `10m`, `3d00:10:00` or `600`.
 fn seconds(text: &str) -> Result<u32, Reason> {
-    let (mut total, mut rest) = (0_u32, text);
+    let mut total = 0_u32;
+    let mut rest = text;
     let units =
         [('w', 604_800), ('d', 86_400), ('h', 3600), ('m', 60), (':', 3600), (':', 60), ('s', 1)];
     for (unit, factor) in units {
         if let Some((number, tail)) = rest.split_once(unit) {
-            (total, rest) =
-                (total.saturating_add(parse::<u32>(number)?.saturating_mul(factor)), tail);
+            total = total.saturating_add(parse::<u32>(number)?.saturating_mul(factor));
+            rest = tail;
         }
     }
-    match (rest, text.ends_with("ms")) {
-        (_, true) => Err(INVALID),
-        ("", _) => Ok(total),
-        _ => Ok(total.saturating_add(parse(rest)?)),
+    // The loop would take the `m` of milliseconds for minutes.
+    if text.ends_with("ms") {
+        return Err(INVALID);
     }
+    if rest.is_empty() { Ok(total) } else { Ok(total.saturating_add(parse(rest)?)) }
 }
 
 fn servers(text: &str) -> Result<Vec<IpAddr>, Reason> {
@@ -170,27 +171,32 @@ impl Router {
         self.menus.remove(menu).unwrap_or_default()
     }
 
-    /// Removes the servers of a menu, and returns the enabled ones. Where an export names those, the others are disabled.
+    /// Removes the servers of a menu, and returns the enabled ones. If an export marks some servers as enabled, the
+    /// others are disabled.
     fn take_servers(&mut self, site: &mut Site, menu: &str) -> Vec<Entry> {
         let mut servers = self.take(menu);
         if servers.iter().any(|server| server.says_enabled) {
-            let disabled = servers.extract_if(.., |server| !server.says_enabled);
-            disabled.for_each(|server| site.skip(&server.origin, DISABLED));
+            for server in servers.extract_if(.., |server| !server.says_enabled) {
+                site.skip(&server.origin, DISABLED);
+            }
         }
         servers
     }
 
     /// Removes the items of a menu that has settings instead of a list.
     fn take_settings(&mut self, menu: &str) -> Entry {
-        let merge = |mut all: Entry, entry: Entry| {
+        let mut entries = self.take(menu).into_iter();
+        let mut all = entries.next().unwrap_or_default();
+        for entry in entries {
             all.values.extend(entry.values);
-            all
-        };
-        self.take(menu).into_iter().reduce(merge).unwrap_or_default()
+        }
+        all
     }
 
+    /// Keeps an item for the conversion, or reports why it is not taken.
     fn add(&mut self, site: &mut Site, origin: Origin, item: Item) -> Result<(), ApiError> {
-        let built_in = item.built_in_profile().filter(|_| item.menu == PROFILES).map(str::to_owned);
+        let built_in =
+            if item.menu == PROFILES { item.built_in_profile().map(str::to_owned) } else { None };
         let says_enabled = item.values.get("disabled").is_some_and(|disabled| disabled == "no");
         let mut entry = Entry { origin, values: item.values, says_enabled };
         entry.values.retain(|property, value| {
@@ -206,13 +212,15 @@ impl Router {
                 site.skip(&entry.origin, FIREWALL);
             }
             FILTER | RAW => {
-                let is_kept = firewall::read(self, &entry).is_some();
+                let is_kept = firewall::read(self, &entry);
                 site.count(usize::from(is_kept))?;
                 site.skip(&entry.origin, FIREWALL);
             }
             menu if TUNNELS.contains(&menu) => {
                 site.count(1)?;
-                self.tunnel_profiles.extend(entry.text("default-profile"));
+                if let Some(profile) = entry.text("default-profile") {
+                    self.tunnel_profiles.insert(profile);
+                }
                 site.skip(&entry.origin, TUNNEL);
             }
             menu if item.target.is_some() && ![PROFILES, DNS, AAA, INCOMING].contains(&menu) => {
@@ -231,14 +239,21 @@ impl Router {
         Ok(())
     }
 
+    /// Removes the items of a menu, and returns those that have a name, each with that name.
+    fn take_named(&mut self, menu: &str) -> Vec<(String, Entry)> {
+        let entries = self.take(menu).into_iter();
+        entries.filter_map(|mut entry| Some((entry.text("name")?, entry))).collect()
+    }
+
     /// Moves the items that others refer to by name into their maps.
     fn index(&mut self, site: &mut Site) {
-        let by_name = |mut entry: Entry| Some((entry.text("name")?, entry));
-        self.pools = self.take(POOLS).into_iter().filter_map(by_name).collect();
-        self.ipv6_pools = self.take(IPV6_POOLS).into_iter().filter_map(by_name).collect();
-        for (name, mut vlan) in self.take(VLANS).into_iter().filter_map(by_name) {
-            let id = vlan.get("vlan-id").and_then(|id| id.parse().ok());
-            self.vlans.extend(vlan.text("interface").zip(id).map(|parent| (name, parent)));
+        self.pools = self.take_named(POOLS).into_iter().collect();
+        self.ipv6_pools = self.take_named(IPV6_POOLS).into_iter().collect();
+        for (name, mut vlan) in self.take_named(VLANS) {
+            let id = vlan.get("vlan-id").and_then(|id| id.parse::<u16>().ok());
+            if let (Some(parent), Some(id)) = (vlan.text("interface"), id) {
+                self.vlans.insert(name, (parent, id));
+            }
             site.skip(&vlan.origin, PORT);
         }
         let mut dns = self.take_settings(DNS);
@@ -255,7 +270,8 @@ impl Router {
 
     /// Removes a pool and those that continue it, and returns them for a service.
     fn take_pools(&mut self, site: &mut Site, name: &str, service: ServiceName) -> Vec<Pool> {
-        let (mut pools, mut next) = (Vec::new(), Some(name.to_owned()));
+        let mut pools = Vec::new();
+        let mut next = Some(name.to_owned());
         while let Some((name, mut entry)) =
             next.take().and_then(|name| self.pools.remove_entry(&name))
         {
@@ -274,8 +290,8 @@ impl Router {
             .ipv6_pools
             .remove(name)
             .ok_or("its IPv6 pool is missing, or belongs to another pool")?;
-        let value = |property| entry.get(property).unwrap_or_default();
-        let (network, len) = (parse(value("prefix"))?, parse(value("prefix-length"))?);
+        let network = parse(entry.get("prefix").unwrap_or_default())?;
+        let len = parse(entry.get("prefix-length").unwrap_or_default())?;
         Ok(Prefixes { origin: entry.origin.clone(), network, len, is_delegated })
     }
 }
@@ -286,8 +302,11 @@ fn make_default(pools: &mut [Pool], name: &str, vlan: Option<u16>) {
         return;
     };
     match vlan {
+        // The pool is the default in all VLANs already.
         Some(_) if pool.is_default && pool.vlans.is_empty() => {}
-        Some(vlan) => pool.vlans.extend([vlan]),
+        Some(vlan) => {
+            pool.vlans.insert(vlan);
+        }
         None => pool.vlans.clear(),
     }
     pool.is_default = true;
@@ -311,11 +330,16 @@ fn reason(menu: &str) -> Reason {
     }
 }
 
+/// Counts a PPP secret or a static lease, and remembers its fixed address.
 fn add_customer(site: &mut Site, values: &Properties) {
     if values.get("service").is_none_or(|service| ["any", "pppoe"].contains(&&**service)) {
         site.customers += 1;
         let address = values.get("remote-address").or(values.get("address"));
-        site.fixed.extend(address.and_then(|address| address.parse::<std::net::Ipv4Addr>().ok()));
+        if let Some(address) = address
+            && let Ok(address) = address.parse::<Ipv4Addr>()
+        {
+            site.fixed.insert(address);
+        }
     }
 }
 
@@ -324,13 +348,16 @@ pub(super) fn read(
     encoding: Option<&'static Encoding>,
     site: &mut Site,
 ) -> Result<(), ApiError> {
-    let (mut router, menus) = (Router::default(), [&MENUS[..], &TUNNELS].concat());
+    let mut router = Router::default();
+    let menus = [&MENUS[..], &TUNNELS].concat();
     for command in commands(text) {
         if [SECRETS, LEASES].contains(&&*command.menu) {
             // The customer import reports what it cannot read.
             let item =
                 command.item(&[SECRETS, LEASES], encoding.or(Some(encoding_rs::WINDOWS_1252)));
-            item.and_then(Result::ok).iter().for_each(|item| add_customer(site, &item.values));
+            if let Some(Ok(item)) = item {
+                add_customer(site, &item.values);
+            }
             continue;
         }
         // After an unknown verb, the path continues with the command's arguments.
@@ -338,13 +365,14 @@ pub(super) fn read(
         let origin =
             Origin { line: command.line, setting: format!("/{}", Vec::from_iter(names).join(" ")) };
         // The comments in an address list are not taken, so any code page will do.
-        let guessed = (*command.menu == *LISTS).then_some(encoding_rs::WINDOWS_1252);
+        let guessed = if *command.menu == *LISTS { Some(encoding_rs::WINDOWS_1252) } else { None };
         match command.item(&menus, encoding.or(guessed)) {
             Some(item) => router.add(site, origin, item?)?,
             None if menus.contains(&&*command.menu) => site.skip(&origin, "sets nothing"),
             None => site.skip(&origin, reason(&command.menu)),
         }
     }
+
     router.index(site);
     firewall::finish(&mut router, site);
     pppoe::read(&mut router, site);

@@ -99,18 +99,24 @@ impl Site {
         Ok(())
     }
 
+    /// Lists a setting as not taken. Lines with the same setting and reason share an entry.
     pub(super) fn skip(&mut self, origin: &Origin, reason: &str) {
         let mut key = (origin.setting.clone(), reason.to_owned());
         if self.skipped.len() >= SKIPPED_MAX && !self.skipped.contains_key(&key) {
             key = ("further settings".to_owned(), "are too many to name".to_owned());
         }
-        let entry = self.skipped.entry(key).or_insert_with_key(|(setting, reason)| {
-            let (setting, reason) = (setting.clone(), reason.clone());
-            SkippedSetting { setting, reason, lines: Vec::new(), count: 0 }
-        });
+        let entry =
+            self.skipped.entry(key).or_insert_with_key(|(setting, reason)| SkippedSetting {
+                setting: setting.clone(),
+                reason: reason.clone(),
+                lines: Vec::new(),
+                count: 0,
+            });
         if entry.lines.last() != Some(&origin.line) {
             entry.count += 1;
-            entry.lines.extend(Some(origin.line).filter(|_| entry.count <= SKIPPED_MAX));
+            if entry.count <= SKIPPED_MAX {
+                entry.lines.push(origin.line);
+            }
         }
     }
 
@@ -128,7 +134,8 @@ impl Site {
 
     /// Sets a value, unless an earlier line has set it or a commit would refuse it.
     pub(super) fn set(&mut self, origin: &Origin, keys: &[&str], value: impl Serialize) {
-        let (keys, value) = (owned(keys), json!(value));
+        let keys = owned(keys);
+        let value = json!(value);
         match self.values.get(&keys) {
             Some((_, earlier)) if *earlier == value => {}
             Some(_) => self.skip(origin, &format!("an earlier line has set {}", path(&keys))),
@@ -172,7 +179,8 @@ impl Site {
             && (!self.pools.is_empty() || self.ac_name.is_some() || self.lns.is_some());
         let group = match name.filter(|name| !name.is_empty()) {
             Some(name) => groups.get_key_value(name),
-            None => groups.first_key_value().filter(|_| !needs_name),
+            None if needs_name => None,
+            None => groups.first_key_value(),
         };
         group.ok_or_else(|| {
             let names = Vec::from_iter(groups.keys().map(String::as_str)).join(", ");
@@ -187,15 +195,10 @@ impl Site {
     /// Returns the keys of the value that has an error, if that value may be left out.
     fn culprit(&self, error: &FieldError) -> Option<Vec<String>> {
         let place = error.path.replace('"', "");
-        let has_it = |keys: &&Vec<String>| {
-            let rest = keys.iter().try_fold(&*place, |rest, key| {
-                let rest = rest.strip_prefix(&**key)?;
-                rest.strip_prefix(['.', '[']).or(Some(rest).filter(|rest| rest.is_empty()))
-            });
-            rest.is_some()
-        };
-        let keys = self.values.keys().filter(has_it).max_by_key(|keys| keys.join(".").len())?;
-        self.values[keys].0.is_some().then(|| keys.clone())
+        let above = self.values.keys().filter(|keys| leads_to(keys, &place));
+        let keys = above.max_by_key(|keys| keys.join(".").len())?;
+        let (origin, _) = &self.values[keys];
+        if origin.is_some() { Some(keys.clone()) } else { None }
     }
 
     /// Leaves out the values that a commit would refuse. Conflicts with other settings remain for the operator.
@@ -220,6 +223,7 @@ impl Site {
         }
     }
 
+    /// Turns the pools, NAT rules and servers into values for a group of `candidate`, and returns all values.
     pub(super) fn finish(
         mut self,
         group: Option<&str>,
@@ -234,6 +238,7 @@ impl Site {
         if let Some((origin, ac_name)) = self.ac_name.take() {
             self.set(&origin, &["groups", name, "ac_name"], ac_name);
         }
+
         let pools = super::pools::add(&mut self, name);
         let core = group.core_address.ipv4().map(|core| core.addr().into());
         let mut translated = candidate.pools.values().filter_map(|pool| pool.nat.as_ref());
@@ -244,6 +249,7 @@ impl Site {
         if let Some(lns) = self.lns.take() {
             lns.finish(&mut self, name, candidate);
         }
+
         self.drop_invalid(
             &json!({ "groups": { name: group }, "radius": { "nas_address": nas_address } }),
         );
@@ -262,12 +268,27 @@ impl Site {
             setting.lines.sort_unstable();
         }
         skipped.sort_by_key(|setting| setting.lines.first().copied());
-        let (notes, customers) = (self.notes, self.customers);
+        let notes = self.notes;
+        let customers = self.customers;
         Conversion {
             values: self.values.into_iter().map(|(keys, (_, value))| (keys, value)).collect(),
             report: ConvertReport { skipped, notes, customers, ..ConvertReport::default() },
         }
     }
+}
+
+/// Whether an error's path, without its quotes, names the value at `keys` or something inside that value.
+fn leads_to(keys: &[String], path: &str) -> bool {
+    let mut rest = path;
+    for key in keys {
+        let Some(after) = rest.strip_prefix(key.as_str()) else { return false };
+        rest = match after.strip_prefix(['.', '[']) {
+            Some(inside) => inside,
+            None if after.is_empty() => after,
+            None => return false,
+        };
+    }
+    true
 }
 
 fn owned(keys: &[&str]) -> Vec<String> {

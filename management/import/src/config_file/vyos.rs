@@ -40,15 +40,20 @@ fn other(path: &[&str]) -> (usize, Reason) {
 }
 
 pub(super) fn read(text: &str, site: &mut Site) -> Result<(), ApiError> {
-    let (mut pppoe, mut ipoe, mut nat) = (Vec::new(), Vec::new(), Vec::new());
-    let (mut lns, mut customers) = (Vec::new(), BTreeSet::new());
+    let mut pppoe = Vec::new();
+    let mut lns = Vec::new();
+    let mut ipoe = Vec::new();
+    let mut nat = Vec::new();
+    let mut customers = BTreeSet::new();
     for statement in statements(text) {
         let statement = statement?;
         let path = words(&statement.path);
         if let Some((name, setting)) = user(&path) {
             customers.insert(name.to_owned());
-            if let ["static-ip", address] = setting {
-                site.fixed.extend(address.parse::<Ipv4Addr>().ok());
+            if let ["static-ip", address] = setting
+                && let Ok(address) = address.parse::<Ipv4Addr>()
+            {
+                site.fixed.insert(address);
             }
             continue;
         }

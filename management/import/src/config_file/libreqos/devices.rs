@@ -57,13 +57,23 @@ impl Member {
         Some(Self::Network(Network::from(text).get()?))
     }
 
+    /// Whether it is a network of the size of a pool.
     fn is_large(self) -> bool {
-        matches!(self, Self::Network(net) if net.prefix_len() <= if net.addr().is_ipv4() { 16 } else { 32 })
+        match self {
+            Self::Network(IpNet::V4(net)) => net.prefix_len() <= 16,
+            Self::Network(IpNet::V6(net)) => net.prefix_len() <= 32,
+            Self::Mac(_) => false,
+        }
     }
 
     fn mac(text: &str) -> Option<Self> {
         text.parse().ok().filter(|mac| *mac != NO_MAC).map(Self::Mac)
     }
+}
+
+/// Returns the reason for a row whose parent node has no limit.
+fn unknown_node(node: &str) -> String {
+    format!("{node:?} is not in network.json, so these devices are in no limit")
 }
 
 /// The candidate's limits by the names and IDs of their nodes.
@@ -92,16 +102,16 @@ impl<'a> Limits<'a> {
         if let Some(limit) = [&anchor, &id].iter().find_map(|id| self.by_id.get(id.as_str())) {
             return Ok(Some(*limit));
         }
-        let unknown =
-            |node| format!("{node:?} is not in network.json, so these devices are in no limit");
+
         let Some(node) = [node, ap].into_iter().find(|node| !["", "none"].contains(&&**node))
         else {
-            return [id, anchor]
-                .into_iter()
-                .find(|id| !id.is_empty())
-                .map(unknown)
-                .map_or(Ok(None), Err);
+            // A row that names neither a node nor an ID has no parent, which is not an error.
+            return match [id, anchor].into_iter().find(|id| !id.is_empty()) {
+                Some(id) => Err(unknown_node(&id)),
+                None => Ok(None),
+            };
         };
+
         let described = self.by_node.get(node.as_str()).map(Vec::as_slice);
         // A similar node may have had the plain name first.
         if let Some((name, limit)) = self.candidate.limits.get_key_value(&limit_name(&node))
@@ -116,7 +126,7 @@ impl<'a> Limits<'a> {
             Some([first, second, ..]) => Err(format!(
                 "{node:?} may be {first} or {second}, so these devices are in no limit: write the limit's name instead"
             )),
-            Some([]) | None => Err(unknown(node)),
+            Some([]) | None => Err(unknown_node(&node)),
         }
     }
 }
@@ -159,40 +169,53 @@ impl Reader<'_> {
             }
         }
         let mac = Member::mac(self.columns.cell(row, "mac"));
-        self.site.customers += usize::from(mac.is_some());
-        self.without_mac += usize::from(mac.is_none());
+        // The customer import needs a device's MAC address as its name.
+        if mac.is_some() {
+            self.site.customers += 1;
+        } else {
+            self.without_mac += 1;
+        }
         if members.is_empty() {
             return Vec::from_iter(mac);
         }
-        // A limit that lists it from an earlier file would outrank the addresses.
+        // The MAC address is recorded without a limit, so that it leaves any limit that lists it from an earlier file.
+        // There it would outrank the addresses.
         if let Some(mac) = mac {
             self.members.entry(mac).or_default();
         }
         members
     }
 
+    /// Returns the rate in a cell in bit/s, and 0 for an empty cell. A malformed rate is reported.
+    fn rate(&mut self, row: &Row, key: &str) -> Option<u64> {
+        let cell = self.columns.cell(row, key);
+        let bps = if cell.is_empty() { Some(0) } else { megabits(cell) };
+        if bps.is_none() {
+            self.skip(row, key, "is not a rate in Mbit/s, such as 2.5");
+        }
+        bps
+    }
+
     fn read_guarantee(&mut self, row: &Row) {
-        let rates = ["downloadmin", "uploadmin"].map(|key| {
-            let cell = self.columns.cell(row, key);
-            let bps = if cell.is_empty() { Some(0) } else { megabits(cell) };
-            if bps.is_none() {
-                self.skip(row, key, "is not a rate in Mbit/s, such as 2.5");
-            }
-            bps
-        });
-        if let [Some(down), Some(up)] = rates {
-            self.guarantees.extend(Some([down, up]).filter(|rates| *rates != [0; 2]));
+        let down = self.rate(row, "downloadmin");
+        let up = self.rate(row, "uploadmin");
+        if let (Some(down), Some(up)) = (down, up)
+            && (down > 0 || up > 0)
+        {
+            self.guarantees.insert([down, up]);
         }
     }
 
     fn read(&mut self, row: &Row) {
         if !self.columns.fits(row) {
-            let (cells, titles) = (row.cells().len(), self.columns.keys.len());
+            let cells = row.cells().len();
+            let titles = self.columns.keys.len();
             let why = format!(
                 "has {cells} cells, and the header {titles}: check its separators and quotes"
             );
             return self.site.skip(&Origin { line: row.line, setting: String::new() }, &why);
         }
+
         let members = self.members(row);
         let limit = self.limits.find(&self.columns, row).unwrap_or_else(|why| {
             self.skip(row, "parentnode", &why);
@@ -203,16 +226,17 @@ impl Reader<'_> {
         }
         for member in members {
             let earlier = self.members.entry(member).or_default();
-            if earlier.or(limit) != limit.or(*earlier) {
+            if earlier.is_none() {
+                *earlier = limit;
+            } else if limit.is_some() && limit != *earlier {
                 self.skip(
                     row,
                     "ipv4",
                     "an earlier line has this address under another parent node",
                 );
-            } else {
-                *earlier = earlier.or(limit);
             }
         }
+
         self.read_guarantee(row);
         let circuit = self.columns.cell(row, "circuitid");
         if !circuit.is_empty() && !self.circuits.insert(circuit.to_owned()) {
@@ -225,6 +249,15 @@ impl Reader<'_> {
                 self.site.skip(&self.columns.origin(row, key), UNSUPPORTED);
             }
         }
+    }
+
+    /// Returns those of a limit's members that the file does not have.
+    fn remaining(&self, texts: &[String], parse: fn(&str) -> Option<Member>) -> Vec<String> {
+        texts
+            .iter()
+            .filter(|text| parse(text).is_none_or(|member| !self.members.contains_key(&member)))
+            .cloned()
+            .collect()
     }
 
     /// Replaces the addresses of the limits that the file names. Other limits lose those that the file has.
@@ -241,16 +274,12 @@ impl Reader<'_> {
                 Member::Mac(mac) => macs.push(mac.to_string()),
             }
         }
-        let remaining = |texts: &[String], parse: fn(&str) -> Option<Member>| {
-            let stays =
-                |text: &&String| parse(text).is_none_or(|one| !self.members.contains_key(&one));
-            Vec::from_iter(texts.iter().filter(stays).cloned())
-        };
+
         for (name, old) in &self.limits.candidate.limits {
             let mut limit = old.clone();
             let [networks, macs] = lists.remove(name.as_str()).unwrap_or_else(|| {
                 let networks = Vec::from_iter(old.networks.iter().map(Network::to_string));
-                [remaining(&networks, Member::network), remaining(&old.macs, Member::mac)]
+                [self.remaining(&networks, Member::network), self.remaining(&old.macs, Member::mac)]
             });
             limit.networks = networks.into_iter().map(Network::from).collect();
             limit.macs = macs;
@@ -264,8 +293,8 @@ impl Reader<'_> {
         for &[down_bps, up_bps] in &self.guarantees {
             let name = guarantee_plan(Rate { down_bps, up_bps });
             let mut plan = self.limits.candidate.plans.get(&name).cloned().unwrap_or_default();
-            [plan.guaranteed_down, plan.guaranteed_up] =
-                [down_bps, up_bps].map(|bps| (bps > 0).then(|| bps.into()));
+            plan.guaranteed_down = if down_bps > 0 { Some(down_bps.into()) } else { None };
+            plan.guaranteed_up = if up_bps > 0 { Some(up_bps.into()) } else { None };
             self.site.require(&["plans", &name], plan);
         }
         if !self.guarantees.is_empty() {
@@ -303,7 +332,9 @@ pub(super) fn read(text: &str, candidate: &Configuration, site: &mut Site) -> Re
         guarantees: BTreeSet::new(),
         without_mac: 0,
     };
-    table.rows.iter().for_each(|row| reader.read(row));
+    for row in &table.rows {
+        reader.read(row);
+    }
     reader.write_members();
     reader.write_plans();
     if reader.members.values().any(Option::is_some) {

@@ -33,16 +33,23 @@ pub(super) fn text(value: &RawValue) -> String {
 
 /// Removes the comments that start with `//` or `#`, and keeps the lines.
 pub(super) fn without_comments(text: &str) -> String {
-    let code = |line: &str| {
-        let (mut is_in_string, mut is_escaped) = (false, false);
-        let comment = line.char_indices().find(|&(at, c)| {
-            is_in_string ^= c == '"' && !is_escaped;
-            is_escaped = c == '\\' && !is_escaped;
-            !is_in_string && (c == '#' || line[at..].starts_with("//"))
-        });
-        format!("{}\n", &line[..comment.map_or(line.len(), |(at, _)| at)])
-    };
-    text.lines().map(code).collect()
+    text.lines().flat_map(|line| [before_comment(line), "\n"]).collect()
+}
+
+/// Returns a line up to its comment. The signs of a comment do not count inside a string.
+fn before_comment(line: &str) -> &str {
+    let mut is_in_string = false;
+    let mut is_escaped = false;
+    for (at, c) in line.char_indices() {
+        if c == '"' && !is_escaped {
+            is_in_string = !is_in_string;
+        }
+        is_escaped = c == '\\' && !is_escaped;
+        if !is_in_string && (c == '#' || line[at..].starts_with("//")) {
+            return &line[..at];
+        }
+    }
+    line
 }
 
 /// The lines of a JSON text.

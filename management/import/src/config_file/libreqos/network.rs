@@ -8,7 +8,6 @@ use crate::syntax::{file_error, invalid_line};
 use api::ApiError;
 use api::text::title_key;
 use api::types::Configuration;
-use api::types::config::LimitConfig;
 use model::{LIMIT_DEPTH_MAX, LIMITS_MAX};
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -49,7 +48,9 @@ pub(super) fn json_of(text: &str) -> Option<String> {
     let json = json::without_comments(text);
     let rest = json.trim().strip_prefix('{')?;
     let has_rates = rest.to_ascii_lowercase().contains("loadbandwidthmbps");
-    (has_rates || rest.trim_start() == "}").then_some(json)
+    // The file of a flat network is an empty object.
+    let is_flat = rest.trim_start() == "}";
+    if has_rates || is_flat { Some(json) } else { None }
 }
 
 struct Reader<'a> {
@@ -84,24 +85,29 @@ impl Reader<'_> {
         value: &RawValue,
         members: json::Members<'_>,
     ) -> Result<Node, ApiError> {
-        let (line, name) = (self.lines.of_member(value), normalised(name));
+        let line = self.lines.of_member(value);
+        let name = normalised(name);
         self.count += 1;
         if self.count > LIMITS_MAX {
             return Err(invalid_line(line, format!("exceeds the maximum of {LIMITS_MAX} limits")));
         }
         *self.names.entry(limit_name(&name)).or_default() += 1;
-        let (mut rates, mut id, mut children, mut is_virtual) =
-            ([None; 2], None, Vec::new(), false);
+
+        let mut rates = [None; 2];
+        let mut id = None;
+        let mut children = Vec::new();
+        let mut is_virtual = false;
         for (key, value) in members {
             let text = || json::text(value);
             let direction = RATE_KEYS.iter().position(|(own, _)| title_key(own) == title_key(&key));
             match (direction, &*title_key(&key)) {
                 _ if value.get() == "null" => {}
                 (Some(at), _) => {
-                    rates[at] = Some(megabits(&text()).ok_or_else(|| {
+                    let Some(bps) = megabits(&text()) else {
                         let why = format!("{key} of {name:?} is not a rate in Mbit/s, such as 2.5");
-                        invalid_line(self.lines.of_member(value), why)
-                    })?)
+                        return Err(invalid_line(self.lines.of_member(value), why));
+                    };
+                    rates[at] = Some(bps);
                 }
                 (None, "children") => match json::members(value.get()) {
                     Some(members) => children.extend(self.nodes(members)?),
@@ -114,10 +120,18 @@ impl Reader<'_> {
                 (None, _) => self.skip(&key, value, UNSUPPORTED),
             }
         }
-        self.ids.extend(id.clone());
+
+        if let Some(id) = &id {
+            self.ids.insert(id.clone());
+        }
         let height = 1 + children.iter().map(|child| child.height).max().unwrap_or(0);
         let mut node = Node { line, name, id, rates: [UNLIMITED; 2], children, height };
-        for (at, rate) in rates.into_iter().enumerate().filter(|_| !is_virtual) {
+        if is_virtual {
+            self.site
+                .note("Virtual nodes become limits without rates, which only show their load.");
+            return Ok(node);
+        }
+        for (at, rate) in rates.into_iter().enumerate() {
             match rate.filter(|bps| *bps > 0) {
                 Some(bps) => node.rates[at] = bps,
                 None => {
@@ -125,10 +139,6 @@ impl Reader<'_> {
                     self.site.skip(&node.origin(), &why);
                 }
             }
-        }
-        if is_virtual {
-            self.site
-                .note("Virtual nodes become limits without rates, which only show their load.");
         }
         Ok(node)
     }
@@ -168,16 +178,24 @@ impl Writer<'_> {
         [plain, suffixed]: [&str; 2],
     ) -> Option<String> {
         let limits = &self.candidate.limits;
+        let mut names: Vec<&str> = Vec::new();
+        if let Some(id) = node.id.as_deref()
+            && let Some(name) = self.by_id.get(id).copied()
+        {
+            names.push(name);
+        }
+        if limits.contains_key(suffixed) {
+            names.push(suffixed);
+        }
+        // A similar node may have the plain name, so the description and the parent must agree too.
         let own = description(plain, &node.name, node.id.as_deref()).unwrap_or_default();
-        let is_plain =
-            |limit: &LimitConfig| limit.description == own && limit.parent.as_ref() == parent;
-        let by_id = node.id.as_deref().and_then(|id| self.by_id.get(id).copied());
-        let names = [
-            by_id,
-            limits.contains_key(suffixed).then_some(suffixed),
-            limits.get(plain).is_some_and(is_plain).then_some(plain),
-        ];
-        names.into_iter().flatten().find(|name| !self.added.contains(*name)).map(str::to_owned)
+        if let Some(limit) = limits.get(plain)
+            && limit.description == own
+            && limit.parent.as_ref() == parent
+        {
+            names.push(plain);
+        }
+        names.into_iter().find(|name| !self.added.contains(*name)).map(str::to_owned)
     }
 
     /// Returns a name that no other node has. With a suffix, it does not depend on the order of the file.
@@ -191,11 +209,11 @@ impl Writer<'_> {
         let suffixed = with_suffix(&name, node.id.as_deref().unwrap_or(path));
         let holder =
             self.candidate.limits.get(&name).and_then(|limit| name_and_id(&limit.description));
+        let is_held_by_other = holder.is_some_and(|(_, id)| self.ids.contains(id));
+        let is_repeated = self.names.get(&name).is_some_and(|count| *count > 1);
         if let Some(earlier) = self.earlier_name(node, parent, [&name, &suffixed]) {
             name = earlier;
-        } else if self.names.get(&name).is_some_and(|count| *count > 1)
-            || holder.is_some_and(|(_, id)| self.ids.contains(id))
-        {
+        } else if is_repeated || is_held_by_other {
             name = suffixed;
             self.site.note(format!(
                 "Line {}: {:?} has the name of another node, or a similar one, and becomes {name}.",
@@ -212,7 +230,9 @@ impl Writer<'_> {
     fn write(&mut self, name: &str, node: &Node, rates: Rates, parent: Option<&String>) {
         let mut limit = self.candidate.limits.get(name).cloned().unwrap_or_default();
         limit.parent = parent.cloned();
-        [limit.rate_down, limit.rate_up] = rates.map(|bps| (bps != UNLIMITED).then(|| bps.into()));
+        let [down_bps, up_bps] = rates;
+        limit.rate_down = if down_bps == UNLIMITED { None } else { Some(down_bps.into()) };
+        limit.rate_up = if up_bps == UNLIMITED { None } else { Some(up_bps.into()) };
         if let Some(description) = description(name, &node.name, node.id.as_deref()) {
             limit.description = description;
         }
@@ -223,10 +243,12 @@ impl Writer<'_> {
     /// that parent cannot be full before a limit above it, and then at the last level.
     fn add(&mut self, node: &Node, place: &Place) -> Result<(), ApiError> {
         let path = format!("{}\n{}", place.path, node.name);
-        let (name, rates) =
-            (self.unique_name(node, &path, place.parent.as_ref())?, lower(node.rates, place.cap));
+        let name = self.unique_name(node, &path, place.parent.as_ref())?;
+        let rates = lower(node.rates, place.cap);
         self.write(&name, node, rates, place.parent.as_ref());
-        let (depth, above) = (place.depth + 1, lower(place.above, rates));
+
+        let depth = place.depth + 1;
+        let above = lower(place.above, rates);
         let is_too_deep = place.depth + node.height > LIMIT_DEPTH_MAX;
         let below = if is_too_deep && above == place.above {
             self.site.note(format!(

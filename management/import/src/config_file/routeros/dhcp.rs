@@ -60,20 +60,21 @@ impl Reader<'_> {
     fn pools(&mut self, server: &mut Entry, interface: &str) -> Result<Vec<Pool>, Reason> {
         if let Some(name) = server.text("address-pool").filter(|name| name != "static-only") {
             let pools = self.router.take_pools(self.site, &name, ServiceName::Dhcp);
-            return Some(pools)
-                .filter(|pools| !pools.is_empty())
-                .ok_or("its pool is missing, or belongs to another server");
+            if pools.is_empty() {
+                return Err("its pool is missing, or belongs to another server");
+            }
+            return Ok(pools);
         }
         let own =
             self.addresses.iter().filter(|address| address.get("interface") == Some(interface));
         let mut own = own.filter_map(|address| parse::<Ipv4Net>(address.get("address")?).ok());
         let pool =
             Pool::new(&server.origin, server.get("name").unwrap_or(interface), ServiceName::Dhcp);
-        let only = self
-            .networks
-            .first()
-            .filter(|_| self.networks.len() == 1)
-            .map(|network| network.gateway);
+        // If the interface has no address, the file's only network must be the server's.
+        let only = match self.networks.as_slice() {
+            [network] => Some(network.gateway),
+            _ => None,
+        };
         let network = own.next().or(only).ok_or("its interface has no address")?;
         Ok(vec![Pool { ranges: vec![whole(network)], ..pool }])
     }
@@ -85,9 +86,11 @@ impl Reader<'_> {
             // Before RouterOS 7.17, `address-pool` names the delegated prefixes.
             let property =
                 if server.get("prefix-pool").is_some() { "prefix-pool" } else { "address-pool" };
-            pool.ipv6.extend(
-                server.convert(self.site, property, |name| self.router.take_prefixes(name, true)),
-            );
+            let prefixes =
+                server.convert(self.site, property, |name| self.router.take_prefixes(name, true));
+            if let Some(prefixes) = prefixes {
+                pool.ipv6.push(prefixes);
+            }
             server.values.retain(|key, _| key != "name" && key != "interface");
             server.skip_rest(self.site);
         }
@@ -104,8 +107,11 @@ impl Reader<'_> {
         let lease_s = server.convert(self.site, "lease-time", seconds);
         let mut pools = self.pools(server, &interface)?;
         self.add_ipv6(&mut pools[0], &interface);
-        let (first, before) = (pools[0].name.clone(), self.site.pools.len());
+
+        let first = pools[0].name.clone();
+        let before = self.site.pools.len();
         for pool in pools.into_iter().take(POOLS_MAX) {
+            // The most specific network that has the pool gives it its gateway and DNS servers.
             let has_pool = |network: &&mut Network| {
                 pool.ranges.first().is_some_and(|range| network.gateway.contains(&range.first))
             };
@@ -124,14 +130,19 @@ impl Reader<'_> {
         if self.site.pools.len() == before {
             return Err(NO_NETWORK);
         }
+
+        // A default pool answers on all access ports, or in its whole VLAN. Without RADIUS, it would give free access to
+        // those who have to log in or be listed at another server.
+        let vlan = self.router.outer_vlan(&interface);
         let has_login = self.site.services.contains(&ServiceName::Pppoe)
             || self.hotspots.contains(&interface)
-            || (self.has_static_server && self.router.outer_vlan(&interface).is_none());
+            || (self.has_static_server && vlan.is_none());
         if is_dynamic && (uses_radius || !has_login) {
-            make_default(&mut self.site.pools, &first, self.router.outer_vlan(&interface));
+            make_default(&mut self.site.pools, &first, vlan);
         } else if is_dynamic {
             self.site.note(NOT_OPEN);
         }
+        // The name needs no conversion, and is not reported.
         server.text("name");
         server.skip_rest(self.site);
         Ok(uses_radius)
@@ -142,25 +153,31 @@ impl Reader<'_> {
 pub(super) fn read(router: &mut Router, site: &mut Site) -> bool {
     let networks =
         router.take(DHCP_NETWORKS).into_iter().filter_map(|entry| network(site, entry)).collect();
-    let (addresses, ipv6_servers, servers) = (
-        router.take(ADDRESSES),
-        router.take(DHCPV6_SERVERS),
-        router.take_servers(site, DHCP_SERVERS),
-    );
+    let addresses = router.take(ADDRESSES);
+    let ipv6_servers = router.take(DHCPV6_SERVERS);
+    let servers = router.take_servers(site, DHCP_SERVERS);
     let mut hotspots = BTreeSet::new();
     for mut hotspot in router.take(HOTSPOTS) {
-        hotspots.extend(hotspot.text("interface"));
+        if let Some(interface) = hotspot.text("interface") {
+            hotspots.insert(interface);
+        }
         site.skip(&hotspot.origin, NO_HOTSPOT);
     }
-    site.services.extend(servers.first().map(|_| ServiceName::Dhcp));
+    if !servers.is_empty() {
+        site.services.insert(ServiceName::Dhcp);
+    }
+
     let has_static_server = !servers.iter().all(is_dynamic);
     let mut reader =
         Reader { router, site, networks, addresses, ipv6_servers, hotspots, has_static_server };
-    let mut logins = Vec::new();
+    let mut uses_radius = false;
     for (number, mut server) in servers.into_iter().enumerate() {
         let result = if number < POOLS_MAX { reader.server(&mut server) } else { Err(TOO_MANY) };
-        logins.extend(reader.site.or_skip(&server.origin, result));
+        if reader.site.or_skip(&server.origin, result) == Some(true) {
+            uses_radius = true;
+        }
     }
+
     let Reader { site, networks, addresses, ipv6_servers, .. } = reader;
     for Network { entry, is_used, .. } in networks {
         if is_used {
@@ -175,8 +192,8 @@ pub(super) fn read(router: &mut Router, site: &mut Site) -> bool {
     for entry in addresses {
         site.skip(&entry.origin, "nodes have their own addresses, and a pool has its gateway");
     }
-    if logins.contains(&true) {
+    if uses_radius {
         site.note("All DHCP clients now log in by RADIUS, with their MAC address in upper case.");
     }
-    logins.contains(&true)
+    uses_radius
 }

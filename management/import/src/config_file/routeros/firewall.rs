@@ -74,8 +74,8 @@ impl Accepted<'_> {
 }
 
 impl Blocks {
-    /// Remembers the sources that an accept rule lets out to any destination.
-    fn accept(&mut self, rule: &Entry) -> Option<()> {
+    /// Remembers the sources that an accept rule lets out to any destination. Returns whether there are any.
+    fn accept(&mut self, rule: &Entry) -> bool {
         let leads_out = [
             "action",
             "chain",
@@ -85,46 +85,67 @@ impl Blocks {
             "out-interface-list",
         ];
         let is_general = rule.values.keys().all(|property| leads_out.contains(&&**property));
-        rule.get("chain").filter(|chain| is_general && *chain == "forward")?;
+        if !is_general || rule.get("chain") != Some("forward") {
+            return false;
+        }
+
         let list = rule.get("src-address-list");
-        let text = list.or(rule.get("src-address"))?;
-        let (is_negated, text) = (text.starts_with('!'), text.trim_start_matches('!'));
-        let source = match list {
-            Some(_) => Source::List(text.to_owned()),
-            None => Source::Addresses(addresses(text).ok()?),
+        let Some(text) = list.or(rule.get("src-address")) else { return false };
+        let is_negated = text.starts_with('!');
+        let text = text.trim_start_matches('!');
+        let source = if list.is_some() {
+            Source::List(text.to_owned())
+        } else {
+            let Ok(range) = addresses(text) else { return false };
+            Source::Addresses(range)
         };
         self.rules.push((source, Action::Accept { is_negated }));
-        Some(())
+        true
     }
 }
 
-/// Remembers what a rule may block. Returns `None` if there is nothing.
-pub(super) fn read(router: &mut Router, rule: &Entry) -> Option<()> {
-    if rule.get("action").is_none_or(|action| action == "accept") {
-        return router.blocks.accept(rule);
-    }
-    let action = rule.get("action").filter(|action| ["drop", "reject", "jump"].contains(action))?;
-    let chain = rule.get("chain")?;
+/// Remembers what a rule may block. Returns `false` if there is nothing.
+pub(super) fn read(router: &mut Router, rule: &Entry) -> bool {
+    let action = match rule.get("action") {
+        // An export omits the default action.
+        None | Some("accept") => return router.blocks.accept(rule),
+        Some(action @ ("drop" | "reject" | "jump")) => action,
+        Some(_) => return false,
+    };
+    let Some(chain) = rule.get("chain") else { return false };
     let conditions =
         rule.values.iter().filter(|(property, value)| !is_unconditional(property, value)).count();
+
+    // Any other chain matters only as the target of a jump, and only if it drops everything.
     if !["forward", "prerouting"].contains(&chain) {
         let drops_all = action != "jump" && conditions == 0;
-        router.blocks.dropping.extend(drops_all.then(|| chain.to_owned()));
-        return drops_all.then_some(());
+        if drops_all {
+            router.blocks.dropping.insert(chain.to_owned());
+        }
+        return drops_all;
     }
+
     let source = match rule.get("src-address-list").filter(|list| !list.starts_with('!')) {
         Some(list) => {
             router.blocked_lists.entry(list.to_owned()).or_default();
             Source::List(list.to_owned())
         }
-        None => Source::Addresses(
-            addresses(rule.get("src-address")?).ok().filter(|range| !is_bogon(*range))?,
-        ),
+        None => match rule.get("src-address").map(addresses) {
+            Some(Ok(range)) if !is_bogon(range) => Source::Addresses(range),
+            Some(_) | None => return false,
+        },
     };
-    let target = (action == "jump").then(|| rule.get("jump-target").unwrap_or_default().to_owned());
-    let action = Action::Drop { chain: target, is_forward: chain == "forward" };
-    router.blocks.rules.extend((conditions == 1).then_some((source, action)));
-    Some(())
+    // A rule blocks outright only if the source is its one condition.
+    if conditions == 1 {
+        let target = if action == "jump" {
+            Some(rule.get("jump-target").unwrap_or_default().to_owned())
+        } else {
+            None
+        };
+        let action = Action::Drop { chain: target, is_forward: chain == "forward" };
+        router.blocks.rules.push((source, action));
+    }
+    true
 }
 
 /// Remembers a member of an address list.
@@ -140,7 +161,7 @@ pub(super) fn finish(router: &mut Router, site: &mut Site) {
     let Blocks { rules, dropping, members } = std::mem::take(&mut router.blocks);
     let lists =
         BTreeMap::from_iter(members.iter().map(|(list, ranges)| (list, merged(ranges.clone()))));
-    let mut accepted = Vec::new();
+    let mut accepted = Vec::<Accepted<'_>>::new();
     for (source, action) in &rules {
         match (source, action) {
             (_, &Action::Accept { is_negated }) => {
@@ -148,17 +169,23 @@ pub(super) fn finish(router: &mut Router, site: &mut Site) {
                     Source::List(list) => lists.get(list).map(Vec::as_slice),
                     Source::Addresses(range) => Some(std::slice::from_ref(range)),
                 };
-                accepted.extend(
-                    (accepted.len() < ACCEPTED_MAX).then_some(Accepted { ranges, is_negated }),
-                );
+                if accepted.len() < ACCEPTED_MAX {
+                    accepted.push(Accepted { ranges, is_negated });
+                }
             }
+            // A jump blocks nothing unless its chain drops everything.
             (_, Action::Drop { chain: Some(chain), .. }) if !dropping.contains(chain) => {}
             (Source::List(list), Action::Drop { .. }) => {
                 router.blocked_lists.insert(list.clone(), true);
             }
             (&Source::Addresses(range), Action::Drop { is_forward, .. }) => {
-                let earlier = accepted.iter().filter(|_| *is_forward);
-                match earlier.map(|rule| rule.share_of(range)).max().unwrap_or(Share::Nothing) {
+                // Earlier accept rules may have let some of these addresses out.
+                let let_out = if *is_forward {
+                    accepted.iter().map(|rule| rule.share_of(range)).max().unwrap_or(Share::Nothing)
+                } else {
+                    Share::Nothing
+                };
+                match let_out {
                     Share::Nothing => site.blocked.push(range),
                     Share::Part => site.note(format!(
                         "The firewall let only some of {range} out, and now all have access. Restrict the other customers, or set their pool's `restricted`."

@@ -12,6 +12,15 @@ use std::collections::BTreeMap;
 /// Properties that have no effect on the translation.
 const IGNORED: [&str; 4] = ["chain", "log", "log-prefix", "same-not-by-dst"];
 
+/// Whether a property leaves a rule's meaning as it is. `has_block` is whether the rule assigns a block of ports.
+fn is_harmless(key: &str, value: &str, has_block: bool) -> bool {
+    // A block of ports needs one rule for each protocol.
+    let is_usual =
+        (key == "protocol" && has_block) || (key == "ipsec-policy" && value == "out,none");
+    is_usual || IGNORED.contains(&key) || NEUTRAL.contains(&value)
+}
+
+/// Converts a source NAT rule. `lists` has the members of the address lists.
 fn rule(entry: &mut Entry, lists: &BTreeMap<String, Vec<Ipv4Range>>) -> Result<SourceNat, Reason> {
     if entry.get("chain") == Some("dstnat") {
         return Err("only source NAT is converted: see `firewall.nat`");
@@ -34,13 +43,7 @@ fn rule(entry: &mut Entry, lists: &BTreeMap<String, Vec<Ipv4Range>>) -> Result<S
         _ => return Err(CONDITION),
     };
     let ports = entry.text("to-ports").and_then(|ports| block_size(&ports));
-    // A block of ports needs one rule for each protocol.
-    let is_harmless = |key: &str, value: &str| {
-        let is_usual =
-            (key == "protocol" && ports.is_some()) || (key, value) == ("ipsec-policy", "out,none");
-        is_usual || IGNORED.contains(&key) || NEUTRAL.contains(&value)
-    };
-    if !entry.values.iter().all(|(key, value)| is_harmless(key, value)) {
+    if !entry.values.iter().all(|(key, value)| is_harmless(key, value, ports.is_some())) {
         return Err(CONDITION);
     }
     Ok(SourceNat { origins: vec![entry.origin.clone()], sources, interface, translation, ports })
@@ -54,12 +57,18 @@ pub(super) fn read(
 ) -> Result<(), ApiError> {
     let names = entries.iter().filter_map(|entry| entry.get("src-address-list"));
     let mut lists = BTreeMap::from_iter(names.map(|name| (name.to_owned(), Vec::new())));
-    for item in items(if lists.is_empty() { "" } else { text }, &[LISTS], encoding) {
+    // The file is read again only for the address lists that a rule names.
+    let text = if lists.is_empty() { "" } else { text };
+    for item in items(text, &[LISTS], encoding) {
         let values = item?.values;
         let value = |property: &str| values.get(property).map_or("", String::as_str);
-        if let Some(list) = lists.get_mut(value("list")).filter(|_| value("disabled") != "yes") {
+        if value("disabled") != "yes"
+            && let Some(list) = lists.get_mut(value("list"))
+        {
             site.count(1)?;
-            list.extend(addresses(value("address")).ok());
+            if let Ok(range) = addresses(value("address")) {
+                list.push(range);
+            }
         }
     }
     for mut entry in entries {

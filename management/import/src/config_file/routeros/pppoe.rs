@@ -68,31 +68,47 @@ fn rates(text: &str) -> Result<PlanConfig, Reason> {
     })
 }
 
-/// Reads the servers. Returns the default profile of each with its origin, and its outer VLAN.
-fn read_servers(router: &mut Router, site: &mut Site) -> Vec<(String, Origin, Option<u16>)> {
-    let (mut ppp, mut defaults, mut protocol_lists) = (Ppp::default(), Vec::new(), BTreeSet::new());
+/// The default profile of a PPPoE server.
+struct DefaultProfile {
+    name: String,
+    origin: Origin,
+    /// The server's outer VLAN.
+    vlan: Option<u16>,
+}
+
+/// Reads the servers, and returns the default profile of each.
+fn read_servers(router: &mut Router, site: &mut Site) -> Vec<DefaultProfile> {
+    let mut ppp = Ppp::default();
+    let mut defaults = Vec::new();
+    let mut protocol_lists = BTreeSet::new();
     for mut server in router.take_servers(site, PPPOE_SERVERS) {
         site.services.insert(ServiceName::Pppoe);
         let profile = server.text("default-profile").unwrap_or_else(|| DEFAULT_PROFILE.to_owned());
         let interface = server.take("interface");
         let vlan = interface.as_ref().and_then(|(_, name)| router.outer_vlan(name));
-        defaults.push((
-            router.renamed.get(&profile).cloned().unwrap_or(profile),
-            server.origin_of("default-profile"),
+        defaults.push(DefaultProfile {
+            name: router.renamed.get(&profile).cloned().unwrap_or(profile),
+            origin: server.origin_of("default-profile"),
             vlan,
-        ));
-        let mut results = Vec::from_iter(interface.map(|(origin, _)| (origin, Err(PORT))));
+        });
+
+        if let Some((origin, _)) = interface {
+            site.skip(&origin, PORT);
+        }
         match server.take("service-name") {
-            Some((origin, name)) => results.push((origin.clone(), ppp.service(&origin, &name))),
+            Some((origin, name)) => {
+                site.or_skip(&origin, ppp.service(&origin, &name));
+            }
             None => ppp.accepts_any_service = true,
         }
-        for (origin, bytes) in ["max-mtu", "max-mru"].into_iter().filter_map(|key| server.take(key))
-        {
-            results.push((
-                origin.clone(),
-                if bytes == "auto" { Ok(()) } else { ppp.mtu(&origin, &bytes) },
-            ));
+        for key in ["max-mtu", "max-mru"] {
+            if let Some((origin, bytes)) = server.take(key)
+                && bytes != "auto"
+            {
+                site.or_skip(&origin, ppp.mtu(&origin, &bytes));
+            }
         }
+
         let all = (server.origin.clone(), "mschap2,chap,pap".to_owned());
         let (origin, protocols) = server.take("authentication").unwrap_or(all);
         protocol_lists.insert(BTreeSet::from_iter(
@@ -103,13 +119,10 @@ fn read_servers(router: &mut Router, site: &mut Site) -> Vec<(String, Origin, Op
             .into_iter()
             .filter(|name| protocols.split(',').any(|own| own == *name))
         {
-            results.push((origin.clone(), ppp.protocol(&origin, name)));
+            site.or_skip(&origin, ppp.protocol(&origin, name));
         }
         // One session for each host is our default.
         server.values.retain(|key, value| key != "one-session-per-host" || value != "yes");
-        for (origin, result) in results {
-            site.or_skip(&origin, result);
-        }
         server.skip_rest(site);
     }
     if protocol_lists.len() > 1 {
@@ -131,7 +144,8 @@ fn read_pool(router: &mut Router, site: &mut Site, profile: &mut Entry) -> Optio
         site.pools.push(pool);
     }
     let Some(at) = site.pools.iter().take(POOLS_MAX).position(|pool| pool.name == name) else {
-        return site.or_skip(&origin, Err("is not a pool that is taken"));
+        site.skip(&origin, "is not a pool that is taken");
+        return None;
     };
     if dns.is_some_and(|dns| dns != site.pools[at].dns) {
         site.skip(
@@ -146,9 +160,11 @@ fn read_pool(router: &mut Router, site: &mut Site, profile: &mut Entry) -> Optio
         // The profiles of a pool usually name the same IPv6 pools.
         let has_one =
             site.pools[at].ipv6.iter().any(|prefixes| prefixes.is_delegated == is_delegated);
-        if !has_one || router.ipv6_pools.contains_key(&name) {
-            let prefixes = site.or_skip(&origin, router.take_prefixes(&name, is_delegated));
-            site.pools[at].ipv6.extend(prefixes);
+        if has_one && !router.ipv6_pools.contains_key(&name) {
+            continue;
+        }
+        if let Some(prefixes) = site.or_skip(&origin, router.take_prefixes(&name, is_delegated)) {
+            site.pools[at].ipv6.push(prefixes);
         }
     }
     Some(name)
@@ -162,6 +178,7 @@ struct Profile {
     has_terms: bool,
 }
 
+/// Converts a profile to a plan. The address lists by which it blocks customers are added to `lists`.
 fn read_profile(
     router: &mut Router,
     site: &mut Site,
@@ -170,17 +187,19 @@ fn read_profile(
     lists: &mut BTreeMap<String, Origin>,
 ) -> Profile {
     let pool = read_pool(router, site, &mut profile);
+    // The fifth field of a `rate-limit` is the priority, whose default is 8.
     let has_priority = profile
         .get("rate-limit")
         .is_some_and(|text| text.split_whitespace().nth(4).is_some_and(|priority| priority != "8"));
     if has_priority {
         site.skip(&profile.origin_of("rate-limit"), "its priority has no equivalent");
     }
-    let has_rates = profile.get("rate-limit").is_some();
-    let Some(mut plan) = profile
-        .convert(site, "rate-limit", rates)
-        .or_else(|| (!has_rates).then(PlanConfig::default))
-    else {
+    let plan = if profile.get("rate-limit").is_some() {
+        profile.convert(site, "rate-limit", rates)
+    } else {
+        Some(PlanConfig::default())
+    };
+    let Some(mut plan) = plan else {
         site.note(format!(
             "The profile in line {} has no plan, so its customers get the pool's rate.",
             profile.origin.line
@@ -219,52 +238,36 @@ fn read_profile(
     Profile { pool, has_terms }
 }
 
-pub(super) fn read(router: &mut Router, site: &mut Site) {
-    let defaults = read_servers(router, site);
-    let in_use = BTreeSet::from_iter(defaults.iter().map(|(name, ..)| name));
-    let (mut profiles, mut lists) = (BTreeMap::new(), BTreeMap::new());
-    let mut entries = router.take(PROFILES);
-    // Where profiles share a pool, the server's own decides its gateway and DNS servers.
-    entries
-        .sort_by_key(|entry| !entry.values.get("name").is_some_and(|name| in_use.contains(name)));
-    for mut entry in entries {
-        let name = entry.text("name").unwrap_or_default();
-        let refusal = if defaults.is_empty() {
-            Some("there is no PPPoE server")
-        } else if router.tunnel_profiles.contains(&name) && !in_use.contains(&name) {
-            Some(TUNNEL)
-        } else if name.is_empty()
-            || name.len() > 255
-            || name.contains(|c: char| c == '"' || c.is_control())
-        {
-            Some("its name cannot be that of a plan")
-        } else {
-            (profiles.len() >= PLANS_MAX).then_some("is beyond the limit of 4,096 plans")
-        };
-        if site.or_skip(&entry.origin, refusal.map_or(Ok(()), Err)).is_some() {
-            let profile = read_profile(router, site, &name, entry, &mut lists);
-            profiles.insert(name, profile);
-        }
-    }
-    if let Some(origin) = lists.values().next() {
-        site.set(origin, &["walled_garden", "filters"], Vec::from_iter(lists.keys()));
-    }
-    if site.customers > 0 && profiles.values().any(|profile| profile.pool.is_some()) {
-        site.note("The plans have their profiles' pools. If the customer import asks, add --column 'profile pool=skip'.");
-    }
-    let pool_of =
-        |name: &String| profiles.get(name).and_then(|profile: &Profile| profile.pool.as_ref());
-    let has_one_pool = BTreeSet::from_iter(in_use.iter().map(|name| pool_of(name))).len() == 1;
+/// Whether a profile's name can be that of a plan.
+fn is_plan_name(name: &str) -> bool {
+    (1..=255).contains(&name.len()) && !name.contains(|c: char| c == '"' || c.is_control())
+}
+
+/// Makes the pool of each server's default profile a default pool, with that profile as its plan.
+fn apply_defaults(
+    site: &mut Site,
+    defaults: &[DefaultProfile],
+    profiles: &BTreeMap<String, Profile>,
+) {
+    let pools = defaults.iter().map(|default| profiles.get(&default.name)?.pool.as_ref());
+    // If all servers have the same pool, it need not be tied to their VLANs.
+    let has_one_pool = BTreeSet::from_iter(pools).len() == 1;
+
     let mut first_profiles = BTreeMap::new();
-    for (name, origin, vlan) in &defaults {
-        let Some(pool) = pool_of(name) else { continue };
-        if *first_profiles.entry(pool).or_insert(name) != name {
+    for DefaultProfile { name, origin, vlan } in defaults {
+        let Some(profile) = profiles.get(name) else { continue };
+        let Some(pool) = &profile.pool else { continue };
+        let is_first = *first_profiles.entry(pool).or_insert(name) == name;
+        if !is_first {
             site.skip(origin, "its pool has another server's default profile, so its customers need a plan of their own");
         }
-        make_default(&mut site.pools, pool, vlan.filter(|_| !has_one_pool));
+        make_default(&mut site.pools, pool, if has_one_pool { None } else { *vlan });
+        if !is_first || !profile.has_terms {
+            continue;
+        }
+
         // The pools that continue it serve the same subscribers.
-        let mut next =
-            Some(pool.clone()).filter(|_| first_profiles[pool] == name && profiles[name].has_terms);
+        let mut next = Some(pool.clone());
         while let Some(pool) = site
             .pools
             .iter_mut()
@@ -275,4 +278,37 @@ pub(super) fn read(router: &mut Router, site: &mut Site) {
             next.clone_from(&pool.next);
         }
     }
+}
+
+pub(super) fn read(router: &mut Router, site: &mut Site) {
+    let defaults = read_servers(router, site);
+    let in_use = BTreeSet::from_iter(defaults.iter().map(|default| &default.name));
+    let mut profiles = BTreeMap::new();
+    let mut lists = BTreeMap::new();
+    let mut entries = router.take(PROFILES);
+    // Where profiles share a pool, a server's default profile decides its gateway and DNS servers.
+    entries
+        .sort_by_key(|entry| !entry.values.get("name").is_some_and(|name| in_use.contains(name)));
+    for mut entry in entries {
+        let name = entry.text("name").unwrap_or_default();
+        if defaults.is_empty() {
+            site.skip(&entry.origin, "there is no PPPoE server");
+        } else if router.tunnel_profiles.contains(&name) && !in_use.contains(&name) {
+            site.skip(&entry.origin, TUNNEL);
+        } else if !is_plan_name(&name) {
+            site.skip(&entry.origin, "its name cannot be that of a plan");
+        } else if profiles.len() >= PLANS_MAX {
+            site.skip(&entry.origin, "is beyond the limit of 4,096 plans");
+        } else {
+            let profile = read_profile(router, site, &name, entry, &mut lists);
+            profiles.insert(name, profile);
+        }
+    }
+    if let Some(origin) = lists.values().next() {
+        site.set(origin, &["walled_garden", "filters"], Vec::from_iter(lists.keys()));
+    }
+    if site.customers > 0 && profiles.values().any(|profile| profile.pool.is_some()) {
+        site.note("The plans have their profiles' pools. If the customer import asks, add --column 'profile pool=skip'.");
+    }
+    apply_defaults(site, &defaults, &profiles);
 }

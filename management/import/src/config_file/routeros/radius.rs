@@ -7,6 +7,14 @@ use super::super::site::{Reason, Site, keyword, parse};
 use super::{AAA, Entry, INCOMING, RADIUS, Router, seconds};
 use api::types::config::{DhcpLogin, LoginOrder, ServiceName};
 
+/// Removes a port's property, and returns its value or else the `usual` port.
+fn take_port(entry: &mut Entry, property: &str, usual: u16) -> Result<u16, Reason> {
+    match entry.text(property) {
+        Some(port) => parse(&port),
+        None => Ok(usual),
+    }
+}
+
 /// Reads a server, if one of these services uses it.
 fn server(site: &mut Site, entry: &mut Entry, services: &[&str]) -> Result<RadiusServer, Reason> {
     let own = entry.text("service").unwrap_or_default();
@@ -22,10 +30,11 @@ fn server(site: &mut Site, entry: &mut Entry, services: &[&str]) -> Result<Radiu
     let address = parse(&entry.text("address").unwrap_or_default()).or(Err(NO_ADDRESS))?;
     let secret = entry.text("secret").ok_or("has no secret: use /export show-sensitive")?;
     let is_backup = entry.text("accounting-backup").is_some_and(|value| value == "yes");
-    let mut port = |property, usual| entry.text(property).map_or(Ok(usual), |port| parse(&port));
-    let authentication_port = port("authentication-port", AUTHENTICATION_PORT)?;
-    let accounting_port = port("accounting-port", ACCOUNTING_PORT)?;
-    entry.convert(site, "src-address", |_| Err::<(), _>(OLD_ADDRESS));
+    let authentication_port = take_port(entry, "authentication-port", AUTHENTICATION_PORT)?;
+    let accounting_port = take_port(entry, "accounting-port", ACCOUNTING_PORT)?;
+    if let Some((origin, _)) = entry.take("src-address") {
+        site.skip(&origin, OLD_ADDRESS);
+    }
     entry.skip_rest(site);
     Ok(RadiusServer {
         origin: entry.origin.clone(),
@@ -84,7 +93,7 @@ pub(super) fn read(router: &mut Router, site: &mut Site, dhcp_uses_radius: bool)
         site.require(&["radius", "formats", "dhcp_username"], "{mac:upper}");
     }
     if !services.is_empty() {
-        // Billing systems compare it as text.
+        // Billing systems compare the Calling-Station-Id as text, so it keeps RouterOS's upper case.
         site.require(&["radius", "formats", "calling_station_id"], "{mac:upper}");
         let lists = Vec::from_iter(router.blocked_lists.keys().take(32).map(|list| keyword(list)));
         if !lists.is_empty() {

@@ -22,8 +22,13 @@ struct Rule<'a> {
     external: &'a str,
 }
 
-/// The ranges of a pool, and its block size.
-type CgnatPool = (Vec<Ipv4Range>, Option<u16>);
+/// An internal or external pool of CGNAT.
+#[derive(Default)]
+struct CgnatPool {
+    ranges: Vec<Ipv4Range>,
+    /// The number of ports for one subscriber.
+    ports: Option<u16>,
+}
 
 #[derive(Default)]
 struct Reader<'a> {
@@ -43,7 +48,7 @@ impl<'a> Rule<'a> {
                 self.translation = self.translation.or(Some(Translation::Masquerade))
             }
             ["outbound-interface", .., name] => {
-                self.interface = Some(name.to_owned()).filter(|name| name != "any")
+                self.interface = if name == "any" { None } else { Some(name.to_owned()) }
             }
             ["description" | "log", ..] | ["protocol", "all"] | ["translation", "options", ..] => {}
             ["translation", "address", text] => {
@@ -68,35 +73,42 @@ impl<'a> Reader<'a> {
                 rule.reason = rule.reason.or(reason);
             }
             ["cgnat", "pool", kind, name, "range", text, ..] => {
-                self.pools.entry((kind, name)).or_default().0.push(addresses(text)?);
+                self.pools.entry((kind, name)).or_default().ranges.push(addresses(text)?);
             }
             ["cgnat", "pool", kind, name, "per-user-limit", "port", count] => {
-                self.pools.entry((kind, name)).or_default().1 = Some(parse(count)?);
+                self.pools.entry((kind, name)).or_default().ports = Some(parse(count)?);
             }
             _ => return Err(UNSUPPORTED),
         }
         Ok(())
     }
 
+    /// Returns the internal or external pool that a CGNAT rule names.
+    fn pool(&self, kind: &'a str, name: &'a str) -> Result<&CgnatPool, Reason> {
+        match self.pools.get(&(kind, name)) {
+            Some(pool) if (1..=64).contains(&pool.ranges.len()) => Ok(pool),
+            Some(_) | None => Err("each of its pools needs 1 to 64 ranges"),
+        }
+    }
+
     /// Returns a rule with the addresses of its pools.
     fn resolve(&self, site: &mut Site, rule: &Rule<'a>) -> Result<SourceNat, Reason> {
-        rule.reason.map_or(Ok(()), Err)?;
-        let (origins, interface) = (rule.origins.clone(), rule.interface.clone());
+        if let Some(reason) = rule.reason {
+            return Err(reason);
+        }
+        let origins = rule.origins.clone();
+        let interface = rule.interface.clone();
+
+        // A rule without pools is plain source NAT.
         if rule.internal.is_empty() && rule.external.is_empty() {
-            let (sources, translation) =
-                (rule.sources.clone(), rule.translation.ok_or("translates no address")?);
+            let sources = rule.sources.clone();
+            let translation = rule.translation.ok_or("translates no address")?;
             return Ok(SourceNat { origins, sources, interface, translation, ports: rule.ports });
         }
-        let pool = |kind, name| {
-            let pool = self
-                .pools
-                .get(&(kind, name))
-                .filter(|(ranges, _)| (1..=64).contains(&ranges.len()));
-            pool.cloned().ok_or("each of its pools needs 1 to 64 ranges")
-        };
-        let ((sources, _), (ranges, ports)) =
-            (pool("internal", rule.internal)?, pool("external", rule.external)?);
-        let ranges = merged(ranges);
+
+        let sources = self.pool("internal", rule.internal)?.ranges.clone();
+        let external = self.pool("external", rule.external)?;
+        let ranges = merged(external.ranges.clone());
         if ranges.len() > 1 {
             site.skip(&origins[0], "only the largest of its public ranges is taken");
         }
@@ -104,7 +116,8 @@ impl<'a> Reader<'a> {
             ranges.into_iter().max_by_key(|range| range.count()).ok_or(UNSUPPORTED)?,
         );
         // 2,000 ports are VyOS's default.
-        Ok(SourceNat { origins, sources, interface, translation, ports: ports.or(Some(2000)) })
+        let ports = external.ports.or(Some(2000));
+        Ok(SourceNat { origins, sources, interface, translation, ports })
     }
 }
 
@@ -122,7 +135,11 @@ pub(super) fn read(site: &mut Site, statements: &[Statement]) {
     for rule in reader.rules.values() {
         match reader.resolve(site, rule) {
             Ok(nat) => site.nat.push(nat),
-            Err(reason) => rule.origins.iter().for_each(|origin| site.skip(origin, reason)),
+            Err(reason) => {
+                for origin in &rule.origins {
+                    site.skip(origin, reason);
+                }
+            }
         }
     }
 }

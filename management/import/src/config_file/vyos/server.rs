@@ -74,7 +74,8 @@ impl Reader<'_> {
         if !self.daemon.has_radius {
             return Err("the authentication mode is not radius");
         }
-        let (origin, shaper) = (self.origin.clone(), &mut self.daemon.shaper);
+        let origin = self.origin.clone();
+        let shaper = &mut self.daemon.shaper;
         match *path {
             ["server", address, ref rest @ ..] => self.radius_server(address, rest)?,
             ["dynamic-author" | "dae-server", "key" | "secret", secret] => {
@@ -118,6 +119,7 @@ impl Reader<'_> {
 
     fn ip_pool(&mut self, path: &[&str]) -> Result<(), Reason> {
         let (name, key, value) = match *path {
+            // `read` has looked up the start already.
             ["start", _] => return Ok(()),
             [key @ ("stop" | "subnet"), value] => ("", key, value),
             ["name", name, key, value] | [name, key, value] => (name, key, value),
@@ -131,9 +133,10 @@ impl Reader<'_> {
             "stop" => {
                 let addresses =
                     Ipv4Range { first: self.start.ok_or(INVALID)?, last: parse(value)? };
-                pool.ranges.push(
-                    Some(addresses).filter(|range| range.first <= range.last).ok_or(INVALID)?,
-                );
+                if addresses.first > addresses.last {
+                    return Err(INVALID);
+                }
+                pool.ranges.push(addresses);
             }
             "range" | "subnet" => pool.ranges.push(range(value)?),
             "next-pool" => pool.next = Some(value.to_owned()),
@@ -165,7 +168,8 @@ impl Reader<'_> {
     }
 
     fn pppoe(&mut self, path: &[&str]) -> Result<(), Reason> {
-        let (origin, ppp) = (&self.origin, &mut self.daemon.ppp);
+        let origin = &self.origin;
+        let ppp = &mut self.daemon.ppp;
         match *path {
             ["access-concentrator", name] => {
                 self.site.ac_name = Some((origin.clone(), name.to_owned()))
@@ -198,7 +202,8 @@ impl Reader<'_> {
     }
 
     fn l2tp(&mut self, path: &[&str]) -> Result<(), Reason> {
-        let (origin, lns) = (&self.origin, self.daemon.lns.get_or_insert_default());
+        let origin = &self.origin;
+        let lns = self.daemon.lns.get_or_insert_default();
         match *path {
             ["outside-address", _] => return Err(OLD_ENDPOINT),
             ["lns", "shared-secret", secret] => {
@@ -213,7 +218,8 @@ impl Reader<'_> {
     }
 
     fn statement(&mut self, path: &[&str]) -> Result<(), Reason> {
-        let (origin, is_pppoe) = (self.origin.clone(), self.service == ServiceName::Pppoe);
+        let origin = self.origin.clone();
+        let is_pppoe = self.service == ServiceName::Pppoe;
         match *path {
             ["authentication", "mode", "noauth"] if is_pppoe => {
                 return Err("PPPoE always needs a known user");
@@ -227,8 +233,8 @@ impl Reader<'_> {
             ["client-ipv6-pool", ref rest @ ..] => self.ipv6_pool(rest)?,
             ["default-pool", name] => self.server.pool = name.to_owned(),
             ["default-ipv6-pool", name] => {
-                (self.server.ipv6_pool, self.server.delegated_pool) =
-                    (name.to_owned(), name.to_owned());
+                self.server.ipv6_pool = name.to_owned();
+                self.server.delegated_pool = name.to_owned();
             }
             ["gateway-address" | "local-ip", address] if is_pppoe => {
                 self.daemon.gateway = Some(parse(address)?)
@@ -260,20 +266,20 @@ impl Reader<'_> {
         let mut servers = Vec::from_iter(self.radius_servers.into_values());
         servers.sort_by_key(|(server, _)| server.origin.line);
         for (server, is_disabled) in servers {
-            match (is_disabled, &*server.secret) {
-                (true, _) => self.site.skip(&server.origin, DISABLED),
+            if is_disabled {
+                self.site.skip(&server.origin, DISABLED);
+            } else if is_masked(&server.secret) {
                 // `show configuration` hides secrets.
-                (false, secret) if is_masked(secret) => {
-                    self.site
-                        .skip(&server.origin, "has no secret: use `show configuration commands`");
-                }
-                (false, _) => self.daemon.radius_servers.push(server),
+                self.site.skip(&server.origin, "has no secret: use `show configuration commands`");
+            } else {
+                self.daemon.radius_servers.push(server);
             }
         }
         if let Some(coa) = self.daemon.coa.take_if(|coa| is_masked(&coa.secret)) {
             self.site.skip(&coa.origin, "has no secret: use `show configuration commands`");
         }
-        // VyOS's defaults differ from ours.
+
+        // VyOS's defaults differ from ours: a new session replaces the user's old one, and CoA uses port 1700.
         let is_beside_pppoe =
             self.daemon.lns.is_some() && self.site.services.contains(&ServiceName::Pppoe);
         if self.service == ServiceName::Pppoe && !self.has_session_control && !is_beside_pppoe {
@@ -283,15 +289,18 @@ impl Reader<'_> {
         if self.daemon.coa.is_some() && !self.site.has(&["radius", "coa", "port"]) {
             self.site.set(first, &["radius", "coa", "port"], 1700);
         }
-        if let Some(name) =
-            self.first_named_pool.filter(|_| !self.daemon.pools.contains_key(&self.server.pool))
+
+        if !self.daemon.pools.contains_key(&self.server.pool)
+            && let Some(name) = self.first_named_pool
         {
             self.server.pool = name;
         }
         if let Some(lns) = &mut self.daemon.lns {
             lns.allow_all(first);
-            lns.own_pool = is_beside_pppoe.then(|| self.server.pool.clone());
+            lns.own_pool = if is_beside_pppoe { Some(self.server.pool.clone()) } else { None };
         }
+
+        // L2TP and PPPoE share their logins. If only one of them uses RADIUS, local users must be admitted too.
         let has_both_logins =
             is_beside_pppoe && self.daemon.has_radius != self.site.has(&["radius", "login"]);
         self.daemon.servers.insert(self.service, self.server);
@@ -302,26 +311,30 @@ impl Reader<'_> {
     }
 }
 
+/// Returns the value of the first statement that sets `keys`.
+fn value_of<'a>(paths: &[Vec<&'a str>], keys: [&str; 2]) -> Option<&'a str> {
+    paths.iter().find(|path| path.len() == 3 && path[..2] == keys).map(|path| path[2])
+}
+
 /// Reads the statements of one server.
 pub(super) fn read(site: &mut Site, service: ServiceName, statements: &[Statement]) {
     let Some(first) = statements.first() else { return };
     let paths = Vec::from_iter(statements.iter().map(|statement| words(&statement.path[1..])));
-    let value = |keys: [&str; 2]| {
-        paths.iter().find(|path| path.len() == 3 && path[..2] == keys).map(|path| path[2])
-    };
-    let mode = value(["authentication", "mode"]).unwrap_or("local");
+    // Settings that change the meaning of other statements are looked up first, since they may come later in the file.
+    let mode = value_of(&paths, ["authentication", "mode"]).unwrap_or("local");
     let mut reader = Reader {
         site,
         service,
         daemon: Daemon {
             has_radius: mode == "radius",
             is_open: mode == "noauth",
-            lns: (first.path[0] == LNS).then(Lns::default),
+            lns: if first.path[0] == LNS { Some(Lns::default()) } else { None },
             ..Daemon::default()
         },
         server: Server { has_ipv6: service == ServiceName::Dhcp, ..Server::default() },
         origin: Origin::default(),
-        start: value(["client-ip-pool", "start"]).and_then(|address| address.parse().ok()),
+        start: value_of(&paths, ["client-ip-pool", "start"])
+            .and_then(|address| address.parse().ok()),
         first_named_pool: None,
         radius_servers: BTreeMap::new(),
         has_rate_limit: paths.iter().any(|path| path.ends_with(&["rate-limit", "enable"])),
