@@ -92,20 +92,29 @@ pub struct PresentColumns {
 /// Returns the titles for a table whose first row is a customer.
 fn implied_titles(table: &Table, options: &Options) -> Option<Row> {
     let first = table.rows.first()?;
-    let is_batch = |row: &Row| row.cell(1).starts_with(cells::CLEARTEXT);
-    if first.cells().len() == BATCH_TITLES.len()
-        && (is_batch(first) || first.cell(2).contains('@'))
-        && table.rows.iter().any(is_batch)
-    {
+    let is_batch = first.cells().len() == BATCH_TITLES.len()
+        && (has_batch_password(first) || first.cell(2).contains('@'))
+        && table.rows.iter().any(has_batch_password);
+    if is_batch {
         return Some(Row::new(first.line, BATCH_TITLES));
     }
-    // Titles in an unknown language must not become a customer with an obvious password.
-    let is_login = |(at, cell): (usize, &str)| {
+
+    // Titles in an unknown language must not become a customer with an obvious password. So the username or password
+    // that an option points to must have a character that titles lack.
+    let is_customer = first.cells().enumerate().any(|(at, cell)| {
         matches!(options.field("", at), Some(Field::Username | Field::Password))
             && cell.contains(|c: char| c.is_ascii_digit() || c == '@')
-    };
+    });
+    if !is_customer {
+        return None;
+    }
     let titles = (1..=first.cells().len()).map(|number| format!("column {number}"));
-    first.cells().enumerate().any(is_login).then(|| Row::new(first.line, titles))
+    Some(Row::new(first.line, titles))
+}
+
+/// Whether a row has a password in the notation of a batch file.
+fn has_batch_password(row: &Row) -> bool {
+    row.cell(1).starts_with(cells::CLEARTEXT)
 }
 
 /// Detects the format of a file and parses it.
@@ -137,7 +146,8 @@ fn parse(text: &str, options: &Options) -> Result<Sheet, ApiError> {
         ));
     };
     let sheet = radcheck::by_user(Sheet::new(&titles, table.rows))?;
-    sheet::check_count(sheet.rows.len()).map(|()| sheet)
+    sheet::check_count(sheet.rows.len())?;
+    Ok(sheet)
 }
 
 /// Returns the code page in which the start of a file has a Russian title of usernames or passwords.
@@ -165,7 +175,7 @@ pub fn fill_missing(
 ) {
     let Some(existing) = existing else { return };
     let is_cleared = present_columns.rates && request.rate_down.or(request.rate_up).is_none();
-    if let Some(rate) = existing.rate.filter(|_| !is_cleared) {
+    if !is_cleared && let Some(rate) = existing.rate {
         request.rate_down.get_or_insert(rate.down_bps);
         request.rate_up.get_or_insert(rate.up_bps);
     }
@@ -204,11 +214,13 @@ impl CustomerFile {
             present_columns: columns.present(&sheet),
             ..Self::default()
         };
+        // The rows are read only if every column has a meaning.
         if file.errors.is_empty() {
             let shifted = shifted.into_iter().take(ERRORS_MAX);
             file.errors.extend(shifted.map(|line| line_error(line, "", sheet::SHIFTED.to_owned())));
             file.read_rows(&sheet.rows, &columns, &options);
         }
+        // An empty list removes a customer's routes, whereas no list would keep them.
         if columns.decides(&sheet, Field::Routes) {
             for row in &mut file.rows {
                 row.request.routes.get_or_insert_default();
@@ -230,7 +242,8 @@ impl CustomerFile {
                 Err(errors) => self.errors.extend(errors),
             }
             if self.errors.len() >= ERRORS_MAX {
-                return self.errors.truncate(ERRORS_MAX);
+                self.errors.truncate(ERRORS_MAX);
+                return;
             }
         }
     }

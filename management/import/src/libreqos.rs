@@ -31,7 +31,8 @@ pub(super) fn megabits(text: &str) -> Option<u64> {
         return parse_rate(&format!("{text}M")).or_else(|_| parse_rate(text)).ok();
     };
     let bps = parse_rate(&format!("{:.0}k", mbps * 1000.0)).ok()?;
-    (bps > 0 || mbps == 0.0).then_some(bps)
+    // A tiny rate must not be rounded to 0, which means that there is none.
+    if bps > 0 || mbps == 0.0 { Some(bps) } else { None }
 }
 
 /// Whether a line is a comment. A spreadsheet puts one that has the separator in quotes.
@@ -39,17 +40,24 @@ fn is_comment(line: &str) -> bool {
     line.trim_start().trim_start_matches('"').starts_with('#')
 }
 
+/// Whether a line is the header of a `ShapedDevices.csv`.
+fn is_header(line: &str) -> bool {
+    let key = title_key(line);
+    // Version 1.1 has the column `AP`.
+    key.contains("downloadmin") && (key.contains("parentnode") || key.starts_with("idap"))
+}
+
 /// Returns a `ShapedDevices.csv` with empty lines in place of its comments, or `None` for another file.
 pub(super) fn shaped_devices(text: &str) -> Option<String> {
-    let is_header = |line: &str| {
-        let key = title_key(line);
-        // Version 1.1 has the column `AP`.
-        key.contains("downloadmin") && (key.contains("parentnode") || key.starts_with("idap"))
-    };
     let lines = text.lines().filter(|line| !is_comment(line) && !title_key(line).is_empty());
     // The file of a spreadsheet may have the header after `sep=` or a title.
-    lines.take(FIRST_LINES).find(|line| is_header(line))?;
-    let (mut rows, mut is_in_quotes) = (String::with_capacity(text.len()), false);
+    if !lines.take(FIRST_LINES).any(is_header) {
+        return None;
+    }
+
+    let mut rows = String::with_capacity(text.len());
+    // A line inside a quoted cell is never a comment.
+    let mut is_in_quotes = false;
     for line in text.lines() {
         if is_in_quotes || !is_comment(line) {
             rows += line;

@@ -49,21 +49,32 @@ pub(super) fn encoding(name: Option<&str>) -> Result<Option<&'static Encoding>, 
 
 /// Splits a line into words, with pppd's quotes and backslashes, up to a comment. Returns `None` for an open quote.
 pub(super) fn words(line: &str) -> Option<Vec<String>> {
-    let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
+    let mut words = Vec::new();
+    let mut word: Option<String> = None;
+    let mut quote = None;
     let mut chars = line.chars();
-    while let Some(c) = chars.next().filter(|_| words.len() < WORDS_MAX) {
+    while words.len() < WORDS_MAX
+        && let Some(c) = chars.next()
+    {
         match (c, quote) {
             ('\\', _) => word.get_or_insert_default().extend(chars.next()),
             (_, Some(open)) if c == open => quote = None,
             ('"' | '\'', None) => {
+                // Empty quotes are a word too.
                 word.get_or_insert_default();
                 quote = Some(c);
             }
             ('#', None) if word.is_none() => break,
-            (_, None) if c.is_whitespace() => words.extend(word.take()),
+            (_, None) if c.is_whitespace() => {
+                if let Some(word) = word.take() {
+                    words.push(word);
+                }
+            }
             _ => word.get_or_insert_default().push(c),
         }
     }
-    words.extend(word);
-    quote.is_none().then_some(words)
+    if let Some(word) = word {
+        words.push(word);
+    }
+    if quote.is_none() { Some(words) } else { None }
 }

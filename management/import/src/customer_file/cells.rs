@@ -153,7 +153,7 @@ pub(super) fn dates(cell: &str) -> Vec<i64> {
         // A time of day may follow.
         let (parsed, _) = BrokenDownTime::parse_prefix(format, &text).ok()?;
         let days = parsed.to_date().ok()?.duration_since(EPOCH).as_hours() / 24;
-        (days >= 0).then_some(days)
+        if days >= 0 { Some(days) } else { None }
     });
     readings.collect()
 }
@@ -193,17 +193,23 @@ fn join(text: &mut Option<String>, separator: &str, cell: &str) {
     text.push_str(cell);
 }
 
+fn strictness(state: UserState) -> u8 {
+    match state {
+        UserState::Active => 0,
+        UserState::Restricted => 1,
+        UserState::Suspended => 2,
+    }
+}
+
 impl Draft {
     /// Sets the state, unless another column has set a stricter one.
     fn restrict_to(&mut self, state: UserState) {
-        let strictness = |state: &UserState| match state {
-            UserState::Active => 0,
-            UserState::Restricted => 1,
-            UserState::Suspended => 2,
-        };
-        self.request.state = self.request.state.into_iter().chain([state]).max_by_key(strictness);
+        if self.request.state.is_none_or(|earlier| strictness(earlier) < strictness(state)) {
+            self.request.state = Some(state);
+        }
     }
 
+    /// Reads one state. The option `--state` takes precedence over the built-in words, and may skip the row.
     fn state(&mut self, cell: &str, column: &Column, options: &Options) -> Result<(), CellError> {
         let is_inverted = column.field == Some(Field::Suspended);
         let flag = column.flag(cell);
@@ -245,10 +251,11 @@ impl Draft {
         }
         let key = title_key(name);
         self.request.plan = Some(options.plans.get(&key).map_or(name, String::as_str).to_owned());
-        match (words::is_debtors_plan(name), options.states.contains_key(&key)) {
-            (true, true) => self.state(name, column, options)?,
-            (is_debtors_plan, _) => self.has_debtors_plan = is_debtors_plan,
+        let is_debtors_plan = words::is_debtors_plan(name);
+        if is_debtors_plan && options.states.contains_key(&key) {
+            return self.state(name, column, options);
         }
+        self.has_debtors_plan = is_debtors_plan;
         Ok(())
     }
 
@@ -262,7 +269,7 @@ impl Draft {
                 "depends on the file's encoding: name it, as in --encoding windows-1252",
             ));
         }
-        self.request.password = Some(Secret::new(text)).filter(|_| !text.is_empty());
+        self.request.password = if text.is_empty() { None } else { Some(Secret::new(text)) };
         Ok(())
     }
 
@@ -295,13 +302,18 @@ impl Draft {
 
     /// Reads a minimum rate. Megabits are rounded as in the names of the plans that hold them.
     fn guarantee(&mut self, cell: &str, column: &Column) -> Result<(), CellError> {
-        let bps = match megabits(cell).filter(|_| column.unit == Some("M")) {
+        let rounded = if column.unit == Some("M") { megabits(cell) } else { None };
+        let bps = match rounded {
             Some(bps) => bps,
             None if is_blank(cell) => 0,
             None => rate(cell, column)?,
         };
-        let Rate { down_bps, up_bps } = self.guarantee.get_or_insert_default();
-        *(if column.field == Some(Field::GuaranteedDown) { down_bps } else { up_bps }) = bps;
+        let guarantee = self.guarantee.get_or_insert_default();
+        if column.field == Some(Field::GuaranteedDown) {
+            guarantee.down_bps = bps;
+        } else {
+            guarantee.up_bps = bps;
+        }
         Ok(())
     }
 
@@ -323,17 +335,21 @@ impl Draft {
         column: &Column,
         options: &Options,
     ) -> Result<(), CellError> {
-        let (cell, field) = (row.cell(at), column.field.unwrap_or(Field::Skip));
+        let cell = row.cell(at);
+        let field = column.field.unwrap_or(Field::Skip);
         if field != Field::Skip && options.is_encoding_guessed && is_garbled(cell) {
             return Err(CellError::Other(
                 "is not Western European text: name the file's encoding, as in --encoding windows-1251",
             ));
         }
-        let text = if matches!(cell, "NULL" | "\\N") { "" } else { cell };
+
+        // Exports of databases write these for a missing value.
+        let is_null = matches!(cell, "NULL" | "\\N");
+        let text = if is_null { "" } else { cell };
         let request = &mut self.request;
         match field {
             Field::Username => cell.clone_into(&mut self.username),
-            Field::Password if text != cell => {}
+            Field::Password if is_null => {}
             Field::Password | Field::ClearPassword => {
                 if field == Field::Password {
                     check_clear_text(cell, &column.option_name)?;
@@ -359,10 +375,14 @@ impl Draft {
             Field::RateDown => request.rate_down = Some(rate(cell, column)?),
             Field::RateUp => request.rate_up = Some(rate(cell, column)?),
             Field::RateDownUp => {
-                (request.rate_down, request.rate_up) = Some(rate_pair(cell, column)?).unzip()
+                let (down_bps, up_bps) = rate_pair(cell, column)?;
+                request.rate_down = Some(down_bps);
+                request.rate_up = Some(up_bps);
             }
             Field::RateUpDown => {
-                (request.rate_up, request.rate_down) = Some(rate_pair(cell, column)?).unzip()
+                let (up_bps, down_bps) = rate_pair(cell, column)?;
+                request.rate_down = Some(down_bps);
+                request.rate_up = Some(up_bps);
             }
             Field::PlanRate => {
                 let (up_bps, down_bps) = rate_pair(cell, column)?;
@@ -383,17 +403,29 @@ impl Draft {
     }
 }
 
-/// Whether a cell may be a password that stray or missing separators have moved. Unlike a state or rate, no other row
-/// has it. A row that is too long has been refused, so one that has moved must also lack cells.
+/// Whether the cells of a row are in their own columns, as far as the file shows. A row that is too long has been
+/// refused, so a row whose cells have moved must also lack cells.
+fn is_in_place(row: &Row, columns: &[Column], rows: &[Row]) -> bool {
+    let width = columns.len();
+    rows.len() > 1
+        && !row.has_split_text
+        && row.cells().len() >= width
+        && rows.iter().all(|other| other.cells().len() >= width)
+}
+
+/// Whether a cell may be a password that stray or missing separators have moved.
 pub(super) fn may_be_password(row: &Row, at: usize, columns: &[Column], rows: &[Row]) -> bool {
-    let is_complete = |row: &Row| row.cells().len() >= columns.len();
-    let is_in_place = || {
-        rows.len() > 1 && !row.has_split_text && is_complete(row) && rows.iter().all(is_complete)
-    };
-    // One stray and one missing separator leave no trace.
-    let is_within_reach = |other: usize| other != at && (other.abs_diff(at) == 1 || !is_in_place());
-    columns.iter().enumerate().any(|(other, column)| column.is_password() && is_within_reach(other))
-        && rows.iter().filter(|other| other.cell(at) == row.cell(at)).nth(1).is_none()
+    let is_within_reach = columns.iter().enumerate().any(|(other, column)| {
+        // One stray and one missing separator leave no trace, so the next column is always within reach.
+        column.is_password()
+            && other != at
+            && (other.abs_diff(at) == 1 || !is_in_place(row, columns, rows))
+    });
+    if !is_within_reach {
+        return false;
+    }
+    // Unlike a state or a rate, a password is in no second row.
+    rows.iter().filter(|other| other.cell(at) == row.cell(at)).nth(1).is_none()
 }
 
 /// Returns the customer in one of `rows`; `None` if the row is left out. A device of LibreQoS, for which the MAC address
@@ -404,9 +436,12 @@ pub(super) fn customer(
     Columns(columns): &Columns,
     options: &Options,
 ) -> Result<Option<CustomerRow>, Vec<FieldError>> {
-    let (mut draft, mut failed) = (Draft::default(), Vec::new());
+    let mut draft = Draft::default();
+    let mut failed = Vec::new();
     for (at, column) in columns.iter().enumerate() {
-        failed.extend(draft.read(row, at, column, options).err().map(|error| (at, error)));
+        if let Err(error) = draft.read(row, at, column, options) {
+            failed.push((at, error));
+        }
     }
     let Draft { mut username, request, plan_rate, guarantee, has_debtors_plan, is_skipped } = draft;
     if is_skipped {
@@ -417,6 +452,7 @@ pub(super) fn customer(
         let message = if is_secret { error.without_value() } else { error.to_string() };
         line_error(row.line, &columns[at].title, message)
     }));
+    // Only the files of LibreQoS have minimum rates.
     if guarantee.is_some() && username.parse() == Ok(crate::libreqos::NO_MAC) {
         username.clear();
     }

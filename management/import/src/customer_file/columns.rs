@@ -23,21 +23,31 @@ const VALUES_EXAMINED: usize = 500;
 /// Maximum length of a column's example.
 const EXAMPLE_CHARS_MAX: usize = 60;
 
+/// Returns the field that an option or else the built-in titles give to a normalised title.
+fn field_of_title(key: &str, options: &Options) -> Option<Field> {
+    if let Some(field) = options.columns.get(key) {
+        return Some(*field);
+    }
+    let (name, _) = split_unit(key);
+    Field::ALL.iter().copied().find(|field| field.has_title(name))
+}
+
 /// Returns whether a row is the header: it needs a username title and, if it has several cells, another known title.
 /// One match is not enough, because a password could be `name`.
 pub(super) fn is_header(keys: &[String], options: &Options) -> bool {
-    let field = |key: &String| {
-        let name = split_unit(key).0;
-        let has_title = |field: &Field| field.has_title(name);
-        options.columns.get(key).copied().or_else(|| Field::ALL.iter().copied().find(has_title))
-    };
-    let fields: Vec<Field> = keys.iter().filter_map(field).collect();
     let is_named = keys.iter().any(|key| options.columns.get(key) == Some(&Field::Username));
-    let has_other = fields.iter().any(|field| *field != Field::Username)
-        || (0..keys.len())
-            .any(|at| options.field("", at) == Some(Field::Password) && field(&keys[at]).is_none());
+    if is_named {
+        return true;
+    }
+    let fields: Vec<Field> = keys.iter().filter_map(|key| field_of_title(key, options)).collect();
+    let has_other = fields.iter().any(|field| *field != Field::Username);
+    // An option may name the passwords' column by its number, since its title is unknown.
+    let has_numbered_password = keys.iter().enumerate().any(|(at, key)| {
+        options.field("", at) == Some(Field::Password) && field_of_title(key, options).is_none()
+    });
     let is_radcheck = keys.iter().any(|key| key == "attribute");
-    is_named || fields.contains(&Field::Username) && (keys.len() == 1 || has_other || is_radcheck)
+    fields.contains(&Field::Username)
+        && (keys.len() == 1 || has_other || has_numbered_password || is_radcheck)
 }
 
 /// A column with a known meaning.
@@ -59,7 +69,10 @@ impl Column {
     pub(super) fn flag(&self, cell: &str) -> Option<bool> {
         let is_yes = matches!(cell, "s" | "S" | "x" | "X")
             && (self.is(Field::Suspended) || is_among(YES_OR_NO, &self.key));
-        words::flag(cell).or(is_yes.then_some(true))
+        match words::flag(cell) {
+            None if is_yes => Some(true),
+            flag => flag,
+        }
     }
 
     pub(super) fn is_password(&self) -> bool {
@@ -89,14 +102,19 @@ fn unit_of(title: &str, is_own_list: bool) -> Option<&'static str> {
     let key = title_key(title);
     let (name, unit) = split_unit(&key);
     // `MB/s` is bytes.
-    let is_bytes = title.contains("B/s") || title.contains("Bps");
-    unit.filter(|_| !is_bytes).or(match name {
-        _ if is_bytes => None,
+    if title.contains("B/s") || title.contains("Bps") {
+        return None;
+    }
+    if unit.is_some() {
+        return unit;
+    }
+    match name {
         "ratedown" | "rateup" | "mikrotikratelimit" | "profileratelimit" => Some("bit"),
         "wisprbandwidthmaxdown" | "wisprbandwidthmaxup" => Some("bit"),
         "pppddownstreamspeedlimit" | "pppdupstreamspeedlimit" => Some("k"),
-        _ => is_own_list.then_some("bit"),
-    })
+        _ if is_own_list => Some("bit"),
+        _ => None,
+    }
 }
 
 impl Columns {
@@ -104,21 +122,24 @@ impl Columns {
     pub(super) fn of(sheet: &Sheet, options: &Options) -> (Self, Vec<FieldError>) {
         let keys: Vec<String> = sheet.titles.iter().map(|title| title_key(title)).collect();
         let is_own_list = keys.iter().take(OWN_LIST.len()).eq(OWN_LIST);
-        let column = |(at, title): (usize, &String)| {
-            // `rate_down` implies bit/s, unless the caller says otherwise.
-            let is_own = matches!(&*keys[at], "ratedown" | "rateup");
-            let given = options.rate_unit;
-            let unit = given.filter(|_| is_own).or(unit_of(title, is_own_list)).or(given);
-            Column {
+        let mut this = Self(Vec::new());
+        for (at, title) in sheet.titles.iter().enumerate() {
+            let implied = unit_of(title, is_own_list);
+            let unit = match keys[at].as_str() {
+                // `rate_down` implies bit/s, unless the caller says otherwise.
+                "ratedown" | "rateup" => options.rate_unit.or(implied),
+                _ => implied.or(options.rate_unit),
+            };
+            this.0.push(Column {
                 title: title.clone(),
                 key: keys[at].clone(),
                 option_name: sheet.option_name(at),
                 is_checkbox: false,
                 field: options.field(&keys[at], at),
                 unit,
-            }
-        };
-        let mut this = Self(sheet.titles.iter().enumerate().map(column).collect());
+            });
+        }
+
         this.assign_by_title(sheet, &keys);
         for (at, column) in this.0.iter_mut().enumerate().filter(|(_, c)| c.is(Field::State)) {
             let filled =
@@ -132,6 +153,7 @@ impl Columns {
         (this, errors)
     }
 
+    /// Gives each field the first free column that has one of its titles, least ambiguous title first.
     fn assign_by_title(&mut self, sheet: &Sheet, keys: &[String]) {
         let names = Vec::from_iter(keys.iter().map(|key| split_unit(key).0));
         for &field in Field::ALL {
@@ -139,10 +161,12 @@ impl Columns {
                 // Both parts of a name are used, but not in addition to the whole.
                 let joins =
                     matches!(field, Field::State | Field::Suspended) || is_among(LAST_NAMES, title);
-                let is_free = joins || !self.has(field);
+                if !joins && self.has(field) {
+                    continue;
+                }
                 let at =
                     (0..keys.len()).find(|at| names[*at] == title && self.0[*at].field.is_none());
-                let Some(at) = at.filter(|_| is_free) else { continue };
+                let Some(at) = at else { continue };
                 if self.fits(field, title, &values(sheet, at)) {
                     self.0[at].field = Some(field);
                 }
@@ -160,6 +184,7 @@ impl Columns {
                 || self.has(Field::RateUp)
                 || values.iter().any(is_pair));
         }
+        // "Address" may also be the postal address.
         let is_street = |cell: &&str| cell.contains(char::is_alphabetic) && !is_ip(cell);
         title != "address" || values.is_empty() || !values.iter().all(is_street)
     }
@@ -167,13 +192,14 @@ impl Columns {
     /// Skips the columns without a field, unless they may matter.
     fn skip_the_rest(&mut self, sheet: &Sheet) -> Vec<FieldError> {
         let mut errors = Vec::new();
-        // The other password is then that of a customer portal.
+        // Beside a PPP password, any other password is that of a customer portal.
         let has_ppp_password =
             self.0.iter().any(|column| column.is_password() && column.key.contains("ppp"));
         let rest = self.0.iter_mut().enumerate().filter(|(_, column)| column.field.is_none());
         for (at, Column { title, key, option_name, field, .. }) in rest {
             let is_spare = has_ppp_password && Field::Password.has_title(key);
-            match Doubt::of(title, &values(sheet, at)).filter(|_| !is_spare) {
+            let doubt = if is_spare { None } else { Doubt::of(title, &values(sheet, at)) };
+            match doubt {
                 Some(doubt) => {
                     errors.push(line_error(sheet.line, title, doubt.message(option_name)))
                 }
@@ -188,39 +214,45 @@ impl Columns {
         if self.has(Field::State) || self.has(Field::Suspended) {
             return Vec::new();
         }
-        let blocks =
-            |cell: &&str| words::state(cell).is_some_and(|state| state != UserState::Active);
-        let doubted = self.0.iter().enumerate().filter(|(at, column)| {
-            Field::Note.has_title(&column.key)
-                && options.field(&column.key, *at).is_none()
-                && values(sheet, *at).iter().any(blocks)
-        });
-        let error = |(_, Column { title, option_name, .. }): (usize, &Column)| {
-            let why = format!(
-                "may hold a state: use --column {option_name}=state or --column {option_name}=note"
-            );
-            line_error(sheet.line, title, why)
-        };
-        doubted.map(error).collect()
-    }
-
-    fn errors(&self, sheet: &Sheet, keys: &[String], options: &Options) -> Vec<FieldError> {
-        let error = |message| line_error(sheet.line, "", message);
-        let is_column = |name: &&String| {
-            keys.contains(name) || name.parse().is_ok_and(|n: usize| (1..=keys.len()).contains(&n))
-        };
-        let unknown = options.columns.keys().filter(|name| !is_column(name));
-        let mut errors: Vec<_> =
-            unknown.map(|name| error(format!("has no column {name:?}"))).collect();
-        let count = |field| self.0.iter().filter(|column| column.is(field)).count();
-        let repeated = Field::ALL.iter().filter(|f| !f.may_repeat() && count(**f) > 1);
-        errors.extend(repeated.map(|f| error(format!("has several columns for {}", f.name()))));
-        if !self.has(Field::Username) {
-            errors.push(error(
-                "has no usernames: name their column with --column TITLE=username".into(),
-            ));
+        let mut errors = Vec::new();
+        for (at, Column { title, key, option_name, .. }) in self.0.iter().enumerate() {
+            // An option for the column settles the doubt.
+            if !Field::Note.has_title(key) || options.field(key, at).is_some() {
+                continue;
+            }
+            let may_block = values(sheet, at)
+                .iter()
+                .any(|cell| words::state(cell).is_some_and(|state| state != UserState::Active));
+            if may_block {
+                let why = format!(
+                    "may hold a state: use --column {option_name}=state or --column {option_name}=note"
+                );
+                errors.push(line_error(sheet.line, title, why));
+            }
         }
         errors
+    }
+
+    /// Returns the errors of the header as a whole.
+    fn errors(&self, sheet: &Sheet, keys: &[String], options: &Options) -> Vec<FieldError> {
+        let mut messages = Vec::new();
+        for name in options.columns.keys() {
+            let is_number = name.parse::<usize>().is_ok_and(|n| (1..=keys.len()).contains(&n));
+            if !keys.contains(name) && !is_number {
+                messages.push(format!("has no column {name:?}"));
+            }
+        }
+        for &field in Field::ALL {
+            let count = self.0.iter().filter(|column| column.is(field)).count();
+            if count > 1 && !field.may_repeat() {
+                messages.push(format!("has several columns for {}", field.name()));
+            }
+        }
+        if !self.has(Field::Username) {
+            let why = "has no usernames: name their column with --column TITLE=username";
+            messages.push(why.to_owned());
+        }
+        messages.into_iter().map(|message| line_error(sheet.line, "", message)).collect()
     }
 
     fn has(&self, field: Field) -> bool {
@@ -229,18 +261,22 @@ impl Columns {
 
     /// Whether the file decides on a field, so that a customer without a value loses it.
     pub(super) fn decides(&self, sheet: &Sheet, field: Field) -> bool {
-        let is_left_out = |column: &Column| {
+        if self.has(field) {
+            return true;
+        }
+        // A column that is skipped may have had the value, so then a missing value means nothing.
+        let is_left_out = self.0.iter().any(|column| {
             let key = split_unit(&column.key).0;
             column.is(Field::Skip) && field.related().iter().any(|field| field.has_title(key))
-        };
-        self.has(field) || (sheet.implied.contains(&field) && !self.0.iter().any(is_left_out))
+        });
+        sheet.implied.contains(&field) && !is_left_out
     }
 
     pub(super) fn present(&self, sheet: &Sheet) -> PresentColumns {
         let has = |field| self.decides(sheet, field);
         let has_pair = has(Field::RateDownUp) || has(Field::RateUpDown);
         PresentColumns {
-            rates: has_pair || has(Field::RateDown) && has(Field::RateUp),
+            rates: has_pair || (has(Field::RateDown) && has(Field::RateUp)),
             addresses: has(Field::Address),
             pools: has(Field::Pool),
         }
@@ -256,29 +292,37 @@ impl Columns {
         all.map(|(_, column)| format!("the burst in {}", column.title)).collect()
     }
 
-    /// Describes the columns. No example is a password, or what may be one in an invalid row.
-    pub(super) fn describe(&self, sheet: &Sheet, options: &Options) -> Vec<ImportColumn> {
-        let is_valid = |row: &Row| cells::customer(row, &[], self, options).is_ok();
+    /// Returns a value of a column as its example. That is never a password, or what may be one in an invalid row.
+    fn example<'a>(&self, sheet: &'a Sheet, at: usize, options: &Options) -> &'a str {
+        let column = &self.0[at];
+        let values = values(sheet, at);
+        // The passwords may be under a title in another language.
+        let may_be_password = column.field.is_none_or(|field| field == Field::Skip)
+            && !self.has(Field::Password)
+            && 2 * BTreeSet::from_iter(&values).len() > values.len();
+        let has_password_title = Field::Password.titles().any(|title| column.key.contains(title));
+        if column.is_password() || may_be_password || has_password_title {
+            return "";
+        }
+
         let rows = &sheet.rows[..sheet.rows.len().min(VALUES_EXAMINED)];
-        let short = |text: &str| text.chars().take(EXAMPLE_CHARS_MAX).collect();
-        let describe = |(at, column): (usize, &Column)| {
-            let (key, values) = (&column.key, values(sheet, at));
-            // The passwords may be under a title in another language.
-            let may_be_password = column.field.is_none_or(|field| field == Field::Skip)
-                && !self.has(Field::Password)
-                && 2 * BTreeSet::from_iter(&values).len() > values.len();
-            let is_secret = column.is_password()
-                || may_be_password
-                || Field::Password.titles().any(|title| key.contains(title));
-            let example = rows_with_value(sheet, at)
-                .find(|row| !cells::may_be_password(row, at, &self.0, rows) || is_valid(row))
-                .filter(|_| !is_secret);
-            ImportColumn {
-                title: short(&column.title),
+        let example = rows_with_value(sheet, at).find(|row| {
+            !cells::may_be_password(row, at, &self.0, rows)
+                || cells::customer(row, &[], self, options).is_ok()
+        });
+        example.map_or("", |row| row.cell(at))
+    }
+
+    /// Describes the columns.
+    pub(super) fn describe(&self, sheet: &Sheet, options: &Options) -> Vec<ImportColumn> {
+        let mut all = Vec::new();
+        for (at, column) in self.0.iter().enumerate() {
+            all.push(ImportColumn {
+                title: column.title.chars().take(EXAMPLE_CHARS_MAX).collect(),
                 field: column.field.map(|field| field.name().to_owned()),
-                example: short(example.map_or("", |row| row.cell(at))),
-            }
-        };
-        self.0.iter().enumerate().map(describe).collect()
+                example: self.example(sheet, at, options).chars().take(EXAMPLE_CHARS_MAX).collect(),
+            });
+        }
+        all
     }
 }

@@ -16,9 +16,10 @@ fn word(text: &str) -> Option<(String, &str)> {
     let text = text.trim_start();
     let Some(quote) = text.chars().next().filter(|c| matches!(c, '"' | '\'')) else {
         let (word, rest) = text.split_at(text.find([' ', '\t', ',']).unwrap_or(text.len()));
-        return (!word.is_empty()).then(|| (word.to_owned(), rest));
+        return if word.is_empty() { None } else { Some((word.to_owned(), rest)) };
     };
-    let (mut word, mut chars) = (String::new(), text[1..].chars());
+    let mut word = String::new();
+    let mut chars = text[1..].chars();
     loop {
         match chars.next()? {
             '\\' => word.push(chars.next().filter(|c| [quote, '\\'].contains(c))?),
@@ -82,7 +83,10 @@ pub(super) fn sheet(text: &str) -> Result<Sheet, ApiError> {
         for (line, text) in [(first, checks)].into_iter().chain(replies) {
             read_items(text, &mut items).ok_or_else(|| malformed(line))?;
         }
-        items.extend(defaults.take().map(|line| (DEFAULTS.to_owned(), format!("line {line}"))));
+        // The DEFAULT entries become a column of the first user, which the operator must skip explicitly.
+        if let Some(line) = defaults.take() {
+            items.push((DEFAULTS.to_owned(), format!("line {line}")));
+        }
         sheet.push(first, items)?;
     }
     Ok(sheet)

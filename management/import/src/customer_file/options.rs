@@ -34,13 +34,15 @@ fn pairs<T>(
     text: Option<&str>,
     parse: impl Fn(&str) -> Result<T, String>,
 ) -> Result<BTreeMap<String, T>, ApiError> {
-    let pair = |pair: &str| {
-        let (name, value) =
-            pair.rsplit_once('=').ok_or_else(|| format!("{pair:?} is not NAME=VALUE"))?;
-        Ok((title_key(name), parse(value.trim())?))
-    };
-    let given = text.unwrap_or_default().split(',').filter(|pair| !pair.trim().is_empty());
-    given.map(pair).collect::<Result<_, String>>().map_err(|why| ApiError::invalid(option, why))
+    let mut all = BTreeMap::new();
+    for pair in text.unwrap_or_default().split(',').filter(|pair| !pair.trim().is_empty()) {
+        let Some((name, value)) = pair.rsplit_once('=') else {
+            return Err(ApiError::invalid(option, format!("{pair:?} is not NAME=VALUE")));
+        };
+        let value = parse(value.trim()).map_err(|why| ApiError::invalid(option, why))?;
+        all.insert(title_key(name), value);
+    }
+    Ok(all)
 }
 
 /// Returns the rate suffix for a unit such as `kbps` or `Mbit/s`, given in normalised form.

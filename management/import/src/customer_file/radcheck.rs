@@ -34,13 +34,15 @@ pub(super) fn by_user(mut table: Sheet) -> Result<Sheet, ApiError> {
     let keys: Vec<String> = table.titles.iter().map(|title| title_key(title)).collect();
     let find = |names: &[&str]| keys.iter().position(|key| names.contains(&&**key));
     let attribute = find(&["attribute"]).zip(find(&["value", "auth"]));
+    // Other tables have a `groupname` too, but `radusergroup` has no further columns.
     let is_of_groups =
-        |key: &String| ["", "id", "username", "groupname", "priority"].contains(&&**key);
-    let group = find(&["groupname"]).filter(|_| keys.iter().all(is_of_groups));
-    let Some(username) = find(&["username"]).filter(|_| attribute.is_some() || group.is_some())
-    else {
+        keys.iter().all(|key| ["", "id", "username", "groupname", "priority"].contains(&&**key));
+    let group = if is_of_groups { find(&["groupname"]) } else { None };
+    if attribute.is_none() && group.is_none() {
         return Ok(table);
-    };
+    }
+    let Some(username) = find(&["username"]) else { return Ok(table) };
+
     let is_per_user = |at: &usize| match attribute {
         Some((name, value)) => {
             ![name, value].contains(at) && !matches!(&*keys[*at], "" | "id" | "op")
@@ -64,8 +66,9 @@ pub(super) fn by_user(mut table: Sheet) -> Result<Sheet, ApiError> {
                     .map(|row| (title(row.cell(name), row.cell(value)), row.verbatim(value))),
             );
         }
-        values
-            .extend(group.into_iter().flat_map(|group| groups(&rows, group, find(&["priority"]))));
+        if let Some(group) = group {
+            values.extend(groups(&rows, group, find(&["priority"])));
+        }
         sheet.push(rows[0].line, values)?;
     }
     Ok(sheet)

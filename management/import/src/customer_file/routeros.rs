@@ -50,7 +50,8 @@ pub(super) fn is_export(text: &str) -> bool {
         path.is_some_and(|path| path.starts_with(SECRETS) || path.starts_with(LEASES))
     };
     let first = text.lines().find(|line| !line.trim().is_empty()).unwrap_or_default();
-    first.starts_with('#') && first.contains("by RouterOS") || text.lines().any(is_menu)
+    let has_heading = first.starts_with('#') && first.contains("by RouterOS");
+    has_heading || text.lines().any(is_menu)
 }
 
 /// Returns the column title for a property, where its name would be ambiguous.
@@ -72,24 +73,46 @@ fn networks(text: &str) -> Vec<Ipv4Net> {
     }
 }
 
+/// Whether an item's property has one of these values.
+fn has(values: &Properties, property: &str, texts: &[&str]) -> bool {
+    values.get(property).is_some_and(|text| texts.contains(&&**text))
+}
+
+/// Whether a text is a single address, and not a network or a range.
+fn is_host(address: &str) -> bool {
+    !address.contains(['/', '-']) || address.ends_with("/32")
+}
+
 /// Returns the state under which the addresses of an item are listed, and those addresses, if it may block them.
 fn blocking<'a>(menu: &str, values: &'a Properties) -> Option<(&'static str, Option<&'a String>)> {
-    let is = |key, texts: &[&str]| values.get(key).is_some_and(|text| texts.contains(&&**text));
-    let (source, destination) = (values.get("src-address"), values.get("dst-address"));
-    let is_host = |address: &&String| !address.contains(['/', '-']) || address.ends_with("/32");
-    let is_forwarded = menu == BRIDGE_FILTER || !is("chain", &["input", "output"]);
+    let source = values.get("src-address");
+    let destination = values.get("dst-address");
+    let is_disabled = has(values, "disabled", &["yes"]);
+    let is_blackhole = values.contains_key("blackhole")
+        || has(values, "type", &["blackhole", "unreachable", "prohibit"]);
+    // A redirect of only DNS or NTP blocks nobody.
+    let is_redirect =
+        has(values, "action", &["dst-nat", "redirect"]) && !has(values, "dst-port", &["53", "123"]);
+    let is_forwarded = menu == BRIDGE_FILTER || !has(values, "chain", &["input", "output"]);
+
     match menu {
-        ARP => is("disabled", &["yes"]).then(|| ("disabled ARP entry", values.get("address"))),
-        _ if is("disabled", &["yes"]) => None,
-        ROUTES => (values.contains_key("blackhole")
-            || is("type", &["blackhole", "unreachable", "prohibit"]))
-        .then(|| ("blackhole route", destination.filter(is_host))),
-        NAT => (is("action", &["dst-nat", "redirect"]) && !is("dst-port", &["53", "123"]))
-            .then_some(("NAT redirect", source)),
+        // Unlike all other items, an ARP entry blocks when it is disabled.
+        ARP if is_disabled => Some(("disabled ARP entry", values.get("address"))),
+        _ if is_disabled => None,
+        ROUTES if is_blackhole => {
+            Some(("blackhole route", destination.filter(|address| is_host(address))))
+        }
+        NAT if is_redirect => Some(("NAT redirect", source)),
+        ARP | ROUTES | NAT => None,
+        // A rule for the router's own traffic, or for one protocol, leaves the customer online.
         _ if !is_forwarded || values.contains_key("protocol") => None,
-        _ if is("action", &["jump"]) => Some(("jump rule", source.filter(is_host))),
-        _ => is("action", &["drop", "reject", "unreachable"])
-            .then(|| ("firewall rule", source.or(destination))),
+        _ if has(values, "action", &["jump"]) => {
+            Some(("jump rule", source.filter(|address| is_host(address))))
+        }
+        _ if has(values, "action", &["drop", "reject", "unreachable"]) => {
+            Some(("firewall rule", source.or(destination)))
+        }
+        _ => None,
     }
 }
 
@@ -119,6 +142,37 @@ impl Router {
         }
     }
 
+    /// Remembers the addresses, the MAC address or the PPPoE user that an item may block.
+    fn add_blocking(&mut self, line: u64, menu: &str, values: &Properties) {
+        let Some((state, addresses)) = blocking(menu, values) else { return };
+        self.list(addresses, state);
+
+        // A mask may follow the MAC address.
+        if let Some(text) = values.get("src-mac-address")
+            && let Ok(mac) = text.split('/').next().unwrap_or_default().parse::<MacAddr>()
+        {
+            self.macs.insert(mac, state);
+        }
+
+        // RouterOS names a session's interface after its user.
+        let interface = values.get("in-interface").map_or("", String::as_str);
+        if let Some(rest) = interface.strip_prefix("<pppoe-")
+            && let Some(user) = rest.strip_suffix('>')
+        {
+            self.users.insert(user.to_owned(), state);
+        }
+
+        // A rule against all sessions means that other rules choose who is admitted.
+        let has_no_other_condition = values
+            .keys()
+            .all(|key| ["action", "chain", "comment", "in-interface"].contains(&&**key));
+        if interface == "all-ppp" && has_no_other_condition {
+            self.not_imported
+                .entry("/ip firewall filter, which admits only some users")
+                .or_insert(line);
+        }
+    }
+
     fn add(&mut self, item: Item) -> Result<(), ApiError> {
         let built_in = item.built_in_profile().map(str::to_owned);
         let Item { line, menu, target, mut values } = item;
@@ -143,31 +197,13 @@ impl Router {
             LISTS => {
                 self.list(values.get("address"), values.get("list").map_or("", String::as_str))
             }
-            menu if BLOCKING.contains(&menu) => {
-                if let Some((state, addresses)) = blocking(menu, &values) {
-                    self.list(addresses, state);
-                    let mac = values
-                        .get("src-mac-address")
-                        .and_then(|mac| mac.split('/').next()?.parse().ok());
-                    self.macs.extend(mac.map(|mac| (mac, state)));
-                    let interface = values.get("in-interface").map_or("", String::as_str);
-                    let user =
-                        interface.strip_prefix("<pppoe-").and_then(|name| name.strip_suffix('>'));
-                    self.users.extend(user.map(|user| (user.to_owned(), state)));
-                    if interface == "all-ppp"
-                        && values.keys().all(|key| {
-                            ["action", "chain", "comment", "in-interface"].contains(&&**key)
-                        })
-                    {
-                        self.not_imported
-                            .entry("/ip firewall filter, which admits only some users")
-                            .or_insert(line);
-                    }
-                }
-            }
+            menu if BLOCKING.contains(&menu) => self.add_blocking(line, menu, &values),
             _ => {
-                let title = NOT_IMPORTED.iter().find(|(name, _)| *name == menu && target.is_none());
-                title.map(|(_, title)| self.not_imported.entry(title).or_insert(line));
+                if target.is_none()
+                    && let Some(&(_, title)) = NOT_IMPORTED.iter().find(|(name, _)| *name == menu)
+                {
+                    self.not_imported.entry(title).or_insert(line);
+                }
             }
         }
         if self.profiles.len() > PROFILES_MAX || self.listed_networks > LISTED_NETWORKS_MAX {
@@ -183,6 +219,7 @@ impl Router {
         let own = secret.get("profile").filter(|name| *name != DEFAULT_PROFILE);
         let name =
             own.or(self.server_profiles.first()).map_or(DEFAULT_PROFILE, String::as_str).to_owned();
+        // The file does not say at which server a secret logs in.
         if own.is_none() && self.server_profiles.len() > 1 {
             secret.insert(
                 format!("/{PPPOE_SERVERS} default-profile"),
@@ -247,6 +284,7 @@ pub(super) fn sheet(text: &str, encoding: Option<&'static Encoding>) -> Result<S
         if menu == SECRETS {
             router.inherit(&mut values, has_pools);
         }
+        // The parts that are not imported become columns of the first customer, which the operator must skip explicitly.
         let parts = std::mem::take(&mut router.not_imported).into_iter();
         let parts = Properties::from_iter(
             parts.map(|(title, line)| (title.to_owned(), format!("line {line}"))),

@@ -35,7 +35,8 @@ pub(super) fn check_count(customers: usize) -> Result<(), ApiError> {
 
 impl Sheet {
     pub(super) fn new(titles: &Row, rows: Vec<Row>) -> Self {
-        let (line, titles) = (titles.line, titles.cells().map(str::to_owned).collect());
+        let line = titles.line;
+        let titles = titles.cells().map(str::to_owned).collect();
         Self { line, titles, rows, ..Self::default() }
     }
 
@@ -46,8 +47,8 @@ impl Sheet {
         let lengths = self.rows.iter().map(|row| row.cells().len());
         let usual = lengths.filter(|len| *len >= width).min().unwrap_or(width);
         let is_shifted = |row: &mut Row| {
-            row.cells().len() > if row.has_split_text { width } else { usual }
-                || row.cells().skip(width).any(|cell| !cell.is_empty())
+            let len_max = if row.has_split_text { width } else { usual };
+            row.cells().len() > len_max || row.cells().skip(width).any(|cell| !cell.is_empty())
         };
         self.rows.extract_if(.., is_shifted).map(|row| row.line).collect()
     }
@@ -72,7 +73,8 @@ impl Sheet {
         check_count(self.rows.len() + 1)?;
         let mut cells = Vec::<String>::new();
         for (name, value) in values {
-            let (name, value) = (name.as_ref(), value.as_ref());
+            let name = name.as_ref();
+            let value = value.as_ref();
             let at = *self.columns.entry(name.to_ascii_lowercase()).or_insert_with(|| {
                 self.titles.push(name.to_owned());
                 self.titles.len() - 1

@@ -84,6 +84,50 @@ fn is_debt(cell: &str) -> bool {
         && decimals <= 3
 }
 
+/// Whether more than half of the values pass the test.
+fn mostly(values: &[&str], test: impl Fn(&str) -> bool) -> bool {
+    2 * values.iter().filter(|cell| test(cell)).count() > values.len()
+}
+
+/// Whether a cell begins with a rate that has a unit.
+fn is_rate(cell: &str) -> bool {
+    let first = cell.split('/').next().unwrap_or_default();
+    first.contains(char::is_alphabetic) && parse_rate(&rate_text(first)).is_ok()
+}
+
+/// Whether a cell is a round number, as a rate without a unit would be.
+fn is_round(cell: &str) -> bool {
+    cell.parse::<u32>().is_ok_and(|n| n > 0 && (n.is_multiple_of(128) || n.is_multiple_of(500)))
+}
+
+fn has_unit(cell: &str) -> bool {
+    ["bps", "bit"].iter().any(|unit| cell.to_lowercase().contains(unit))
+}
+
+/// Returns the letters of a cell.
+fn stem(cell: &str) -> String {
+    cell.chars().filter(|c| c.is_alphabetic()).collect()
+}
+
+/// Whether the values are a few words with varying numbers: a state with a date, or a plan's name with its rate.
+fn is_numbered(values: &[&str]) -> bool {
+    let stems = BTreeSet::from_iter(values.iter().map(|cell| stem(cell))).len();
+    // One word with varying numbers may also be the houses of a street.
+    let is_street = stems <= 1 && !mostly(values, has_unit) && mostly(values, may_be_street);
+    stems <= FEW_STEMS
+        && !is_street
+        && mostly(values, |cell| cell.contains(' ') && !stem(cell).is_empty())
+}
+
+/// Whether a text has a word that matches one of the patterns of [`TITLE_WORDS`].
+fn has_word(text: &str, pattern: &str) -> bool {
+    let mut words = text.split(|c: char| !c.is_alphanumeric());
+    match pattern.strip_suffix('*') {
+        Some(start) => words.any(|word| word.starts_with(start)),
+        None => words.any(|word| word == pattern),
+    }
+}
+
 impl Doubt {
     /// Judges a column by its title and the first of its values that are not blank.
     pub(super) fn of(title: &str, values: &[&str]) -> Option<Self> {
@@ -104,6 +148,7 @@ impl Doubt {
         if title.starts_with('/') {
             return Some(Self::Section);
         }
+        // A capital letter starts a new word, as in `maxSpeed`.
         let mut spaced = String::new();
         for c in title.chars() {
             if c.is_uppercase() && spaced.ends_with(char::is_lowercase) {
@@ -112,50 +157,36 @@ impl Doubt {
             spaced.push(c);
         }
         let spaced = spaced.to_lowercase();
-        let has_word = |pattern: &str| {
-            let mut words = spaced.split(|c: char| !c.is_alphanumeric());
-            words.any(|word| {
-                pattern.strip_suffix('*').map_or(word == pattern, |s| word.starts_with(s))
-            })
-        };
         TITLE_WORDS
             .iter()
-            .find(|(_, words)| words.split(' ').any(has_word))
+            .find(|(_, words)| words.split(' ').any(|pattern| has_word(&spaced, pattern)))
             .map(|(doubt, _)| *doubt)
     }
 
     fn by_values(values: &[&str]) -> Option<Self> {
-        let mostly = |test: &dyn Fn(&str) -> bool| {
-            2 * values.iter().filter(|cell| test(cell)).count() > values.len()
-        };
-        let is_rate = |cell: &str| {
-            let first = cell.split('/').next().unwrap_or_default();
-            first.contains(char::is_alphabetic) && parse_rate(&rate_text(first)).is_ok()
-        };
         let distinct = BTreeSet::from_iter(values).len();
         let is_varied = distinct > FEW_VALUES && 2 * distinct > values.len();
-        // A state with a date, or a plan's name with its rate.
-        let stem = |cell: &&str| String::from_iter(cell.chars().filter(|c| c.is_alphabetic()));
-        let stems = BTreeSet::from_iter(values.iter().map(stem));
-        let has_unit =
-            |cell: &str| ["bps", "bit"].iter().any(|unit| cell.to_lowercase().contains(unit));
-        let is_numbered = stems.len() <= FEW_STEMS
-            && (stems.len() > 1 || mostly(&has_unit) || !mostly(&may_be_street))
-            && mostly(&|cell| cell.contains(' ') && !stem(&cell).is_empty());
-        let is_round =
-            |cell: &str| cell.parse::<u32>().is_ok_and(|n| n > 0 && (n % 128 == 0 || n % 500 == 0));
-        let found = [
-            (Self::Address, mostly(&is_ip)),
-            (Self::Rate, mostly(&is_rate) || (is_varied && mostly(&is_round))),
-            (
-                Self::State,
-                mostly(&|cell| words::state(cell).is_some())
-                    || values.iter().any(|cell| is_debt(cell)),
-            ),
-            (Self::Date, mostly(&|cell| !dates(cell).is_empty() || may_be_date(cell))),
-            (Self::FewValues, (!is_varied || is_numbered) && !mostly(&|cell| cell.contains('@'))),
-        ];
-        found.into_iter().find_map(|(doubt, is_found)| is_found.then_some(doubt))
+
+        if mostly(values, is_ip) {
+            return Some(Self::Address);
+        }
+        if mostly(values, is_rate) || (is_varied && mostly(values, is_round)) {
+            return Some(Self::Rate);
+        }
+        if mostly(values, |cell| words::state(cell).is_some())
+            || values.iter().any(|cell| is_debt(cell))
+        {
+            return Some(Self::State);
+        }
+        if mostly(values, |cell| !dates(cell).is_empty() || may_be_date(cell)) {
+            return Some(Self::Date);
+        }
+        // Email addresses are harmless, however few there are.
+        let has_few_values = !is_varied || is_numbered(values);
+        if has_few_values && !mostly(values, |cell| cell.contains('@')) {
+            return Some(Self::FewValues);
+        }
+        None
     }
 
     /// Returns the error message for the column that options call `name`.

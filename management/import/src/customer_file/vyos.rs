@@ -19,17 +19,19 @@ fn setting<'a>(path: &[&'a str]) -> Option<(&'a str, String, &'a str)> {
 }
 
 pub(super) fn sheet(text: &str) -> Result<Sheet, ApiError> {
-    let (mut all, mut host_pool) = (ByUser::new(), None);
+    let mut all = ByUser::new();
+    let mut host_pool = None;
     // The address groups and rules that name an address. They may block it.
     let mut listed = BTreeMap::<String, BTreeSet<String>>::new();
     for statement in statements(text) {
         let Statement { line, path } = statement?;
         let path = Vec::from_iter(path.iter().map(String::as_str));
-        // Further words would become a column's title, and may be a password.
-        if user(&path).is_some_and(|(_, rest)| {
-            rest.len() > if rest.first() == Some(&"rate-limit") { 3 } else { 2 }
-        }) {
-            return Err(super::invalid_line(line, "has more than one setting of a user"));
+        if let Some((_, rest)) = user(&path) {
+            // Further words would become a column's title, and may be a password.
+            let words_max = if rest.first() == Some(&"rate-limit") { 3 } else { 2 };
+            if rest.len() > words_max {
+                return Err(super::invalid_line(line, "has more than one setting of a user"));
+            }
         }
         if let Some((name, title, value)) = setting(&path) {
             all.add(name, (line, name.to_owned(), title, value.to_owned()))?;
@@ -46,28 +48,34 @@ pub(super) fn sheet(text: &str) -> Result<Sheet, ApiError> {
     let mut sheet = Sheet::implying(&[Field::RateDown, Field::RateUp, Field::Address]);
     for settings in all.users {
         let (line, name, ..) = &settings[0];
-        let values = settings.iter().map(|(_, _, title, value)| (&**title, &**value));
-        let enabled =
-            values.clone().all(|(title, _)| title != "disable").then_some(("disable", "no"));
+        let own: Vec<(&str, &str)> =
+            settings.iter().map(|(_, _, title, value)| (title.as_str(), value.as_str())).collect();
+        let mut values = vec![("username", name.as_str())];
+        values.extend(own.iter().copied());
+
+        // The file marks only disabled users.
+        if !own.iter().any(|(title, _)| *title == "disable") {
+            values.push(("disable", "no"));
+        }
+
         // A pool that admits only listed hosts serves those whose record names it.
-        let is_dynamic_host = name.parse::<model::MacAddr>().is_ok()
-            && name.contains(':')
-            && values.clone().all(|(title, _)| title != "static-ip");
-        let pool = host_pool.as_deref().filter(|_| is_dynamic_host).map(|pool| ("pool", pool));
-        let fixed = values.clone().filter(|(title, _)| *title == "static-ip");
-        let lists = fixed
-            .filter_map(|(_, address)| listed.get(address))
-            .flatten()
-            .map(|list| ("address-list", &**list));
-        sheet.push(
-            *line,
-            [("username", &**name)]
-                .into_iter()
-                .chain(values)
-                .chain(enabled)
-                .chain(pool)
-                .chain(lists),
-        )?;
+        let is_host = name.parse::<model::MacAddr>().is_ok() && name.contains(':');
+        let is_dynamic = !own.iter().any(|(title, _)| *title == "static-ip");
+        if is_host
+            && is_dynamic
+            && let Some(pool) = &host_pool
+        {
+            values.push(("pool", pool.as_str()));
+        }
+
+        for (title, address) in own {
+            if title == "static-ip"
+                && let Some(lists) = listed.get(address)
+            {
+                values.extend(lists.iter().map(|list| ("address-list", list.as_str())));
+            }
+        }
+        sheet.push(*line, values)?;
     }
     if sheet.rows.is_empty() {
         return Err(file_error("has no local users of a PPPoE, L2TP or IPoE server"));

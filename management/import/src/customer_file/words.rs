@@ -38,8 +38,17 @@ pub(super) fn is_among(words: &str, key: &str) -> bool {
 /// Parses yes or no.
 pub(super) fn flag(cell: &str) -> Option<bool> {
     // Without its sign, -1 would be yes.
-    let key = Some(title_key(cell)).filter(|_| !cell.starts_with('-'))?;
-    is_among(YES, &key).then_some(true).or_else(|| is_among(NO, &key).then_some(false))
+    if cell.starts_with('-') {
+        return None;
+    }
+    let key = title_key(cell);
+    if is_among(YES, &key) {
+        Some(true)
+    } else if is_among(NO, &key) {
+        Some(false)
+    } else {
+        None
+    }
 }
 
 pub(super) fn state(cell: &str) -> Option<UserState> {

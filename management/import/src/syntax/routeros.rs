@@ -57,6 +57,7 @@ fn joined_lines(text: &str) -> impl Iterator<Item = (u64, String)> {
     std::iter::from_fn(move || {
         let (number, mut line) = lines.find(|(_, line)| !line.starts_with('#'))?;
         let mut command = String::new();
+        // A backslash at the end continues the line, unless it is escaped itself.
         while line.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1 {
             command += &line[..line.len() - 1];
             line = lines.next().map_or("", |(_, line)| line);
@@ -70,10 +71,12 @@ fn words(command: &str, encoding: Option<&'static Encoding>) -> Result<Vec<Strin
     if command.len() > ROW_BYTES_MAX {
         return Err("is too long");
     }
-    let (mut words, mut word, mut has_codes, mut is_quoted) =
-        (Vec::new(), Vec::new(), false, false);
+    let mut words = Vec::new();
+    let mut word = Vec::new();
+    let mut has_codes = false;
+    let mut is_quoted = false;
+    // The added space ends the last word.
     let mut bytes = command.bytes().chain([b' ']);
-    let is_hex = |byte: u8| matches!(byte, b'0'..=b'9' | b'A'..=b'F');
     while let Some(byte) = bytes.next() {
         match byte {
             b'"' => is_quoted = !is_quoted,
@@ -83,7 +86,7 @@ fn words(command: &str, encoding: Option<&'static Encoding>) -> Result<Vec<Strin
                 b'n' => b'\n',
                 b'r' => b'\r',
                 b't' => b'\t',
-                high if is_hex(high) => {
+                high @ (b'0'..=b'9' | b'A'..=b'F') => {
                     has_codes = true;
                     let code = hex::decode([high, bytes.next().unwrap_or(b' ')]);
                     code.map_err(|_| "has an invalid escape")?[0]
@@ -92,13 +95,19 @@ fn words(command: &str, encoding: Option<&'static Encoding>) -> Result<Vec<Strin
             }),
             b' ' if !is_quoted => {
                 let bytes = std::mem::take(&mut word);
-                let text = match encoding.filter(|_| std::mem::take(&mut has_codes)) {
-                    Some(encoding) => encoding.decode_without_bom_handling(&bytes).0.into_owned(),
-                    None => String::from_utf8(bytes).map_err(|_| {
+                // Only escaped bytes are in the router's code page. Other text has been decoded with the file.
+                let text = match encoding {
+                    Some(encoding) if has_codes => {
+                        encoding.decode_without_bom_handling(&bytes).0.into_owned()
+                    }
+                    Some(_) | None => String::from_utf8(bytes).map_err(|_| {
                         "has text in the router's code page: name it, as in --encoding windows-1252"
                     })?,
                 };
-                words.extend(Some(text).filter(|text| !text.is_empty()));
+                has_codes = false;
+                if !text.is_empty() {
+                    words.push(text);
+                }
             }
             other => word.push(other),
         }
@@ -119,7 +128,10 @@ pub(crate) fn commands(text: &str) -> impl Iterator<Item = Command> {
             menu = text.split('#').next().unwrap_or_default().replace('/', " ").trim().into();
             text = rest;
         }
-        (!text.trim().is_empty()).then(|| Command { line, menu: Rc::clone(&menu), text })
+        if text.trim().is_empty() {
+            return None;
+        }
+        Some(Command { line, menu: Rc::clone(&menu), text })
     })
 }
 
@@ -130,17 +142,24 @@ impl Command {
         menus: &[&'static str],
         encoding: Option<&'static Encoding>,
     ) -> Option<Result<Item, ApiError>> {
-        let (line, menu) = (self.line, *menus.iter().find(|menu| **menu == &*self.menu)?);
+        let menu = *menus.iter().find(|menu| **menu == &*self.menu)?;
         let verb = *VERBS.iter().find(|verb| self.text.starts_with(**verb))?;
-        let item = |words: Vec<String>| {
-            let pairs = words.iter().filter_map(|word| {
-                word.split_once('=').or((word == "blackhole").then_some((word, "yes")))
-            });
-            let values = pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
-            Item { line, menu, target: words.first().filter(|_| verb != "add ").cloned(), values }
+        let words = match words(&self.text[verb.len()..], encoding) {
+            Ok(words) => words,
+            Err(why) => return Some(Err(invalid_line(self.line, why))),
         };
-        let words = words(&self.text[verb.len()..], encoding);
-        Some(words.map(item).map_err(|why| invalid_line(line, why)))
+
+        let mut values = Properties::new();
+        for word in &words {
+            if let Some((name, value)) = word.split_once('=') {
+                values.insert(name.to_owned(), value.to_owned());
+            } else if word == "blackhole" {
+                // A route has this property without a value.
+                values.insert(word.clone(), "yes".to_owned());
+            }
+        }
+        let target = if verb == "add " { None } else { words.first().cloned() };
+        Some(Ok(Item { line: self.line, menu, target, values }))
     }
 }
 

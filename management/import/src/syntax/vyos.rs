@@ -29,10 +29,11 @@ fn has_lns(text: &str) -> bool {
 
 /// Returns whether the text configures a PPPoE or IPoE server, or an LNS.
 pub(crate) fn has_server(text: &str) -> bool {
-    text.lines().map(str::trim).any(|line| {
+    let has_access_server = text.lines().map(str::trim).any(|line| {
         let server = line.strip_prefix("set service ").or_else(|| line.strip_suffix(" {"));
         server.is_some_and(|server| SERVERS.iter().any(|name| server.starts_with(name)))
-    }) || has_lns(text)
+    });
+    has_access_server || has_lns(text)
 }
 
 /// Returns the name of a local user or host and the rest of the path, if the path is that of one.
@@ -75,6 +76,15 @@ impl Reader {
         Statement { line, path }
     }
 
+    /// Whether a node with these words would exceed the limits of a path.
+    fn is_too_deep(&self, own: &[String]) -> bool {
+        let path = self.open.iter().flatten().chain(own);
+        let words = path.clone().count().max(self.open.len());
+        let bytes: usize = path.map(String::len).sum();
+        words > PATH_WORDS_MAX || bytes > PATH_BYTES_MAX
+    }
+
+    /// Reads a line, and returns the statement that it completes, if any.
     fn read(&mut self, line: u64, text: &str) -> Result<Option<Statement>, ApiError> {
         if text.is_empty() || text.starts_with(['#', '/']) {
             return Ok(None);
@@ -96,6 +106,7 @@ impl Reader {
         let own = match (text.strip_prefix("set "), self.open.is_empty()) {
             // In a command's single quotes, a backslash is an ordinary character.
             (Some(command), true) => words(&command.replace('\\', "\\\\")),
+            // Any other command, such as `commit`, sets nothing.
             (None, true) if node.is_none() => Some(Vec::new()),
             _ => words(node.unwrap_or(text)),
         };
@@ -117,12 +128,7 @@ impl Reader {
             }
         };
         self.count += 1;
-        let path = || self.open.iter().flatten().chain(&own);
-        let is_too_deep = || {
-            path().count().max(self.open.len()) > PATH_WORDS_MAX
-                || path().map(String::len).sum::<usize>() > PATH_BYTES_MAX
-        };
-        if self.count > ROWS_MAX || (node.is_some() && is_too_deep()) {
+        if self.count > ROWS_MAX || (node.is_some() && self.is_too_deep(&own)) {
             return Err(invalid_line(line, "is beyond the limits of a configuration: split it"));
         }
         if node.is_none() {
