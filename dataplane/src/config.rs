@@ -8,8 +8,8 @@ use crate::config::core::Core;
 use crate::config::overhead::Overhead;
 use ipnet::IpNet;
 use model::{
-    Attachment, GroupId, Ipv4Net, Ipv4Range, Ipv6Net, MacAddr, NatBlock, NatPool, PortId, Rate,
-    Session, SessionId, SessionKind, VlanSet,
+    Attachment, DownAndUp, GroupId, Ipv4Net, Ipv4Range, Ipv6Net, MacAddr, NatBlock, NatPool,
+    PortId, Rate, Session, SessionId, SessionKind, VlanSet,
 };
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddrV4};
@@ -57,9 +57,10 @@ impl Config {
 
     /// Returns the shapers for upload and download. With a class on each of several core interfaces a subscriber would
     /// get its rate on each, so upload is then policed.
-    pub(crate) fn shapers(&self) -> [Shaper; 2] {
+    pub(crate) fn shapers(&self) -> DownAndUp<Shaper> {
         let is_spread = self.core.interfaces().count() > 1;
-        [if is_spread { Shaper::Policer } else { self.shaper }, self.shaper]
+        let up = if is_spread { Shaper::Policer } else { self.shaper };
+        DownAndUp { down: self.shaper, up }
     }
 }
 

@@ -21,7 +21,7 @@ use crate::session_table::Table;
 use crate::sys::clock::tick;
 use crate::sys::mutex::lock;
 use aya::maps::{HashMap, MapData, RingBuf};
-use model::{GroupId, SessionId};
+use model::{Direction, DownAndUp, GroupId, SessionId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
@@ -58,14 +58,14 @@ pub(crate) struct FlowTable {
     reviewed: Mutex<Vec<FlowEntry>>,
 }
 
-/// A session's entries during a sweep. The arrays have the outbound flows first, then the inbound ones.
+/// A session's entries during a sweep. Outbound flows count as up, and inbound ones as down.
 struct Recount {
     /// The session's index in the counters.
     index: u32,
     /// Its counters before the sweep.
-    before: [u32; 2],
+    before: DownAndUp<u32>,
     /// The entries that the sweep has kept.
-    found: [u32; 2],
+    found: DownAndUp<u32>,
 }
 
 impl FlowTable {
@@ -106,7 +106,8 @@ impl FlowTable {
     /// no rule needs the table.
     pub(crate) fn usage(&self) -> Option<(u64, u64)> {
         let limit = self.limit.load(Ordering::Relaxed);
-        let entries: u64 = self.counts.flows(TOTALS).into_iter().map(u64::from).sum();
+        let totals = self.counts.flows(TOTALS);
+        let entries = u64::from(totals.down) + u64::from(totals.up);
         if self.is_complete.load(Ordering::Relaxed) { Some((entries, limit.into())) } else { None }
     }
 
@@ -220,11 +221,14 @@ impl FlowTable {
             .iter()
             .map(|session| {
                 let before = self.counts.flows(session.index);
-                (session.entry.id, Recount { index: session.index, before, found: [0; 2] })
+                (
+                    session.entry.id,
+                    Recount { index: session.index, before, found: DownAndUp::both(0) },
+                )
             })
             .collect();
         let total_before = self.counts.flows(TOTALS);
-        let mut total = [0; 2];
+        let mut total = DownAndUp::both(0_u32);
         let mut at = None;
         loop {
             let (slice, next) = self.slice(at)?;
@@ -238,10 +242,10 @@ impl FlowTable {
                     // A former process may have blocked it.
                     self.note_blocked(&entry);
                 }
-                let class = usize::from(entry.is_inbound());
-                total[class] += 1;
+                let direction = if entry.is_inbound() { Direction::Down } else { Direction::Up };
+                total[direction] += 1;
                 if let Some(recount) = recount {
-                    recount.found[class] += 1;
+                    recount.found[direction] += 1;
                 }
             }
             at = next;

@@ -65,7 +65,7 @@ use firewall::FirewallState;
 use flow_state::Sweeper;
 use losses::MissedFrames;
 use maps_guard::MapsGuard;
-use model::{GroupId, PortId, SessionId, Tick};
+use model::{DownAndUp, GroupId, PortId, SessionId, Tick};
 use nic_audit::NicState;
 use session_maps::restore_table;
 use slots::{restore_slots, slot_of};
@@ -112,8 +112,8 @@ pub(crate) struct Kernel {
     flows: Arc<FlowTable>,
     /// The CPUs across which sessions are spread.
     steered_cpus: Mutex<Vec<u32>>,
-    /// The first CPUs that cannot redirect to the core, and to the access ports.
-    redirect_limits: Mutex<[Option<u32>; 2]>,
+    /// The first CPUs that cannot redirect up to the core, and down to the access ports.
+    redirect_limits: Mutex<DownAndUp<Option<u32>>>,
     /// Frames that the NICs had no room for.
     missed: Mutex<MissedFrames>,
     _sweeper: Sweeper,

@@ -74,7 +74,7 @@ pub use sys::tool::{Tool, VTYSH};
 
 use kernel::Kernel;
 use model::firewall::{ClusterAccess, Firewall};
-use model::{Ban, GroupId, PortId, Session, SessionId, Tick, UnixMs};
+use model::{Ban, DownAndUp, GroupId, PortId, Session, SessionId, Tick, UnixMs};
 use shared_limits::LimitTree;
 use simulated::Simulated;
 use std::sync::Mutex;
@@ -425,15 +425,15 @@ impl Dataplane {
         }
     }
 
-    /// Returns the fast path packet counts, upstream and downstream.
+    /// Returns the fast path packet counts.
     #[must_use]
-    pub fn fast_packets(&self) -> [u64; 2] {
+    pub fn fast_packets(&self) -> DownAndUp<u64> {
         match &self.inner {
             Inner::Kernel(k) => {
                 let [up, down, _] = lock(&k.maps).packets();
-                [up, down]
+                DownAndUp { down, up }
             }
-            Inner::Simulated(_) => [0; 2],
+            Inner::Simulated(_) => DownAndUp::both(0),
         }
     }
 

@@ -203,10 +203,10 @@ impl Ports<'_> {
     fn rates(&self, placed: &IndexedSession) -> impl Iterator<Item = (ClassKey, Limit)> {
         let IndexedSession { entry, index } = *placed;
         let access = self.access.get(&entry.attachment.port.0).map(String::as_str);
-        // The download is shaped on the access port and the upload on the core port, in the order of `limits`.
-        [access, self.core]
+        let limits = entry.limits();
+        // The download is shaped on the access port and the upload on the core port.
+        [(access, limits.down), (self.core, limits.up)]
             .into_iter()
-            .zip(entry.limits())
             .filter(move |&(_, limit)| {
                 has_class(entry.encapsulation.shaper(self.shaper), index, limit.rate_bps)
             })

@@ -4,7 +4,7 @@ use crate::config::SessionEntry;
 use crate::error::DataplaneError;
 use crate::sys::mutex::lock;
 use crate::{Dataplane, Inner, boottime_now};
-use model::{LIMIT_DEPTH_MAX, LIMITS_MAX, Rate, SessionId};
+use model::{Direction, DownAndUp, LIMIT_DEPTH_MAX, LIMITS_MAX, Rate, SessionId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU16;
 
@@ -81,14 +81,7 @@ impl Share {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LimitNode {
     pub(crate) parent: Option<LimitId>,
-    rate: Rate,
-}
-
-impl LimitNode {
-    /// Returns the rates upstream and downstream.
-    pub(crate) fn rates_bps(self) -> [u64; 2] {
-        [self.rate.up_bps, self.rate.down_bps]
-    }
+    pub(crate) rate: Rate,
 }
 
 /// The limits that are set, with their names.
@@ -144,26 +137,26 @@ impl LimitTree {
     fn limited_by(
         &self,
         session: &SessionEntry,
-        direction: usize,
-        shares: impl Fn(LimitId, &str) -> [Share; 2],
+        direction: Direction,
+        shares: impl Fn(LimitId, &str) -> DownAndUp<Share>,
     ) -> Option<(String, u64)> {
         let limiting: Vec<_> = self
             .path(session.limit?)
-            .filter(|(_, (_, node))| bps_in(node.rate, direction) > 0)
+            .filter(|(_, (_, node))| node.rate.bps(direction) > 0)
             .collect();
         let (share, fullest) =
             limiting.iter().map(|&(id, (name, _))| (shares(*id, name)[direction], name)).min()?;
         let (slowest_bps, slowest) =
-            limiting.iter().map(|&(_, (name, node))| (bps_in(node.rate, direction), name)).min()?;
+            limiting.iter().map(|&(_, (name, node))| (node.rate.bps(direction), name)).min()?;
         if share >= Share::FULL {
             return None;
         }
 
         // A session without a rate of its own has the slowest limit for its plan.
-        let plan_bps = bps_in(session.rate, direction);
+        let plan_bps = session.rate.bps(direction);
         let has_plan = plan_bps > 0;
         let shared_bps = share.of(if has_plan { plan_bps } else { slowest_bps });
-        let guaranteed_bps = bps_in(session.guaranteed, direction);
+        let guaranteed_bps = session.guaranteed.bps(direction);
         let floor_bps = (slowest_bps / 64).min(FLOOR_BPS_MAX).max(guaranteed_bps);
         let bps = shared_bps.max(floor_bps);
         // Neither a share nor a guarantee lets a session exceed the slowest limit.
@@ -172,11 +165,6 @@ impl LimitTree {
         let is_noticeable = !has_plan || bps < plan_bps - plan_bps / 20;
         if is_noticeable { Some((name.clone(), bps)) } else { None }
     }
-}
-
-/// Returns one direction of a rate: 0 is upstream, and 1 downstream.
-fn bps_in(rate: Rate, direction: usize) -> u64 {
-    [rate.up_bps, rate.down_bps][direction]
 }
 
 impl Dataplane {
@@ -207,9 +195,9 @@ impl Dataplane {
         Ok(tree.ids())
     }
 
-    /// Returns the state of each limit, upstream and downstream. It lacks each CPU's current batch.
+    /// Returns the state of each limit. It lacks each CPU's current batch.
     #[must_use]
-    pub fn shared_limit_loads(&self) -> BTreeMap<String, [LimitLoad; 2]> {
+    pub fn shared_limit_loads(&self) -> BTreeMap<String, DownAndUp<LimitLoad>> {
         let now = boottime_now();
         let load = |id, name: &str| match &self.inner {
             Inner::Kernel(kernel) => kernel.limits.loads(id, now),
@@ -218,10 +206,9 @@ impl Dataplane {
         lock(&self.limits).0.iter().map(|(id, (name, _))| (name.clone(), load(*id, name))).collect()
     }
 
-    /// Returns the limit that holds a session below its plan now, with the rate in bit/s that it allows; upstream and
-    /// downstream.
+    /// Returns the limit that holds a session below its plan now, with the rate in bit/s that it allows.
     #[must_use]
-    pub fn limited_by(&self, id: SessionId) -> [Option<(String, u64)>; 2] {
+    pub fn limited_by(&self, id: SessionId) -> DownAndUp<Option<(String, u64)>> {
         let session = match &self.inner {
             Inner::Kernel(kernel) => lock(&kernel.table).get(id).copied(),
             Inner::Simulated(simulated) => simulated.placed(id),
@@ -233,11 +220,11 @@ impl Dataplane {
             }
         };
         let tree = lock(&self.limits);
-        [0, 1].map(|direction| tree.limited_by(&session?.entry, direction, shares))
+        DownAndUp::from_fn(|direction| tree.limited_by(&session?.entry, direction, shares))
     }
 
     /// Sets a limit's state on a simulated data plane.
-    pub fn simulate_limit_load(&self, name: &str, load: [LimitLoad; 2]) {
+    pub fn simulate_limit_load(&self, name: &str, load: DownAndUp<LimitLoad>) {
         if let Inner::Simulated(simulated) = &self.inner {
             simulated.set_limit_load(name, load);
         }

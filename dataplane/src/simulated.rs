@@ -6,7 +6,7 @@ use crate::kernel::policy::{self, BanTable};
 use crate::session_table::Changes;
 use crate::session_table::{IndexedSession, Table};
 use crate::shared_limits::LimitLoad;
-use model::{Ban, GroupId, PortId, SessionId, Tick};
+use model::{Ban, DownAndUp, GroupId, PortId, SessionId, Tick};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -25,7 +25,7 @@ struct State {
     bans: BanTable,
     without_carrier: Vec<String>,
     heard_at: BTreeMap<PortId, Tick>,
-    limit_loads: BTreeMap<String, [LimitLoad; 2]>,
+    limit_loads: BTreeMap<String, DownAndUp<LimitLoad>>,
 }
 
 impl Simulated {
@@ -108,11 +108,11 @@ impl Simulated {
         self.lock().heard_at.insert(port, at);
     }
 
-    pub(crate) fn limit_load(&self, name: &str) -> [LimitLoad; 2] {
+    pub(crate) fn limit_load(&self, name: &str) -> DownAndUp<LimitLoad> {
         self.lock().limit_loads.get(name).copied().unwrap_or_default()
     }
 
-    pub(crate) fn set_limit_load(&self, name: &str, load: [LimitLoad; 2]) {
+    pub(crate) fn set_limit_load(&self, name: &str, load: DownAndUp<LimitLoad>) {
         self.lock().limit_loads.insert(name.to_owned(), load);
     }
 

@@ -5,6 +5,7 @@
 mod addr;
 mod api_user;
 mod authorisation;
+mod direction;
 mod document;
 mod domain;
 pub mod firewall;
@@ -37,6 +38,7 @@ pub use api_user::{ApiRole, ApiUser, Totp};
 pub use authorisation::{
     Authorisation, DhcpSettings, EarlyId, LoginResult, Rechallenge, StationIds, Terms, Usage,
 };
+pub use direction::{Direction, DownAndUp};
 pub use document::{Collection, CollectionLimits, WhenFull};
 pub use domain::{
     AgentIds, Attachment, DhcpSession, DownReason, Fence, Group, GroupService, Node, NodeRole,
@@ -65,7 +67,7 @@ pub use policy::{Ban, BanScope, Ipv4Net, Line, ParseLineError, ParseNetError, St
 pub use rate::{LIMIT_DEPTH_MAX, LIMITS_MAX, ParseRateError, RATE_BPS_MAX, parse_rate};
 pub use relay::Relay;
 pub use reservation::{DhcpClient, Reservation, ReservationKey, relay_sub_option};
-pub use routeros_rate::{DownAndUp, RouterOsRateLimit};
+pub use routeros_rate::RouterOsRateLimit;
 pub use secret::{Secret, SecretOctets};
 pub use services::{Service, ServiceAccount};
 pub use takeover::{FenceGap, MoveReason};

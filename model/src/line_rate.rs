@@ -1,6 +1,6 @@
 //! The characteristics that an access node reports for a line, such as its sync rates. TR-101 §3.9.4, RFC 4243.
 
-use crate::{AgentIds, relay_sub_option};
+use crate::{AgentIds, DownAndUp, relay_sub_option};
 use serde::{Deserialize, Serialize};
 
 /// The sub-option of option 82 with vendors' data.
@@ -74,8 +74,8 @@ impl AgentIds {
 
     /// Returns the line's download and upload rate in bit/s. A rate of 0 is unknown.
     #[must_use]
-    pub fn line_bps(&self) -> [Option<u64>; 2] {
-        [ACTUAL_DOWN, ACTUAL_UP].map(|code| {
+    pub fn line_bps(&self) -> DownAndUp<Option<u64>> {
+        DownAndUp { down: ACTUAL_DOWN, up: ACTUAL_UP }.map(|code| {
             let kbps = u32::from_be_bytes(relay_sub_option(&self.line, code)?.try_into().ok()?);
             if kbps > 0 { Some(u64::from(kbps) * 1000) } else { None }
         })
@@ -93,10 +93,14 @@ mod tests {
         let other = [0, 0, 0, 9, 6, 0x81, 4, 0, 0, 0, 7];
         let option = [&[1, 1, b'a', 9, 37][..], &other, &BROADBAND_FORUM, &[21], &forum].concat();
         let agent = AgentIds::of_relay_info(&option);
-        assert_eq!((&*agent.circuit_id, agent.line_bps()), ("a", [Some(20_000_000), None]));
+        let rates = DownAndUp { down: Some(20_000_000), up: None };
+        assert_eq!((&*agent.circuit_id, agent.line_bps()), ("a", rates));
         assert_eq!(agent.line, forum[..12], "without the repeated and the malformed one");
         for length in 0..option.len() {
-            assert_eq!(AgentIds::of_relay_info(&option[..length]).line_bps(), [None; 2]);
+            assert_eq!(
+                AgentIds::of_relay_info(&option[..length]).line_bps(),
+                DownAndUp::both(None)
+            );
         }
     }
 }

@@ -1,37 +1,31 @@
 //! The `rate-limit` of RouterOS. RADIUS carries it as Mikrotik-Rate-Limit, and the importer finds it in profiles.
 
-/// The values of one field. They are text, because a number without a unit is judged differently in each source.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct DownAndUp {
-    /// The value for the download.
-    pub down: String,
-    /// The value for the upload.
-    pub up: String,
-}
+use crate::DownAndUp;
 
-impl DownAndUp {
-    /// RouterOS names first what the router receives, which is the upload. A single value applies to both directions.
-    fn new(field: &str) -> Self {
-        let (up, down) = field.split_once('/').unwrap_or((field, field));
-        Self { down: down.to_owned(), up: up.to_owned() }
-    }
+/// Returns the values of one field. RouterOS names first what the router receives, which is the upload. A single value
+/// applies to both directions.
+fn values(field: &str) -> DownAndUp<String> {
+    let (up, down) = field.split_once('/').unwrap_or((field, field));
+    DownAndUp { down: down.to_owned(), up: up.to_owned() }
 }
 
 /// The fields of a text such as `5M/20M 10M/40M 4M/15M 8/8 8 1M/2M`. All but the first are optional.
+///
+/// The values are text, because a number without a unit is judged differently in each source.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RouterOsRateLimit {
     /// The lasting rates.
-    pub rates: DownAndUp,
+    pub rates: DownAndUp<String>,
     /// The rates of a burst.
-    pub peaks: Option<DownAndUp>,
+    pub peaks: Option<DownAndUp<String>>,
     /// The average rates below which a burst is allowed; by default the lasting rates.
-    pub thresholds: Option<DownAndUp>,
+    pub thresholds: Option<DownAndUp<String>>,
     /// The times over which that average is taken; by default one second.
-    pub times: Option<DownAndUp>,
+    pub times: Option<DownAndUp<String>>,
     /// The priority of the queue.
     pub priority: Option<String>,
     /// The guaranteed rates.
-    pub guaranteed: Option<DownAndUp>,
+    pub guaranteed: Option<DownAndUp<String>>,
 }
 
 impl RouterOsRateLimit {
@@ -39,7 +33,7 @@ impl RouterOsRateLimit {
     #[must_use]
     pub fn new(text: &str) -> Self {
         let fields = Self::split(text);
-        let pair = |index: usize| fields.get(index).map(|field| DownAndUp::new(field));
+        let pair = |index: usize| fields.get(index).map(|field| values(field));
         Self {
             rates: pair(0).unwrap_or_default(),
             peaks: pair(1),

@@ -4,8 +4,8 @@
 //! ([`Authorisation::terms`]), CoA-Requests ([`SessionPolicy::coa`](crate::SessionPolicy::coa)) and an operator's rate.
 
 use crate::{
-    Authorisation, Burst, LoginResult, Plan, PlanSet, Pool, Rate, Restriction, Service, Session,
-    Subscriber, Terms,
+    Authorisation, Burst, Direction, DownAndUp, LoginResult, Plan, PlanSet, Pool, Rate,
+    Restriction, Service, Session, Subscriber, Terms,
 };
 use ipnet::IpNet;
 use std::borrow::Cow;
@@ -13,9 +13,6 @@ use std::net::IpAddr;
 
 /// The lowest rate that a line can impose.
 const LINE_BPS_MIN: u64 = 8_000;
-/// The indexes of the download and the upload in this module's arrays.
-const DOWN: usize = 0;
-const UP: usize = 1;
 
 /// Where a value comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,7 +78,7 @@ pub struct Resolved<'a> {
     /// The rates.
     pub rate: Rate,
     /// The sources of the download and the upload rate.
-    pub rate_sources: [Source; 2],
+    pub rate_sources: DownAndUp<Source>,
     /// The burst.
     pub burst: Option<Burst>,
     /// The rates that a full shared limit leaves the session.
@@ -101,22 +98,23 @@ impl<'a> Sources<'a> {
             (pool.options.plan.as_deref(), Source::Pool),
         ];
         let plan = names.into_iter().find_map(|(name, source)| Some((plans.get(name?)?, source)));
-        let (down_bps, down_source) = self.rate(DOWN, plan);
-        let (up_bps, up_source) = self.rate(UP, plan);
+        let (down_bps, down_source) = self.rate(Direction::Down, plan);
+        let (up_bps, up_source) = self.rate(Direction::Up, plan);
         let own_plan = plan.map(|(plan, _)| plan);
         let mut terms = Resolved {
             plan,
             rate: Rate { down_bps, up_bps },
-            rate_sources: [down_source, up_source],
+            rate_sources: DownAndUp { down: down_source, up: up_source },
             burst: Burst::join(self.burst(down_source, own_plan), self.burst(up_source, own_plan)),
             guaranteed: None,
             restriction: self.restriction(own_plan),
         };
         if let Some(share) = own_plan.and_then(|plan| plan.line_share).or(pool.options.line_share) {
-            let [line_down, line_up] = session.agent_ids().line_bps();
-            let down_limit = line_down.map(|bps| bps / 100 * u64::from(share.down_percent));
-            let up_limit = line_up.map(|bps| bps / 100 * u64::from(share.up_percent));
-            terms.limit_to_line([down_limit, up_limit]);
+            let line = session.agent_ids().line_bps();
+            terms.limit_to_line(DownAndUp {
+                down: line.down.map(|bps| bps / 100 * u64::from(share.down_percent)),
+                up: line.up.map(|bps| bps / 100 * u64::from(share.up_percent)),
+            });
         }
         // The guarantee comes last, because it must not exceed the final rates.
         terms.guaranteed = self.guaranteed(own_plan, terms.rate);
@@ -150,31 +148,32 @@ impl<'a> Sources<'a> {
         self.additive_services().map(|(_, plan)| plan).chain(self.upload_plan())
     }
 
-    /// Returns the rate in the direction [`DOWN`] or [`UP`], from the strongest source that has one.
-    fn rate(&self, direction: usize, plan: Option<(&Plan, Source)>) -> (u64, Source) {
+    /// Returns the rate in one direction, from the strongest source that has one.
+    fn rate(&self, direction: Direction, plan: Option<(&Plan, Source)>) -> (u64, Source) {
         let Self { session, customer, pool, .. } = *self;
         let policy = &session.policy;
         let coa = policy.coa.as_deref();
-        let of_rate = |rate: Rate| [rate.down_bps, rate.up_bps][direction];
-        let of_terms = |terms: &Terms| [terms.down_bps, terms.up_bps][direction];
-        let of_plan = |plan: &Plan| [plan.down_bps, plan.up_bps][direction];
+        let of_rate = |rate: Rate| rate.bps(direction);
+        let of_terms = |terms: &Terms| terms.bps(direction);
+        let of_plan = |plan: &Plan| plan.bps(direction);
 
         let throttled = match plan {
             Some((plan, _)) if policy.is_over_quota => plan.over_quota_rate,
             _ => None,
         };
-        let by_service = self.additive_services().find_map(|(service, plan)| {
-            [service.down_bps, service.up_bps][direction].or(of_plan(plan))
-        });
+        let by_service = self
+            .additive_services()
+            .find_map(|(service, plan)| service.bps(direction).or(of_plan(plan)));
         let by_coa = coa.and_then(of_terms);
 
         // A CoA that names a plan replaces the rates of the Access-Accept.
-        let coa_names_plan = coa
-            .is_some_and(|coa| coa.sets_plan() || (direction == UP && coa.upload_plan.is_some()));
+        let coa_names_plan = coa.is_some_and(|coa| {
+            coa.sets_plan() || (direction == Direction::Up && coa.upload_plan.is_some())
+        });
         let accepted = if coa_names_plan { None } else { session.accepted() };
 
         // A plan from RADIUS replaces the customer's rates.
-        let upload_plan = if direction == UP { self.upload_plan() } else { None };
+        let upload_plan = if direction == Direction::Up { self.upload_plan() } else { None };
         let radius_names_plan =
             upload_plan.is_some() || matches!(plan, Some((_, Source::Coa | Source::Radius)));
         let customer = if radius_names_plan { None } else { customer };
@@ -237,23 +236,25 @@ impl<'a> Sources<'a> {
 
 impl Resolved<'_> {
     /// Lowers the rates and the burst to these download and upload rates.
-    fn limit_to_line(&mut self, limits: [Option<u64>; 2]) {
-        let peaks = match &mut self.burst {
-            Some(burst) => [Some(&mut burst.down_bps), Some(&mut burst.up_bps)],
-            None => [None, None],
-        };
-        let rates = [&mut self.rate.down_bps, &mut self.rate.up_bps]
-            .into_iter()
-            .zip(&mut self.rate_sources);
-        for (((bps, source), peak), limit) in rates.zip(peaks).zip(limits) {
-            let Some(limit) = limit.map(|limit| limit.max(LINE_BPS_MIN)) else { continue };
+    fn limit_to_line(&mut self, limits: DownAndUp<Option<u64>>) {
+        for direction in [Direction::Down, Direction::Up] {
+            let Some(limit) = limits[direction] else { continue };
+            let limit = limit.max(LINE_BPS_MIN);
+            let bps = match direction {
+                Direction::Down => &mut self.rate.down_bps,
+                Direction::Up => &mut self.rate.up_bps,
+            };
             let is_unlimited = *bps == 0;
             if is_unlimited || limit < *bps {
                 *bps = limit;
-                *source = Source::Line;
+                self.rate_sources[direction] = Source::Line;
             }
             // A burst remains only if the line has room above the rate.
-            if let Some(peak) = peak {
+            if let Some(burst) = &mut self.burst {
+                let peak = match direction {
+                    Direction::Down => &mut burst.down_bps,
+                    Direction::Up => &mut burst.up_bps,
+                };
                 *peak = if limit > *bps { limit.min(*peak) } else { 0 };
             }
         }
@@ -271,6 +272,36 @@ impl Rate {
         Self {
             down_bps: lower(self.down_bps, own.down_bps),
             up_bps: lower(self.up_bps, own.up_bps),
+        }
+    }
+}
+
+impl Terms {
+    /// Returns the rate that RADIUS has set in one direction.
+    fn bps(&self, direction: Direction) -> Option<u64> {
+        match direction {
+            Direction::Down => self.down_bps,
+            Direction::Up => self.up_bps,
+        }
+    }
+}
+
+impl Plan {
+    /// Returns the rate that the plan sets in one direction.
+    fn bps(&self, direction: Direction) -> Option<u64> {
+        match direction {
+            Direction::Down => self.down_bps,
+            Direction::Up => self.up_bps,
+        }
+    }
+}
+
+impl Service {
+    /// Returns the rate that the service sets in one direction.
+    fn bps(&self, direction: Direction) -> Option<u64> {
+        match direction {
+            Direction::Down => self.down_bps,
+            Direction::Up => self.up_bps,
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The rate limit of one direction of a session.
 
 use super::SessionEntry;
+use model::DownAndUp;
 use std::time::Duration;
 
 /// The most that a session can save up, as time at its rate: a day, which only bounds the arithmetic.
@@ -80,13 +81,12 @@ impl Limit {
 
 impl SessionEntry {
     /// Returns the limits of download and upload.
-    pub(crate) fn limits(&self) -> [Limit; 2] {
+    pub(crate) fn limits(&self) -> DownAndUp<Limit> {
         let burst = self.burst.unwrap_or_default();
-        [
-            (self.rate.down_bps, burst.down_bps, burst.down_ms),
-            (self.rate.up_bps, burst.up_bps, burst.up_ms),
-        ]
-        .map(|(rate_bps, peak_bps, peak_ms)| Limit::new(rate_bps, peak_bps, peak_ms))
+        DownAndUp {
+            down: Limit::new(self.rate.down_bps, burst.down_bps, burst.down_ms),
+            up: Limit::new(self.rate.up_bps, burst.up_bps, burst.up_ms),
+        }
     }
 }
 

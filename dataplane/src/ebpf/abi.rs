@@ -5,7 +5,7 @@ use crate::config::{Encapsulation, Networks6, PoolRoute, SessionEntry, Shaper};
 use crate::fast_path::ports::FastPathPorts;
 use crate::session_table::IndexedSession;
 use aya::Pod;
-use model::{Attachment, MacAddr, NatBlock, PortId, Rate, SessionId, Vlans};
+use model::{Attachment, DownAndUp, MacAddr, NatBlock, PortId, Rate, SessionId, Vlans};
 use std::mem::size_of;
 use std::net::Ipv4Addr;
 
@@ -335,13 +335,13 @@ pub(crate) fn up_key(entry: &SessionEntry) -> UpKey {
 pub(crate) fn records(
     placed: &IndexedSession,
     slot: u8,
-    shapers: [Shaper; 2],
+    shapers: DownAndUp<Shaper>,
     fast_ports: &FastPathPorts,
 ) -> SessionRecords {
     let IndexedSession { entry, index } = *placed;
     let port = entry.attachment.port;
-    let [down_limit, up_limit] = entry.limits();
-    let [up_rate, down_rate] = RateValue::of(&entry);
+    let limits = entry.limits();
+    let rates = RateValue::of(&entry);
 
     let s_tag = if entry.s_tag { F_S_TAG } else { 0 };
     let blocked = if entry.allowed { 0 } else { F_BLOCK };
@@ -356,9 +356,9 @@ pub(crate) fn records(
     let nat_count =
         entry.extra_blocks.iter().fold(1, |count, first| count + u16::from(*first != 0));
 
-    let [up_shaper, down_shaper] = shapers.map(|shaper| entry.encapsulation.shaper(shaper));
-    let up_flags = rate_flags(up_shaper, index, entry.rate.up_bps);
-    let down_flags = rate_flags(down_shaper, index, entry.rate.down_bps);
+    let shapers = shapers.map(|shaper| entry.encapsulation.shaper(shaper));
+    let up_flags = rate_flags(shapers.up, index, entry.rate.up_bps);
+    let down_flags = rate_flags(shapers.down, index, entry.rate.down_bps);
     // An XDP redirect would bypass the HTB class.
     let (redirects_up, device) = fast_ports.of_session(&entry);
     let redirect = if up_flags != F_CLASS && redirects_up { F_REDIRECT } else { 0 };
@@ -376,7 +376,7 @@ pub(crate) fn records(
             nat_size,
             nat_extra: entry.extra_blocks,
             nat_count,
-            rate: up_rate,
+            rate: rates.up,
             index,
             address: entry.address.octets(),
             port: port.0,
@@ -384,12 +384,12 @@ pub(crate) fn records(
             flags: up_flags | redirect | policy_flags,
             // Upstream, the MTU serves only to lower the MSS of a PPP session's connections.
             mtu: if entry.encapsulation.is_ppp() { mtu } else { 0 },
-            peak: up_limit.peak_256ths(),
+            peak: limits.up.peak_256ths(),
         },
         down_key: entry.address.octets(),
         down: DownValue {
             session: entry.id.0,
-            rate: down_rate,
+            rate: rates.down,
             index,
             port: port.0,
             slot,
@@ -400,7 +400,7 @@ pub(crate) fn records(
             nat_extra: entry.extra_blocks,
             nat_count,
             mtu,
-            peak: down_limit.peak_256ths(),
+            peak: limits.down.peak_256ths(),
             device,
             ..headers(&entry)
         },
@@ -524,7 +524,7 @@ mod tests {
                 index: 12,
             };
             for shaper in [Shaper::Policer, Shaper::Htb] {
-                let r = records(&wanted, 5, [shaper; 2], &FastPathPorts::default());
+                let r = records(&wanted, 5, DownAndUp::both(shaper), &FastPathPorts::default());
                 assert_eq!(placed(r.down_key, &r.down, GroupId(3)), wanted, "{shaper:?}");
                 for flags in [r.up.flags, r.down.flags] {
                     assert_eq!(flags & F_BLOCK == 0, allowed, "{shaper:?}");

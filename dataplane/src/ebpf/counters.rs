@@ -5,6 +5,7 @@
 
 use super::shared_array::{Atomics, SharedArray};
 use crate::config::Counters;
+use model::DownAndUp;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
 /// `struct direction` of `bpf/counters.h`: one direction of a session.
@@ -74,29 +75,35 @@ impl CounterMap {
         down.dropped.fetch_add(by.dropped_down, Ordering::Relaxed);
     }
 
-    /// Returns the outbound and inbound entries that the session at this index has in the flow table. Index 0 has the
-    /// totals.
-    pub(crate) fn flows(&self, index: u32) -> [u32; 2] {
-        let Some(Session { up, down }) = self.at(index) else { return [0; 2] };
-        [up, down].map(|direction| direction.flows.load(Ordering::Relaxed))
+    /// Returns the entries that the session at this index has in the flow table, by the direction in which their flows
+    /// began. Index 0 has the totals.
+    pub(crate) fn flows(&self, index: u32) -> DownAndUp<u32> {
+        let Some(Session { up, down }) = self.at(index) else { return DownAndUp::both(0) };
+        DownAndUp { down, up }.map(|direction| direction.flows.load(Ordering::Relaxed))
     }
 
     /// Corrects an earlier result of [`Self::flows`], and keeps what the eBPF programs have added since.
-    pub(crate) fn correct_flows(&self, index: u32, earlier: [u32; 2], actual: [u32; 2]) {
+    pub(crate) fn correct_flows(
+        &self,
+        index: u32,
+        earlier: DownAndUp<u32>,
+        actual: DownAndUp<u32>,
+    ) {
         let Some(Session { up, down }) = self.at(index) else { return };
-        for ((direction, earlier), actual) in [up, down].into_iter().zip(earlier).zip(actual) {
+        for (direction, earlier, actual) in
+            [(up, earlier.up, actual.up), (down, earlier.down, actual.down)]
+        {
             let _ = direction.flows.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |now| {
                 Some(now.saturating_sub(earlier).saturating_add(actual))
             });
         }
     }
 
-    /// Cancels the debt of the token buckets, upstream and downstream, beyond these theoretical arrival times.
-    pub(crate) fn limit_buckets(&self, index: u32, latest_ns: [u64; 2]) {
+    /// Cancels the debt of the token buckets beyond these theoretical arrival times.
+    pub(crate) fn limit_buckets(&self, index: u32, latest_ns: DownAndUp<u64>) {
         let Some(Session { up, down }) = self.at(index) else { return };
-        for (direction, latest_ns) in [up, down].into_iter().zip(latest_ns) {
-            direction.tat_ns.fetch_min(latest_ns, Ordering::Relaxed);
-        }
+        up.tat_ns.fetch_min(latest_ns.up, Ordering::Relaxed);
+        down.tat_ns.fetch_min(latest_ns.down, Ordering::Relaxed);
     }
 
     /// Resets the counters for a new session at this index.

@@ -3,6 +3,7 @@
 use super::abi::RateValue;
 use crate::config::SessionEntry;
 use crate::shared_limits::LimitId;
+use model::DownAndUp;
 
 /// Policer burst size, as time at the full rate.
 const POLICER_BURST_NS: u64 = 100_000_000;
@@ -22,10 +23,9 @@ fn burst_ns(rate_bps: u64) -> u64 {
     }
 }
 
-/// Returns the depths of a session's token buckets in ns, upstream and downstream.
-pub(crate) fn bucket_depths_ns(entry: &SessionEntry) -> [u64; 2] {
-    let [down, up] = entry.limits();
-    [up, down].map(|limit| burst_ns(limit.rate_bps) + limit.credit_ns())
+/// Returns the depths of a session's token buckets in ns.
+pub(crate) fn bucket_depths_ns(entry: &SessionEntry) -> DownAndUp<u64> {
+    entry.limits().map(|limit| burst_ns(limit.rate_bps) + limit.credit_ns())
 }
 
 /// Returns a rate as its significant bits, rounded up, and their shift.
@@ -41,18 +41,14 @@ fn packed_guarantee(bps: u64) -> u64 {
 }
 
 impl RateValue {
-    /// Returns a session's rates, upstream and downstream.
-    pub(super) fn of(entry: &SessionEntry) -> [Self; 2] {
+    /// Returns a session's rates.
+    pub(super) fn of(entry: &SessionEntry) -> DownAndUp<Self> {
         let limit = u64::from(entry.limit.map_or(0, LimitId::number));
-        let [up_ns, down_ns] = bucket_depths_ns(entry);
-        [
-            (entry.rate.up_bps, up_ns, entry.guaranteed.up_bps),
-            (entry.rate.down_bps, down_ns, entry.guaranteed.down_bps),
-        ]
-        .map(|(bps, depth_ns, guaranteed_bps)| Self {
-            bps_and_limit: bps.min(LOW_MAX) | limit << LOW_BITS,
-            burst_and_guarantee: depth_ns.min(LOW_MAX)
-                | packed_guarantee(guaranteed_bps) << LOW_BITS,
+        let depths_ns = bucket_depths_ns(entry);
+        DownAndUp::from_fn(|direction| Self {
+            bps_and_limit: entry.rate.bps(direction).min(LOW_MAX) | limit << LOW_BITS,
+            burst_and_guarantee: depths_ns[direction].min(LOW_MAX)
+                | packed_guarantee(entry.guaranteed.bps(direction)) << LOW_BITS,
         })
     }
 

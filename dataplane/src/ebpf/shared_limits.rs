@@ -2,8 +2,7 @@
 
 use super::shared_array::{Atomics, SharedArray};
 use crate::shared_limits::{LimitId, LimitLoad, LimitNode, Share};
-use model::LIMITS_MAX;
-use model::Tick;
+use model::{Direction, DownAndUp, LIMITS_MAX, Tick};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU32, AtomicU64};
 
@@ -37,20 +36,25 @@ unsafe impl Atomics for Entry {}
 /// The `shared_limits` map.
 pub(crate) struct LimitMap(pub(super) SharedArray<Entry, ENTRIES>);
 
-/// Returns the indexes of a limit's entries, upstream and downstream. Index 0 stands for no limit.
-fn indexes(id: Option<LimitId>) -> [u32; 2] {
-    id.map_or([0; 2], |id| [0, 1].map(|is_down| 2 * u32::from(id.number()) + is_down))
+/// Returns the index of a limit's entry for one direction. Index 0 stands for no limit.
+fn index(id: Option<LimitId>, direction: Direction) -> u32 {
+    let Some(id) = id else { return 0 };
+    let first = 2 * u32::from(id.number());
+    match direction {
+        Direction::Up => first,
+        Direction::Down => first + 1,
+    }
 }
 
 impl LimitMap {
-    /// Returns a limit's entries, upstream and downstream.
-    fn entries(&self, id: LimitId) -> [&Entry; 2] {
-        indexes(Some(id)).map(|at| self.0.get(at).expect("an ID is at most LIMITS_MAX"))
+    fn entry(&self, id: LimitId, direction: Direction) -> &Entry {
+        self.0.get(index(Some(id), direction)).expect("an ID is at most LIMITS_MAX")
     }
 
     /// Resets the state and the counters for a new limit.
     pub(crate) fn clear(&self, id: LimitId) {
-        for entry in self.entries(id) {
+        for direction in [Direction::Up, Direction::Down] {
+            let entry = self.entry(id, direction);
             let Entry { tat_ns, bytes, dropped, congested_ns, adjusted_ns, .. } = entry;
             for word in [tat_ns, bytes, dropped, congested_ns, adjusted_ns] {
                 word.store(0, Relaxed);
@@ -60,29 +64,32 @@ impl LimitMap {
     }
 
     pub(crate) fn set(&self, id: LimitId, limit: LimitNode) {
-        let settings = limit.rates_bps().into_iter().zip(indexes(limit.parent));
-        for (entry, (rate_bps, parent)) in self.entries(id).into_iter().zip(settings) {
-            entry.parent.store(parent, Relaxed);
-            entry.rate_bps.store(rate_bps, Relaxed);
+        for direction in [Direction::Up, Direction::Down] {
+            let entry = self.entry(id, direction);
+            entry.parent.store(index(limit.parent, direction), Relaxed);
+            entry.rate_bps.store(limit.rate.bps(direction), Relaxed);
         }
     }
 
-    /// Returns a limit's own shares, upstream and downstream.
-    pub(crate) fn shares(&self, id: LimitId, now: Tick) -> [Share; 2] {
-        self.entries(id).map(|entry| {
+    /// Returns a limit's own shares.
+    pub(crate) fn shares(&self, id: LimitId, now: Tick) -> DownAndUp<Share> {
+        DownAndUp::from_fn(|direction| {
+            let entry = self.entry(id, direction);
             let is_busy = now.as_ns() < entry.adjusted_ns.load(Relaxed) + SHARE_VALID_NS;
             if is_busy { Share(entry.share.load(Relaxed)) } else { Share::FULL }
         })
     }
 
-    pub(crate) fn loads(&self, id: LimitId, now: Tick) -> [LimitLoad; 2] {
-        let entries = self.entries(id);
+    pub(crate) fn loads(&self, id: LimitId, now: Tick) -> DownAndUp<LimitLoad> {
         let shares = self.shares(id, now);
-        [0, 1].map(|direction| LimitLoad {
-            bytes: entries[direction].bytes.load(Relaxed),
-            dropped: entries[direction].dropped.load(Relaxed),
-            congested_ms: entries[direction].congested_ns.load(Relaxed) / 1_000_000,
-            share_permille: shares[direction].permille(),
+        DownAndUp::from_fn(|direction| {
+            let entry = self.entry(id, direction);
+            LimitLoad {
+                bytes: entry.bytes.load(Relaxed),
+                dropped: entry.dropped.load(Relaxed),
+                congested_ms: entry.congested_ns.load(Relaxed) / 1_000_000,
+                share_permille: shares[direction].permille(),
+            }
         })
     }
 }

@@ -9,6 +9,7 @@ use crate::ebpf::map::{ignore_missing, map_error};
 use crate::error::DataplaneError;
 use aya::maps::lpm_trie::Key;
 use ipnet::Ipv4Subnets;
+use model::DownAndUp;
 use model::firewall::{
     Addresses, Direction, Endpoint, Family, FilterRule, Firewall, Interface, IpNet, NamedSet,
     NatRule, PortRange, Ports, Protocol, Traffic, Translation,
@@ -40,10 +41,10 @@ type Prefix = (u128, u8);
 const ANY: Prefix = (0, 0);
 
 /// Whether a rule applies to packets from the core to a subscriber, and to those in the other direction.
-type Sides = [bool; 2];
-const DOWN: Sides = [true, false];
-const UP: Sides = [false, true];
-const BOTH: Sides = [true; 2];
+type Sides = DownAndUp<bool>;
+const DOWN: Sides = DownAndUp { down: true, up: false };
+const UP: Sides = DownAndUp { down: false, up: true };
+const BOTH: Sides = DownAndUp { down: true, up: true };
 
 /// For each value of each field, the rules that allow it. The default lets every packet match.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -193,7 +194,8 @@ impl Classifier {
             let named = if ip_protocol == TCP { Protocol::Tcp } else { Protocol::Udp };
             let has_protocol = [Protocol::Any, Protocol::TcpUdp, named].contains(protocol);
             let has_version = family.is_none_or(|family| family == version);
-            if has_protocol && has_version && sides[usize::from(is_up)] {
+            let has_side = if is_up { sides.up } else { sides.down };
+            if has_protocol && has_version && has_side {
                 allowed_kinds.push(kind(ip_protocol, is_up, version));
             }
         }

@@ -11,6 +11,7 @@ use crate::interfaces::offloads::{self, WrongOffloads};
 use crate::interfaces::setup::{self, Links};
 use crate::sys::mutex::lock;
 use crate::{Dataplane, Inner};
+use model::DownAndUp;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tracing::{info, warn};
@@ -182,12 +183,16 @@ impl Dataplane {
     }
 }
 
-/// Returns the limits towards the core, and towards the access ports.
-fn redirect_limits(cfg: &crate::Config, links: &Links, devices: &Devices) -> [Option<u32>; 2] {
-    [
-        redirect_limit(links, devices, cfg.core.interfaces()),
-        redirect_limit(links, devices, cfg.access_interfaces()),
-    ]
+/// Returns the limits up to the core, and down to the access ports.
+fn redirect_limits(
+    cfg: &crate::Config,
+    links: &Links,
+    devices: &Devices,
+) -> DownAndUp<Option<u32>> {
+    DownAndUp {
+        up: redirect_limit(links, devices, cfg.core.interfaces()),
+        down: redirect_limit(links, devices, cfg.access_interfaces()),
+    }
 }
 
 impl Kernel {
@@ -196,7 +201,8 @@ impl Kernel {
     }
 
     /// Returns whether the limits have changed.
-    fn set_redirect_limits(&self, limits @ [to_core, to_access]: [Option<u32>; 2]) -> bool {
+    fn set_redirect_limits(&self, limits: DownAndUp<Option<u32>>) -> bool {
+        let DownAndUp { up: to_core, down: to_access } = limits;
         let is_new = std::mem::replace(&mut *lock(&self.redirect_limits), limits) != limits;
         if is_new {
             info!(to_core, to_access, "CPUs from which native XDP can redirect");
@@ -204,26 +210,27 @@ impl Kernel {
         is_new
     }
 
-    /// Returns the first CPUs that must not redirect to the core, and to the access ports. Generic XDP has no such limit.
-    pub(super) fn redirect_limits(&self) -> [Option<u32>; 2] {
+    /// Returns the first CPUs that must not redirect up to the core, and down to the access ports. Generic XDP has no
+    /// such limit.
+    pub(super) fn redirect_limits(&self) -> DownAndUp<Option<u32>> {
         let devices = lock(&self.devices).clone();
-        let [to_core, to_access] = *lock(&self.redirect_limits);
+        let DownAndUp { up: to_core, down: to_access } = *lock(&self.redirect_limits);
         let attached = &lock(&self.programs).attached;
         let mut cores = self.cfg.core.interfaces().filter_map(|name| devices.interfaces.get(name));
         // A limit matters only if the port that redirects, on the opposite side, has native XDP.
         let is_access_native = devices.ingress.keys().any(|index| attached.is_native(*index));
         let is_core_native = cores.any(|index| attached.is_native(*index));
-        [
-            if is_access_native { to_core } else { None },
-            if is_core_native { to_access } else { None },
-        ]
+        DownAndUp {
+            up: if is_access_native { to_core } else { None },
+            down: if is_core_native { to_access } else { None },
+        }
     }
 
     /// Passes the modes and limits of the ports to the programs.
     pub(super) fn write_runtime(&self) -> Result<(), DataplaneError> {
         let devices = lock(&self.devices).clone();
         // The programs take `u16::MAX` for no limit.
-        let [cpus_to_core, cpus_to_access] = self
+        let DownAndUp { up: cpus_to_core, down: cpus_to_access } = self
             .redirect_limits()
             .map(|limit| limit.and_then(|n| u16::try_from(n).ok()).unwrap_or(u16::MAX));
         let programs = lock(&self.programs);

@@ -26,7 +26,7 @@ impl Dataplane {
     pub fn steer_if_needed(&self) {
         let Inner::Kernel(kernel) = &self.inner else { return };
         let has_nic = lock(&kernel.devices).all().any(|(name, _)| driver_of(name).is_some());
-        let [to_core, _] = kernel.redirect_limits();
+        let to_core = kernel.redirect_limits().up;
         let cpus = with_queues(cpus::for_interrupts(), to_core);
         if has_nic
             && cpus.len() > 1

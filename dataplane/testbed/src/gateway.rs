@@ -202,7 +202,9 @@ impl Gateway {
 
     /// Returns the number of packets that have taken Tandem's fast path.
     pub fn fast_packets(&self) -> u64 {
-        self.dataplane.as_ref().map_or(0, |plane| plane.fast_packets().iter().sum())
+        let Some(plane) = &self.dataplane else { return 0 };
+        let packets = plane.fast_packets();
+        packets.down + packets.up
     }
 
     /// Empties the queues of new mappings and flows, which the daemon would replicate, and of samples.

@@ -10,7 +10,7 @@ use crate::site::fragments;
 use dataplane::{Encapsulation, LnsEndpoint, PacketSocket, Services, SessionEntry, XdpMode};
 use model::firewall::{Traffic, Verdict};
 use model::l2tp::{CallId, PORT};
-use model::{Ban, BanScope, IpNet, Tick, UnixMs};
+use model::{Ban, BanScope, DownAndUp, IpNet, Tick, UnixMs};
 use std::net::{Ipv4Addr, SocketAddrV4, UdpSocket};
 
 const LNS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 2);
@@ -116,7 +116,7 @@ fn a_tunnel_carries_the_same_packets_on_every_path_and_after_a_restart() {
             }
             connect(lab).await;
             both_ways(lab).await;
-            assert_eq!(lab.fast(), [6, 6], "{xdp:?}");
+            assert_eq!(lab.fast(), DownAndUp::both(6), "{xdp:?}");
             send_datagram(lab, LAC, &ppp(HEADERS[0], &ping(ADDRESS, GATEWAY)));
             receive(&lab.core, "the echo reply", |frame| {
                 frame.get(OUTER_BYTES + 12..OUTER_BYTES + 16) == Some(&GATEWAY.octets())

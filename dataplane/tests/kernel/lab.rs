@@ -8,7 +8,9 @@ use dataplane::{
     SessionEntry, Shaper, XdpMode, boottime_now,
 };
 use model::firewall::{ClusterAccess, Firewall};
-use model::{Attachment, GroupId, MacAddr, NatPool, PortId, Rate, SessionId, Tick, UnixMs, Vlans};
+use model::{
+    Attachment, DownAndUp, GroupId, MacAddr, NatPool, PortId, Rate, SessionId, Tick, UnixMs, Vlans,
+};
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, setns, unshare};
 use std::fs::File;
@@ -427,8 +429,8 @@ impl Lab {
         self.dp().drops().iter().find(|(name, _)| *name == reason).unwrap().1
     }
 
-    /// Returns the fast path packet counts, upstream and downstream.
-    pub(crate) fn fast(&self) -> [u64; 2] {
+    /// Returns the fast path packet counts.
+    pub(crate) fn fast(&self) -> DownAndUp<u64> {
         self.dp().fast_packets()
     }
 

@@ -5,6 +5,7 @@ use crate::lab::{
     ADDRESS, CLIENT_MAC, Lab, ROUTER_MAC, SERVER, Setup, VMAC, drain_udp, run_nft_optional, session,
 };
 use dataplane::XdpMode;
+use model::DownAndUp;
 
 fn offloads_on(lab: &Lab, device: &str) -> Vec<String> {
     let shown = lab.node_command("ethtool", &format!("-k {device}"));
@@ -165,7 +166,10 @@ fn a_cpu_without_a_transmit_queue_forwards_without_a_redirect() {
                 );
             }
             let billed = lab.dp().counters(entry.id).unwrap();
-            assert_eq!((billed.bytes_up, billed.bytes_down, lab.fast()), (200, 200, [2, 2]));
+            assert_eq!(
+                (billed.bytes_up, billed.bytes_down, lab.fast()),
+                (200, 200, DownAndUp::both(2))
+            );
         },
     );
 }

@@ -59,7 +59,7 @@ fn a_standby_relays_a_packet_once_and_the_active_node_takes_it_only_from_a_membe
                 receive(&lab.client, "a packet", |frame| read_udp(frame).is_some()).await;
             assert_eq!(read_udp(&frame).unwrap().2, marker);
         }
-        assert_eq!(lab.fast()[1], 2);
+        assert_eq!(lab.fast().down, 2);
     });
 }
 
@@ -148,7 +148,7 @@ fn upstream_flows_use_both_links_on_the_fast_path() {
             })
             .await;
             assert!(!counts.contains(&0), "{counts:?}");
-            assert_eq!(lab.fast()[0], u64::from(FLOWS));
+            assert_eq!(lab.fast().up, u64::from(FLOWS));
             // With a class on each link, the subscriber would get its rate twice.
             assert_eq!(lab.node_command("tc", "class show dev core1"), "");
         },

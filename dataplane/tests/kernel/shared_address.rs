@@ -43,7 +43,8 @@ fn subscribers_and_the_host_share_its_own_address() {
         let listener = UdpSocket::bind("0.0.0.0:2050").await.unwrap();
         let connection = UdpSocket::bind("0.0.0.0:0").await.unwrap();
         open(lab, NODE_ADDRESS, 2048).await;
-        let (mac, [_, fast]) = (core_mac(lab), lab.fast());
+        let mac = core_mac(lab);
+        let fast = lab.fast().down;
         let outside = public_source_to(lab, (2050, REMOTE.1), 1).await;
         assert!(outside.0 == NODE_ADDRESS && outside.1 != 2050, "{outside:?}");
         for (marker, mac) in [(2, mac), (3, VMAC)] {
@@ -58,7 +59,7 @@ fn subscribers_and_the_host_share_its_own_address() {
             reaches_host(lab, &listener, mac, marker).await;
             reaches_host(lab, &connection, mac, marker).await;
         }
-        assert_eq!(lab.fast()[1] - fast, if lab.cfg.fast { 2 } else { 0 });
+        assert_eq!(lab.fast().down - fast, if lab.cfg.fast { 2 } else { 0 });
 
         // A program starts to listen on the subscriber's port.
         let late = UdpSocket::bind(("0.0.0.0", outside.1)).await.unwrap();
@@ -85,13 +86,13 @@ fn a_public_range_is_routed_via_the_own_address_also_after_the_group_has_left_it
         for address in [NODE_ADDRESS, spare] {
             tied.core_address = address;
             lab.dp().put_group(&tied).await.unwrap();
-            let (outside, [_, fast]) =
-                (public_source_to(lab, (2050, REMOTE.1), 1).await, lab.fast());
+            let outside = public_source_to(lab, (2050, REMOTE.1), 1).await;
+            let fast = lab.fast().down;
             let reply = udp(REMOTE, outside, 2, 40);
             lab.core.send(&Encap::PLAIN.data(core_mac(lab), ROUTER_MAC, &reply)).unwrap();
             let (got, _) = receive(&lab.client, "the reply", is_data).await;
             assert_eq!(got[38..42], ADDRESS.octets());
-            assert_eq!(lab.fast()[1] - fast, u64::from(lab.cfg.fast));
+            assert_eq!(lab.fast().down - fast, u64::from(lab.cfg.fast));
         }
     });
 }

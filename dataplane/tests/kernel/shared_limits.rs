@@ -4,7 +4,7 @@ use crate::firewall::{filter, set};
 use crate::lab::{Lab, Setup, run, run_both_paths};
 use crate::site::{self, Host, NEIGHBOUR, PRIVATE, PUBLIC_HOST, Tuple, forward, no_inbound};
 use dataplane::{SessionEntry, Shaper, SharedLimit, boottime_now};
-use model::Rate;
+use model::{Direction, DownAndUp, Rate};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -89,14 +89,16 @@ fn members_share_nested_limits_by_their_plans_with_any_shaper() {
             expect_kbps(lab, &packets, [1000, 2000, 500]).await;
             for (host, name) in HOSTS.into_iter().zip(["site", "site", "sector"]) {
                 let limited = lab.dp().limited_by(host.entry().id);
-                assert_eq!(limited.map(|by| by.unwrap().0), [name; 2]);
+                assert_eq!(limited.map(|by| by.unwrap().0), DownAndUp::both(name.to_owned()));
             }
             let loads = lab.dp().shared_limit_loads();
-            for (site, tower) in loads["site"].into_iter().zip(loads["tower"]) {
+            for direction in [Direction::Up, Direction::Down] {
+                let site = loads["site"][direction];
+                let tower = loads["tower"][direction];
                 assert!(site.bytes > tower.bytes && site.congested_ms > 1000, "{site:?}");
                 assert!(tower.dropped > 0 && tower.congested_ms == 0, "{tower:?}");
             }
-            let counted: u64 = loads["site"].iter().map(|load| load.dropped).sum();
+            let counted = loads["site"].up.dropped + loads["site"].down.dropped;
             assert!((counted..counted * 11 / 10).contains(&lab.dropped("shared_limit")));
         });
     }
@@ -116,7 +118,7 @@ fn a_guarantee_holds_and_open_flows_follow_a_changed_limit() {
         expect_kbps(lab, &packets, [1800, 600, 600]).await;
         lab.dp().set_shared_limits(&[limit("olt", None, 20_000)]).unwrap();
         expect_kbps(lab, &packets, [2000, 3000, 5000]).await;
-        assert_eq!(lab.dp().limited_by(NEIGHBOUR.entry().id), [None, None]);
+        assert_eq!(lab.dp().limited_by(NEIGHBOUR.entry().id), DownAndUp::both(None));
     });
 }
 
@@ -147,7 +149,7 @@ fn a_light_member_loses_nothing_while_guarantees_fill_the_limit() {
             }
         }
         assert_eq!(lab.dp().counters(light.entry().id).unwrap().dropped_up, 0);
-        let allowed = [PRIVATE, light].map(|host| lab.dp().limited_by(host.entry().id)[0].clone());
+        let allowed = [PRIVATE, light].map(|host| lab.dp().limited_by(host.entry().id).up);
         assert_eq!(allowed.map(|by| by.unwrap().1), [3_000_000, 32_000]);
     });
 }
@@ -164,7 +166,7 @@ fn forty_members_with_few_packets_each_fill_a_limit() {
         // Each offers 300 kbit/s.
         let mut pace = tokio::time::interval(Duration::from_millis(33));
         let mut period = async || {
-            let bytes = || lab.dp().shared_limit_loads()["olt"][0].bytes;
+            let bytes = || lab.dp().shared_limit_loads()["olt"].up.bytes;
             let (start, before) = (boottime_now(), bytes());
             while boottime_now().since(start) < Duration::from_secs(3) {
                 pace.tick().await;

@@ -12,6 +12,7 @@ pub mod mappings;
 pub mod pending_hosts;
 pub mod refusals;
 pub mod request;
+pub mod up_then_down;
 
 use crate::reach::Reach;
 use model::{Epoch, GroupId, NodeId, Revision, UnixMs};

@@ -3,6 +3,7 @@
 use context::NodeContext;
 pub use context::peer::forwarding::ForwardingStatus;
 use context::peer::request;
+use context::peer::up_then_down::UpThenDown;
 use dataplane::Overhead;
 use model::{Session, SessionId};
 use status::ReadLevel;
@@ -22,13 +23,14 @@ pub fn local(context: &NodeContext, session: SessionId) -> Option<ForwardingStat
     let limited_by = plane
         .limited_by(session)
         .map(|by| by.map(|(limit, rate_bps)| LimitedBy { limit, rate_bps }));
+    let is_limited = limited_by.down.is_some() || limited_by.up.is_some();
     Some(ForwardingStatus {
         shaper: shaped.map(|shaped| shaped.by.to_owned()),
         overhead: overhead.filter(|name| *name != Overhead::IP.name).map(str::to_owned),
         forwarding: Some(forwarding.path.to_owned()),
         refused: forwarding.refused,
         flow_limit: Some(forwarding.flow_limit).filter(|packets| *packets > 0),
-        limited_by: Some(limited_by).filter(|both| both.iter().any(Option::is_some)),
+        limited_by: if is_limited { Some(UpThenDown::from(limited_by)) } else { None },
     })
 }
 

@@ -1,18 +1,19 @@
 //! The load of the shared limits on this node, from periodic readings of the data plane's counters.
 
 pub use context::peer::limit_loads::{FULL_SHARE_PERMILLE, Load, Loads};
+use context::peer::up_then_down::UpThenDown;
 use dataplane::LimitLoad;
-use model::Tick;
+use model::{DownAndUp, Tick};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Milliseconds for which the upload and the download were full, by the limit's name.
-pub type Congestion = BTreeMap<String, [u64; 2]>;
+pub type Congestion = BTreeMap<String, DownAndUp<u64>>;
 
 #[derive(Default)]
 struct Reading {
     at: Option<Tick>,
-    counters: BTreeMap<String, [LimitLoad; 2]>,
+    counters: BTreeMap<String, DownAndUp<LimitLoad>>,
     loads: Loads,
 }
 
@@ -37,25 +38,30 @@ impl LimitLoads {
     }
 
     /// Stores a reading, and returns the congestion since the one before.
-    pub fn record(&self, counters: BTreeMap<String, [LimitLoad; 2]>, now: Tick) -> Congestion {
+    pub fn record(
+        &self,
+        counters: BTreeMap<String, DownAndUp<LimitLoad>>,
+        now: Tick,
+    ) -> Congestion {
         let mut last = self.reading();
         let elapsed_ms = last.at.map_or(0, |at| now.since(at).as_millis());
         let mut loads = Loads::new();
         let mut congestion = Congestion::new();
         for (name, new) in &counters {
             let old = last.counters.get(name).copied().unwrap_or_default();
-            let load = [0, 1].map(|direction| {
+            let load = DownAndUp::from_fn(|direction| {
                 let LimitLoad { bytes, dropped, share_permille, .. } = new[direction];
                 let millibits = u128::from(growth(old[direction].bytes, bytes)) * 8000;
                 let bps = millibits.checked_div(elapsed_ms).unwrap_or(0);
                 Load { bytes, dropped, bps: bps.try_into().unwrap_or(u64::MAX), share_permille }
             });
-            if load != [Load::default(); 2] {
-                loads.insert(name.clone(), load);
+            if load != DownAndUp::both(Load::default()) {
+                loads.insert(name.clone(), UpThenDown::from(load));
             }
-            let congested_ms = [0, 1]
-                .map(|direction| growth(old[direction].congested_ms, new[direction].congested_ms));
-            if congested_ms != [0; 2] {
+            let congested_ms = DownAndUp::from_fn(|direction| {
+                growth(old[direction].congested_ms, new[direction].congested_ms)
+            });
+            if congested_ms != DownAndUp::both(0) {
                 congestion.insert(name.clone(), congested_ms);
             }
         }
@@ -80,10 +86,13 @@ mod tests {
         let loads = LimitLoads::default();
         for (at_ms, bytes, congested_ms, want_bps, want_ms) in rows {
             let up = LimitLoad { bytes: 0, dropped: 0, congested_ms: 0, share_permille: 1000 };
-            let counters = [("pon".to_owned(), [up, LimitLoad { bytes, congested_ms, ..up }])];
+            let down = LimitLoad { bytes, congested_ms, ..up };
+            let counters = [("pon".to_owned(), DownAndUp { down, up })];
             let congestion = loads.record(counters.into(), Tick::from_ms(at_ms));
-            assert_eq!(congestion.get("pon").copied(), want_ms.map(|ms| [0, ms]), "at {at_ms}");
-            assert_eq!(loads.latest().get("pon").map(|load| load[1].bps), want_bps, "at {at_ms}");
+            let want_ms = want_ms.map(|ms| DownAndUp { down: ms, up: 0 });
+            assert_eq!(congestion.get("pon").copied(), want_ms, "at {at_ms}");
+            let bps = loads.latest().get("pon").map(|load| DownAndUp::from(*load).down.bps);
+            assert_eq!(bps, want_bps, "at {at_ms}");
         }
     }
 }

@@ -15,7 +15,7 @@ use context::{NodeContext, clock};
 use dataplane::Counters;
 use futures::future::join_all;
 use history::{History, Total};
-use model::{GroupId, NodeId, SessionId};
+use model::{DownAndUp, GroupId, NodeId, SessionId};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -65,7 +65,7 @@ impl LineHistory {
         let state = self.context.store.state();
         let totals = totals.into_iter().filter_map(|(id, total)| {
             let session = state.session(id)?;
-            let bytes = [total.bytes_down, total.bytes_up];
+            let bytes = DownAndUp { down: total.bytes_down, up: total.bytes_up };
             Some(Total { id, account: session.account(), started_at: session.started_at, bytes })
         });
         history.report(group, totals, self.context.store.now());
@@ -176,13 +176,13 @@ impl LineHistory {
 
     /// Returns each group's current download and upload rates in bit/s. Takes time proportional to the sessions.
     #[must_use]
-    pub fn group_rates(&self) -> BTreeMap<GroupId, [u64; 2]> {
+    pub fn group_rates(&self) -> BTreeMap<GroupId, DownAndUp<u64>> {
         self.history().group_rates(self.context.store.now())
     }
 
     /// Returns a session's current download and upload rates in bit/s.
     #[must_use]
-    pub fn rate(&self, id: SessionId) -> [u64; 2] {
+    pub fn rate(&self, id: SessionId) -> DownAndUp<u64> {
         self.history().rate(id, self.context.store.now())
     }
 }

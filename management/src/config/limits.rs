@@ -8,7 +8,7 @@ use api::types::{Configuration, FieldError};
 use context::NodeContext;
 use context::settings::{limit_tree, running};
 use import::libreqos::is_guarantee_plan;
-use model::{Collection, Line, Subscriber};
+use model::{Collection, DownAndUp, Line, Subscriber};
 use raft_store::State;
 use std::collections::BTreeMap;
 
@@ -56,7 +56,7 @@ pub(super) fn shortfalls(
     for limit in new_tree.limits() {
         let old_shortfall = match old_tree.get(&limit.name) {
             Some(old_limit) => old.members(old_limit).shortfall_bps(old_limit),
-            None => [0; 2],
+            None => DownAndUp::both(0),
         };
         let new_shortfall = new.members(limit).shortfall_bps(limit);
         for (direction, key, why) in new.members(limit).excesses(limit) {

@@ -397,7 +397,8 @@ fn drops(text: &mut Text, member: &Member) {
             "Whether frames that the kernel drops outside the eBPF programs are counted.",
             one(u64::from(plane.is_tracing())),
         );
-        let rows = ["up", "down"].into_iter().zip(plane.fast_packets());
+        let fast = plane.fast_packets();
+        let rows = [("up", fast.up), ("down", fast.down)].into_iter();
         text.counter(
             "tandem_dataplane_fast_packets_total",
             "Subscriber packets forwarded by the XDP fast path.",

@@ -16,7 +16,7 @@ use context::peer::Status;
 use dataplane::Counters;
 use gateway::member::Member;
 use model::{
-    AgentIds, Authorisation, Fence, Group, Line, NodeId, NodeRole, Session, SessionIpv6,
+    AgentIds, Authorisation, DownAndUp, Fence, Group, Line, NodeId, NodeRole, Session, SessionIpv6,
     SessionKind, UnixMs,
 };
 use raft_store::{Role, State};
@@ -106,7 +106,7 @@ fn highest_first(sessions: &mut [&Arc<Session>], key: impl Fn(&Session) -> u64) 
 fn sort(sessions: &mut [&Arc<Session>], order: SubscriberOrder, member: &Member) {
     match order {
         SubscriberOrder::Rate => highest_first(sessions, |s| {
-            let [down, up] = member.line_history.rate(s.id);
+            let DownAndUp { down, up } = member.line_history.rate(s.id);
             down.saturating_add(up)
         }),
         SubscriberOrder::Download => {
@@ -153,7 +153,7 @@ pub(crate) fn state_name(s: &Session) -> &'static str {
 
 fn summary(state: &State, member: &Member, s: &Session) -> SubscriberSummary {
     let counters = member.traffic.known(s.id);
-    let [bps_out, bps_in] = member.line_history.rate(s.id);
+    let DownAndUp { down: bps_out, up: bps_in } = member.line_history.rate(s.id);
     SubscriberSummary {
         id: s.id,
         session_type: SessionType::from(&s.kind),
@@ -223,7 +223,11 @@ pub fn subscriber(
         pool: s.pool.clone(),
         vlan_outer: s.attachment.vlans.outer,
         plan: s.policy.plan.clone(),
-        shared_limit: of_session(state, s, serving.limited_by.unwrap_or_default()),
+        shared_limit: of_session(
+            state,
+            s,
+            serving.limited_by.map(DownAndUp::from).unwrap_or_default(),
+        ),
         restricted: s.policy.restriction.map(|why| why.label().to_owned()),
         over_quota: s.policy.is_over_quota,
         sources: terms::sources(state, s),

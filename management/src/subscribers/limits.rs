@@ -14,23 +14,18 @@ use context::peer::request;
 use context::settings::{Running, limit_tree, running};
 use futures::future::join_all;
 use gateway::member::Member;
-use model::{NodeId, NodeRole, Rate, Session};
+use model::{Direction, DownAndUp, NodeId, NodeRole, Session};
 use raft_store::State;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use subscribers::limit_loads::{FULL_SHARE_PERMILLE, Loads};
+use subscribers::limit_loads::{FULL_SHARE_PERMILLE, Load, Loads};
 use survey::Survey;
 
 /// Timeout for a data node's loads.
 const LOADS_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of unknown names in a list.
 const UNKNOWN_MAX: usize = 100;
-
-/// Returns the upload and the download rate, in the order of the data plane.
-fn directions(rate: Rate) -> [u64; 2] {
-    [rate.up_bps, rate.down_bps]
-}
 
 pub(crate) fn find<'a>(tree: &'a LimitTree, name: &str) -> Result<&'a LimitNode, ApiError> {
     tree.get(name).ok_or_else(|| ApiError::not_found(format!("shared limit {name}")))
@@ -84,17 +79,19 @@ impl Report {
         .await
     }
 
-    fn traffic(&self, limit: &LimitNode, direction: usize) -> LimitTraffic {
+    fn traffic(&self, limit: &LimitNode, direction: Direction) -> LimitTraffic {
         let members = self.survey.members(limit);
-        let own =
-            |(node, loads): (&NodeId, &Loads)| Some((*node, loads.get(&limit.name)?[direction]));
+        let own = |(node, loads): (&NodeId, &Loads)| {
+            let both: DownAndUp<Load> = (*loads.get(&limit.name)?).into();
+            Some((*node, both[direction]))
+        };
         let loads = || self.loads.iter().filter_map(own);
         // A former active node keeps the share that it had last.
         let active = loads().filter(|(node, _)| members.nodes.contains(node));
         let days = self.history.of(&limit.name).map(|(_, seconds)| seconds[direction]);
         let days = Vec::from_iter(days);
         LimitTraffic {
-            rate_bps: directions(limit.rate)[direction],
+            rate_bps: limit.rate.bps(direction),
             load_bps: loads().map(|(_, load)| load.bps).sum(),
             share_permille: active
                 .map(|(_, load)| load.share_permille)
@@ -126,8 +123,8 @@ impl Report {
             depth: limit.depth,
             members: members.count,
             nodes: members.node_names(&self.state),
-            up: self.traffic(limit, 0),
-            down: self.traffic(limit, 1),
+            up: self.traffic(limit, Direction::Up),
+            down: self.traffic(limit, Direction::Down),
             warnings: warnings.into_iter().flatten().collect(),
         }
     }
@@ -174,10 +171,9 @@ pub async fn detail(
 pub(crate) fn of_session(
     state: &State,
     session: &Session,
-    limited_by: [Option<LimitedBy>; 2],
+    limited_by: DownAndUp<Option<LimitedBy>>,
 ) -> Option<SessionLimit> {
     let tree = limit_tree(state);
-    let [up_limited_by, down_limited_by] = limited_by;
     let (limit, matched_by) = tree.of_session(session)?;
     let guaranteed = session.policy.guaranteed.unwrap_or_default();
     Some(SessionLimit {
@@ -186,7 +182,7 @@ pub(crate) fn of_session(
         matched_by,
         guaranteed_down_bps: guaranteed.down_bps,
         guaranteed_up_bps: guaranteed.up_bps,
-        down_limited_by,
-        up_limited_by,
+        down_limited_by: limited_by.down,
+        up_limited_by: limited_by.up,
     })
 }

@@ -3,7 +3,7 @@
 use crate::attributes::{AttributeId, Reader};
 use crate::dictionary::attr;
 use crate::error::BadValue;
-use model::{Burst, DownAndUp, Rate, RouterOsRateLimit, parse_rate};
+use model::{Burst, Direction, DownAndUp, Rate, RouterOsRateLimit, parse_rate};
 
 /// Minimum plausible rate. A smaller value was probably meant in kilobits or megabits.
 const BPS_MIN: u64 = 1000;
@@ -129,8 +129,8 @@ fn mikrotik(text: &str) -> Result<RateLimit, BadValue> {
 
 /// Returns the burst of a Mikrotik-Rate-Limit.
 pub(crate) fn mikrotik_burst(text: &str, rate: RateLimit) -> Result<Option<Burst>, BadValue> {
-    let (down_bps, down_ms) = mikrotik_peak(text, rate.down_bps, |field| field.down)?;
-    let (up_bps, up_ms) = mikrotik_peak(text, rate.up_bps, |field| field.up)?;
+    let (down_bps, down_ms) = mikrotik_peak(text, rate.down_bps, Direction::Down)?;
+    let (up_bps, up_ms) = mikrotik_peak(text, rate.up_bps, Direction::Up)?;
     let burst = Burst { down_bps, up_bps, down_ms, up_ms };
     if burst == Burst::default() { Ok(None) } else { Ok(Some(burst)) }
 }
@@ -139,18 +139,18 @@ pub(crate) fn mikrotik_burst(text: &str, rate: RateLimit) -> Result<Option<Burst
 fn mikrotik_peak(
     text: &str,
     rate_bps: Option<u64>,
-    direction: fn(DownAndUp) -> String,
+    direction: Direction,
 ) -> Result<(u64, u32), BadValue> {
     let limit = RouterOsRateLimit::new(text);
-    let Some(peak) = limit.peaks.map(direction) else { return Ok((0, 0)) };
+    let Some(peaks) = &limit.peaks else { return Ok((0, 0)) };
     let rate_bps = rate_bps.unwrap_or(0);
-    let peak_bps = parse_rate(&peak)?;
-    let threshold_bps = match limit.thresholds.map(direction) {
-        Some(threshold) => parse_rate(&threshold)?,
+    let peak_bps = parse_rate(&peaks[direction])?;
+    let threshold_bps = match &limit.thresholds {
+        Some(thresholds) => parse_rate(&thresholds[direction])?,
         None => rate_bps,
     };
-    let time_s = match limit.times.map(direction) {
-        Some(time) => time.trim_end_matches('s').parse::<u16>(),
+    let time_s = match &limit.times {
+        Some(times) => times[direction].trim_end_matches('s').parse::<u16>(),
         None => Ok(1),
     };
     let time_s = time_s.map_err(|_| BadValue::Syntax(text.to_owned()))?;

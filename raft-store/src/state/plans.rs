@@ -166,7 +166,7 @@ impl State {
         let keeps_rate = self.level < LEVEL_SOURCES
             && plan.is_none()
             && session.policy.plan.is_none()
-            && rate_sources[0] != Source::Session;
+            && rate_sources.down != Source::Session;
         if !keeps_rate {
             session.rate = rate;
         }

@@ -538,13 +538,13 @@ impl State {
         // An own rate that equals a CoA's rate counts as set by that CoA, and would lose to a service. Forget the CoA's
         // rate in such a direction, so that the operator's rate takes effect.
         let sources = self.resolve(&new).map(|terms| terms.rate_sources);
-        if let Some([down, up]) = sources
+        if let Some(sources) = sources
             && let Some(coa) = &mut new.policy.coa
         {
-            if down == Source::Service {
+            if sources.down == Source::Service {
                 coa.down_bps = None;
             }
-            if up == Source::Service {
+            if sources.up == Source::Service {
                 coa.up_bps = None;
             }
         }

@@ -1,5 +1,6 @@
 //! How a node's kernel forwards a session.
 
+use super::up_then_down::UpThenDown;
 use serde::{Deserialize, Serialize};
 use status::limits::LimitedBy;
 
@@ -19,5 +20,5 @@ pub struct ForwardingStatus {
     pub flow_limit: Option<u64>,
     /// The shared limits that slow the upload and the download, if one does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub limited_by: Option<[Option<LimitedBy>; 2]>,
+    pub limited_by: Option<UpThenDown<Option<LimitedBy>>>,
 }

@@ -1,5 +1,6 @@
 //! The load of the shared limits on a node.
 
+use super::up_then_down::UpThenDown;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -26,4 +27,4 @@ impl Default for Load {
 }
 
 /// Upload and download by the limit's name. Limits that have had no traffic are absent.
-pub type Loads = BTreeMap<String, [Load; 2]>;
+pub type Loads = BTreeMap<String, UpThenDown<Load>>;

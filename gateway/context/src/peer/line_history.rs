@@ -1,6 +1,6 @@
 //! One line's 24-hour history, in four bytes per five-minute step.
 
-use model::UnixMs;
+use model::{Direction, DownAndUp, UnixMs};
 use serde::{Deserialize, Serialize};
 
 /// Length of a step in seconds.
@@ -15,6 +15,14 @@ const ELAPSED_MIN_S: u64 = 15;
 /// Download rate, upload rate, echo latency and echo loss. Zero means no data.
 type Sample = [u8; 4];
 
+/// Returns the position of a direction's rate in a [`Sample`].
+fn rate_position(direction: Direction) -> usize {
+    match direction {
+        Direction::Down => 0,
+        Direction::Up => 1,
+    }
+}
+
 #[expect(clippy::cast_possible_truncation, reason = "the cast saturates at the end of the scale")]
 fn pack(value: u64) -> u8 {
     if value == 0 { 0 } else { (1.0 + (value as f64).log2() * PER_DOUBLING).round() as u8 }
@@ -28,7 +36,7 @@ fn unpack(code: u8) -> Option<u64> {
 /// Exact sums for the current step.
 #[derive(Clone, Copy, Debug, Default)]
 struct Sums {
-    bytes: [u64; 2],
+    bytes: DownAndUp<u64>,
     answered: u64,
     answered_ms: u64,
     lost: u64,
@@ -40,7 +48,7 @@ pub struct Step {
     /// Start time, in seconds since the Unix epoch.
     pub at_s: u64,
     /// Mean download and upload rates in bit/s.
-    pub bps: [u64; 2],
+    pub bps: DownAndUp<u64>,
     /// Mean round-trip time of the answered echoes.
     pub echo_ms: Option<u64>,
     /// Echo loss in percent; `None` if no echo was sent.
@@ -111,11 +119,13 @@ impl Day {
     }
 
     /// Adds downloaded and uploaded bytes.
-    pub fn add_traffic(&mut self, bytes: [u64; 2], now: UnixMs) {
+    pub fn add_traffic(&mut self, bytes: DownAndUp<u64>, now: UnixMs) {
         self.advance_to(step_of(now));
         let sample = &mut self.samples[slot(self.step)];
-        for ((sum, more), code) in self.sums.bytes.iter_mut().zip(bytes).zip(sample) {
-            *sum = sum.saturating_add(more);
+        self.sums.bytes = self.sums.bytes.saturating_add(bytes);
+        for direction in [Direction::Down, Direction::Up] {
+            let sum = self.sums.bytes[direction];
+            let code = &mut sample[rate_position(direction)];
             // A merge may have stored a higher value for this step.
             *code = (*code).max(pack(sum.saturating_mul(8).div_ceil(STEP_S)));
         }
@@ -163,10 +173,11 @@ impl Day {
             if sample == Sample::default() {
                 continue;
             }
-            let [down, up, time, loss] = sample;
+            let [_, _, time, loss] = sample;
             let at_s = step * STEP_S;
             let elapsed_s = (now.as_secs() - at_s).clamp(ELAPSED_MIN_S, STEP_S);
-            let bps = [down, up].map(|code| unpack(code).unwrap_or(0) * STEP_S / elapsed_s);
+            let codes = DownAndUp::from_fn(|direction| sample[rate_position(direction)]);
+            let bps = codes.map(|code| unpack(code).unwrap_or(0) * STEP_S / elapsed_s);
             steps.push(Step {
                 at_s,
                 bps,
@@ -204,12 +215,12 @@ mod tests {
     #[test]
     fn a_step_has_mean_rates_the_mean_time_of_echoes_and_their_loss() {
         let mut day = Day::default();
-        day.add_traffic([19_200, 4_800], at(0, 10));
-        day.add_traffic([19_200, 0], at(0, 299));
+        day.add_traffic(DownAndUp { down: 19_200, up: 4_800 }, at(0, 10));
+        day.add_traffic(DownAndUp { down: 19_200, up: 0 }, at(0, 299));
         for ms in [Some(6), Some(10), None, Some(8)] {
             day.add_echo(ms, at(0, 30));
         }
-        day.add_traffic([3_840 * 5, 0], at(1, 20));
+        day.add_traffic(DownAndUp { down: 3_840 * 5, up: 0 }, at(1, 20));
         day.add_echo(None, at(1, 21));
         let step = |n, bps, echo_ms, lost| Step {
             at_s: at(n, 0).as_secs(),
@@ -217,7 +228,8 @@ mod tests {
             echo_ms,
             lost_percent: Some(lost),
         };
-        let (whole, running) = (step(0, [1024, 128], Some(8), 25), step(1, [5120, 0], None, 100));
+        let whole = step(0, DownAndUp { down: 1024, up: 128 }, Some(8), 25);
+        let running = step(1, DownAndUp { down: 5120, up: 0 }, None, 100);
         assert_eq!(day.steps(at(1, 30)), [whole, running]);
     }
 
@@ -225,7 +237,7 @@ mod tests {
     fn samples_outside_the_last_day_are_dropped() {
         let mut day = Day::default();
         for step in [0, 5, 287] {
-            day.add_traffic([1, 1], at(step, 0));
+            day.add_traffic(DownAndUp { down: 1, up: 1 }, at(step, 0));
         }
         assert_eq!(step_numbers(&day, at(287, 0)), [0, 5, 287]);
         assert_eq!(step_numbers(&day, at(288, 0)), [5, 287]);
@@ -237,13 +249,13 @@ mod tests {
     #[test]
     fn merge_fills_the_gaps_of_each_node() {
         let (mut one, mut other) = (Day::default(), Day::default());
-        one.add_traffic([38_400, 0], at(0, 0));
-        one.add_traffic([100, 0], at(1, 0));
-        other.add_traffic([38_400, 0], at(1, 0));
-        other.add_traffic([38_400, 0], at(2, 0));
+        one.add_traffic(DownAndUp { down: 38_400, up: 0 }, at(0, 0));
+        one.add_traffic(DownAndUp { down: 100, up: 0 }, at(1, 0));
+        other.add_traffic(DownAndUp { down: 38_400, up: 0 }, at(1, 0));
+        other.add_traffic(DownAndUp { down: 38_400, up: 0 }, at(2, 0));
         let json = serde_json::to_string(&other).unwrap();
         one.merge(serde_json::from_str(&json).unwrap(), at(3, 0));
-        let down: Vec<_> = one.steps(at(3, 0)).iter().map(|step| step.bps[0]).collect();
+        let down: Vec<_> = one.steps(at(3, 0)).iter().map(|step| step.bps.down).collect();
         assert_eq!(down, [1024; 3]);
         assert!(serde_json::from_str::<Day>("[1, \"00\"]").is_err());
     }

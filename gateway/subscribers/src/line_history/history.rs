@@ -1,7 +1,7 @@
 //! Derives each session's current rate and each customer's 24-hour history from counter reports. No I/O and no clock.
 
 use context::peer::line_history::Day;
-use model::{GroupId, SessionId, UnixMs};
+use model::{DownAndUp, GroupId, SessionId, UnixMs};
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
@@ -22,16 +22,16 @@ pub(super) struct Total<'a> {
     pub(super) account: &'a str,
     pub(super) started_at: UnixMs,
     /// Bytes downloaded and uploaded since the session started.
-    pub(super) bytes: [u64; 2],
+    pub(super) bytes: DownAndUp<u64>,
 }
 
-/// A session's last sample. Pairs are download and upload.
+/// A session's last sample.
 #[derive(Clone, Copy, Debug)]
 struct Count {
     group: GroupId,
-    bytes: [u64; 2],
+    bytes: DownAndUp<u64>,
     at: UnixMs,
-    bps: [u64; 2],
+    bps: DownAndUp<u64>,
 }
 
 /// The period in which a group's reports have arrived without a gap.
@@ -65,25 +65,27 @@ impl History {
         coverage.last = now;
         let since = coverage.since;
         for Total { id, account, started_at, bytes } in totals {
-            let first = Count { group, bytes: [0; 2], at: started_at, bps: [0; 2] };
+            let first =
+                Count { group, bytes: DownAndUp::both(0), at: started_at, bps: DownAndUp::both(0) };
             let count = self.counts.entry(id).or_insert(first);
             // After a reporting gap, or if the clock went back, the increment cannot be attributed to a time.
             if count.at < since || count.at > now {
-                *count = Count { group, bytes, at: now, bps: [0; 2] };
+                *count = Count { group, bytes, at: now, bps: DownAndUp::both(0) };
                 continue;
             }
             let ms = now.0 - count.at.0;
             if ms < SAMPLE_SPACING_MS {
                 continue;
             }
-            let delta =
-                [0, 1].map(|direction| bytes[direction].saturating_sub(count.bytes[direction]));
+            let delta = DownAndUp::from_fn(|direction| {
+                bytes[direction].saturating_sub(count.bytes[direction])
+            });
             // A new owner may start below the previous owner's last report.
-            count.bytes = [0, 1].map(|direction| count.bytes[direction] + delta[direction]);
+            count.bytes = DownAndUp::from_fn(|direction| count.bytes[direction] + delta[direction]);
             count.at = now;
             // Only changes are reported, so after an idle period the increment is recent.
             count.bps = delta.map(|bytes| bytes.saturating_mul(8000) / ms.min(IDLE_MS));
-            if delta != [0; 2] {
+            if delta != DownAndUp::both(0) {
                 self.change(account, |day| day.add_traffic(delta, now));
             }
         }
@@ -109,17 +111,17 @@ impl History {
     }
 
     /// Returns a session's current download and upload rates in bit/s.
-    pub(super) fn rate(&self, id: SessionId, now: UnixMs) -> [u64; 2] {
+    pub(super) fn rate(&self, id: SessionId, now: UnixMs) -> DownAndUp<u64> {
         let count = self.counts.get(&id).filter(|count| now.0.abs_diff(count.at.0) < IDLE_MS);
-        count.map_or([0; 2], |count| count.bps)
+        count.map_or(DownAndUp::both(0), |count| count.bps)
     }
 
     /// Returns the sums of the current rates, for the groups that have sessions with traffic.
-    pub(super) fn group_rates(&self, now: UnixMs) -> BTreeMap<GroupId, [u64; 2]> {
-        let mut sums = BTreeMap::<GroupId, [u64; 2]>::new();
+    pub(super) fn group_rates(&self, now: UnixMs) -> BTreeMap<GroupId, DownAndUp<u64>> {
+        let mut sums = BTreeMap::<GroupId, DownAndUp<u64>>::new();
         for count in self.counts.values().filter(|count| now.0.abs_diff(count.at.0) < IDLE_MS) {
             let sum = sums.entry(count.group).or_default();
-            *sum = [0, 1].map(|direction| sum[direction].saturating_add(count.bps[direction]));
+            *sum = sum.saturating_add(count.bps);
         }
         sums
     }
@@ -160,17 +162,24 @@ mod tests {
     }
 
     fn session(id: u64, since_s: u64) -> Total<'static> {
-        Total { id: SessionId(id), account: "ann", started_at: at(since_s), bytes: [0; 2] }
+        Total {
+            id: SessionId(id),
+            account: "ann",
+            started_at: at(since_s),
+            bytes: DownAndUp::both(0),
+        }
     }
 
     fn report(history: &mut History, s: u64, totals: &[(&Total<'_>, u64)]) {
-        let totals = totals.iter().map(|(session, down)| Total { bytes: [*down, 0], ..**session });
+        let totals = totals
+            .iter()
+            .map(|(session, down)| Total { bytes: DownAndUp { down: *down, up: 0 }, ..**session });
         history.report(GroupId(1), totals, at(s));
     }
 
     /// Returns the mean download rate of the first five minutes, in bit/s.
     fn mean(history: &History, session: &Total<'_>) -> Option<u64> {
-        Some(history.day(session.account)?.clone().steps(at(300)).first()?.bps[0])
+        Some(history.day(session.account)?.clone().steps(at(300)).first()?.bps.down)
     }
 
     #[test]
@@ -178,11 +187,11 @@ mod tests {
         let (mut history, ann) = (History::default(), session(1, 1));
         report(&mut history, 0, &[]);
         report(&mut history, 3, &[(&ann, 1000)]);
-        assert_eq!(history.rate(ann.id, at(3)), [4000, 0]);
+        assert_eq!(history.rate(ann.id, at(3)), DownAndUp { down: 4000, up: 0 });
         report(&mut history, 6, &[(&ann, 4000)]);
         report(&mut history, 6, &[(&ann, 4001)]);
-        assert_eq!(history.rate(ann.id, at(7)), [8000, 0]);
-        assert_eq!(history.rate(ann.id, at(20)), [0, 0]);
+        assert_eq!(history.rate(ann.id, at(7)), DownAndUp { down: 8000, up: 0 });
+        assert_eq!(history.rate(ann.id, at(20)), DownAndUp::both(0));
     }
 
     #[test]
@@ -207,7 +216,7 @@ mod tests {
         assert_eq!(mean(&history, &ann), None, "before the process began");
         report(&mut history, 13, &[(&ann, (1 << 30) + 19_200)]);
         report(&mut history, 100, &[(&ann, 1 << 40)]);
-        assert_eq!(history.rate(ann.id, at(100)), [0, 0], "while it was cut off");
+        assert_eq!(history.rate(ann.id, at(100)), DownAndUp::both(0), "while it was cut off");
         report(&mut history, 103, &[(&ann, (1 << 40) + 19_200)]);
         assert_eq!(mean(&history, &ann), Some(1024));
     }

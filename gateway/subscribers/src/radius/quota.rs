@@ -5,7 +5,7 @@
 
 use super::Radius;
 use config::{Configuration, OnQuota};
-use model::{DownReason, GroupId, Quota, Session, SessionId, UnixMs, Usage};
+use model::{DownAndUp, DownReason, GroupId, Quota, Session, SessionId, UnixMs, Usage};
 use raft_store::{Change, DayUsage, SessionBatch, SessionOp, State};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -32,16 +32,17 @@ pub fn check(
 }
 
 /// Adds a day's traffic to a download and an upload.
-fn add([down, up]: [u64; 2], day: &DayUsage) -> [u64; 2] {
-    [down.saturating_add(day.octets_down), up.saturating_add(day.octets_up)]
+fn add(sum: DownAndUp<u64>, day: &DayUsage) -> DownAndUp<u64> {
+    sum.saturating_add(DownAndUp { down: day.octets_down, up: day.octets_up })
 }
 
 /// Returns the download and upload that are booked for a customer from `first_day` on.
-fn booked(state: &State, name: &str, first_day: u32) -> [u64; 2] {
+fn booked(state: &State, name: &str, first_day: u32) -> DownAndUp<u64> {
+    let none = DownAndUp::both(0);
     if state.is_ambiguous(name) {
-        state.usage_of(name).iter().filter(|day| day.day >= first_day).fold([0; 2], add)
+        state.usage_of(name).iter().filter(|day| day.day >= first_day).fold(none, add)
     } else {
-        state.usage_in_any_spelling(name).filter(|day| day.day >= first_day).fold([0; 2], add)
+        state.usage_in_any_spelling(name).filter(|day| day.day >= first_day).fold(none, add)
     }
 }
 
@@ -71,7 +72,7 @@ pub(super) fn check_sessions<'a, I: Iterator<Item = &'a Arc<Session>>>(
     let of_plan = |session: &Session| quotas.get(session.policy.plan.as_ref()?).copied();
 
     // The download and upload of each customer: the booked usage, plus what its sessions have used since.
-    let mut used: BTreeMap<Cow<'_, str>, [u64; 2]> = BTreeMap::new();
+    let mut used: BTreeMap<Cow<'_, str>, DownAndUp<u64>> = BTreeMap::new();
     for session in sessions() {
         let Some((_, first_day)) = of_plan(session) else { continue };
         let sum = used
@@ -89,7 +90,7 @@ pub(super) fn check_sessions<'a, I: Iterator<Item = &'a Arc<Session>>>(
             continue;
         }
         if let Some((quota, _)) = of_plan(session)
-            && let Some(&[down, up]) = used.get(&name(state, session))
+            && let Some(&DownAndUp { down, up }) = used.get(&name(state, session))
         {
             is_used_up |= quota.is_used_up(down, up);
         }

@@ -2,6 +2,7 @@
 
 use super::float;
 use gateway::member::Member;
+use model::DownAndUp;
 
 /// Maximum number of series; each takes 100 kB.
 const SERIES_MAX: usize = 512;
@@ -11,16 +12,15 @@ fn percent(used: u64, total: u64) -> f64 {
 }
 
 /// Returns the download and the upload series of `name`.
-fn traffic(name: &str, [down, up]: [u64; 2]) -> [(String, f64); 2] {
-    [(format!("{name}.bps_down"), float(down)), (format!("{name}.bps_up"), float(up))]
+fn traffic(name: &str, bps: DownAndUp<u64>) -> [(String, f64); 2] {
+    [(format!("{name}.bps_down"), float(bps.down)), (format!("{name}.bps_up"), float(bps.up))]
 }
 
 /// Returns the name and current value of each series.
 pub(super) fn sample(member: &Member) -> Vec<(String, f64)> {
     let state = member.context.store.state();
     let rates = member.line_history.group_rates();
-    let total = [0, 1]
-        .map(|direction| rates.values().map(|rate| rate[direction]).fold(0, u64::saturating_add));
+    let total = rates.values().fold(DownAndUp::both(0_u64), |sum, rate| sum.saturating_add(*rate));
     let mut values = traffic("subscribers", total).to_vec();
     for group in state.groups() {
         values.extend(traffic(

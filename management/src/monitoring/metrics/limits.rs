@@ -3,6 +3,7 @@
 use super::{Rows, Text, label};
 use context::NodeContext;
 use context::settings::limit_tree;
+use model::Direction;
 
 pub(super) fn write(text: &mut Text, context: &NodeContext) {
     let Some(plane) = &context.dataplane else { return };
@@ -15,10 +16,10 @@ pub(super) fn write(text: &mut Text, context: &NodeContext) {
     let mut shares = Rows::new();
     for limit in tree.limits() {
         let Some(loads) = loads.get(&limit.name) else { continue };
-        let directions = [("up", limit.rate.up_bps), ("down", limit.rate.down_bps)];
-        for (load, (direction, bps)) in loads.iter().zip(directions) {
-            let labels = label("limit", &limit.name).and("direction", direction);
-            rates.push((labels.clone(), bps));
+        for (name, direction) in [("up", Direction::Up), ("down", Direction::Down)] {
+            let load = loads[direction];
+            let labels = label("limit", &limit.name).and("direction", name);
+            rates.push((labels.clone(), limit.rate.bps(direction)));
             bytes.push((labels.clone(), load.bytes));
             dropped.push((labels.clone(), load.dropped));
             congested.push((labels.clone(), load.congested_ms));

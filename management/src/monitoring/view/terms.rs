@@ -8,13 +8,12 @@ use raft_store::State;
 
 pub(super) fn sources(state: &State, session: &Session) -> Option<TermSources> {
     let terms = state.resolve(session)?;
-    let [rate_down, rate_up] = terms.rate_sources.map(|source| source.label().to_owned());
-    let [line_down_bps, line_up_bps] = session.agent_ids().line_bps();
+    let line_bps = session.agent_ids().line_bps();
     Some(TermSources {
-        line_down_bps,
-        line_up_bps,
-        rate_down,
-        rate_up,
+        line_down_bps: line_bps.down,
+        line_up_bps: line_bps.up,
+        rate_down: terms.rate_sources.down.label().to_owned(),
+        rate_up: terms.rate_sources.up.label().to_owned(),
         plan: terms.plan.map(|(_, source)| source.label().to_owned()),
     })
 }
@@ -127,7 +126,7 @@ fn plan_warnings(state: &State, session: &Session) -> Vec<String> {
         plan.parameters.contains(&ServiceParameter::Rate)
             || plan.parameters.contains(&ServiceParameter::RateDown)
     });
-    if takes_rate && terms.rate_sources[0] == Source::Pool {
+    if takes_rate && terms.rate_sources.down == Source::Pool {
         all.push(format!(
             "plan {} has got no rate as a parameter, so the pool's applies",
             plan.name
@@ -140,7 +139,8 @@ fn plan_warnings(state: &State, session: &Session) -> Vec<String> {
         let overrides = |source: &&Source| {
             !matches!(source, Source::Plan | Source::Pool | Source::Quota | Source::Line)
         };
-        let source = terms.rate_sources.iter().find(overrides);
+        let sources = [terms.rate_sources.down, terms.rate_sources.up];
+        let source = sources.iter().find(overrides);
         if let Some(source) = source {
             all.push(format!("the {} rate overrides that of plan {}", source.label(), plan.name));
         }

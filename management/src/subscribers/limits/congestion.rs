@@ -7,10 +7,11 @@ use crate::audit::Journal;
 use crate::cluster::job::next_turn;
 use api::types::limits::{CONGESTION_DAYS, LimitDay};
 use api::types::zone;
+use context::peer::up_then_down::UpThenDown;
 use context::settings::{document, running};
 use context::{NodeContext, clock};
-use model::{Collection, LIMITS_MAX, NodeId, Tick, UnixMs};
-use raft_store::{DocumentOp, Expect, State};
+use model::{Collection, DownAndUp, LIMITS_MAX, NodeId, Tick, UnixMs};
+use raft_store::{Document, DocumentOp, Expect, State};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +20,19 @@ use tracing::warn;
 
 /// Minimum interval between a node's writes. A node that fails loses at most this much of the history.
 const WRITE_INTERVAL: Duration = Duration::from_secs(60);
+
+/// A node's totals of one day, as its document has them.
+type Stored = BTreeMap<String, UpThenDown<u64>>;
+
+fn to_stored(totals: &Congestion) -> Stored {
+    totals.iter().map(|(name, ms)| (name.clone(), UpThenDown::from(*ms))).collect()
+}
+
+/// Returns the totals in a document, which are empty if it cannot be read.
+fn read_stored(stored: &Document) -> Congestion {
+    let totals: Stored = document::read(stored).unwrap_or_default();
+    totals.into_iter().map(|(name, ms)| (name, DownAndUp::from(ms))).collect()
+}
 
 fn key(day: u32, node: NodeId) -> String {
     format!("{day}/{}", node.0)
@@ -31,7 +45,7 @@ fn local_day(state: &State, now: UnixMs) -> u32 {
 fn add(totals: &mut Congestion, more: Congestion) {
     for (name, ms) in more {
         let total = totals.entry(name).or_default();
-        *total = [0, 1].map(|direction| total[direction].saturating_add(ms[direction]));
+        *total = total.saturating_add(ms);
     }
 }
 
@@ -46,14 +60,14 @@ impl History {
         for (key, stored) in state.documents(Collection::Congestion) {
             let day = key.split_once('/').and_then(|(day, _)| day.parse::<u32>().ok());
             if let Some(totals) = day.and_then(|day| days.get_mut(&day)) {
-                add(totals, document::read(stored).unwrap_or_default());
+                add(totals, read_stored(stored));
             }
         }
         Self(days)
     }
 
     /// Returns each day, oldest first, with the seconds for which a limit's upload and download were full.
-    pub(super) fn of(&self, name: &str) -> impl Iterator<Item = (u32, [u64; 2])> {
+    pub(super) fn of(&self, name: &str) -> impl Iterator<Item = (u32, DownAndUp<u64>)> {
         let seconds = move |totals: &Congestion| {
             totals.get(name).copied().unwrap_or_default().map(|ms| ms.div_ceil(1000))
         };
@@ -61,10 +75,10 @@ impl History {
     }
 
     pub(super) fn days(&self, name: &str) -> Vec<LimitDay> {
-        let day = |(day, [up_congested_s, down_congested_s]): (u32, [u64; 2])| LimitDay {
+        let day = |(day, seconds): (u32, DownAndUp<u64>)| LimitDay {
             date: zone::day_text(day),
-            down_congested_s,
-            up_congested_s,
+            down_congested_s: seconds.down,
+            up_congested_s: seconds.up,
         };
         self.of(name).map(day).collect()
     }
@@ -89,10 +103,8 @@ impl Ledger {
             return;
         }
         let stored = state.document(Collection::Congestion, &key(day, self.node));
-        let totals = self
-            .days
-            .entry(day)
-            .or_insert_with(|| stored.and_then(document::read).unwrap_or_default());
+        let totals =
+            self.days.entry(day).or_insert_with(|| stored.map(read_stored).unwrap_or_default());
         add(totals, congestion);
         // Deleted limits are dropped only to bound the document, since a rollback may restore them.
         if totals.len() > LIMITS_MAX {
@@ -111,7 +123,8 @@ impl Ledger {
         }
         self.write_at = now + WRITE_INTERVAL;
         let put = |(day, totals): (&u32, &Congestion)| {
-            document::put(Collection::Congestion, &key(*day, self.node), totals, Expect::Any)
+            let stored = to_stored(totals);
+            document::put(Collection::Congestion, &key(*day, self.node), &stored, Expect::Any)
         };
         Some(self.days.iter().map(put).collect())
     }
@@ -166,8 +179,12 @@ mod tests {
     fn nodes_add_up_and_a_repeated_write_counts_once() {
         let mut state = cluster();
         write(&mut state, &json!({ "limits": { "pon": {} } }));
-        let down =
-            |ms| Congestion::from([("pon".to_owned(), [0, ms]), ("gone".to_owned(), [1, 1])]);
+        let down = |ms| {
+            Congestion::from([
+                ("pon".to_owned(), DownAndUp { down: ms, up: 0 }),
+                ("gone".to_owned(), DownAndUp::both(1)),
+            ])
+        };
         let (mut first, at) = (Ledger::new(NodeId(1)), Tick::from_ms);
         first.add(&state, DAY - 1, down(7_000));
         first.add(&state, DAY, down(1_000));
@@ -189,16 +206,16 @@ mod tests {
         let seconds = Vec::from_iter(days.iter().map(|day| day.down_congested_s));
         assert_eq!(seconds, [&[0; 12][..], &[7, 23]].concat());
         assert_eq!((&*days[13].date, days[13].up_congested_s), ("2027-01-01", 0));
-        assert_eq!(history.of("gone").last(), Some((DAY, [1, 1])));
-        let deleted = (0..LIMITS_MAX).map(|n| (n.to_string(), [1, 1]));
+        assert_eq!(history.of("gone").last(), Some((DAY, DownAndUp::both(1))));
+        let deleted = (0..LIMITS_MAX).map(|n| (n.to_string(), DownAndUp::both(1)));
         first.add(&state, DAY, deleted.collect());
         assert_eq!(Vec::from_iter(first.days[&DAY].keys()), ["pon"]);
     }
 
     #[test]
     fn a_day_of_the_largest_tree_fits_one_document() {
-        let all = (0..LIMITS_MAX).map(|n| (format!("{n:063}"), [90_000_000; 2]));
-        let bytes = serde_json::to_vec(&Congestion::from_iter(all)).unwrap().len();
+        let all = (0..LIMITS_MAX).map(|n| (format!("{n:063}"), DownAndUp::both(90_000_000)));
+        let bytes = serde_json::to_vec(&to_stored(&Congestion::from_iter(all))).unwrap().len();
         assert!(bytes <= Collection::Congestion.limits().value_octets_max, "{bytes} bytes");
     }
 }

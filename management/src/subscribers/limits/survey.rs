@@ -1,26 +1,25 @@
 //! Sums over the members of each shared limit, and the problems that they show.
 
-use super::directions;
 use api::types::config::{LimitNode, LimitTree, rate_text};
 use api::types::problem::{HealthCheck, Problem};
 use context::settings::limit_tree;
-use model::{NodeId, Rate, Subscriber};
+use model::{Direction, DownAndUp, NodeId, Rate, Subscriber};
 use raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Number of limits that a problem describes.
 const EXAMPLES_MAX: usize = 3;
 
-/// The members of a limit and of the limits below it. Pairs are upload and download.
+/// The members of a limit and of the limits below it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Members {
     pub(super) count: u64,
-    pub(super) subscribed_bps: [u64; 2],
-    pub(super) guaranteed_bps: [u64; 2],
+    pub(super) subscribed_bps: DownAndUp<u64>,
+    pub(super) guaranteed_bps: DownAndUp<u64>,
     /// The active nodes of their groups.
     pub(super) nodes: BTreeSet<NodeId>,
     /// The guarantees of the customers that these limits list, whether or not they are online.
-    listed_bps: [u64; 2],
+    listed_bps: DownAndUp<u64>,
 }
 
 impl Members {
@@ -38,8 +37,8 @@ impl Members {
     }
 
     /// Returns by how much the guarantees exceed the limit's rates.
-    pub(crate) fn shortfall_bps(&self, limit: &LimitNode) -> [u64; 2] {
-        [0, 1].map(|direction| match directions(limit.rate)[direction] {
+    pub(crate) fn shortfall_bps(&self, limit: &LimitNode) -> DownAndUp<u64> {
+        DownAndUp::from_fn(|direction| match limit.rate.bps(direction) {
             0 => 0,
             rate => self.guaranteed_bps[direction].saturating_sub(rate),
         })
@@ -49,14 +48,16 @@ impl Members {
     pub(crate) fn excesses(
         &self,
         limit: &LimitNode,
-    ) -> impl Iterator<Item = (usize, &'static str, String)> + use<> {
-        let rates = directions(limit.rate);
+    ) -> impl Iterator<Item = (Direction, &'static str, String)> + use<> {
+        let rates = limit.rate;
         let guaranteed = self.guaranteed_bps;
         let shortfall = self.shortfall_bps(limit);
-        let all = [(1, "rate_down", "download"), (0, "rate_up", "upload")].into_iter();
+        let all =
+            [(Direction::Down, "rate_down", "download"), (Direction::Up, "rate_up", "upload")]
+                .into_iter();
         all.filter(move |(direction, ..)| shortfall[*direction] > 0).map(
             move |(direction, key, word)| {
-                let rate = rate_text(rates[direction]);
+                let rate = rate_text(rates.bps(direction));
                 let sum = rate_text(guaranteed[direction]);
                 (
                     direction,
@@ -69,7 +70,11 @@ impl Members {
 
     /// Returns a warning if the guarantees are exactly the limit's rate.
     pub(super) fn exhausted(&self, limit: &LimitNode) -> Option<String> {
-        let mut rates = directions(limit.rate).into_iter().zip(self.guaranteed_bps);
+        let mut rates = [
+            (limit.rate.down_bps, self.guaranteed_bps.down),
+            (limit.rate.up_bps, self.guaranteed_bps.up),
+        ]
+        .into_iter();
         if !rates.any(|(rate, guaranteed)| rate > 0 && rate == guaranteed) {
             return None;
         }
@@ -143,8 +148,8 @@ impl Survey {
         [rate, guaranteed]: [Rate; 2],
         node: Option<NodeId>,
     ) {
-        let add = |sums: &mut [u64; 2], rate: Rate| {
-            *sums = [0, 1].map(|at| sums[at].saturating_add(directions(rate)[at]));
+        let add = |sums: &mut DownAndUp<u64>, rate: Rate| {
+            *sums = sums.saturating_add(DownAndUp { down: rate.down_bps, up: rate.up_bps });
         };
         for limit in limits {
             let members = &mut self.members[limit.position];

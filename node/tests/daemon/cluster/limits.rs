@@ -11,6 +11,7 @@ use api::types::problem::HealthCheck;
 use context::clock;
 use dataplane::LimitLoad;
 use gateway::member::Member;
+use model::DownAndUp;
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -26,7 +27,7 @@ async fn congest(member: &Member, congested_ms: u64, share_permille: u16) {
     eventually("the limit is installed", is_installed).await;
     let up = LimitLoad { bytes: 0, dropped: 0, congested_ms: 0, share_permille: 1000 };
     let down = LimitLoad { bytes: 1_000, dropped: 7, congested_ms, share_permille };
-    plane.simulate_limit_load("site", [up, down]);
+    plane.simulate_limit_load("site", DownAndUp { down, up });
 }
 
 async fn site_after(client: &client::Client, congested_s: u64) -> LimitDetail {

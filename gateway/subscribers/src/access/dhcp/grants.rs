@@ -208,7 +208,9 @@ pub(super) fn line_change(session: &Session, payload: &[u8], state: &State) -> O
     let client = DhcpClient { relay_info, ..DhcpClient::at(session.attachment, &session.kind)? };
 
     let should_store = if old.circuit_id == new.circuit_id {
-        old.line_bps().into_iter().zip(new.line_bps()).any(|(old, new)| rate_differs(old, new))
+        let old_bps = old.line_bps();
+        let new_bps = new.line_bps();
+        rate_differs(old_bps.down, new_bps.down) || rate_differs(old_bps.up, new_bps.up)
     } else {
         // With RADIUS, another line starts another session.
         let is_local = session.authorisation.is_none();

@@ -10,7 +10,7 @@ use api::text::title_key;
 use api::types::Configuration;
 use api::types::config::Network;
 use ipnet::IpNet;
-use model::{MacAddr, Rate};
+use model::{DownAndUp, MacAddr, Rate};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The normalised titles of all versions, without `mbps`, that this or the customer import reads, or that only label a row.
@@ -139,7 +139,7 @@ struct Reader<'a> {
     members: BTreeMap<Member, Option<&'a str>>,
     circuits: BTreeSet<String>,
     /// The minimum download and upload rates of all circuits.
-    guarantees: BTreeSet<[u64; 2]>,
+    guarantees: BTreeSet<DownAndUp<u64>>,
     without_mac: usize,
 }
 
@@ -202,7 +202,7 @@ impl Reader<'_> {
         if let (Some(down), Some(up)) = (down, up)
             && (down > 0 || up > 0)
         {
-            self.guarantees.insert([down, up]);
+            self.guarantees.insert(DownAndUp { down, up });
         }
     }
 
@@ -290,7 +290,7 @@ impl Reader<'_> {
     }
 
     fn write_plans(&mut self) {
-        for &[down_bps, up_bps] in &self.guarantees {
+        for &DownAndUp { down: down_bps, up: up_bps } in &self.guarantees {
             let name = guarantee_plan(Rate { down_bps, up_bps });
             let mut plan = self.limits.candidate.plans.get(&name).cloned().unwrap_or_default();
             plan.guaranteed_down = if down_bps > 0 { Some(down_bps.into()) } else { None };

@@ -8,23 +8,23 @@ use crate::syntax::{file_error, invalid_line};
 use api::ApiError;
 use api::text::title_key;
 use api::types::Configuration;
-use model::{LIMIT_DEPTH_MAX, LIMITS_MAX};
+use model::{Direction, DownAndUp, LIMIT_DEPTH_MAX, LIMITS_MAX};
 use serde_json::Value;
 use serde_json::value::RawValue;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum size of the file. Its syntax check takes many times that in memory.
 const BYTES_MAX: usize = 8 << 20;
-/// The keys of the download and upload rates: LibreQoS's, and ours.
-const RATE_KEYS: [(&str, &str); 2] =
-    [("downloadBandwidthMbps", "rate_down"), ("uploadBandwidthMbps", "rate_up")];
+/// LibreQoS's keys of a node's rates.
+const RATE_KEYS: DownAndUp<&str> =
+    DownAndUp { down: "downloadBandwidthMbps", up: "uploadBandwidthMbps" };
 const UNLIMITED: u64 = u64::MAX;
 
 /// Download and upload rate in bit/s, or [`UNLIMITED`].
-type Rates = [u64; 2];
+type Rates = DownAndUp<u64>;
 
 fn lower(a: Rates, b: Rates) -> Rates {
-    [a[0].min(b[0]), a[1].min(b[1])]
+    DownAndUp { down: a.down.min(b.down), up: a.up.min(b.up) }
 }
 
 struct Node {
@@ -93,21 +93,23 @@ impl Reader<'_> {
         }
         *self.names.entry(limit_name(&name)).or_default() += 1;
 
-        let mut rates = [None; 2];
+        let mut rates = DownAndUp::<Option<u64>>::default();
         let mut id = None;
         let mut children = Vec::new();
         let mut is_virtual = false;
         for (key, value) in members {
             let text = || json::text(value);
-            let direction = RATE_KEYS.iter().position(|(own, _)| title_key(own) == title_key(&key));
+            let direction = [Direction::Down, Direction::Up]
+                .into_iter()
+                .find(|direction| title_key(RATE_KEYS[*direction]) == title_key(&key));
             match (direction, &*title_key(&key)) {
                 _ if value.get() == "null" => {}
-                (Some(at), _) => {
+                (Some(direction), _) => {
                     let Some(bps) = megabits(&text()) else {
                         let why = format!("{key} of {name:?} is not a rate in Mbit/s, such as 2.5");
                         return Err(invalid_line(self.lines.of_member(value), why));
                     };
-                    rates[at] = Some(bps);
+                    rates[direction] = Some(bps);
                 }
                 (None, "children") => match json::members(value.get()) {
                     Some(members) => children.extend(self.nodes(members)?),
@@ -125,17 +127,18 @@ impl Reader<'_> {
             self.ids.insert(id.clone());
         }
         let height = 1 + children.iter().map(|child| child.height).max().unwrap_or(0);
-        let mut node = Node { line, name, id, rates: [UNLIMITED; 2], children, height };
+        let mut node = Node { line, name, id, rates: DownAndUp::both(UNLIMITED), children, height };
         if is_virtual {
             self.site
                 .note("Virtual nodes become limits without rates, which only show their load.");
             return Ok(node);
         }
-        for (at, rate) in rates.into_iter().enumerate() {
-            match rate.filter(|bps| *bps > 0) {
-                Some(bps) => node.rates[at] = bps,
+        for direction in [Direction::Down, Direction::Up] {
+            match rates[direction].filter(|bps| *bps > 0) {
+                Some(bps) => node.rates[direction] = bps,
                 None => {
-                    let why = format!("has no {} above 0, so it is unlimited", RATE_KEYS[at].0);
+                    let why =
+                        format!("has no {} above 0, so it is unlimited", RATE_KEYS[direction]);
                     self.site.skip(&node.origin(), &why);
                 }
             }
@@ -230,7 +233,7 @@ impl Writer<'_> {
     fn write(&mut self, name: &str, node: &Node, rates: Rates, parent: Option<&String>) {
         let mut limit = self.candidate.limits.get(name).cloned().unwrap_or_default();
         limit.parent = parent.cloned();
-        let [down_bps, up_bps] = rates;
+        let DownAndUp { down: down_bps, up: up_bps } = rates;
         limit.rate_down = if down_bps == UNLIMITED { None } else { Some(down_bps.into()) };
         limit.rate_up = if up_bps == UNLIMITED { None } else { Some(up_bps.into()) };
         if let Some(description) = description(name, &node.name, node.id.as_deref()) {
@@ -293,7 +296,7 @@ pub(super) fn read(text: &str, candidate: &Configuration, site: &mut Site) -> Re
     let Reader { site, names, ids, .. } = reader;
     let by_id = limits_by_id(candidate);
     let mut writer = Writer { candidate, site, names, ids, by_id, added: BTreeSet::new() };
-    let none = [UNLIMITED; 2];
+    let none = DownAndUp::both(UNLIMITED);
     let top = Place { parent: None, depth: 0, above: none, cap: none, path: String::new() };
     nodes.iter().try_for_each(|node| writer.add(node, &top))?;
     let Writer { site, added, .. } = writer;

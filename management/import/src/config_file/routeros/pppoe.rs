@@ -8,29 +8,28 @@ use crate::syntax::routeros::{DEFAULT_PROFILE, PPPOE_SERVERS, PROFILES};
 use api::types::config::plan::PLANS_MAX;
 use api::types::config::{BitRate, BurstConfig, PlanConfig, ServiceName};
 use ipnet::Ipv4Net;
-use model::{DownAndUp, RouterOsRateLimit};
+use model::{Direction, RouterOsRateLimit};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 /// One direction of a `rate-limit`.
-struct Direction {
+struct DirectionLimit {
     rate: BitRate,
     guaranteed: Option<BitRate>,
     peak: Option<BitRate>,
     burst_ms: Option<u32>,
 }
 
-impl Direction {
-    fn read(text: &str, direction: fn(DownAndUp) -> String) -> Result<Self, Reason> {
+impl DirectionLimit {
+    fn read(text: &str, direction: Direction) -> Result<Self, Reason> {
         let limit = RouterOsRateLimit::new(text);
-        let rate_bps = bps(&direction(limit.rates))?;
-        let peak_bps = limit.peaks.map(direction).map_or(Ok(0), |text| bps(&text))?;
+        let rate_bps = bps(&limit.rates[direction])?;
+        let peak_bps = limit.peaks.map_or(Ok(0), |field| bps(&field[direction]))?;
         let threshold_bps =
-            limit.thresholds.map(direction).map_or(Ok(rate_bps), |text| bps(&text))?;
-        let time_s = limit.times.map(direction).map_or(Ok(1), |time| super::seconds(&time))?;
+            limit.thresholds.map_or(Ok(rate_bps), |field| bps(&field[direction]))?;
+        let time_s = limit.times.map_or(Ok(1), |field| super::seconds(&field[direction]))?;
         let burst_ms = RouterOsRateLimit::burst_ms(rate_bps, peak_bps, threshold_bps, time_s);
-        let mut guaranteed_bps =
-            limit.guaranteed.map(direction).map_or(Ok(0), |text| bps(&text))?;
+        let mut guaranteed_bps = limit.guaranteed.map_or(Ok(0), |field| bps(&field[direction]))?;
         if rate_bps > 0 {
             guaranteed_bps = guaranteed_bps.min(rate_bps);
         }
@@ -50,8 +49,8 @@ fn bps(text: &str) -> Result<u64, Reason> {
 
 /// Converts a `rate-limit`.
 fn rates(text: &str) -> Result<PlanConfig, Reason> {
-    let down = Direction::read(text, |field| field.down)?;
-    let up = Direction::read(text, |field| field.up)?;
+    let down = DirectionLimit::read(text, Direction::Down)?;
+    let up = DirectionLimit::read(text, Direction::Up)?;
     // A plan has one duration for both directions, of at most a minute.
     let burst = down.burst_ms.or(up.burst_ms).map(|ms| BurstConfig {
         rate_down: down.peak,

@@ -104,11 +104,10 @@ pub async fn past_sessions(
 
 /// Converts a step of a line's history to API form, in which the download is "out".
 fn line_step(step: &Step) -> LineStep {
-    let [bps_out, bps_in] = step.bps;
     LineStep {
         at: step.at_s,
-        bps_in,
-        bps_out,
+        bps_in: step.bps.up,
+        bps_out: step.bps.down,
         echo_ms: step.echo_ms,
         echoes_lost_percent: step.lost_percent,
     }
