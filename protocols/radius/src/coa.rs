@@ -464,7 +464,7 @@ fn is_supported(id: AttributeId, is_disconnect: bool) -> bool {
     }
 }
 
-/// Parses the command. A request is executed completely or not at all (RFC 5176 §2.2).
+/// Parses the command. A request is executed completely or not at all (RFC 5176 §2.3).
 fn read_command(code: Code, attributes: &Attributes, cfg: &Config) -> Result<Command, ErrorCause> {
     // A CoA-Request with Cisco's logoff command is treated like a Disconnect-Request.
     let is_disconnect = code == Code::DisconnectRequest

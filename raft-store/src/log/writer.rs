@@ -272,7 +272,7 @@ impl State {
             self.engine.flush()?;
             self.counters.flush.record(start.elapsed());
             add(&self.counters.flushes, 1);
-            // Only a vote syncs the mark. A mark that lags behind the appends is still a valid lower bound.
+            // Here the mark is synced only for a vote. A mark that lags behind the appends is still a valid lower bound.
             self.write_mark(voted)?;
         }
         Ok(flush)
