@@ -24,9 +24,9 @@
 #define LOAD_FULL 1024ll
 
 /*
- * A limit is adjusted once in a period. A period is long enough for a few packets at the limit's rate. It is also at
- * least an eighth of the time that the members' buckets hold: the buckets delay the effect of a share, so a faster
- * controller would oscillate.
+ * A limit is adjusted once in a period. A period is long enough for a few packets at the limit's rate. While the limit
+ * is full, it also grows to about an eighth of the time that the members' buckets hold, up to PERIOD_MAX_NS: the buckets
+ * delay the effect of a share, so a faster controller would oscillate.
  */
 #define PERIOD_MIN_NS (10 * MS)
 #define PERIOD_MAX_NS (250 * MS)

@@ -61,7 +61,7 @@ pub async fn watch(context: NodeContext, conflicts: VridConflicts) {
     if !context.has_kernel() {
         return;
     }
-    // VRRP is used only on a shared core.
+    // Only a shared core is watched for VRID conflicts.
     let Some(core) = context.config.core().shared().map(str::to_owned) else { return };
     let mut frame = vec![0; FRAME_BYTES_MAX];
     loop {

@@ -149,8 +149,8 @@ async fn choose_leader(
         let works = responses.get(&node.id).is_some_and(|status| status.store_failure.is_none());
         !is_leader && votes && works
     });
-    // This is the leader's own ranking, without the replication lag. `false` sorts first, so it prefers a node that is
-    // not drained, then one that is active for no group, then a witness.
+    // `false` sorts first, so this prefers a node that is not drained,
+    // then one that is active for no group, then a witness.
     let best = candidates.min_by_key(|node| {
         let is_active = state.groups().any(|group| group.owner == Some(node.id));
         (state.is_drained(node.id), is_active, node.role == NodeRole::Data, node.id)
