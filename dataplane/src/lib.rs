@@ -42,7 +42,6 @@ pub use flows::FlowEntry;
 pub use interfaces::devices::check_interfaces;
 pub use interfaces::settings::{Bond, Interfaces, InterfacesReport, Link, MasterKind};
 pub use interfaces::wireguard;
-pub use kernel::exempt::EXEMPT_NETWORKS_MAX;
 pub use kernel::fast_path::Forwarding;
 pub use kernel::flow_state::{SyncCursor, SyncEntry};
 pub use kernel::hotplug::{LinkChange, LinkEvents};

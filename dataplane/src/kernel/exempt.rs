@@ -8,8 +8,6 @@ use aya::maps::lpm_trie::Key;
 use ipnet::IpNet;
 use std::collections::BTreeSet;
 
-/// Maximum number of exempt networks.
-pub const EXEMPT_NETWORKS_MAX: usize = 4096;
 const MAP: &str = "exempt_networks";
 
 /// Returns the prefix length and the data of a `struct exempt_key`.

@@ -19,7 +19,4 @@ pub use error::{DropReason, WireError};
 pub use filter::HostFilter;
 pub use server::{Action, Padr, PadsError, Server, pads, pads_refused, padt};
 pub use session::{SessionHeader, emit_session, parse_session};
-pub use wire::{
-    Code, DISCOVERY_OCTETS_MAX, HEADER_OCTETS, LineInfo, Packet, TAGS_MAX, Tag, VENDOR_ADSL_FORUM,
-    tag,
-};
+pub use wire::{Code, HEADER_OCTETS, LineInfo, Packet, TAGS_MAX, Tag, VENDOR_ADSL_FORUM, tag};

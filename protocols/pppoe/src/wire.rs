@@ -9,9 +9,6 @@ pub const HEADER_OCTETS: usize = 6;
 /// Maximum tags per packet. Real packets have fewer than ten.
 pub const TAGS_MAX: usize = 32;
 
-/// Longest discovery payload of an untagged 1500-octet link, PPPoE header included.
-pub const DISCOVERY_OCTETS_MAX: usize = 1500;
-
 /// VER 1 and TYPE 1. RFC 2516 §4.
 pub(crate) const VERSION_TYPE: u8 = 0x11;
 

@@ -3,7 +3,7 @@
 use crate::attributes::Attributes;
 use crate::dictionary::attr;
 use crate::request::Request;
-use crate::session::{Addresses, Identity, Nas};
+use crate::session::{Addresses, Identity};
 use model::{DownReason, Service, UnixMs};
 use std::time::Duration;
 
@@ -150,29 +150,6 @@ impl Record {
         attributes.push(attr::ACCT_INPUT_PACKETS, &saturate(usage.input_packets));
         attributes.push(attr::ACCT_OUTPUT_PACKETS, &saturate(usage.output_packets));
     }
-}
-
-/// Builds an Accounting-On or Accounting-Off request.
-///
-/// The server closes all sessions of this NAS. Send it for a cluster with a new store, never for a node that starts
-/// while others are serving.
-#[must_use]
-pub fn accounting_on_off(
-    nas: &Nas,
-    is_on: bool,
-    boot_id: &str,
-    at: UnixMs,
-    now: UnixMs,
-) -> Request {
-    let mut attributes = Attributes::default();
-    let status: u32 = if is_on { 7 } else { 8 };
-    attributes.push(attr::ACCT_STATUS_TYPE, &status);
-    attributes.push_some(attr::NAS_IP_ADDRESS, nas.address.as_ref());
-    attributes.push_some(attr::NAS_IPV6_ADDRESS, nas.address_v6.as_ref());
-    attributes.push(attr::NAS_IDENTIFIER, &nas.identifier);
-    attributes.push(attr::ACCT_SESSION_ID, &boot_id.to_owned());
-    push_time(&mut attributes, at);
-    Request::accounting(attributes, since(now, at))
 }
 
 fn push_time(attributes: &mut Attributes, at: UnixMs) {

@@ -97,7 +97,7 @@ mod session;
 mod table;
 mod wire;
 
-pub use accounting::{Record, Status, TerminateCause, Usage, accounting_on_off};
+pub use accounting::{Record, Status, TerminateCause, Usage};
 pub use answer::{Accept, Answer, FramedIp, Reject, Route};
 pub use attributes::{AttributeId, Attributes, Value};
 pub use config::{Config, SERVERS_MAX, Server};
