@@ -12,12 +12,15 @@ use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
 use std::io::Write as _;
 use std::net::{IpAddr, SocketAddr};
+use std::ops::Range;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::str::FromStr;
 use std::time::Duration;
 use tempfile::NamedTempFile;
 use tokio::net::TcpSocket;
+use toml::de::DeTable;
 
 const DIRECTORY: &str = "/etc/tandem";
 const FILE: &str = "/etc/tandem/bngd.toml";
@@ -97,24 +100,30 @@ struct Access {
 }
 
 /// Returns the text of a file with another cluster address. An API that listened only there follows it.
+///
+/// Only the two values are replaced, so the operator's comments, quotes and line endings stay.
 pub(super) fn with_address(text: &str, old: IpAddr, new: IpAddr) -> String {
-    text.split_inclusive('\n').map(|line| line_with_address(line, old, new)).collect()
-}
-
-/// Returns a line of the file, with `old` replaced if it is the value of `address` or `listen`.
-fn line_with_address(line: &str, old: IpAddr, new: IpAddr) -> String {
-    let key = line.split('=').next().unwrap_or_default().trim();
-    let value = line.split(['"', '\'']).nth(1).unwrap_or_default();
-    if key == "address" && value.parse::<IpAddr>() == Ok(old) {
-        return line.replacen(value, &new.to_string(), 1);
+    let mut text = text.to_owned();
+    if let Some((span, address)) = find_value::<IpAddr>(&text, "cluster", "address")
+        && address == old
+    {
+        text.replace_range(span, &new.to_string());
     }
-    if key == "listen"
-        && let Ok(listen) = value.parse::<SocketAddr>()
+    if let Some((span, listen)) = find_value::<SocketAddr>(&text, "api", "listen")
         && listen.ip() == old
     {
-        return line.replacen(value, &SocketAddr::new(new, listen.port()).to_string(), 1);
+        text.replace_range(span, &SocketAddr::new(new, listen.port()).to_string());
     }
-    line.to_owned()
+    text
+}
+
+/// Parses a string value of a TOML file, and returns it with its position between the quotes.
+fn find_value<T: FromStr>(text: &str, table: &str, key: &str) -> Option<(Range<usize>, T)> {
+    let file = DeTable::parse(text).ok()?;
+    let value = file.get_ref().get(table)?.get_ref().get(key)?;
+    let content = value.get_ref().as_str()?;
+    let start = value.span().start + text[value.span()].find(content)?;
+    Some((start..start + content.len(), content.parse().ok()?))
 }
 
 impl NodeFile {
@@ -275,7 +284,7 @@ impl NodeFile {
         let text = fs::read_to_string(FILE).map_err(|error| CliError::file(FILE, error))?;
         let text = with_address(&text, self.address(), address);
         let moved = Self::parse(&text)?;
-        // `with_address` edits lines, so it misses other TOML notations of the key.
+        // `with_address` cannot locate an address that is written with escape sequences.
         if moved.address() != address {
             return Err(CliError::file(FILE, "set cluster.address by hand, then run this again"));
         }

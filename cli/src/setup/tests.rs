@@ -178,6 +178,10 @@ fn a_new_address_changes_only_its_two_keys() {
     let want =
         file.replace("'10.0.0.1'", "'2001:db8::1'").replace("10.0.0.1:443", "[2001:db8::1]:443");
     assert_eq!(with_address(file, [10, 0, 0, 1].into(), "2001:db8::1".parse().unwrap()), want);
+
+    let dotted = "cluster.address = \"10.0.0.1\"\napi = { listen = \"10.0.0.1:443\" }\n";
+    let want = dotted.replace("10.0.0.1", "10.0.0.2");
+    assert_eq!(with_address(dotted, [10, 0, 0, 1].into(), [10, 0, 0, 2].into()), want);
 }
 
 #[test]
