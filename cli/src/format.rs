@@ -1,6 +1,7 @@
 //! Formatting of rates, sizes and times. With `--csv`, quantities are plain numbers of bit/s, bytes or seconds.
 
 use crate::output::is_csv;
+use api::model::{RateDigits, format_rate};
 
 /// Formats a rate limit in bits per second: `100M`, `1.5G`, `64k`, `unlimited`.
 pub(crate) fn rate(bps: u64) -> String {
@@ -10,18 +11,7 @@ pub(crate) fn rate(bps: u64) -> String {
     if bps == 0 {
         return "unlimited".to_owned();
     }
-    for (unit, suffix) in [(1_000_000_000, "G"), (1_000_000, "M"), (1000, "k")] {
-        if bps >= unit && bps.is_multiple_of(unit / 10) {
-            let whole = bps / unit;
-            let tenth = bps % unit / (unit / 10);
-            return if tenth == 0 {
-                format!("{whole}{suffix}")
-            } else {
-                format!("{whole}.{tenth}{suffix}")
-            };
-        }
-    }
-    bps.to_string()
+    format_rate(bps, RateDigits::Tenths)
 }
 
 /// Formats a measured rate in bits per second, rounded to two significant digits: `0`, `64k`, `1.5M`.

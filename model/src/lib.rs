@@ -64,7 +64,9 @@ pub use plan::{
     Burst, Plan, PlanSet, PoolOptions, PoolSelection, Quota, Restriction, SessionPolicy,
 };
 pub use policy::{Ban, BanScope, Ipv4Net, Line, ParseLineError, ParseNetError, StaticSession};
-pub use rate::{LIMIT_DEPTH_MAX, LIMITS_MAX, ParseRateError, RATE_BPS_MAX, parse_rate};
+pub use rate::{
+    LIMIT_DEPTH_MAX, LIMITS_MAX, ParseRateError, RATE_BPS_MAX, RateDigits, format_rate, parse_rate,
+};
 pub use relay::Relay;
 pub use reservation::{DhcpClient, Reservation, ReservationKey, relay_sub_option};
 pub use routeros_rate::RouterOsRateLimit;

@@ -1,4 +1,4 @@
-//! Parser for human-readable bit rates, and the bounds of rates.
+//! Parses and formats human-readable bit rates, and bounds them.
 
 /// The highest accepted rate in bits per second. Anything higher is assumed to be a typo.
 pub const RATE_BPS_MAX: u64 = 1_000_000_000_000;
@@ -119,9 +119,50 @@ fn scaled(digits: &str, factor: u64) -> Result<u64, NumberError> {
     bps.ok_or(NumberError::TooHigh)
 }
 
+/// The numbers that [`format_rate`] may write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RateDigits {
+    /// Only whole numbers, as in `1500k`.
+    Whole,
+    /// Also one decimal, as in `1.5M`.
+    Tenths,
+}
+
+/// Formats a rate with the largest prefix that needs no rounding, such as `100M`. If none fits, the number stands alone.
+#[must_use]
+pub fn format_rate(bps: u64, digits: RateDigits) -> String {
+    for (unit, prefix) in [(1_000_000_000, "G"), (1_000_000, "M"), (1000, "k")] {
+        if bps < unit {
+            continue;
+        }
+        let whole = bps / unit;
+        if bps.is_multiple_of(unit) {
+            return format!("{whole}{prefix}");
+        }
+        let tenth = unit / 10;
+        if digits == RateDigits::Tenths && bps.is_multiple_of(tenth) {
+            return format!("{whole}.{}{prefix}", bps % unit / tenth);
+        }
+    }
+    bps.to_string()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_formatted_rate_parses_to_the_same_value() {
+        assert_eq!(format_rate(1_500_000, RateDigits::Whole), "1500k");
+        assert_eq!(format_rate(1_500_000, RateDigits::Tenths), "1.5M");
+        for factor in [1, 10, 100, 1000, 100_000, 1_000_000, 100_000_000] {
+            for bps in (1000..3000).map(|n| n * factor) {
+                for digits in [RateDigits::Whole, RateDigits::Tenths] {
+                    assert_eq!(parse_rate(&format_rate(bps, digits)), Ok(bps));
+                }
+            }
+        }
+    }
 
     #[test]
     fn common_rate_notations_parse() {

@@ -48,9 +48,7 @@ pub(crate) fn rate(bps: u64) -> String {
 pub(crate) fn rate_input(bps: u64) -> String {
     match bps {
         0 => "unlimited".to_owned(),
-        _ if bps.is_multiple_of(1_000_000_000) => format!("{}G", bps / 1_000_000_000),
-        _ if bps.is_multiple_of(1_000_000) => format!("{}M", bps / 1_000_000),
-        _ if bps.is_multiple_of(1000) => format!("{}k", bps / 1000),
+        _ if bps.is_multiple_of(1000) => model::format_rate(bps, model::RateDigits::Whole),
         _ => format!("{bps}bit"),
     }
 }

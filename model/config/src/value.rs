@@ -5,7 +5,7 @@
 //! text. The section's check then reports all invalid values at once, each with its path.
 
 use ipnet::{IpNet, Ipv4Net};
-use model::{Ipv4Range, ParseRateError, parse_rate};
+use model::{Ipv4Range, ParseRateError, RateDigits, format_rate, parse_rate};
 use serde::{Deserialize, Serialize};
 use std::borrow::Borrow;
 use std::fmt;
@@ -186,10 +186,8 @@ pub(crate) fn parse_time_of_day(text: &str) -> Option<u16> {
 /// Formats a rate as an operator would write it, such as `100mbit`.
 #[must_use]
 pub fn rate_text(bps: u64) -> String {
-    for (factor, unit) in [(1_000_000_000, "gbit"), (1_000_000, "mbit"), (1_000, "kbit")] {
-        if bps >= factor && bps.is_multiple_of(factor) {
-            return format!("{}{unit}", bps / factor);
-        }
+    if bps > 0 && bps.is_multiple_of(1000) {
+        return format_rate(bps, RateDigits::Whole).to_lowercase() + "bit";
     }
     // A small number without a unit would be parsed as megabits.
     if (1..1_000).contains(&bps) { format!("{bps}bit") } else { bps.to_string() }
