@@ -77,7 +77,6 @@ impl TryFrom<proto::Bootstrap> for Bootstrap {
 }
 
 impl From<&Command> for proto::Command {
-    #[expect(clippy::too_many_lines, reason = "one arm per command")]
     fn from(command: &Command) -> Self {
         let kind = match command {
             // The original message has no level field, so only a higher level needs the newer message.
@@ -177,7 +176,6 @@ impl From<&Command> for proto::Command {
 impl TryFrom<proto::Command> for Command {
     type Error = CommandError;
 
-    #[expect(clippy::too_many_lines, reason = "one arm per command")]
     fn try_from(command: proto::Command) -> Result<Self, CommandError> {
         let kind = command.kind.ok_or(CommandError::UnknownVariant("command"))?;
         Ok(match kind {

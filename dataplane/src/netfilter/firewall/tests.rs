@@ -61,7 +61,6 @@ fn lines(rule: FilterRule) -> Vec<String> {
 }
 
 #[test]
-#[expect(clippy::too_many_lines, reason = "one table")]
 fn a_rule_becomes_as_many_lines_as_nftables_needs() {
     let any = Traffic::default;
     let tcp = |destination| Traffic { protocol: Protocol::Tcp, destination, ..any() };

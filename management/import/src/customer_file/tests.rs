@@ -185,7 +185,6 @@ fn a_table_of_the_mysql_client_is_read() {
 }
 
 #[test]
-#[expect(clippy::too_many_lines, reason = "a table")]
 fn whatever_is_in_doubt_is_refused_with_the_option_that_settles_it() {
     use serde_json::json;
     let queues = "/ppp secret\nadd name=a\n/queue simple\nadd max-limit=1M/2M target=100.64.0.1";
