@@ -1,4 +1,7 @@
 //! Document store: opaque values in size-limited collections, with conditional writes and eviction by age.
+//!
+//! Documents hold the management plane's records, such as the configuration, API keys and audit records. A *revision*
+//! is the index of a Raft log entry. `Effects` collects the entry's changes for the change feed.
 
 mod shares;
 
@@ -235,7 +238,8 @@ impl Documents {
         patched.ok_or_else(|| Refusal::Invalid(format!("a part lies outside {collection} {key:?}")))
     }
 
-    /// Writes a document and returns its key.
+    /// Writes a document and returns its key. A refusal may leave the collection changed, so [`State::document_batch`]
+    /// runs on a copy any batch that can be refused here.
     fn write(
         &mut self,
         target: &Target<'_>,
@@ -248,7 +252,7 @@ impl Documents {
             DocKey::Named(name) => name.clone(),
             DocKey::FromRevision => {
                 let key = DocKey::at(revision, target.number);
-                // The generated key may already exist as a named key.
+                // A proposer may have chosen a named key that looks like this one. An append must not overwrite it.
                 self.check(collection, &key, Expect::Absent)?;
                 key
             }
@@ -265,13 +269,14 @@ impl Documents {
         self.insert(collection, Arc::clone(&shared), document);
         effects.push(Change::DocumentPut { collection, key: shared });
 
+        // Eviction is part of the write, so that every replica evicts the same documents.
         for key in self.evict(collection, revision, target.at)? {
             effects.push(Change::DocumentDeleted { collection, key });
         }
         Ok(key)
     }
 
-    /// Applies one operation and returns its key.
+    /// Applies operation `number` of a batch at the cluster time `at`, and returns its key.
     fn run(
         &mut self,
         number: usize,
@@ -298,6 +303,7 @@ impl Documents {
                 }
                 Ok(key.clone())
             }
+            // A check writes nothing. It makes the whole batch depend on a document that the proposer has read.
             DocumentOp::Check { collection, key, expect } => {
                 self.check(*collection, key, *expect)?;
                 Ok(key.clone())
@@ -308,20 +314,24 @@ impl Documents {
 
 /// Validates the size and composition of a batch.
 fn check_batch(batch: &DocumentBatch) -> Result<(), Refusal> {
+    // The reply lists the key of every operation, and is cached for retries.
     if batch.ops.len() > DocumentBatch::OPS_MAX {
         let why = format!("a batch has at most {} operations", DocumentBatch::OPS_MAX);
         return Err(Refusal::Invalid(why));
     }
+    // `also` holds the typed commands that are applied atomically with the documents, such as a change of an API user
+    // with its audit record.
     if batch.also.len() > DocumentBatch::ALSO_MAX {
         let why = format!("a batch has at most {} commands", DocumentBatch::ALSO_MAX);
         return Err(Refusal::Invalid(why));
     }
 
-    // Session ids are derived from the revision, so the ids of two new static subscribers would collide.
+    // A new static subscriber gets the first session id of the entry's revision, so two would get the same id.
     if batch.also.iter().filter(|also| matches!(also, Command::PutStatic(_))).count() > 1 {
         return Err(Refusal::Invalid("a batch has at most one new static subscriber".to_owned()));
     }
 
+    // The batch is one log entry, and an entry must fit in one network message.
     let size: usize = batch
         .ops
         .iter()

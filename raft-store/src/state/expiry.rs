@@ -1,4 +1,7 @@
 //! Expiry of sessions, and of the quarantine of declined addresses.
+//!
+//! A *group* is the unit of failover; each pool and each session belongs to one. A *kept lease* is a DHCP lease that is
+//! still valid after its session has ended, and keeps its address from other clients.
 
 use super::State;
 use super::apply::Effects;
@@ -48,9 +51,12 @@ impl State {
             pool.ranges().flat_map(|range| self.declined.range(range.first..=range.last)).count();
         let quarantined = u64::try_from(quarantined).unwrap_or(u64::MAX);
         let has_capacity = quarantined < QUARANTINED_MAX.min(pool.size() / QUARANTINED_SHARE);
+        // A quarantine matters only for an address that could be given out again: from the pool's ranges, or by a
+        // reservation.
         let is_managed =
             pool.contains(address) || self.reservations_by_address.contains_key(&address);
-        // A blocked subscriber must not get another address by declining its own.
+        // An operator's block on a reservation applies to the address. If that address were quarantined, its client
+        // would get a dynamic address and escape the block.
         let can_quarantine = has_capacity && is_managed && !self.is_reservation_blocked(address);
         if can_quarantine && !self.declined.contains_key(&address) {
             self.quarantine_until(address, self.time.plus_secs(QUARANTINE_S));
@@ -65,8 +71,8 @@ impl State {
         self.refresh_address(address);
     }
 
-    /// Ends expired sessions, leases, quarantines and join tokens. Anything beyond [`EXPIRE_MAX`] waits for the next
-    /// `Expire`.
+    /// Ends expired sessions, quarantines, kept leases and join tokens. Every node applies entries one at a time, so
+    /// [`EXPIRE_MAX`] bounds how long a mass expiry delays other entries. The rest waits for the next `Expire`.
     pub(super) fn expire(&mut self, effects: &mut Effects) {
         let now = self.time;
 
@@ -75,6 +81,7 @@ impl State {
             if ends_at > now {
                 break;
             }
+            // `by_end` lists a DHCP session at the end of its lease, and any other at its RADIUS Session-Timeout.
             let lease_is_over = self.session(id).is_some_and(
                 |s| matches!(&s.kind, SessionKind::Dhcp(lease) if lease.expires_at <= now),
             );
@@ -90,6 +97,7 @@ impl State {
             }
             self.declined_by_end.remove(&(ends_at, address));
             self.declined.remove(&address);
+            // The address returns to its pool's free set, unless something else withholds it.
             self.refresh_address(address);
         }
 

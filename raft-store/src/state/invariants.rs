@@ -84,8 +84,11 @@ impl State {
         }
     }
 
+    /// Derives the session indexes from the sessions, and compares them with the ones that `apply` updates step by
+    /// step. A map has one session for each key; a set may have several.
     fn check_session_indexes(&self) -> Checked {
         check_map("by_address", &self.by_address, self.per_session(|s| [s.address]))?;
+        // Prefixes and CGNAT port blocks are ranges, and are indexed by their start.
         let first_addresses = self.per_session(|s| prefixes(s).map(|net| net.address()));
         check_map("by_ipv6", &self.by_ipv6, first_addresses)?;
         let first_ports =
@@ -101,6 +104,7 @@ impl State {
 
         check_set("by_group", &self.by_group, self.per_session(|s| [s.group]))?;
         check_set("by_end", &self.by_end, self.per_session(Session::ends_at))?;
+        // Only PPP sessions are indexed by name: by the name of the login, and by the name for RADIUS accounting.
         let users = self.per_session(|s| s.kind.ppp_transport().map(|_| s.username.clone()));
         check_set("by_user", &self.by_user, users)?;
         let accounts = self.per_session(|s| s.kind.ppp_transport().map(|_| s.account().to_owned()));
@@ -108,6 +112,7 @@ impl State {
         check_set("by_client", &self.by_client, self.per_session(client_key))?;
         let attachments = self.sessions().map(|s| (s.group, s.attachment, s.id));
         check_set("by_attachment", &self.by_attachment, attachments)?;
+        // An early id is an Acct-Session-Id that was chosen for the Access-Request, before the session had an id.
         check_set("by_early_id", &self.by_early_id, self.per_session(|s| s.policy.early_id))?;
 
         // A newer session may take over a NAS-Port, so not every session has an entry.

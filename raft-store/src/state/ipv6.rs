@@ -6,6 +6,10 @@
 //!
 //! A session keeps its prefixes until it ends, so a client that releases its lease or lets it expire gets the same
 //! prefix again. Prefixes therefore have no expiry of their own.
+//!
+//! A *group* is the unit of failover, and its *owner* is the node that serves it. An *attachment* is a host's access
+//! port, VLANs and MAC address. The cluster *level* is the version of the replicated format. Comparisons with it make
+//! the log of an older release replay as it did then.
 
 use super::State;
 use super::accounting::check_authorisation;
@@ -260,7 +264,8 @@ impl State {
     }
 
     /// Like [`State::check_ipv6`], for a prefix from RADIUS or a customer's record. It may lie in another pool of the
-    /// group, or in none. `own` has the session's other prefixes.
+    /// group, or in none. `own` has the session's other prefixes, `user` is its customer if there is a record, and
+    /// `replaced` are the sessions that end when it starts.
     fn check_assigned(
         &self,
         pool: &Pool,
@@ -300,12 +305,14 @@ impl State {
             .holders_of(net)
             .chain(routed_to)
             .all(|id| replaced.iter().any(|session| session.id == id));
+        // The new session is in no index yet, so `holders_of` does not see its other prefixes.
         let overlaps_own = own.held().any(|held| held.overlaps(net));
         if are_holders_replaced && !overlaps_own { Ok(()) } else { Err(Refusal::AddressTaken) }
     }
 
-    /// Returns the IPv6 state of a new session with only its requested prefixes, or `None` if the pool has no IPv6. An
-    /// unavailable prefix is skipped and the session starts without it.
+    /// Returns the IPv6 state of a new session with only the prefixes that RADIUS (`request`) or the customer's record
+    /// (`user`) assigns, or `None` if the pool has no IPv6. An unavailable prefix is skipped, and an unknown IPv6 pool
+    /// falls back to `pool`, so that the subscriber still gets online.
     pub(super) fn requested_ipv6(
         &self,
         pool: &Pool,
@@ -313,7 +320,7 @@ impl State {
         user: Option<&Subscriber>,
         replaced: &[Arc<Session>],
     ) -> Result<Option<Box<SessionIpv6>>, Refusal> {
-        // Lower levels refuse the session instead.
+        // `matches_by_attachment` is only a test of the cluster level here. Lower levels refuse the session instead.
         let skip_unavailable = self.matches_by_attachment();
         let pool = match request.and_then(|request| request.pool.as_deref()) {
             Some(name) => match self.pool(name) {
@@ -400,12 +407,15 @@ impl State {
 
         let attachment = &host.attachment;
         let pool = host.pool.as_deref();
+        // The host has sent no DHCPv4 request, so it has no client identifier or host name yet.
         let kind = SessionKind::Dhcp(DhcpSession {
             client_id: vec![],
             hostname: String::new(),
+            // The line IDs come from a DHCPv6 relay, and in the form of option 82 they can exceed one option.
             relay_info: host.relay_info.iter().copied().take(OPTION_MAX).collect(),
             expires_at: self.lease_end(host.lease_s)?,
             router: host.router,
+            // `bring_up` sets this flag once the address is known.
             disallowed: false,
         });
         let client = DhcpClient { attachment: *attachment, client_id: &[], relay_info: &[] };
@@ -421,6 +431,7 @@ impl State {
             ipv6: host.ipv6.as_deref(),
             replaced: &[],
             predecessor: None,
+            // On a DHCP session, the interface identifier also marks the host as IPv6-only.
             interface_id: Some(host.interface_id),
             service_name: "",
         };
@@ -450,7 +461,7 @@ impl State {
         self.level < LEVEL_SOURCES || !session.has_timeout()
     }
 
-    /// Replaces the DHCPv6 bindings of a session.
+    /// Replaces the DHCPv6 bindings of a session. A request without any binding ends the DHCPv6 lease.
     pub(super) fn ipv6_lease(
         &mut self,
         group: GroupId,
@@ -462,9 +473,11 @@ impl State {
         }
         let expires_at = self.lease_end(lease.lease_s)?;
         let session = Arc::clone(self.group_session(group, lease.session)?);
+        // A session has no IPv6 state if its pool had no IPv6 to give it.
         let mut new = session.ipv6.clone().ok_or(Refusal::UnknownPool)?;
         let pool = self.pool(&new.pool).ok_or(Refusal::UnknownPool)?;
 
+        // The owner picked the prefixes before this entry was committed, so another session may have taken one since.
         // Only a prefix that is new to the session must be free. A prefix without a binding stays with the session.
         let wanted = [(Ipv6Use::Address, lease.address), (Ipv6Use::Delegated, lease.prefix)];
         for (purpose, binding) in wanted {

@@ -3,6 +3,9 @@
 //! An operator selects the subscriber by address. For a reserved address, the policy applies to any client that gets
 //! it. A dynamic address moves between clients, so the policy is attached to the MAC address of its current holder.
 //! That client stays blocked on any later address, and later holders of the address are not affected.
+//!
+//! A *kept lease* is a DHCP lease that is still valid after its session has ended. `LeaseEdit::Allow(false)` blocks a
+//! subscriber, and `Allow(true)` lifts the block.
 
 use super::State;
 use super::apply::Effects;
@@ -134,7 +137,7 @@ impl State {
         self.reservation_policy(address)?.rate
     }
 
-    /// Returns the subjects that an edit of `address` applies to.
+    /// Returns the subjects that an edit of `address` applies to. `lease` is the running or kept lease on that address.
     fn edit_subjects(
         &self,
         address: Ipv4Addr,
@@ -166,6 +169,7 @@ impl State {
                 }
                 subjects
             }
+            // A reservation stores the rate for later leases too. Without one, the rate is only for the current client.
             LeaseEdit::Rate(_) => Vec::from_iter(reserved.or(client)),
         }
     }
@@ -177,18 +181,20 @@ impl State {
         edit: LeaseEdit,
         effects: &mut Effects,
     ) -> Result<(), Refusal> {
-        // A rate needs a running session, or a reservation to hold it. A kept lease does not count.
+        // A rate needs a running session, or a reservation to store it. A kept lease has no session to take the rate.
         let needs_session = matches!(edit, LeaseEdit::Rate(_));
         let lease = self
             .lease_on(address)
             .filter(|lease| !needs_session || self.session(lease.id).is_some())
             .map(Arc::clone);
         let subjects = self.edit_subjects(address, lease.as_deref(), edit);
+        // The address refers to no DHCP subscriber.
         if subjects.is_empty() {
             return Err(Refusal::UnknownSession);
         }
 
-        // The limit applies only to a new policy, so a block can always be lifted.
+        // Every node keeps all policies in memory, and they never expire, so their number is limited. The limit applies
+        // only to a new policy, so a block can always be lifted.
         let adds_policy = edit != LeaseEdit::Allow(true) && self.policy_of(subjects[0]).is_none();
         limit(
             self.lease_policies.all.len(),

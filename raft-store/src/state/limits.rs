@@ -1,4 +1,8 @@
 //! Enforces the session limits: of the cluster, and for PPPoE per host, access line and user.
+//!
+//! A *host* is identified by its attachment: access port, VLANs and MAC address. An *access line* is a port and VLANs.
+//! The cluster *level* is the version of the replicated format. Comparisons with it make the log of an older release
+//! replay as it did then.
 
 use super::State;
 use crate::command::{LEVEL_SESSION_LIMIT, PppoeUp, Refusal, SessionLimits};
@@ -44,8 +48,8 @@ impl State {
             || matches!(&session.kind, SessionKind::Ppp(ppp) if ppp.agent.is_same_caller(&up.agent))
     }
 
-    /// Returns the sessions that a new one replaces. The cost depends only on the limits, since they bound the number
-    /// of sessions examined.
+    /// Returns the sessions that must end so that a new PPP session fits within the limits. A limit of 0 means
+    /// unlimited. With `limits.deny`, the line and user limits refuse the new session rather than end another client's.
     pub(super) fn sessions_to_replace(
         &self,
         group: GroupId,
@@ -58,6 +62,7 @@ impl State {
         let at_host = self.sessions_by_attachment(group, host);
         let at_host =
             at_host.filter(|session| is_pppoe(session) && self.may_be_same_host(session, agent));
+        // `deny` does not apply to the limit per host: the host itself has reconnected, so its oldest session goes.
         let mut replaced = over_limit(limits.per_host, at_host, &[], &|_| false);
 
         // A reconnecting host must not be locked out by its own stale session. With `deny`, only such a session may be
@@ -71,7 +76,7 @@ impl State {
         }
         if limits.per_user > 0 {
             // A RADIUS server may accept several spellings of a name, so sessions are counted by accounting user name.
-            // Lower levels count by PPP user name.
+            // `matches_by_attachment` is only a test of the cluster level here: lower levels count by PPP user name.
             let candidates: Vec<_> = if self.matches_by_attachment() {
                 self.sessions_by_account(name).collect()
             } else {

@@ -1,4 +1,9 @@
 //! Applies cluster-level commands: bootstrap, members, join tokens, group ownership and API users.
+//!
+//! A *group* is the unit of failover, and its *owner* is the node that serves it. Its *epoch* grows with each new
+//! owner. A *hold* is a majority's advance consent that the owner may forward without a quorum for a limited time. A
+//! *witness* is a member that votes but has no ports to forward on. The cluster *level* is the version of the
+//! replicated format. Comparisons with it make the log of an older release replay as it did then.
 
 use super::apply::Effects;
 use super::config::{check_name, limit};
@@ -35,9 +40,11 @@ impl State {
             return Err(Refusal::AlreadyBootstrapped);
         }
         check_name(&bootstrap.cluster_id.0, "the cluster id")?;
+        // The secret signs the API's tokens. With an empty one, anybody could forge them.
         if bootstrap.jwt_secret.expose().is_empty() {
             return Err(Refusal::Invalid("the token secret is empty".to_owned()));
         }
+        // Level 0 is how a node recognises a state that has not been bootstrapped.
         if bootstrap.level == 0 {
             return Err(Refusal::Invalid("a cluster begins at level 1 or above".to_owned()));
         }
@@ -179,7 +186,8 @@ impl State {
         }
     }
 
-    /// Makes a node the owner of a group at a new epoch, and records the takeover.
+    /// Makes a node the owner of a group at a new epoch, and records the takeover. The leader proposes this only once
+    /// the previous owner's permission to forward has ended, or as a planned handover.
     pub(super) fn acquire(
         &mut self,
         id: GroupId,
@@ -188,7 +196,8 @@ impl State {
         reason: Option<MoveReason>,
         effects: &mut Effects,
     ) -> Result<Reply, Refusal> {
-        // While a hold lasts, the present owner may be forwarding without a quorum.
+        // While a hold lasts, the present owner may be forwarding without a quorum, and a new owner would forward
+        // beside it.
         self.check_not_on_hold(id)?;
         let tracks_first_owner = self.level >= LEVEL_PREFERRED;
         let group = self.groups.get_mut(&id).ok_or(Refusal::UnknownGroup)?;
@@ -196,14 +205,16 @@ impl State {
         if node.role != NodeRole::Data {
             return Err(Refusal::NotADataNode);
         }
-        // The epoch fences earlier owners, so it must grow.
+        // Session changes carry their owner's epoch, and are refused once it is outdated. The epoch must grow, or late
+        // changes from an earlier ownership could be accepted.
         if epoch <= group.epoch {
             return Err(Refusal::StaleEpoch { current: group.epoch });
         }
 
         let previous = group.owner.replace(owner);
         group.epoch = epoch;
-        // The arrival decides whether the group may later move to a preferred node automatically.
+        // The arrival decides whether the group may later move to a preferred node automatically. An operator's choice
+        // stays. The first owner may have been chosen only because the preferred node had not joined yet.
         group.placement.arrival = if reason == Some(MoveReason::Operator) {
             Arrival::ByHand
         } else if previous.is_none() && tracks_first_owner {
@@ -222,6 +233,7 @@ impl State {
                 from,
                 to: node.name.clone(),
                 reason,
+                // The length of the outage is not known yet.
                 gap: None,
             });
         }

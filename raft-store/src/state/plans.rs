@@ -2,6 +2,10 @@
 //!
 //! This runs whenever one of those changes, in the same entry. A session thus never exists without its policy, and every
 //! node has it before a failover.
+//!
+//! A *plan* is a tariff: rates, and optionally a burst, a quota and filters. A session's *terms* are the values that
+//! result from all these sources. The cluster *level* is the version of the replicated format. Comparisons with it make
+//! the log of an older release replay as it did then.
 
 use super::State;
 use super::apply::Effects;
@@ -148,12 +152,14 @@ impl State {
 
     /// Sets the derived part of a session's policy, and its rate.
     pub(super) fn derive_policy(&self, session: &mut Session) {
+        // At a cluster level without plans there is nothing to derive, and the session keeps the rate of its login.
         let Some(sources) = self.sources(session) else { return };
         let Resolved { plan, rate, rate_sources, burst, guaranteed, restriction } =
             sources.resolve();
         let routes = sources.customer.map(|user| user.routes.clone()).unwrap_or_default();
 
-        // The filters of all plans apply, each once.
+        // Beside its main plan, a session may have additive services and a separate plan for uploads. The filters of
+        // all these plans apply, each once.
         let mut filters = plan.map(|(plan, _)| plan.filters.clone()).unwrap_or_default();
         let plan = plan.map(|(plan, _)| plan.name.clone());
         for name in sources.further_plans().flat_map(|plan| &plan.filters) {
@@ -162,7 +168,9 @@ impl State {
             }
         }
 
-        // In older builds a session without a plan keeps the rate that its customer or pool had at the login.
+        // Below `LEVEL_SOURCES`, a session without a plan keeps the rate that its customer or pool had at the login.
+        // The rate still changes if the session has just lost its plan (`policy.plan` is the previous one), or has a
+        // rate of its own.
         let keeps_rate = self.level < LEVEL_SOURCES
             && plan.is_none()
             && session.policy.plan.is_none()
@@ -178,6 +186,8 @@ impl State {
         policy.burst = burst;
         policy.guaranteed = guaranteed;
         policy.restriction = restriction;
+        // A network is routed to only one session. Those that another session or the cluster has are withheld. This
+        // comes last, because it reads the new `routes`.
         session.policy.withheld_routes = self.withheld_routes(session);
     }
 

@@ -4,6 +4,11 @@
 //! of the group's IPoE pools, either outside the range or inside it and withheld from DHCP. The owner learns its
 //! attachment from its frames. A host that RADIUS admits at its first packet is a static subscriber too, but its
 //! session can end.
+//!
+//! A *group* is the unit of failover, and its *owner* is the node that serves it. An *attachment* is a host's access
+//! port, VLANs and MAC address. A `StaticSession` (`fixed`) holds the *bindings*: the MAC address and the line (port
+//! and VLANs) to which the subscriber is restricted. An unset binding admits any. A *routed* subscriber is behind a
+//! router, so its frames have that router's MAC address.
 
 use super::State;
 use super::accounting::check_authorisation;
@@ -75,7 +80,8 @@ impl State {
         }
     }
 
-    /// Adds a static subscriber, or changes the one with that address.
+    /// Adds a static subscriber, or changes the one with that address. `put.seen` is where the host was seen before it
+    /// was provisioned. Without `put.rate`, an existing subscriber keeps its rate.
     pub(super) fn put_static(
         &mut self,
         put: &PutStatic,
@@ -96,6 +102,7 @@ impl State {
         if let Some(old) = &old
             && !old.is_first_packet_login()
         {
+            // The group is an indexed field, which a change in place must not alter.
             if old.group != put.group {
                 return invalid(format!("{} belongs to group {}", put.address, old.group));
             }
@@ -113,9 +120,11 @@ impl State {
             group: put.group,
             attachment: &attachment,
             kind: SessionKind::Static(put.fixed),
+            // There is no login, so the address serves as the name.
             username: &put.address.to_string(),
             rate: put.rate,
             address: Some(put.address),
+            // `bring_up` finds the pool by the address.
             pool: None,
             authorisation: None,
             ipv6: None,
@@ -129,7 +138,8 @@ impl State {
         Ok(Reply::Sessions(vec![reply]))
     }
 
-    /// Starts the session of a host that RADIUS has admitted, bound to its attachment.
+    /// Starts the session of a host that RADIUS has admitted at its first packet, bound to its attachment. `address` is
+    /// that packet's source address.
     pub(super) fn source_up(
         &mut self,
         group: GroupId,
@@ -150,11 +160,13 @@ impl State {
             attachment,
             kind: SessionKind::Static(fixed),
             username: &authorisation.username,
+            // Any rate from RADIUS is part of the authorisation.
             rate: None,
             address: Some(address),
             pool: Some(&pool),
             authorisation: Some(authorisation),
             ipv6: None,
+            // A packet never takes an address from its holder: `bring_up` refuses an address that is in use.
             replaced: &[],
             predecessor: None,
             interface_id: None,
@@ -183,6 +195,7 @@ impl State {
         }
     }
 
+    /// Changes one setting of a static subscriber.
     pub(super) fn edit_static(
         &mut self,
         address: Ipv4Addr,
@@ -190,6 +203,8 @@ impl State {
         effects: &mut Effects,
     ) -> Result<Reply, Refusal> {
         let (old, mut fixed) = self.find_static(address)?;
+        // These settings are stored only in the session. A host that RADIUS has admitted gets a new session at its next
+        // login, so a block or a binding would silently disappear.
         if old.is_first_packet_login()
             && !matches!(edit, StaticEdit::Rate(_) | StaticEdit::Allow(true))
         {
@@ -213,6 +228,7 @@ impl State {
             }
         }
         new.kind = SessionKind::Static(fixed);
+        // The learned attachment stays only if the new bindings admit it.
         new.attachment = resolve_attachment(&fixed, None, old.attachment);
         Ok(Reply::Sessions(vec![self.change_static(&old, new, effects)]))
     }
@@ -268,6 +284,8 @@ impl State {
         if let Some(session) = self.session_by_address(address).map(Arc::clone)
             && let SessionKind::Dhcp(lease @ DhcpSession { router: Some(_), .. }) = &session.kind
         {
+            // Only a router that the pool lists, on the same line, may take over. Otherwise any host could attract the
+            // subscriber's traffic by sending from its address.
             if session.group != group || !self.is_reachable_via(&session, &attachment) {
                 return Err(Refusal::BoundElsewhere);
             }
@@ -276,6 +294,7 @@ impl State {
         }
 
         let (old, fixed) = self.find_static(address)?;
+        // The caller has checked only that the proposer owns `group`, so other groups' subscribers are off limits.
         if old.group != group {
             return Err(Refusal::UnknownStatic);
         }

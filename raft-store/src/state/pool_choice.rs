@@ -1,4 +1,8 @@
 //! Pool selection for a new session, and the addresses that it may have outside all pools.
+//!
+//! A *group* is the unit of failover, and has its own pools. A *service* is an access type, PPPoE or DHCP; a DHCP pool
+//! can be set to serve PPPoE too. A pool *continues* another if that pool's `next` names it, and is used when that pool
+//! is exhausted.
 
 use super::State;
 use crate::command::LEVEL_PLANS;
@@ -43,6 +47,7 @@ impl State {
         let all = || self.pools_of(group, service);
         let mut first: Vec<&Pool> = match named {
             Some(name) => all().filter(|pool| pool.name == name).collect(),
+            // An on-request pool takes only subscribers for whom it, or one of its addresses, is named.
             None => all()
                 .filter(|pool| !pool.options.is_on_request && pool.options.selects(subscriber))
                 .collect(),
@@ -50,8 +55,10 @@ impl State {
         if first.is_empty() && named.is_none() {
             first = self.default_pools(group, service);
         }
-        // Pools that are shared with the other access type come last.
+        // Pools that are shared with the other access type come last. A pool that was added later has a higher `order`,
+        // so it is used after the existing ones.
         first.sort_by_key(|pool| (pool.service != service, pool.options.order));
+        // Without chains, the list is complete.
         if first.iter().all(|pool| pool.options.next.is_none()) {
             return first;
         }

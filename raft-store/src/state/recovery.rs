@@ -1,4 +1,7 @@
 //! Derives the state of a recovered cluster whose other members are permanently lost.
+//!
+//! A *revision* is the index of a Raft log entry. A *group* is the unit of failover, its *owner* is the node that
+//! serves it, and its *epoch* grows with each new owner. The *level* is the version of the replicated format.
 
 use super::apply::Effects;
 use super::{Cluster, State};
@@ -15,11 +18,15 @@ impl State {
     ///
     /// Sessions, users and settings are kept. Groups lose their owner, all other members are retired, and join tokens
     /// are revoked. A group's preferred nodes are awaited by name.
+    ///
+    /// A forced recovery passes the state's own `cluster` id. The restore of a backup passes a new id, because the old
+    /// cluster may still be intact.
     #[must_use]
     pub fn into_recovered(mut self, cluster: ClusterId, node: &Node) -> Self {
         self.applied = Revision(self.applied.0 + Self::RECOVERY_OFFSET);
         if self.level < LEVEL_OLDEST {
-            // No other member is left that could need the old level.
+            // This build proposes nothing below `LEVEL_OLDEST`, and no other member is left that could need the old
+            // level.
             self.raise_level(LEVEL_SUPPORTED, &mut Effects::new(self.applied));
         }
 
@@ -46,10 +53,13 @@ impl State {
                 group.preferred = if is_preferred { vec![node.id] } else { vec![] };
             }
         }
+        // A removed group that is created again continues from this epoch.
         self.removed_groups =
             self.removed_groups.iter().map(|(id, epoch)| (*id, bump(*epoch))).collect();
 
-        // The other members' ids are never reused. Those members may rejoin only if the cluster keeps its id.
+        // The other members are retired: their ids are never reused and their Raft messages are rejected, or they could
+        // elect a leader that overwrites this log. `lost_members` lists those that may ask to rejoin, which is possible
+        // only if the cluster keeps its id.
         self.retired.extend(self.nodes.keys().copied().filter(|id| *id != node.id));
         if self.cluster_id() == Some(&cluster) {
             self.lost_members = self.lost_members.clone().union(self.nodes.without(&node.id));
@@ -58,8 +68,11 @@ impl State {
         }
 
         self.nodes = [(node.id, Arc::new(node.clone()))].into_iter().collect();
+        // The only member must be able to take every group. A drain would keep groups off it, and a hold (an old
+        // owner's permission to forward without a quorum) would bar any new owner.
         self.drained.clear();
         self.holds.clear();
+        // The lost members may have given out further L2TP session IDs, which the peers still use.
         self.skip_call_ids();
         self.join_tokens.clear();
         if let Some(old) = self.cluster.take() {

@@ -1,4 +1,8 @@
 //! Moves a pool's sessions to other public addresses.
+//!
+//! With CGNAT, each session has *port blocks*: ranges of ports on a public address. Pools that divide the same public
+//! addresses into the same blocks (`has_blocks_of`) share one allocator, a `NatSpace`. The cluster *level* is the
+//! version of the replicated format. Comparisons with it make the log of an older release replay as it did then.
 
 use super::nat::NatSpace;
 use super::{NatRecord, State};
@@ -16,6 +20,9 @@ impl State {
 
     /// If a pool shares its public addresses and changes their range or blocks in place, applies the change to all the
     /// sharing pools, and returns their names. Every session keeps its ports. A refusal leaves the state half changed.
+    ///
+    /// Pools may share public addresses only with identical blocks, so they could not be changed one at a time. The
+    /// caller, `put_pool`, works on a copy of the state. An empty result means that there is nothing to do here.
     pub(super) fn resize_shared_nat(&mut self, pool: &Pool) -> Result<Vec<String>, Refusal> {
         let Some(old) = self.pool(&pool.name).and_then(|old| old.nat.clone()) else {
             return Ok(Vec::new());
@@ -27,6 +34,7 @@ impl State {
             return Ok(Vec::new());
         }
 
+        // The state still has the old version of `pool`, so the names include it.
         let names: Vec<String> = self
             .pools()
             .filter(|pool| pool.nat.as_ref().is_some_and(|nat| nat.has_blocks_of(&old)))
@@ -37,7 +45,7 @@ impl State {
             return Ok(Vec::new());
         }
 
-        // Every block in use must also be a block of the new allocator.
+        // Every block in use must also be a block of the new allocator, or its session's connections would break.
         let mut space = NatSpace::new(new.clone());
         for session in self.sessions.values().filter(|session| names.contains(&session.pool)) {
             if !session.port_blocks().all(|(block, _)| space.take(block)) {
@@ -51,9 +59,11 @@ impl State {
             {
                 // Each pool keeps its own limit of extra blocks.
                 *nat = NatPool { extra_blocks: nat.extra_blocks, ..new.clone() };
+                // The allocator counts the pools that share it.
                 space.pools += 1;
             }
         }
+        // Allocators are keyed by their first public address, which may have changed.
         self.nat.remove(&old.public.first);
         self.nat.insert(new.public.first, space);
         Ok(names)

@@ -84,6 +84,9 @@ impl State {
 
     /// Updates an existing pool: adds or replaces the reservations in `edit`, deletes those in `removed`, and keeps the
     /// rest.
+    ///
+    /// The command carries only the reservations that change, so that a pool with thousands of them needs no large log
+    /// entry.
     pub(super) fn edit_pool(
         &mut self,
         edit: &Pool,
@@ -98,6 +101,7 @@ impl State {
 
         let changed: BTreeSet<_> =
             removed.iter().chain(edit.reservations.keys()).copied().collect();
+        // `before` gets the old versions of the reservations that are replaced or deleted.
         let before: Vec<_> =
             changed.iter().filter_map(|address| reservations.remove_with_key(address)).collect();
         reservations.extend(edit.reservations.clone());
@@ -111,6 +115,7 @@ impl State {
         let mut trial = self.clone();
         trial.swap_reservations(pool, &before, &edit.reservations)?;
         *self = trial;
+        // This advances the revision of the pool's group, which a node must have programmed before it can take over.
         effects.touch(edit.group);
         effects.push(Change::PoolChanged(edit.name.clone()));
         Ok(())
@@ -142,6 +147,8 @@ impl State {
         state.pool = Arc::new(pool);
 
         for address in after.keys() {
+            // A reservation may lie outside its pool's ranges, anywhere in the subnet. It must not take an address that
+            // another pool gives out.
             if let Some(other) = self.pool_containing(*address)
                 && other.pool.name != name
             {
@@ -150,6 +157,7 @@ impl State {
             }
             self.index_reservation(*address, &name)?;
         }
+        // A newly reserved address leaves the pool's free set, and one that is no longer reserved may return to it.
         for address in before.iter().map(|(address, _)| address).chain(after.keys()) {
             self.refresh_address(*address);
         }

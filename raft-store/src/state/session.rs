@@ -1,4 +1,10 @@
 //! Session lifecycle: start, renewal, update and termination.
+//!
+//! A *group* is the unit of failover, and its *owner* is the node that serves it. Its *epoch* grows with each new
+//! owner. An *attachment* is a host's access port, VLANs and MAC address. A *kept lease* is a DHCP lease that is still
+//! valid after the gateway has ended its session without the client knowing. An *IPv6-only host* is an IPoE host whose
+//! session began with IPv6, and that has no DHCPv4 lease yet (`waits_for_dhcp`). A *static subscriber* is a session for
+//! a fixed address, without PPP or DHCP.
 
 use super::accounting::check_authorisation;
 use super::apply::Effects;
@@ -95,28 +101,30 @@ impl State {
         Ok(())
     }
 
+    /// Applies one operation of `group`'s owner. `new_id` is the id for a session that the operation may start.
     fn session_op(
         &mut self,
         group: GroupId,
-        id: SessionId,
+        new_id: SessionId,
         op: &SessionOp,
         effects: &mut Effects,
     ) -> Result<OpReply, Refusal> {
         match op {
-            SessionOp::PppoeUp(up) => self.pppoe_up(group, id, up, effects),
-            SessionOp::LeaseGrant(grant) => self.lease_grant(group, id, grant, effects),
+            SessionOp::PppoeUp(up) => self.pppoe_up(group, new_id, up, effects),
+            SessionOp::LeaseGrant(grant) => self.lease_grant(group, new_id, grant, effects),
             SessionOp::LeaseRenew { session, lease_s } => {
                 self.lease_renew(group, *session, *lease_s, effects)
             }
-            // A DHCPRELEASE also ends a lease that has outlived its session. The client has left, and must not get a
-            // new session.
+            // A DHCPRELEASE also ends a kept lease. The client has left, and the kept lease would go on withholding its
+            // address and entitling it to a new session.
             SessionOp::Down { session, reason: DownReason::UserRequest }
                 if self.session(*session).is_none() =>
             {
                 self.forget_lease_of(*session).map(|()| OpReply::Done)
             }
             SessionOp::Down { session, reason } => {
-                // Only an operator can end a static subscriber, unless RADIUS has admitted it at its first packet.
+                // A static subscriber is an operator's configuration, which the owner must not remove. The exception is
+                // a host that RADIUS has admitted at its first packet.
                 let ending = self.group_session(group, *session)?;
                 if matches!(ending.kind, SessionKind::Static(_)) && !ending.is_first_packet_login()
                 {
@@ -134,7 +142,7 @@ impl State {
             }
             SessionOp::Ipv6Lease(lease) => self.ipv6_lease(group, lease, effects),
             SessionOp::Ipv6Decline { session } => self.ipv6_decline(group, *session, effects),
-            SessionOp::HostUp(host) => self.host_up(group, id, host, effects),
+            SessionOp::HostUp(host) => self.host_up(group, new_id, host, effects),
             SessionOp::MarkQuota { session, is_used_up } => {
                 self.mark_quota(group, *session, *is_used_up, effects)
             }
@@ -143,15 +151,18 @@ impl State {
                 self.reauthorise(&session, *rate, authorisation, *usage, effects)
             }
             SessionOp::SourceUp { address, attachment, authorisation } => {
-                self.source_up(group, id, *address, attachment, authorisation, effects)
+                self.source_up(group, new_id, *address, attachment, authorisation, effects)
             }
             SessionOp::Tunnel(change) => self.change_tunnel(group, change, effects),
             SessionOp::MarkRejected { address } => self.mark_rejected(group, *address, effects),
+            // The relay information is the value of option 82, which names the subscriber's access line.
             SessionOp::SetRelayInfo { session, relay_info } => {
                 let session = Arc::clone(self.group_session(group, *session)?);
                 let SessionKind::Dhcp(lease) = &session.kind else {
                     return Err(Refusal::UnknownSession);
                 };
+                // For DHCPv6, the owner joins the relay's Interface-ID and Remote-ID into this form. Together they can
+                // exceed one option although the client's message was valid, so the value is cut, not refused.
                 let relay_info = relay_info.iter().copied().take(OPTION_MAX).collect();
                 let lease = DhcpSession { relay_info, ..lease.clone() };
                 Ok(self.change(&session, effects, |new| new.kind = SessionKind::Dhcp(lease)))
@@ -190,6 +201,7 @@ impl State {
             }
             PppTransport::Pppoe { .. } | PppTransport::L2tp(_) => {}
         }
+        // The access node supplies these names of the line, and every node stores them with the session.
         if agent.circuit_id.len().max(agent.remote_id.len()).max(agent.line.len()) > OPTION_MAX {
             return Err(Refusal::Invalid(format!("a line's name has at most {OPTION_MAX} octets")));
         }
@@ -271,7 +283,9 @@ impl State {
             disallowed: false, // set once the address is known
         };
         let client = DhcpClient { attachment: *attachment, client_id, relay_info };
+        // The client's reservation decides the address, if it has one. `None` leaves the choice to `bring_up`.
         let address = self.lease_address(group, pool.as_deref(), &client, *address)?;
+        // A DHCP client has no login, so its MAC address is the name under which its customer is looked up.
         let username = attachment.mac.to_string();
 
         // A session cannot move to another attachment, address or pool, so such a request starts a new session. So
@@ -284,13 +298,15 @@ impl State {
             && !self.is_reserved_for_other(session.address, Some(&client))
             && self.keeps_its_address(session, address, pool.as_deref())
         {
+            // `router` is set for a client behind a relay agent. Its unicast renewal bypasses the agent and has no
+            // option 82, so the stored value stays.
             if router.is_some()
                 && lease.relay_info.is_empty()
                 && let SessionKind::Dhcp(old_lease) = &session.kind
             {
-                // A unicast renewal bypasses the relay agent and has no option 82.
                 lease.relay_info.clone_from(&old_lease.relay_info);
             }
+            // The host now has a DHCPv4 lease, so `None` clears the mark of an IPv6-only host.
             return Ok(self.extend_lease(session, lease, None, effects));
         }
 
@@ -308,6 +324,7 @@ impl State {
             authorisation: authorisation.as_deref(),
             ipv6: ipv6.as_deref(),
             replaced: &replaced,
+            // The new session inherits the predecessor's address and prefixes. The client's own lease comes first.
             predecessor: replaced.first().or(kept.as_ref()).map(|session| &**session),
             service_name: "",
             interface_id: None,
@@ -344,7 +361,7 @@ impl State {
         mut draft: NewSession<'_>,
         effects: &mut Effects,
     ) -> Result<OpReply, Refusal> {
-        // A session that replaces another needs no further room.
+        // The kernels' maps hold a fixed number of sessions. A session that replaces another needs no further room.
         if self.is_full() && draft.replaced.is_empty() {
             return Err(Refusal::ClusterFull);
         }
@@ -355,9 +372,11 @@ impl State {
         // An address that RADIUS assigns outside the pool gets no CGNAT.
         let is_in_pool = super::pool::admits(&pool, address);
         if let SessionKind::Dhcp(lease) = &mut draft.kind {
+            // A client that an operator has blocked still gets its lease, but its traffic is dropped.
             lease.disallowed = self.is_blocked(address, draft.attachment.mac);
         }
         if is_in_pool {
+            // With CGNAT, a port block must be free or come from a replaced session. `allocate_block` relies on this.
             self.check_blocks(&pool, draft.replaced)?;
         }
         let ipv6 = match draft.kind {
@@ -371,7 +390,8 @@ impl State {
             return Err(Refusal::UnknownPool);
         }
 
-        // The rate of a reserved address applies only if neither the request nor RADIUS sets one.
+        // An own rate overrides the plan's. The rate that an operator has set for a reserved address counts as the own
+        // rate only if neither the request nor RADIUS sets one.
         let has_radius_rate = draft.authorisation.is_some_and(|given| given.terms.has_rate());
         let own_rate = if draft.rate.is_some() || has_radius_rate {
             draft.rate
@@ -409,7 +429,8 @@ impl State {
             modified: effects.revision,
             policy: Default::default(),
         };
-        // The Acct-Session-Id moves to the policy, so that no successor inherits it with the authorisation.
+        // `early_id` is the Acct-Session-Id of the Access-Request. It moves to the policy, so that no later session
+        // inherits it with the authorisation.
         if let Some(given) = &mut session.authorisation {
             session.policy.early_id = given.early_id.take();
         }
@@ -417,13 +438,17 @@ impl State {
             Self::set_own_rate(self.level, &mut session, rate);
         }
         self.derive_policy(&mut session);
+        // If RADIUS services are accounted separately, their accounts open now.
         session.update_service_accounts(self.time, Default::default());
 
         let session = Arc::new(session);
+        // Index the session, drop the kept leases that it supersedes, mark the sessions that lose a routed network to
+        // it, and queue its accounting Start.
         self.attach(Arc::clone(&session));
         self.supersede_leases(&session);
         self.note_routes(&session, effects);
         self.queue_start(&session);
+        // This advances the group's revision, which a node must have programmed before it can take over.
         effects.touch(session.group);
         effects.push(Change::SessionUp(Arc::clone(&session)));
         Ok(OpReply::Session(session))
@@ -446,7 +471,8 @@ impl State {
             ipv6.interface_id = interface_id;
         }
 
-        // The session lasts as long as the longer of its DHCPv4 and DHCPv6 leases.
+        // The session lasts as long as the longer of its DHCPv4 and DHCPv6 leases. `is_extended_by_dhcpv6` excludes a
+        // session with a Session-Timeout, which DHCPv6 renewals would otherwise keep online beyond the timeout.
         let mut expires_at = lease.expires_at;
         if let Some(ipv6) = &ipv6
             && let Some(ipv6_lease) = &ipv6.lease
@@ -455,11 +481,12 @@ impl State {
             expires_at = expires_at.max(ipv6_lease.expires_at);
         }
 
+        // `lease` may come fresh from a request, so an operator's block is looked up again.
         let disallowed = self.is_blocked(session.address, session.attachment.mac);
         self.change(session, effects, |new| {
             new.kind = SessionKind::Dhcp(DhcpSession { expires_at, disallowed, ..lease });
             new.ipv6 = ipv6;
-            // A renewal cancels the Session-Timeout of a CoA.
+            // The Session-Timeout of a RADIUS CoA ends a DHCP session only if its client does not renew first.
             new.policy.times_out_at = None;
         })
     }

@@ -19,7 +19,7 @@ use sha2::{Digest as _, Sha256};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-/// Maximum records per section, which keeps a section well below 2 MiB.
+/// Maximum records per section. Sections are encoded one at a time, so this bounds the encoded records in memory.
 const RECORDS_PER_SECTION: usize = 1024;
 
 const META: u32 = 1;
@@ -125,9 +125,10 @@ fn records<'a, T: 'a, M: Message>(
 }
 
 impl State {
-    /// Serialises the state lazily, in a fixed order.
+    /// Serialises the state lazily. The order is fixed, because nodes compare the [`State::digest`] of this output.
     pub fn sections(&self) -> impl Iterator<Item = Section> + '_ {
-        // A cluster without plans has no record for them.
+        // A cluster without plans (tariffs) has no record for them, and so no section that a build from before plans
+        // would refuse as unknown.
         let plans = Some(self.plans()).filter(|plans| **plans != model::PlanSet::default());
         let mut kinds = [
             (META, records(std::iter::once(self), State::meta_message)),
@@ -171,6 +172,7 @@ impl State {
             (KEPT_LEASES, records(self.kept_leases(), proto::SnapshotKeptLease::from)),
             (
                 TUNNELS,
+                // A tunnel can have many calls, so it is split into several records of bounded size.
                 records(self.tunnels().flat_map(super::Tunnel::records), |record| {
                     proto::SnapshotTunnel::from(&record)
                 }),
@@ -290,13 +292,16 @@ impl State {
             .map_err(|refusal| SnapshotError::Contradiction(refusal.to_string()))
     }
 
-    /// Restores a session, unless another session holds one of its resources.
+    /// Restores a session, unless another session holds one of its resources. [`Loader::finish`] calls this after the
+    /// groups, pools and L2TP tunnels are loaded. `apply` never produces such conflicts, so each means a faulty
+    /// snapshot.
     fn load_session(&mut self, session: Session) -> Result<(), SnapshotError> {
         let id = session.id;
         // No two sessions have the same PPP link or DHCP client.
         let is_client_free = match &session.kind {
             SessionKind::Ppp(ppp) => match ppp.transport {
                 PppTransport::Pppoe { sid } => self.sid_free(session.group, sid),
+                // An L2TP session exists only while its call does.
                 PppTransport::L2tp(call) => {
                     self.has_call(session.group, call)
                         && self.session_by_link(session.group, ppp.transport).is_none()
@@ -310,7 +315,8 @@ impl State {
         };
         let is_ipv6_free = session.ipv6.as_deref().is_none_or(|ipv6| self.is_free_ipv6(ipv6));
         let matches_pool = self.pools.get(&session.pool).is_some_and(|state| {
-            // An address that RADIUS has assigned outside the pool has no CGNAT.
+            // A session has a CGNAT port block exactly if its pool has CGNAT, unless RADIUS has assigned it an address
+            // outside the pool.
             let has_nat = state.pool.nat.is_some() && state.admits(session.address);
             state.pool.group == session.group && has_nat == session.nat.is_some()
         });
@@ -325,6 +331,7 @@ impl State {
             ));
         }
 
+        // The allocator is not in the snapshot, and is rebuilt from the sessions' blocks.
         for (block, _) in session.port_blocks() {
             let space = self.nat_space_mut(&session.pool);
             if !space.is_some_and(|space| space.take(block)) {
@@ -493,7 +500,9 @@ impl Loader {
     fn read(&mut self, kind: u32, bytes: &[u8]) -> Result<(), SnapshotError> {
         let state = &mut self.state;
         match kind {
+            // `finish` checks that there is exactly one meta record.
             META => self.meta.push(read_message(kind, bytes)?),
+            // Lost members are those that a forced recovery has left out. They have the same record as members.
             NODES | LOST_MEMBERS => {
                 let node: Node = read::<proto::Node, _>(kind, bytes)?;
                 let nodes = if kind == NODES { &mut state.nodes } else { &mut state.lost_members };
@@ -516,6 +525,8 @@ impl Loader {
                 let user: ApiUser = read::<proto::ApiUser, _>(kind, bytes)?;
                 state.api_users.insert(user.username.clone(), Arc::new(user));
             }
+            // Sections may come in any order, so these three kinds wait: a pool needs its group and must leave the
+            // declined addresses out of its free set, and a session needs its pool.
             DECLINED => self.declined.push(read_message(kind, bytes)?),
             POOLS => self.pools.push(read_message(kind, bytes)?),
             SESSIONS => self.sessions.push(read::<proto::Session, _>(kind, bytes)?),
@@ -541,6 +552,7 @@ impl Loader {
             NAT_RECORDS => state.nat_log.add(read::<proto::SnapshotNatRecord, _>(kind, bytes)?),
             LEASE_POLICIES => {
                 let policy: LeasePolicy = read::<proto::SnapshotLeasePolicy, _>(kind, bytes)?;
+                // `put` returns whether it has replaced a policy.
                 if state.lease_policies.put(policy) {
                     return contradiction(format!("{:?} has two policies", policy.holder));
                 }
@@ -556,6 +568,7 @@ impl Loader {
             KEPT_LEASES => {
                 state.kept_leases.insert(read::<proto::SnapshotKeptLease, _>(kind, bytes)?)
             }
+            // Skipping an unknown kind would silently give this node another state than its peers have.
             _ => return Err(SnapshotError::UnknownSection(kind)),
         }
         Ok(())

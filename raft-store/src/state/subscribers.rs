@@ -1,4 +1,7 @@
 //! Validates and applies changes to local subscribers.
+//!
+//! A `Subscriber` is a customer's stored account, not a session. The cluster *level* is the version of the replicated
+//! format. Comparisons with it make the log of an older release replay as it did then.
 
 use super::State;
 use super::apply::Effects;
@@ -54,6 +57,7 @@ impl State {
         }
     }
 
+    /// Adds or replaces a customer's record, or refuses before anything is changed.
     pub(super) fn put_subscriber(
         &mut self,
         subscriber: &Subscriber,
@@ -62,6 +66,7 @@ impl State {
         let username = &subscriber.username;
         check_name(username, "the user name")?;
         let Subscriber { plan, note, full_name, phone, .. } = subscriber;
+        // Every node keeps all records in memory and in each snapshot, so their size and number are limited.
         let texts =
             [(plan, "a plan"), (note, "a note"), (full_name, "a name"), (phone, "a phone number")];
         for (text, what) in texts {
@@ -87,7 +92,8 @@ impl State {
         }
         self.check_fixed_networks(subscriber)?;
 
-        // An update with an empty password keeps the stored password.
+        // An update with an empty password keeps the stored password, so that a caller can edit a record without
+        // knowing the password.
         let mut new = subscriber.clone();
         if new.password.expose().is_empty()
             && self.level >= LEVEL_KEPT_PASSWORDS
@@ -99,7 +105,9 @@ impl State {
         self.move_fixed_address(username, old_address, subscriber.address);
         let old = self.subscribers.insert(username.clone(), Arc::new(new));
         self.move_fixed_prefix(old.as_deref(), Some(subscriber));
+        // This index finds the record when RADIUS spells the name differently.
         self.customer_spellings.insert(username);
+        // The customer's running sessions get the new plan, rate, restriction and routes at the end of this entry.
         self.note_customer(old.as_deref(), Some(subscriber), effects);
         effects.push(Change::SubscriberChanged(username.clone()));
         Ok(())

@@ -1,4 +1,8 @@
 //! L2TP tunnels. A session exists only while its call does.
+//!
+//! Tandem is the LNS, and the LAC is the tunnel's other end. A *group* is the unit of failover. Its *owner*, the node
+//! that serves it, runs the control channel and stores each change here, so that the next owner can continue the
+//! tunnel.
 
 use super::State;
 use super::apply::Effects;
@@ -95,13 +99,16 @@ impl State {
         let TunnelChange { id, address, after, version, .. } = *change;
         let old = self.tunnel(group, id).cloned();
 
-        // The owner may propose a change any number of times. A tunnel that does not exist has version 0.
+        // The owner repeats a change whose outcome it did not learn, so a change names the version that it follows
+        // (`after`) and the one that it creates (`version`). A tunnel that does not exist has version 0.
         match old.as_ref().map_or(0, |old| old.version) {
             // The change is the next one.
             stored if stored == after => {}
             // The change has been applied already.
             stored if stored == version => return Ok(OpReply::Done),
+            // A removal leaves no version behind by which its repetition could be recognised.
             0 if change.update == Update::Remove => return Ok(OpReply::Done),
+            // The owner takes this refusal to mean that the tunnel is gone, and stops repeating the change.
             0 => return Err(Refusal::UnknownSession),
             _other => return Err(Refusal::Invalid(format!("tunnel {id} has changed meanwhile"))),
         }
@@ -121,11 +128,13 @@ impl State {
         };
         for (session, reason) in ended {
             let link = PppTransport::L2tp(CallId { tunnel: id, session });
+            // A call has no session until its PPP login has succeeded.
             if let Some(&session) = self.by_link.get(&(group, link)) {
                 self.take_down(session, reason, effects);
             }
         }
 
+        // `applied_to` returns `None` for a removal.
         match change.update.clone().applied_to(old.map(|old| old.saved)) {
             Some(saved) => {
                 let tunnel = Tunnel { group, id, address, version, since, end, saved };

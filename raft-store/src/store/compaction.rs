@@ -76,7 +76,7 @@ impl Inner {
     }
 }
 
-/// Runs compaction until the store stops.
+/// Runs compaction until the store or the current Raft instance stops.
 pub(super) async fn run(inner: Arc<Inner>) {
     let mut ticker = tokio::time::interval(CHECK_INTERVAL);
     ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -89,6 +89,7 @@ pub(super) async fn run(inner: Arc<Inner>) {
             () = inner.stop.cancelled() => return,
             _ = ticker.tick() => {}
         }
+        // All three are log indexes. `None` means that there is no snapshot, or that nothing has been purged.
         let (applied, snapshot, purged) = {
             let status = inner.status.borrow();
             (status.applied, status.snapshot, status.purged)
@@ -106,12 +107,14 @@ pub(super) async fn run(inner: Arc<Inner>) {
 
         let since = SinceSnapshot {
             entries: applied.saturating_sub(snapshot.unwrap_or(0)),
+            // The backlog is the size of the entries that were applied since the newest snapshot.
             bytes: inner.published.backlog.bytes(),
             time: written_at.elapsed(),
             snapshot_bytes: inner.snapshots.current().map_or(0, |c| c.handle.length),
             has_fallback,
         };
-        // The last snapshot failed, and the delay before the next attempt is still running.
+        // The last snapshot failed, for example on a full disk. It is still due, so without the delay it would be
+        // attempted again at every check.
         if inner.snapshots.is_delayed() {
             continue;
         }

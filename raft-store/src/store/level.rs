@@ -1,4 +1,8 @@
 //! Raises the cluster level once every member supports a higher one, and refuses newer commands until then.
+//!
+//! The *level* is the version of the replicated format. A member stops at an entry that it cannot decode, so during a
+//! rolling upgrade the cluster stays at the old level. This build proposes commands from `LEVEL_OLDEST` to
+//! `LEVEL_SUPPORTED`; a cluster below that range accepts no write from it until the level is raised.
 
 use super::{Committed, Inner, ProposeError};
 use crate::command::{Command, CommandError, LEVEL_OLDEST, LEVEL_SUPPORTED, Refusal, Reply};
@@ -169,6 +173,7 @@ pub(super) async fn run(inner: Arc<Inner>) {
             () = tokio::time::sleep(CHECK_EVERY) => {}
         }
         let level = inner.level();
+        // The level never falls, so nothing is left to do.
         if level >= LEVEL_SUPPORTED {
             return;
         }
@@ -176,8 +181,8 @@ pub(super) async fn run(inner: Arc<Inner>) {
         if level == 0 {
             continue;
         }
-        // Only the leader raises the level. A follower polls only to learn whether it has been installed beside members
-        // that are too old.
+        // Only the leader raises the level. A follower polls only below `LEVEL_OLDEST`, to learn whether it has been
+        // installed beside members that are too old.
         if level >= LEVEL_OLDEST && !inner.leads() {
             continue;
         }
@@ -185,6 +190,7 @@ pub(super) async fn run(inner: Arc<Inner>) {
         match verdict(level, supported(), &inner.member_levels().await) {
             Verdict::Raise(to) if inner.leads() => inner.raise_level(level, to).await,
             Verdict::Raise(_) | Verdict::Keep => {}
+            // That member keeps the level too low for this node to write anything, so the store stops with advice.
             Verdict::TooOld(node) => {
                 let name = inner.published.state.load().node_name(node);
                 return inner.fail(format!(

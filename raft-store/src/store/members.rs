@@ -296,6 +296,7 @@ pub(super) async fn run(inner: Arc<Inner>) {
             () = inner.stop.cancelled() => return,
             () = tokio::time::sleep(JOINT_CHECK_EVERY) => {}
         }
+        // `voters` is a list of voter sets. A joint configuration has two: the old set and the new set.
         let leads_joint_config = {
             let status = inner.status.borrow();
             status.role == Role::Leader && status.membership.voters.len() > 1
@@ -305,9 +306,11 @@ pub(super) async fn run(inner: Arc<Inner>) {
             continue;
         }
 
-        // If the lock is held, the change is still in progress.
+        // Every voter change passes through a joint configuration. If the lock is held, this leader's own change is
+        // still in progress and will leave it.
         if let Ok(_guard) = inner.admin_lock.try_lock() {
-            // A change that adds no voter only leaves the joint configuration.
+            // A change that adds no voter does nothing but leave the joint configuration. `true` is openraft's
+            // `retain`: a voter that is not in the new set stays as a learner.
             let change = ChangeMembers::AddVoters(BTreeMap::new());
             let raft = inner.raft();
             let finish = timeout(CHANGE_TIMEOUT, raft.change_membership(change, true));

@@ -1,4 +1,8 @@
 //! Store startup: verifies the files on disk, then starts Raft and the background tasks.
+//!
+//! The *quorum lease* is a majority's short-lived promise that only one node forwards for a redundancy group. It is
+//! separate from Raft, but its voter on this node reads the memberships and holds in the log. A *hold* is a majority's
+//! advance consent that a group's active node may forward without a quorum for a limited time.
 
 use super::{
     Inner, OpenError, OpenProgress, Store, StoreConfig, level, members, propose, read, reopen,
@@ -227,6 +231,9 @@ async fn run_server(inner: Arc<Inner>, listener: Box<dyn Listener>) {
 }
 
 /// Starts Raft on the verified log and snapshots, and spawns the store's background tasks.
+///
+/// `acknowledged` is the saved index up to which each member had stored the committed log. It exposes a member whose
+/// disk was reverted, and that must not decide an election. `opening` reports the progress of the startup.
 async fn start(
     cfg: StoreConfig,
     log: Opened,
@@ -241,6 +248,7 @@ async fn start(
     let snapshots = Arc::new(snapshots);
     let peers = Peers::new(cfg.identity.clone(), &cfg.timing).map_err(OpenError::Config)?;
     let peers = Arc::new(peers);
+    // The reference is weak, so that the storage engine closes together with the log.
     let engine = Arc::downgrade(&log.engine);
     let (raft, writer) = start_raft(&cfg, log, &published, &snapshots, &peers).await?;
 
@@ -251,6 +259,8 @@ async fn start(
         node: cfg.node,
         cluster: cfg.cluster_id.clone(),
         identity: cfg.identity.clone(),
+        // Raft is replaced when the log is reopened after a failure. The boxes put it behind a trait object, which
+        // spares the compiler from walking openraft's types in every proof of `Send`.
         raft: Box::new(Box::new(ArcSwap::from_pointee(raft))),
         peers,
         snapshots,
@@ -273,6 +283,7 @@ async fn start(
 
     let (local, forward) = ends.split();
     spawn_critical(&inner, reverted::save(Arc::clone(&inner), cfg.data_dir.clone()));
+    // This task also runs the tasks that belong to one Raft instance: status, compaction and enabling elections.
     spawn_critical(&inner, reopen::run(Arc::clone(&inner), cfg));
     spawn_critical(&inner, propose::run_local(Arc::clone(&inner), local));
     spawn_critical(&inner, propose::run_forward(Arc::clone(&inner), forward));
@@ -282,7 +293,8 @@ async fn start(
     Ok(Store { inner })
 }
 
-/// Starts the log writer and a Raft instance on a verified log.
+/// Starts the log writer and a Raft instance on a verified log, at startup and whenever the log is reopened after a
+/// failure. `published` is what the rest of the node reads, and outlives the instance.
 pub(super) async fn start_raft(
     cfg: &StoreConfig,
     log: Opened,
@@ -298,12 +310,15 @@ pub(super) async fn start_raft(
         Arc::clone(snapshots),
         log.last.map_or(0, |p| p.index),
     );
+    // The quorum lease voter must know the newest membership that this node has acknowledged, even if it is not applied
+    // yet, because the members decide what a majority is.
     for index in &log.memberships {
         published.membership.add(*index);
     }
 
     let parts = LogStore::parts(&log);
     let writer_fatal = fatal.clone();
+    // A failed write may be temporary, as on a full disk, so the store tries to recover by reopening the log.
     let on_write_failure = Box::new(move |reason| writer_fatal.report_with(Remedy::Reopen, reason));
     let (writer, handle) = Writer::start(log, Arc::clone(&published.counters), on_write_failure)
         .map_err(io_error(&cfg.data_dir))?;
@@ -317,7 +332,8 @@ pub(super) async fn start_raft(
         LogStore::new(parts, handle, published.membership.clone(), published.holds.clone());
     replay(&mut log, &mut machine, snapshots).await.map_err(|e| replay_error(&fatal, &e))?;
 
-    // The quorum lease voter must know every hold that this node has acknowledged, whether it is applied or not.
+    // The quorum lease voter must know every hold that this node has acknowledged, or it could help a second node to
+    // forward while the holder still does. Applied holds are in the state; the scan finds those in later entries.
     let replayed = published.state.load_full();
     for hold in replayed.holds() {
         published.holds.add(&hold.request);

@@ -1,4 +1,8 @@
 //! Proposal pipeline: the leader batches proposals into Raft, and other nodes forward theirs to the leader.
+//!
+//! A proposal may carry a request id (`client`). The state machine caches the reply for each id, and so applies a
+//! repeated proposal only once. The cluster *level* is the version of the replicated format that all members support. A
+//! result with `Revision(0)` is a refusal for which nothing was appended.
 
 use super::level::{decode_exactly, level_too_low};
 use super::{Committed, Inner, ProposeError, Role};
@@ -128,7 +132,8 @@ impl Inner {
         if !matches!(command, Command::RaiseLevel { .. }) {
             self.wait_for_oldest_level(deadline).await?;
         }
-        // An older leader would drop the fields that it does not know, and report success.
+        // An older leader would drop the fields that it does not know, and report success. Only tests plant a bug: they
+        // switch this check off to prove that they notice.
         if !self.has_level_for(&command, deadline).await? && !Bug::LevelUnchecked.is_planted() {
             return Ok(level_too_low());
         }
@@ -188,7 +193,8 @@ impl Inner {
             }
             tokio::time::sleep_until(deadline.min(Instant::now() + RETRY_PAUSE)).await;
         };
-        // Once an attempt may have been applied, later failures must be reported as a timeout.
+        // `Timeout` tells the caller that the outcome is unknown, and the other errors that nothing was applied. So
+        // once an attempt may have been applied, later failures must be reported as a timeout.
         Err(if may_be_applied { ProposeError::Timeout } else { error })
     }
 
@@ -241,6 +247,7 @@ impl Inner {
         request: proto::ProposeRequest,
     ) -> proto::ProposeReply {
         use proto::propose_result::Outcome as Out;
+        // `deadline_ms` is a duration, so the clocks of the two nodes need not agree.
         let deadline =
             Instant::now() + Duration::from_millis(request.deadline_ms).min(DEADLINE_MAX);
 
@@ -271,11 +278,13 @@ impl Inner {
             });
         }
 
+        // The sender matches the results to its proposals by position.
         let mut results = Vec::with_capacity(waiting.len());
         for outcome in waiting {
             let outcome = match outcome {
                 Ok(outcome) => match timeout_at(deadline, outcome).await {
                     Ok(Ok(outcome)) => outcome.into(),
+                    // The proposal was queued, so it may have been appended.
                     Ok(Err(_)) | Err(_) => Out::Unknown(true),
                 },
                 Err(out) => out,
@@ -399,6 +408,8 @@ fn reject_undecodable(inner: &Inner, command: &Command) -> Option<Outcome> {
 
 /// Submits a batch to Raft. A task sends the outcomes, and holds the in-flight `slot` until it has sent them all.
 async fn write_batch(inner: &Inner, batch: Vec<Pending>, slot: OwnedSemaphorePermit) {
+    // `apply` reads no clock: each entry carries the cluster time, by which leases expire. A node that has just started
+    // first learns that time from its peers, so that its own wrong clock cannot expire them.
     inner.ensure_time_known().await;
     let at = inner.published.clock.stamp((inner.clock)(), Instant::now());
 
@@ -406,7 +417,8 @@ async fn write_batch(inner: &Inner, batch: Vec<Pending>, slot: OwnedSemaphorePer
     let mut responders = Vec::with_capacity(batch.len());
     let disk_problem = inner.snapshots.disk_problem();
     for Pending { command, client, trace, responder, .. } in batch {
-        // A failed log write would stop this node, so refuse the command before it is appended.
+        // A failed log write would stop this node, so refuse the command before it is appended. A disk that is only
+        // short of space still takes the commands that keep subscribers online and let groups fail over.
         if let Some(problem) = disk_problem
             && problem.blocks(&command)
         {
@@ -527,6 +539,7 @@ async fn run_lane(inner: Arc<Inner>, leader: NodeId, mut queue: mpsc::Receiver<P
 /// Sends one batch to the leader, and passes each outcome to its proposal's caller.
 async fn forward(inner: &Inner, leader: NodeId, pending: Vec<Pending>) {
     let now = Instant::now();
+    // The request lasts until the latest deadline in the batch. Each caller enforces its own in `propose`.
     let deadline = pending.iter().map(|p| p.deadline).max().unwrap_or(now);
     let within = deadline.saturating_duration_since(now);
     let proposals = pending
@@ -539,12 +552,15 @@ async fn forward(inner: &Inner, leader: NodeId, pending: Vec<Pending>) {
         .collect();
     let deadline_ms = u64::try_from(within.as_millis()).unwrap_or(u64::MAX);
 
+    // `Lane::Forward` keeps the request apart from Raft's own messages. Without a client nothing was sent, so
+    // `NotLeader` lets the callers retry.
     let Ok(mut client) = inner.client(leader, Lane::Forward) else {
         return respond_all(pending, &Outcome::NotLeader);
     };
     let call = client.propose(proto::ProposeRequest { proposals, deadline_ms });
     match tokio::time::timeout(within, call).await {
         Ok(Ok(reply)) => {
+            // The results are in the order of the proposals. A proposal without one may still have been applied.
             let mut results = reply.into_inner().results.into_iter();
             for p in pending {
                 let outcome = results.next().map_or(Outcome::Unknown, Into::into);
@@ -558,6 +574,7 @@ async fn forward(inner: &Inner, leader: NodeId, pending: Vec<Pending>) {
                 if was_never_sent(&status) { Outcome::NotLeader } else { Outcome::Unknown };
             respond_all(pending, &outcome);
         }
+        // The leader may have appended the batch although its response is late.
         Err(_) => respond_all(pending, &Outcome::Unknown),
     }
 }

@@ -50,15 +50,18 @@ impl Inner {
             match self.request_index(false, deadline).await {
                 Some(Ok(index)) => break index,
                 Some(Err(ReadError::Stopped)) => return Err(ProposeError::Stopped),
+                // The known leader is outdated, unreachable or without a quorum. An election may soon replace it.
                 Some(Err(ReadError::NotLeader)) if Instant::now() < leader_deadline => {
                     tokio::time::sleep(RETRY_PAUSE).await;
                 }
                 Some(Err(ReadError::NotLeader)) => return Err(self.no_leader()),
-                // A read has no side effects, so a timeout can be reported as no leader.
+                // No leader has confirmed an index by the deadline. A read has no side effects, so unlike a proposal it
+                // leaves no unknown outcome to report.
                 None => return Err(self.no_leader()),
             }
         };
 
+        // A revision is a log index. This node's state may lag behind the leader's commit index.
         let revision = Revision(index);
         let mut applied = self.published.applied.subscribe();
         let reached = applied.wait_for(|at| *at >= revision);
@@ -156,7 +159,8 @@ pub(super) async fn run(inner: Arc<Inner>, mut queue: mpsc::Receiver<ReadRequest
         };
 
         for request in waiting.drain(..) {
-            // A read that a peer has forwarded is never forwarded again.
+            // A read that a peer has forwarded is never forwarded again, or nodes that disagree about the leader could
+            // pass it in a circle. The peer retries instead.
             let is_refused = request.local_only && !is_leader;
             let result = if is_refused { Err(ReadError::NotLeader) } else { result };
             let _ = request.responder.send(result);

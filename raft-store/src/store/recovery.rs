@@ -1,5 +1,8 @@
 //! Disaster recovery: backup and restore, forced recovery after permanent quorum loss, and peer requests from a node
 //! without a usable store. The local store must not be running during recovery or restore.
+//!
+//! A *revision* is the index of a Raft log entry. The cluster *level* is the version of the replicated format. `up_to`
+//! lets an operator discard the end of the log, from a committed entry that no node can apply.
 
 #[cfg(test)]
 mod tests;
@@ -185,8 +188,10 @@ pub fn replay(cfg: &StoreConfig, up_to: Option<Revision>) -> Result<Replayed, Op
             return Err(OpenError::Recovery(what.to_owned()));
         }
     };
+    // The log may be empty, or end before a snapshot that came from a peer.
     let last = state.applied().max(Revision(log.last.map_or(0, |p| p.index)));
     let up_to = up_to.unwrap_or(last);
+    // A snapshot cannot be rolled back, so `up_to` must not lie before it.
     check_up_to(up_to, state.applied(), last).map_err(OpenError::Recovery)?;
 
     let mut applied = Ok(());
@@ -196,11 +201,13 @@ pub fn replay(cfg: &StoreConfig, up_to: Option<Revision>) -> Result<Replayed, Op
     });
     read.map_err(io_error(&cfg.data_dir))?;
     applied.map_err(OpenError::Recovery)?;
+    // The bootstrap entry was not reached, so there is nothing to recover.
     if state.cluster_id().is_none() {
         let what = format!("the cluster did not exist yet at revision {up_to}");
         return Err(OpenError::Recovery(what));
     }
 
+    // The recovered store starts in a term above any that this node has seen, in a vote or in an entry.
     let vote_term = log.vote.map_or(0, |vote| vote.term);
     let last_entry_term = log.last.map_or(0, |position| position.term);
     Ok(Replayed { state, last, term: vote_term.max(last_entry_term) })
@@ -244,7 +251,8 @@ fn with_suffix(dir: &Path, suffix: &str) -> PathBuf {
 }
 
 /// Forces recovery: rebuilds a stopped store as a single-node cluster with all its data, or without the entries after
-/// `up_to`. The old store is kept, and its new path is returned.
+/// `up_to`. The old store is kept, and its new path is returned. The result is `None` if an interrupted run has already
+/// moved the old store.
 ///
 /// It is safe to run again after an interruption at any point.
 ///
@@ -266,10 +274,11 @@ pub fn recover(
         }
         let Replayed { mut state, last, term } = replay(cfg, up_to)?;
         let old = with_suffix(dir, &format!(".before-{}", state.applied()));
-        // The revisions of the discarded entries must not be reused either.
+        // Node and session ids derive from revisions, so those of the discarded entries must not be reused either.
         state.advance(last);
         let state = state.into_recovered(cfg.cluster_id.clone(), node);
 
+        // The new store is built beside the old one, which stays intact until the new one is complete.
         let new_cfg = StoreConfig { data_dir: new.clone(), ..cfg.clone() };
         if let Err(error) = create_from_state(&new_cfg, &state, node, term + 1) {
             let _best_effort = std::fs::remove_dir_all(&new);

@@ -1,4 +1,8 @@
 //! Keeps a node whose disk was reverted from becoming the leader; see [`crate::raft::acknowledged`].
+//!
+//! A disk is *reverted* when it goes back in time, for example to a hypervisor's snapshot. Raft is safe only while no
+//! member forgets an entry that it has acknowledged, so each member records how far the others have stored the log. In
+//! a *pair*, a cluster of two, only one node votes and the other is a learner.
 
 use super::{Inner, RaftStatus, Store, status};
 use crate::fatal::Remedy;
@@ -75,7 +79,8 @@ pub(super) async fn save(inner: Arc<Inner>, dir: PathBuf) {
     }
 }
 
-/// Lets a new Raft instance start elections, once no member knows of entries that this node has lost.
+/// Lets a new Raft instance start elections, once no member knows of entries that this node has lost. Raft is
+/// configured to begin with elections off.
 pub(super) async fn enable_elections(inner: Arc<Inner>) {
     let raft = inner.raft();
     let started = Instant::now();
@@ -94,6 +99,7 @@ pub(super) async fn enable_elections(inner: Arc<Inner>) {
                 sleep(inner.timing.heartbeat).await;
                 continue;
             }
+            // Silence must not block elections for good, or one dead member would keep the rest without a leader.
             Verdict::NoResponse | Verdict::Complete => {
                 raft.runtime_config().elect(true);
                 return;
@@ -117,6 +123,7 @@ pub(super) async fn enable_elections(inner: Arc<Inner>) {
         let is_pair_without_leader =
             own.membership.addresses.len() == 2 && !inner.has_had_heartbeat();
         let cannot_be_repaired = own.is_only_voter() || is_pair_without_leader;
+        // The wait gives the other node time to repair this log, in case it has become the voter and leads.
         if cannot_be_repaired && started.elapsed() >= REPAIR_TIMEOUT {
             let reason = format!(
                 "the disk of this node was reverted, and node {by} has newer data. Run `bngctl cluster recover` there, \

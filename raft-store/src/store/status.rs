@@ -19,7 +19,8 @@ fn index(id: &Option<LogId>) -> Option<u64> {
     id.as_ref().map(|id| id.index)
 }
 
-/// Converts openraft's metrics. [`run`] carries `last_log_at_election` over from a leader's earlier status.
+/// Converts openraft's metrics. An absent index becomes 0, except where a reader must tell "none" from entry 0:
+/// compaction for `snapshot` and `purged`, and the check of a member's lag for `peers`.
 pub(super) fn status(metrics: &RaftMetrics<TypeConfig>) -> RaftStatus {
     let stored = &metrics.membership_config;
     let membership = stored.membership();
@@ -36,9 +37,12 @@ pub(super) fn status(metrics: &RaftMetrics<TypeConfig>) -> RaftStatus {
             ServerState::Leader => Role::Leader,
             ServerState::Candidate => Role::Candidate,
             ServerState::Follower => Role::Follower,
+            // A stopped instance neither leads nor votes. The store reports the same role while it reopens its log.
             ServerState::Learner | ServerState::Shutdown => Role::Learner,
         },
         last_log,
+        // This is right only in a leader's first status of a term, and `run` keeps that first value. A new leader's
+        // state is current once it has applied this index (`RaftStatus::is_caught_up_leader`).
         last_log_at_election: last_log,
         applied: index(&metrics.last_applied).unwrap_or(0),
         committed: index(&metrics.local_committed).unwrap_or(0),
@@ -143,8 +147,9 @@ pub(super) async fn run(inner: Arc<Inner>) {
         }
         let mut status = status(&now);
 
-        // A leader with a quorum records how much of the committed log each member has stored, to detect a reverted
-        // disk later. Entries after the commit index do not count, because a later leader may truncate them.
+        // A leader with a quorum records how much of the committed log each member has stored. A member that later
+        // shows a shorter log has had its disk reverted, and must not decide an election. Entries after the commit
+        // index do not count, because a later leader may truncate them.
         if let Some(matched) = &now.replication
             && status.leads_within(inner.timing.election_max)
         {
@@ -154,7 +159,8 @@ pub(super) async fn run(inner: Arc<Inner>) {
         }
 
         let members = status.membership.addresses.clone();
-        // A new Raft instance reports no members at first. The quorum lease must not see that.
+        // A new Raft instance, started after a failure of the log, reports no members at first. The quorum lease, which
+        // lets a node forward traffic, counts its majority among these members and must keep working meanwhile.
         let would_lose_members =
             members.is_empty() && !inner.status.borrow().membership.addresses.is_empty();
         if !would_lose_members {
@@ -178,6 +184,7 @@ pub(super) async fn run(inner: Arc<Inner>) {
                 report_stopped(&inner, &Fatal::Panicked);
                 return;
             },
+            // The age of the last quorum acknowledgement grows even while the metrics do not change.
             _ = age.tick() => {}
         }
     }
