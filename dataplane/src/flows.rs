@@ -1,5 +1,9 @@
 //! The flow table. The eBPF programs fill it (`bpf/flow_table.h`); this module exports its entries for replication,
 //! installs replicated ones, lists them and removes expired ones.
+//!
+//! The table keeps the firewall's verdict for each open connection, and is replicated so that connections survive a
+//! failover. Each entry belongs to a subscriber's session. A session may use only a *share* of the table, so that its
+//! flood leaves room for others. A *review* applies changed rules to existing entries. A *tick* is about a second.
 
 mod classifier;
 mod entry;
@@ -215,7 +219,9 @@ impl FlowTable {
         Ok(())
     }
 
-    /// Removes the expired entries, and recounts each session's share. Blocks; `go_on` is asked between slices.
+    /// Removes the expired entries, and recounts each session's entries. The eBPF programs enforce the shares with
+    /// counters that they only increase, so without the recount a session would never get its room back. Blocks, and
+    /// stops early if `go_on` returns false between two slices of the map.
     pub(crate) fn sweep(&self, go_on: impl Fn() -> bool) -> Result<(), DataplaneError> {
         let mut recounts: BTreeMap<SessionId, Recount> = lock(&self.sessions)
             .iter()
@@ -234,12 +240,15 @@ impl FlowTable {
             let (slice, next) = self.slice(at)?;
             for entry in slice {
                 let recount = recounts.get_mut(&entry.session());
+                // An entry without a session is left from one that has ended, or was replicated before its session was
+                // programmed here. The grace period protects the latter.
                 let is_orphan = recount.is_none() && entry.idle > ORPHAN_GRACE;
                 if (is_orphan || !entry.is_live()) && self.remove(&entry)? {
                     continue;
                 }
                 if entry.is_blocked() {
-                    // A former process may have blocked it.
+                    // A former process may have blocked the flow. It must be in `blocked`, so that a change of the
+                    // rules can release it.
                     self.note_blocked(&entry);
                 }
                 let direction = if entry.is_inbound() { Direction::Down } else { Direction::Up };
@@ -257,6 +266,8 @@ impl FlowTable {
                 return Ok(());
             }
         }
+        // The programs have gone on counting during the sweep. So each counter is changed by the difference between
+        // `before` and the recount, instead of being overwritten.
         self.counts.correct_flows(TOTALS, total_before, total);
         for Recount { index, before, found } in recounts.into_values() {
             if before != found {

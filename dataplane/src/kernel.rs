@@ -1,5 +1,10 @@
 //! The kernel backend of [`Dataplane`](crate::Dataplane): owns the eBPF maps, routes, qdiscs and nftables tables, and
 //! orders the changes to them.
+//!
+//! A *group* is a set of subscribers that fails over as a unit, with its own virtual MAC address and address pools; its
+//! *slot* is its index in the eBPF arrays. Its *fence* is the time until which this node may forward for it, and is
+//! *shut* once that time has passed. Standby nodes program the same groups and sessions behind a shut fence.
+//! *Reconciliation* compares the kernel with the desired state and repairs the differences, the *drift*.
 
 mod access_ports;
 mod attach;
@@ -153,13 +158,17 @@ impl Kernel {
         let loader::Loaded { mut programs, mut maps, counts, nat, flows, .. } = loaded;
         let slots = restore_slots(&maps)?;
         let table = restore_table(&maps, &slots)?;
+        // The policer of control frames must find the adopted sessions by their link-local IPv6 packets.
         table.iter().for_each(|placed| maps.policer.add_host(&placed.entry));
+        // The configured ports may have changed since the previous process wrote the maps.
         maps.prune_ports(&cfg.access, &devices)?;
 
         let all = devices.interfaces.keys().cloned().collect();
         attach_tc_programs(&cfg, &mut programs, &links, &all)?;
         let mut nics = NicState::default();
+        // Offloads such as GRO and VLAN stripping would break forwarding to PPPoE and tagged subscribers.
         nics.disable_offloads(&links, &devices);
+        // Programs that a previous process left on a former port would drop that interface's frames.
         detach_from_non_ports(&devices, &present);
 
         let nft = Nft::new(&cfg);
@@ -205,6 +214,7 @@ impl Kernel {
             _sweeper: Sweeper::spawn(Arc::clone(&nat), Arc::clone(&flows)),
             route_cache: Arc::clone(&route_cache),
             remote_groups: Mutex::default(),
+            // The XDP programs cache route lookups, which a change of the kernel's routes makes stale.
             _route_watcher: RouteWatcher::follow(move || drop(route_cache.invalidate()))?,
             _neighbour_verifier: NeighbourVerifier::spawn(&cfg.core)?,
             conntrack_cleanup: FlowCleaner::open(),
@@ -248,12 +258,17 @@ impl Kernel {
             }
         }
 
+        // With a large routing table, reconciliation lists the kernel's routes only on request, because the listing
+        // stalls a CPU for long enough to let a fence expire. A change of a group is a reason to check them.
         self.route_audit.request();
         let vias = self.vias(group)?;
         let is_new = !lock(&self.slots).contains_key(&group.id);
+        // This allocates a slot if the group has none.
         let slot = slot_of(&mut lock(&self.slots), group.id)?;
         if is_new {
-            // Slots are reused, so shut the fence. The group may also have been named as remote before it had a slot.
+            // Slots are reused, so shut the fence. Also, `set_remote_groups` may already have named this group as one
+            // whose networks are routed to another node. The programs get that list as slots, so it lacked the group
+            // until now.
             self.set_fence(group.id, Tick::ZERO)?;
             self.sync_remote_groups()?;
         }
@@ -266,6 +281,8 @@ impl Kernel {
         if let Some(old) = &old {
             self.remove_unused(old).await?;
         }
+        // `vias` are the pool routes with their access interfaces. Hairpin routes lead the public CGNAT networks to the
+        // core port, where packets for them are translated.
         self.routes.put(group, &vias).await?;
         self.put_hairpin_routes().await;
         if old.as_ref().is_some_and(|old| old != group) {
@@ -435,8 +452,8 @@ impl Kernel {
         lock(&self.service_tags).insert(port, is_service) != Some(is_service)
     }
 
-    /// Programs a batch of session changes. Old map entries are removed first, and new ones are written only after
-    /// their HTB classes.
+    /// Programs a batch of session changes. Old map entries are removed first, because a new session may have the same
+    /// key. New entries are written only after the HTB classes that they send packets to.
     pub(crate) async fn apply(&self, changes: &[SessionChange]) -> Result<(), DataplaneError> {
         let changes: Vec<_> =
             changes.iter().map(|c| c.map(|entry| self.completed(entry))).collect();
@@ -469,7 +486,9 @@ impl Kernel {
 
         let (old_routes, new_routes) = self.touched_routes(&steps);
         self.put_entries(&steps)?;
+        // After a change of rates, the debt of a used burst would stop a session's traffic until it is paid off.
         self.limit_buckets(&steps);
+        // The next holder of an address must not inherit conntrack entries, with which it would bypass the firewall.
         self.delete_stale_flows(&steps);
         self.change_host_routes(&old_routes, &new_routes).await;
         shaped
@@ -570,7 +589,8 @@ impl Kernel {
         down
     }
 
-    /// Removes everything that the data plane has installed. Attempts every step, and returns the first failure.
+    /// Removes everything that the data plane has installed. A failure skips at most the rest of one group's removal,
+    /// and the first failure is returned at the end.
     pub(crate) async fn purge(self) -> Result<(), DataplaneError> {
         let groups: Vec<GroupConfig> = lock(&self.groups).values().cloned().collect();
         let mut results = vec![self.remove_host_routes().await];
@@ -583,6 +603,8 @@ impl Kernel {
             results.push(removed.await);
         }
 
+        // Each of these calls replaces what is installed, so with no groups and empty arguments it removes it. The NAS
+        // stand-in (for RADIUS) and the service addresses are on the loopback interface.
         lock(&self.groups).clear();
         self.put_hairpin_routes().await;
         results.push(self.routes.set_nas_stand_in(false).await);
@@ -594,6 +616,7 @@ impl Kernel {
 
         let mut script = String::new();
         for name in self.interfaces() {
+            // The root qdisc is ours only if sessions are shaped. Deleting `clsact` detaches the tc programs.
             if self.htb.is_some() {
                 script.push_str(&format!("qdisc del dev {name} root\n"));
             }

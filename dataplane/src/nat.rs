@@ -1,5 +1,10 @@
 //! CGNAT mappings. The eBPF programs create them (`bpf/nat.h`); this module exports them for replication, installs
 //! replicated ones, lists them and removes expired ones.
+//!
+//! A *group* is a set of subscribers that fails over as a unit. Its *active* node forwards, and replicates its mappings
+//! to the *standbys*, so that connections survive a takeover. An inside endpoint has a *preferred* public port, which
+//! is computed from its own port. Only if it got another one is it listed in the map `moved`. A *tick* is about a
+//! second.
 
 mod forwards;
 mod sweep;
@@ -276,6 +281,7 @@ impl Nat {
         let mut mappings = lock(&self.mappings);
         let reserved = lock(&self.reserved);
         for mapping in replicated {
+            // An operator's NAT rule, such as a port forward, has this port, and a mapping would take its packets.
             if reserved.as_ref().is_some_and(|forwards| forwards.contain(mapping.outside)) {
                 continue;
             }
@@ -291,7 +297,8 @@ impl Nat {
                     if !is_same {
                         continue;
                     }
-                    // The former active node does not know of the connections since the takeover.
+                    // The former active node does not know of the connections since the takeover. Without `M_SHARED`,
+                    // the end of one connection would close the mapping for the others.
                     flags |= local.flags & M_SHARED;
                 }
                 // The replaced mapping's entry in `moved` would point at a port that is now another's.
@@ -302,6 +309,8 @@ impl Nat {
                         .map_err(map_error("moved"))?;
                 }
             }
+            // Each node has its own clock, so a mapping travels with its idle time. `synced` is the tick of the last
+            // replication, from which the programs decide when the next is due.
             let seen = now.saturating_sub(*idle);
             let synced = u16::try_from(now & 0xffff).unwrap_or_default();
             let value = MappingValue { seen, synced, flags, ..*value };

@@ -96,12 +96,14 @@ fn nic(links: &Links, top: &Link, link: &Link, attached_natively: Option<bool>) 
         (Some(false), (true, _)) => {
             (false, "a program is attached in generic mode; `bngctl node ports` has the reason")
         }
+        // Without a program this is a forecast. With a generic one, the expectation explains the mode.
         (Some(false) | None, expected) => expected,
     };
 
     let cpus = cpus::for_interrupts();
     // Only native XDP needs a transmit queue for each CPU that redirects.
     let limit = if is_native { links.redirect_limit(name) } else { None };
+    // A CPU uses the transmit queue with its own number, so only those below the limit can redirect.
     let redirecting_cpus = cpus.iter().filter(|cpu| limit.is_none_or(|n| **cpu < n)).count();
     let features = ethtool::features(&links.control, name).unwrap_or_default();
 
@@ -112,6 +114,8 @@ fn nic(links: &Links, top: &Link, link: &Link, attached_natively: Option<bool>) 
             cpus.len()
         ));
     }
+    // A frame of this size takes several buffers. With this driver flag its headers are not in the first, where the XDP
+    // program must find them.
     if link.mtu > SINGLE_BUFFER_MTU && !links.has_headers_in_first_buffer(name) {
         remarks.push(format!(
             "Native XDP with this MTU needs `ethtool --set-priv-flags {name} {EMPTY_FIRST_BUFFER_FLAG} off`."

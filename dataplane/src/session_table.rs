@@ -41,7 +41,9 @@ pub(crate) struct Table {
     last_index: u32,
     /// The highest session ID seen so far.
     newest: Option<SessionId>,
-    /// Number of batches that added a session which may have been in the table before.
+    /// Number of batches that added a session which may have been in the table before. Such a session starts with
+    /// cleared traffic counters. Accounting reads this number as `Dataplane::counter_resets`: while it is unchanged, a
+    /// takeover skips reading all counters from the kernel. Counting too often thus costs only that read.
     pub(crate) readded: u64,
 }
 
@@ -101,12 +103,17 @@ impl Table {
                 self.remove(entry.id);
                 continue;
             }
-            if let Some(other) = self.holder_of(entry) {
+            // The kernel finds a session by its address, so only one can have it. The replicated state gives an address
+            // to one session at a time, so the other session has lost it, even if its own change has not been applied
+            // yet.
+            if let Some(other) = self.other_holder_of(entry) {
                 before.entry(other).or_insert_with(|| self.sessions.get(&other).copied());
                 self.remove(other);
             }
             self.put(*entry)?;
         }
+        // Count the batch in `readded` unless all sessions that it added are certainly new. The IDs are in ascending
+        // order.
         let mut added = before
             .iter()
             .filter(|(id, was)| was.is_none() && self.sessions.contains_key(*id))
@@ -150,7 +157,7 @@ impl Table {
     }
 
     /// Returns another session that has the address of `entry` and must be evicted.
-    fn holder_of(&self, entry: &SessionEntry) -> Option<SessionId> {
+    fn other_holder_of(&self, entry: &SessionEntry) -> Option<SessionId> {
         self.by_address.get(&entry.address).copied().filter(|&id| id != entry.id)
     }
 

@@ -1,4 +1,7 @@
 //! Shared limits: a tree of rates that sessions share in proportion to their plans (`bpf/shared_limits.h`).
+//!
+//! A limit stands for a bottleneck such as a radio tower, and a session's *plan* is its own rate. While a limit is
+//! full, the eBPF programs allow each member only a *share* of its plan.
 
 use crate::config::SessionEntry;
 use crate::error::DataplaneError;
@@ -101,7 +104,8 @@ impl LimitTree {
         };
         let mut ids = self.ids();
         let names: BTreeSet<&String> = limits.iter().map(|limit| &limit.name).collect();
-        // Sessions still have the IDs of removed limits, so those are used last.
+        // Sessions keep the ID of a removed limit until they are programmed again, and would meanwhile count as members
+        // of a new limit with that ID. So those IDs are used last.
         let removed: Vec<_> = ids.extract_if(.., |name, _| !names.contains(name)).collect();
         let unused = LimitId::all().filter(|id| !self.0.contains_key(id));
         let mut free = unused.chain(removed.into_iter().map(|(_, id)| id));
@@ -119,7 +123,8 @@ impl LimitTree {
             tree.0.insert(ids[&limit.name], (limit.name.clone(), node));
         }
         for limit in limits {
-            // The path through a cycle never ends, so it is too long as well.
+            // The eBPF programs charge a packet to at most `LIMIT_DEPTH_MAX` limits, and would ignore those above. The
+            // path through a cycle never ends, so it is too long as well.
             if tree.path(ids[&limit.name]).nth(LIMIT_DEPTH_MAX).is_some() {
                 return Err(invalid(limit, "has too many limits above it, or is in a cycle"));
             }
@@ -134,12 +139,14 @@ impl LimitTree {
     }
 
     /// Returns the limit that holds one direction of a session noticeably below its plan, and the rate that it allows.
+    /// This is only for display, and repeats the calculation of `bpf/shared_limits.h`.
     fn limited_by(
         &self,
         session: &SessionEntry,
         direction: Direction,
         shares: impl Fn(LimitId, &str) -> DownAndUp<Share>,
     ) -> Option<(String, u64)> {
+        // A limit with rate 0 is unlimited in this direction. Of the others, the one with the smallest share decides.
         let limiting: Vec<_> = self
             .path(session.limit?)
             .filter(|(_, (_, node))| node.rate.bps(direction) > 0)
@@ -148,6 +155,7 @@ impl LimitTree {
             limiting.iter().map(|&(id, (name, _))| (shares(*id, name)[direction], name)).min()?;
         let (slowest_bps, slowest) =
             limiting.iter().map(|&(_, (name, node))| (node.rate.bps(direction), name)).min()?;
+        // No limit on the path is full.
         if share >= Share::FULL {
             return None;
         }
@@ -157,11 +165,13 @@ impl LimitTree {
         let has_plan = plan_bps > 0;
         let shared_bps = share.of(if has_plan { plan_bps } else { slowest_bps });
         let guaranteed_bps = session.guaranteed.bps(direction);
+        // Every member keeps a small rate, even if the guarantees of others fill the limit.
         let floor_bps = (slowest_bps / 64).min(FLOOR_BPS_MAX).max(guaranteed_bps);
         let bps = shared_bps.max(floor_bps);
         // Neither a share nor a guarantee lets a session exceed the slowest limit.
         let (name, bps) = if bps > slowest_bps { (slowest, slowest_bps) } else { (fullest, bps) };
 
+        // Operators are shown a session as slowed only if it is more than 5 % below its plan.
         let is_noticeable = !has_plan || bps < plan_bps - plan_bps / 20;
         if is_noticeable { Some((name.clone(), bps)) } else { None }
     }

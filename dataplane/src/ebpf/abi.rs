@@ -1,4 +1,9 @@
 //! Rust mirrors of the map layouts in `bpf/`, and conversions to and from session types.
+//!
+//! A *group* is a set of subscribers that fails over as a unit, and its *slot* is its index in the eBPF arrays. A
+//! session's *index* selects its counters and its HTB class. The *fast path* forwards packets in XDP, past the IP
+//! stack. A *restricted* session is in the walled garden and reaches only a few destinations, and an *inspected*
+//! session's packets are copied to the intrusion detection.
 
 use crate::config::core::Core;
 use crate::config::{Encapsulation, Networks6, PoolRoute, SessionEntry, Shaper};
@@ -356,10 +361,12 @@ pub(crate) fn records(
     let nat_count =
         entry.extra_blocks.iter().fold(1, |count, first| count + u16::from(*first != 0));
 
+    // An L2TP session is always policed: both of its directions use the core port, where it could have only one class.
     let shapers = shapers.map(|shaper| entry.encapsulation.shaper(shaper));
     let up_flags = rate_flags(shapers.up, index, entry.rate.up_bps);
     let down_flags = rate_flags(shapers.down, index, entry.rate.down_bps);
-    // An XDP redirect would bypass the HTB class.
+    // An XDP redirect would bypass the HTB class, so a direction with a class is not redirected. Upstream a flag allows
+    // the redirect. Downstream `device` is the ifindex to redirect to, and 0 forbids it.
     let (redirects_up, device) = fast_ports.of_session(&entry);
     let redirect = if up_flags != F_CLASS && redirects_up { F_REDIRECT } else { 0 };
     let device = if down_flags == F_CLASS { 0 } else { device.unwrap_or(0) };
@@ -429,8 +436,9 @@ fn ports(block: &NatBlock) -> u16 {
     block.last_port.saturating_sub(block.first_port).saturating_add(1)
 }
 
-/// Rebuilds a session from the `sessions_down` entry that a previous process wrote. The upstream rate, IPv6 prefixes
-/// and MTU are stored elsewhere and left empty, as is its shared limit.
+/// Rebuilds a session from the `sessions_down` entry that a previous process wrote, so that a restarted daemon knows
+/// what the kernel still forwards. The caller adds the upstream rate and the IPv6 prefixes from other maps. The MTU,
+/// burst, shared limit and guarantee stay empty until the session is programmed again.
 pub(crate) fn placed(address: [u8; 4], down: &DownValue, group: model::GroupId) -> IndexedSession {
     let DownValue { outer, inner, sid, lac, .. } = *down;
     // Only an L2TP session has a LAC. It keeps its IDs in the VLAN fields, and the LAC's UDP port in `sid`.
@@ -442,6 +450,7 @@ pub(crate) fn placed(address: [u8; 4], down: &DownValue, group: model::GroupId) 
             (Encapsulation::L2tp { lac, tunnel: outer, session: inner }, Vlans::NONE)
         }
     };
+    // `records` writes a block size of 0 for a session without CGNAT.
     let nat = if down.nat_size > 0 {
         Some(NatBlock {
             public: Ipv4Addr::from(down.nat_public),

@@ -98,6 +98,7 @@ fn lookup<K: Pod + Default, V: Pod + Default>(
         false
     };
 
+    // The kernel has overwritten `count` with the number of entries that it returned.
     let count = usize::try_from(attributes.count).unwrap_or(0).min(SLICE);
     let entries = keys.into_iter().zip(values).take(count).collect();
     let cursor = if is_last { None } else { Some(next) };

@@ -1,4 +1,8 @@
 //! Loads the eBPF object, pins its maps and attaches its tc programs.
+//!
+//! The maps are pinned and the programs stay attached when the daemon exits, so that a restart does not interrupt
+//! forwarding. A *group* is a set of subscribers that fails over as a unit, and its *slot* is its index in the eBPF
+//! arrays. Its *fence* is the time until which this node may forward for it; a *shut* fence has expired.
 
 use crate::ebpf::abi::{
     CoreValue, DROP_REASONS, DownValue, EndpointKey, FieldKey, FlowKey, FlowValue,
@@ -203,8 +207,11 @@ impl<V: Pod + Default> PinnedGlobal<V> {
 fn load_programs(pins: &Path, flows: u32) -> Result<Ebpf, DataplaneError> {
     let sets = flow_cache::sets(memory::total_bytes());
     let possible_cpus = aya::util::nr_cpus().ok().and_then(|n| u32::try_from(n).ok()).unwrap_or(1);
+    // The route caches and limit views have a part for each CPU number. A hypervisor may declare far more possible CPUs
+    // than the machine has, and parts for those would waste memory.
     let present_cpus = cpus::present().last().map_or(possible_cpus, |last| last + 1);
 
+    // The previous process's programs still read these variables, so loading must not reset them.
     let settings = PinnedGlobal::<CoreValue>::read(pins, "core_device", SETTINGS)?;
     let lns = PinnedGlobal::<LnsValue>::read(pins, "lns_endpoint", LNS_ENDPOINT)?;
     let has_bans = PinnedGlobal::<u32>::read(pins, "has_bans", HAS_BANS)?;
@@ -213,6 +220,7 @@ fn load_programs(pins: &Path, flows: u32) -> Result<Ebpf, DataplaneError> {
     lns.keep(&mut loader);
     has_bans.keep(&mut loader);
 
+    // Each XDP program spreads packets across CPUs through its own CPUMAP, which is indexed by CPU number.
     for program in XdpProgram::ALL {
         loader.map_max_entries(program.names().queues, possible_cpus);
     }
@@ -250,6 +258,7 @@ pub(crate) fn load(pin_dir: &Path, flows: u32) -> Result<Loaded, DataplaneError>
         down: take(&mut ebpf, "sessions_down")?,
         session_slots: take_shared(&mut ebpf, "session_slots")?,
         networks6: take(&mut ebpf, "networks6")?,
+        // `Maps::drops` reads the two maps as one list of counters.
         drops: [take(&mut ebpf, "drop_counts")?, take(&mut ebpf, "more_drops")?],
         fast: take(&mut ebpf, "fast_counts")?,
         core_device: take(&mut ebpf, SETTINGS)?,
@@ -290,6 +299,7 @@ pub(crate) fn load(pin_dir: &Path, flows: u32) -> Result<Loaded, DataplaneError>
     let nat = NatMaps {
         mappings: take(&mut ebpf, "mappings")?,
         moved: take(&mut ebpf, "moved")?,
+        // The ring buffer of the mappings that are due for replication to the other nodes.
         events: take(&mut ebpf, "told")?,
     };
     let flows = FlowMaps {

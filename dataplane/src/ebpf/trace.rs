@@ -1,4 +1,7 @@
 //! Loads and attaches the tracepoint programs (`bpf/trace.bpf.c`).
+//!
+//! The programs count frames that the kernel loses outside the forwarding programs. One more program does the
+//! *billing*: it adds a shaped packet to its session's traffic counters when the packet has left its queue.
 
 use super::loader::{Programs, program, take};
 use super::map::{ignore_missing, map_error};
@@ -55,8 +58,9 @@ impl Tracer {
 }
 
 impl Programs {
-    /// Attaches the tracepoint programs for the network namespace with this cookie. The billing program is
-    /// attached only if sessions have queues.
+    /// Attaches the tracepoint programs. Tracepoints fire for the whole host, so the programs ignore devices outside
+    /// the network namespace with this cookie. `has_queues` says whether sessions are shaped by HTB classes; only then
+    /// is the billing program needed.
     pub(crate) fn trace(
         &mut self,
         cookie: u64,
@@ -64,6 +68,7 @@ impl Programs {
         has_queues: bool,
     ) -> Result<(), DataplaneError> {
         let btf = Btf::from_sys_fs().map_err(|e| failed(&e))?;
+        // The programs recognize this process's CPUMAPs, which spread packets across CPUs, by their map IDs.
         let mut queue_ids = [0; XdpProgram::ALL.len()];
         for (id, program) in queue_ids.iter_mut().zip(XdpProgram::ALL) {
             *id = self.queues_id(program.names().queues)?;
@@ -94,8 +99,9 @@ impl Programs {
         let mut tracer = Tracer { devices: take(&mut ebpf, DEVICES)?, _ebpf: ebpf };
         tracer.set_devices(devices)?;
 
-        // The previous process's billing program is still attached. Only the program with this ID bills, so one write
-        // switches between them, and no packet is billed twice.
+        // The previous process's billing program may still be attached. A program bills only while `billing_id` equals
+        // its own `queue_ids[0]`, which differs between processes. One write thus switches between them, and no packet
+        // is billed twice.
         billing_id.set(0, queue_ids[0], 0).map_err(map_error("billing_id"))?;
         self.stop_tracing();
         if let Some(link) = billing {

@@ -1,4 +1,8 @@
 //! Attaches the XDP programs, each in the best mode that its port allows.
+//!
+//! *Access* ports face the subscribers, and *core* ports the rest of the network. The core is either one port on a
+//! shared segment, or *routed*: point-to-point links to routers. The *fast path* redirects packets from one side to the
+//! other in XDP.
 
 use super::link::detach;
 use super::loader::{Programs, load_error, program};
@@ -112,6 +116,7 @@ impl Programs {
             let _ = detach(&pin_path(&pins, name, index));
         }
 
+        // `Auto` goes on to generic mode if the driver refuses the program. Only the last error is reported.
         let mut failed = None;
         for &(name, mode) in tries {
             let xdp = self.xdp_for(side, index, name)?;
@@ -149,8 +154,9 @@ impl Programs {
         })
     }
 
-    /// Attaches XDP to the ingress devices and to these core interfaces, and detaches it from all others. The devices in
-    /// `single_buffer` get programs that take no frames of several buffers.
+    /// Attaches XDP to the devices that receive subscribers' frames and to these core interfaces, and detaches it from
+    /// all others. The devices in `single_buffer` get programs that take no frames of several buffers, because their
+    /// drivers would put the headers outside the first buffer, where a program cannot parse them.
     pub(crate) fn attach_xdp_programs(
         &mut self,
         devices: &Devices,
@@ -180,7 +186,8 @@ impl Programs {
         }
         for &device in &core_devices {
             let (name, _) = device;
-            // On a shared segment core XDP is an optimization, so it may fail.
+            // On a shared segment, core XDP only speeds up downstream traffic, and the tc programs forward without it.
+            // So a configured native mode does not bind a core port, which may use generic mode instead.
             let mode = if mode == XdpMode::Native { XdpMode::Auto } else { mode };
             match self.attach(Side::Core, device, mode) {
                 Ok(attachment) => attached.add(device, attachment),

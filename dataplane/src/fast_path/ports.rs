@@ -1,4 +1,7 @@
 //! Determines between which ports XDP can redirect frames, from its modes and the drivers' support.
+//!
+//! *Upstream* packets go from an access port, which faces subscribers, to a core port. *Downstream* packets go the
+//! other way. A *tunnel* carries L2TP subscribers.
 
 use crate::config::SessionEntry;
 use crate::config::core::Core;
@@ -131,7 +134,9 @@ impl FastPathPorts {
         }
     }
 
-    /// Finds these ports. Native XDP can redirect only to drivers that support it; generic XDP to any interface.
+    /// Finds the ports that can use XDP redirects. Native XDP can redirect only to drivers that support it; generic XDP
+    /// to any interface. A packet may use any of several core ports, so a direction counts only if it works with all of
+    /// them.
     pub(crate) fn of(
         devices: &Devices,
         core: &Core,
@@ -149,11 +154,13 @@ impl FastPathPorts {
             fast_ports.tunnels = Some(first_core);
         }
         for (port, device) in &devices.ports {
+            // A port's frames arrive on its interface, or for a bond on the members, which have the XDP program.
             let mut ingress = devices.of_port(*port).filter(|i| devices.ingress.contains_key(i));
             let port_is_generic = ingress.all(|index| attached.is_generic(index));
             if port_is_generic || cores.iter().all(|&core| supports_redirect(core)) {
                 fast_ports.up.insert(*port);
             }
+            // A core port may have no XDP program at all, and then redirects nothing.
             let every_core_reaches_port = cores.iter().all(|&core| {
                 attached.is_generic(core) || (attached.has(core) && supports_redirect(*device))
             });

@@ -194,6 +194,7 @@ impl Interfaces {
         }
 
         for settings in wanted {
+            // Settings without a VLAN are for an interface that must exist already.
             let Some(vlan) = &settings.vlan else { continue };
             let existing = links.iter().find(|link| link.name == settings.name);
             let Some((parent, id)) = parent_and_id(vlan, links) else {
@@ -201,7 +202,8 @@ impl Interfaces {
                 done.refused.insert((settings.name.clone(), why));
                 continue;
             };
-            // If another program's device has the name, the kernel refuses the new device, and that is reported.
+            // Only our own device with the right parent and ID is kept. A wrong one of ours was deleted above. If
+            // another program's device has the name, the kernel refuses the new device, and that is reported.
             if existing.is_some_and(|link| link.ours && link.vlan == Some((parent, id))) {
                 continue;
             }
@@ -259,6 +261,7 @@ impl Interfaces {
             done.drift.stale += u64::from(done.note(&link.name, &what, deleted));
         }
         for address in &wanted.addresses {
+            // An address that other software has added serves as well. It stays untagged, so it is never removed here.
             if link.addresses.contains_key(address) {
                 continue;
             }

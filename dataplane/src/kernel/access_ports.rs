@@ -1,4 +1,8 @@
 //! Maps ingress devices, and outer VLANs on shared interfaces, to access ports and their groups.
+//!
+//! An *access port* is a numbered, subscriber-facing interface, or a set of outer VLANs on one. A device's *default
+//! port* gets the frames of all VLANs that no other port claims. Each port belongs to a *group*, the unit of failover,
+//! whose *slot* is its index in the eBPF arrays.
 
 use crate::config::AccessPort;
 use crate::ebpf::abi::{PortValue, PortVlanKey};
@@ -86,7 +90,8 @@ impl Maps {
         left.map_err(map_error("ports"))
     }
 
-    /// Removes access ports that are not configured. The others keep forwarding until their group is updated.
+    /// Adapts the maps to the configured access ports and their current devices, at startup and after a change of
+    /// devices. Removes the ports that are not configured. The others keep forwarding until their group is updated.
     pub(crate) fn prune_ports(
         &mut self,
         access: &[AccessPort],
@@ -119,7 +124,8 @@ impl Maps {
             }
         }
 
-        // The ports are fixed for the life of the process, and so is this map.
+        // The programs find a port's interface in `port_devices`. The set of ports is fixed for the life of the
+        // process.
         devices.ports.iter().try_for_each(|(port, index)| {
             self.port_devices.set(u32::from(*port), index, 0).map_err(map_error("port_devices"))
         })

@@ -1,4 +1,8 @@
 //! Enables the XDP fast path (`bpf/fast_path.h`) and reports which sessions use it.
+//!
+//! The fast path forwards packets between access and core ports in XDP, past the IP stack and nftables. It caches
+//! routes, and takes the firewall's verdicts from the *flow table*. A *group* is a set of subscribers that fails over
+//! as a unit, and its *slot* is its index in the eBPF arrays.
 
 use crate::config::core::Core;
 use crate::ebpf::abi::{
@@ -91,6 +95,7 @@ impl Kernel {
                 found.push(*index);
             }
         }
+        // The programs take the core ports as an array of ifindexes that is padded with zeros.
         let mut devices = [0; Core::INTERFACES_MAX];
         for (device, index) in devices.iter_mut().zip(&found) {
             *device = *index;
@@ -105,6 +110,7 @@ impl Kernel {
         // stays on if the previous process had enabled it on the same core devices.
         let was_fast = had(FAST) && previous.devices == devices;
         let may_be_fast = firewall.is_some() || was_fast;
+        // "Tracked" means that rules apply to forwarded traffic, so that the programs must consult the flow table.
         let is_tracked = firewall.map_or(had(TRACKED), |firewall| firewall.is_tracked);
         let flows_max = match firewall {
             Some(firewall) => {
@@ -117,20 +123,24 @@ impl Kernel {
             (FAST, self.cfg.fast && !found.is_empty() && may_be_fast),
             (CORE_XDP, has_xdp),
             (ROUTED, self.cfg.core.is_routed()),
-            // ECMP hashes on the source too.
+            // A cached route must be keyed by all that the lookup depends on: whatever the policy rules select by, and
+            // with several core ports the source, on which ECMP hashes.
             (BY_SOURCE, selector >= RuleSelector::Source || found.len() > 1),
             (BY_PORTS, selector == RuleSelector::Ports),
+            // `bpf_fib_lookup` would ignore one of the IPv6 rules, so the stack must route IPv6 uploads.
             (NO_FIB6, suppresses_ipv6),
             // Other functions set these three flags, so they keep their values.
             (SHARES, had(SHARES)),
             (EXEMPTS, had(EXEMPTS)),
             (COUNTS_PORTS, had(COUNTS_PORTS)),
             (TRACKED, is_tracked),
+            // Subscribers may reach CGNAT subscribers only by their public addresses.
             (ISOLATED, firewall.map_or(had(ISOLATED), |firewall| firewall.isolate_nat)),
         ];
         let flags = flags.into_iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag).sum();
         let value = CoreValue { devices, flags, flows_max };
         maps.core_device.set(0, value, 0).map_err(map_error("core_device"))?;
+        // Unlocking the maps empties the flow cache. Reconciliation calls this regularly, mostly without a change.
         maps.keep_cache_if(value == previous);
         Ok(())
     }

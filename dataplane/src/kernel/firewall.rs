@@ -1,4 +1,9 @@
 //! Loads the nftables tables into the kernel and repairs them.
+//!
+//! There are two tables: the *built-in* one protects the node, and the *firewall* table has the operator's rules.
+//! nftables judges only a flow's first packet; the eBPF *flow table* keeps the verdict, and the *classifier* lets XDP
+//! accept new flows that no rule can match. A *group* is a set of subscribers that fails over as a unit, its *slot* is
+//! its index in the eBPF arrays, and its *fence* lets this node forward only while it is the group's active node.
 
 use crate::config::{Drift, RemoteSubscribers, Services};
 use crate::ebpf::loader::Maps;
@@ -102,6 +107,7 @@ impl Kernel {
         let written = {
             let mut loaded = lock(&self.firewall);
             let before = loaded.wanted.replace(wanted).map(|was| was.firewall).unwrap_or_default();
+            // The operator's limit of flows also sizes conntrack.
             if before.flows_max != flows_max {
                 conntrack_limits::tune(flows_max);
             }
@@ -116,7 +122,8 @@ impl Kernel {
             loaded.written.take()
         };
 
-        // The packets of open flows must bypass the first rules from the start.
+        // Even without rules, the flow table learns the open flows from a sample of the packets. Turn it on before the
+        // first rules are loaded, or nftables would judge the packets of those flows as if they began new ones.
         if had_no_rules && self.is_tracked() {
             self.update_fast_path().await?;
         }
@@ -170,6 +177,8 @@ impl Kernel {
         self.nft.check(&table.full_script(&self.nft.firewall_table())).await
     }
 
+    /// Renders `firewall` as it applies at time `at`, together with this node's built-in rules, for display. Loads
+    /// nothing.
     pub(crate) fn firewall_text(
         &self,
         firewall: &Firewall,
@@ -189,6 +198,7 @@ impl Kernel {
                 endpoints: &endpoints,
                 isolate_nat: firewall.isolate_nat,
             },
+            // With any firewall rule, the built-in table leaves conntrack on for subscribers.
             !firewall.is_empty(),
         );
         // The built-in rules are shown without their command and table: `add rule inet TABLE`.
@@ -298,7 +308,9 @@ impl Kernel {
                 lock(&self.firewall).wanted.as_ref().and_then(|w| w.firewall.flows_max),
             );
         }
+        // The rules translate the cluster's RADIUS address to a stand-in address on the loopback interface.
         self.routes.set_nas_stand_in(services.nas.is_some()).await?;
+        // CGNAT must leave the ports of the operator's NAT rules alone, and pass their packets to nftables.
         self.put_forwards()?;
         // VPN traffic is checked against the fence of the endpoint's group, which has a reserved session index.
         if let Some(slot) = slot {
@@ -319,7 +331,8 @@ impl Kernel {
         self.routes
             .set_service_address("proxy", services.proxy.as_ref().map(|proxy| proxy.address))
             .await?;
-        // The previous process's endpoint stays until the services are set.
+        // After a restart, `None` may only mean that the services are not set yet, so the previous process's L2TP
+        // endpoint stays. `set_services` removes an endpoint that is no longer wanted.
         if services.lns.is_some() {
             self.put_lns(services.lns.as_ref()).await?;
         }

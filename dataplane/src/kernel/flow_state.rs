@@ -1,4 +1,7 @@
 //! The state that connections depend on, CGNAT mappings and flow table entries: its replication, listing and expiry.
+//!
+//! The eBPF *flow table* keeps the firewall's verdict for each connection, after conntrack and nftables have judged at
+//! most its first packets. It is complete only while there are firewall or NAT rules for forwarded traffic.
 
 use super::Kernel;
 use crate::error::DataplaneError;
@@ -101,11 +104,13 @@ impl Dataplane {
     pub async fn flows(&self, offset: usize, limit: usize) -> Result<Vec<Flow>, DataplaneError> {
         let Some(kernel) = self.kernel() else { return Ok(Vec::new()) };
         let table = kernel.flows.clone();
+        // `usage` is `None` while no rule needs the flow table.
         let is_tracked = kernel.flows.usage().is_some();
         // A flow that the flow table has taken over from conntrack is listed only once, with the flow table.
         let is_listed = move |flow: &Flow| !is_tracked || !table.has(flow);
         let (mut flows, seen) = conntrack::flows(offset, limit, is_listed).await?;
 
+        // `seen` flows of the offset were conntrack's, and the rest of it applies to the second table.
         let mut skip = offset.saturating_sub(seen);
         let mut at = None;
         while flows.len() < limit {
@@ -119,6 +124,7 @@ impl Dataplane {
             if at.is_none() {
                 break;
             }
+            // Reading a page is a blocking system call, and a large offset takes many pages.
             tokio::task::yield_now().await;
         }
 

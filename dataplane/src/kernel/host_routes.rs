@@ -1,4 +1,9 @@
 //! Keeps the host routes of subscribers in sync with the session table, and the hairpin routes with the groups.
+//!
+//! A *group* is a set of subscribers that fails over as a unit. Each of its address pools has one *pool route* to an
+//! access port. A session needs a *host route* only where that does not serve it: for an *external* address or network,
+//! which is outside the pools, or for another MTU. *Hairpin routes* lead the public CGNAT networks to the core port,
+//! where packets for them are translated.
 
 use super::Kernel;
 use crate::config::{Drift, Encapsulation, GroupConfig, PoolRoute, SessionEntry};
@@ -116,9 +121,12 @@ impl Kernel {
         let mut ports: BTreeMap<PortId, Option<(u32, u16)>> = BTreeMap::new();
         let mut routes = HostRoutes::new();
         for IndexedSession { entry, .. } in sessions {
+            // After a restart, the table has sessions whose groups are not set yet.
             let Some(group) = groups.get(&entry.group) else { continue };
             let mut destinations = destinations(entry, group);
             destinations.retain(|to| match to.pool_mtu {
+                // An external network must not draw the node's own traffic, such as that to other members, to a
+                // subscriber.
                 None => is_safe(to.net, group, &members),
                 // The pool route serves a session with the usual MTU. A session needs its own route if it has
                 // negotiated another MTU, or if it uses PPP in a pool whose MTU is too large for PPPoE.
@@ -134,6 +142,7 @@ impl Kernel {
 
             let port = entry.attachment.port;
             let found = ports.entry(port).or_insert_with(|| self.index_and_mtu(port));
+            // The port is not configured on this node, or its interface is missing.
             let Some((interface, link_mtu)) = *found else { continue };
             let mtu = match entry.encapsulation {
                 // Another node may have negotiated more than this node's port can send.
@@ -141,6 +150,7 @@ impl Kernel {
                     .mtu
                     .unwrap_or(PoolRoute::MTU_PPPOE)
                     .min(pppoe_mtu(link_mtu, entry.attachment.vlans)),
+                // L2TP packets leave through the core, so the access port's MTU does not limit them.
                 Encapsulation::L2tp { .. } => entry.mtu.unwrap_or(PoolRoute::MTU_PPPOE),
                 Encapsulation::Ipoe => entry.mtu.unwrap_or(ETHERNET_MTU),
             };

@@ -41,7 +41,9 @@ impl NicState {
         restored
     }
 
-    /// Turns off the offloads that disturb forwarding. Returns those that were on, by device.
+    /// Turns off the offloads that disturb forwarding: merged packets cannot be sent to PPPoE or tagged subscribers,
+    /// VLAN stripping hides the tag from XDP, and NICs cannot apply transmit offloads inside PPPoE. Returns the
+    /// offloads that it has turned off, by device.
     pub(super) fn disable_offloads(
         &mut self,
         links: &Links,
@@ -50,11 +52,13 @@ impl NicState {
         let known = std::mem::take(&mut self.stuck);
         let mut repaired = BTreeMap::new();
         for (device, names) in offloads::unwanted(devices) {
+            // A change can reset a NIC, so a device is left alone if only the offloads that were stuck before are on.
             let was_stuck = known.get(&device).map_or(&[][..], Vec::as_slice);
             let wrong = match links.disable_offloads(&device, &names, was_stuck) {
                 Ok(wrong) => wrong,
                 // The link monitor reports a missing device.
                 Err(error) if error.raw_os_error() == Some(libc::ENODEV) => continue,
+                // The offloads may be on, so the failure is reported like a stuck offload.
                 Err(error) => WrongOffloads {
                     repaired: Vec::new(),
                     stuck: vec![format!("unknown ({error})")],
@@ -130,6 +134,8 @@ impl Dataplane {
     /// [`DataplaneError`] if the kernel refuses a change.
     pub async fn audit_nics(&self) -> Result<usize, DataplaneError> {
         let Inner::Kernel(kernel) = &self.inner else { return Ok(0) };
+        // `work` serializes all programming of the kernel. It is released before the calls that may block, so that they
+        // do not delay the programming of sessions.
         let working = kernel.work.lock().await;
         let devices = lock(&kernel.devices).clone();
         drop(working);
@@ -144,6 +150,7 @@ impl Dataplane {
             let restored = lock(&nics).restore_mtus(&cfg, &links) + restore_settings(&cfg, &links);
             (repaired, restored, redirect_limits(&cfg, &links, &devices))
         });
+        // The task fails only if it has panicked, or if the runtime is shutting down.
         let Ok((repaired, restored, limits)) = audit.await else { return Ok(0) };
         for (interface, offloads) in &repaired {
             warn!(

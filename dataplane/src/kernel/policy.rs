@@ -1,4 +1,7 @@
 //! Bans and unknown IPoE sources in the eBPF maps.
+//!
+//! A *ban* makes the eBPF programs drop a network's packets: all of them or only ICMP, which is its *scope*. *Drift*
+//! counts the entries in which the kernel differed from the desired state.
 
 use crate::config::Drift;
 use crate::diff::Difference;
@@ -94,12 +97,14 @@ impl Kernel {
         for key in foreign.into_iter().chain(stale) {
             ignore_missing(maps.bans.remove(&key)).map_err(map_error("bans"))?;
         }
-        // Set the flag before inserting, so that bans apply even if the map fills up halfway.
+        // The programs skip the lookup while `has_bans` is 0. Set it before inserting, so that bans apply even if the
+        // map fills up halfway.
         let any = u32::from(!wanted.is_empty());
         maps.has_bans.set(0, any, 0).map_err(map_error("has_bans"))?;
         for (network, scopes, _) in &difference.wrong {
             maps.bans.insert(&trie_key(*network), *scopes, 0).map_err(map_error("bans"))?;
         }
+        // Unlocking the maps empties the flow cache, so that changed bans also reach cached flows.
         maps.keep_cache_if(drift.is_none());
         Ok(drift)
     }

@@ -1,4 +1,8 @@
 //! Reconciliation: compares the kernel with the desired state and repairs the drift.
+//!
+//! *Drift* counts the entries that are missing, stale or changed. The *table* is the daemon's record of the programmed
+//! sessions, and a *step* is one session's change in it. Each session belongs to a *group*, the unit of failover, which
+//! has a *slot* in the eBPF arrays once it is programmed.
 
 use crate::config::{Drift, SessionEntry};
 use crate::diff::Difference;
@@ -33,8 +37,9 @@ struct Differences {
     networks6: Difference<Ipv6Net, [u8; 4]>,
 }
 
-/// Compares programs, maps, nftables rules, classes, routes and NAT networks with `desired` and repairs them. As in
-/// `apply`, stale map entries are removed first and new ones written last.
+/// Compares programs, maps, nftables rules, classes, routes and NAT networks with `desired` and repairs them. Stale map
+/// entries are removed first and new ones written last, so that a session forwards only once its rules, HTB classes and
+/// routes are in place.
 pub(crate) async fn run(
     kernel: &Kernel,
     desired: &[SessionEntry],
@@ -48,9 +53,12 @@ pub(crate) async fn run(
         let plan = Changes::diff_to(&table, desired);
         kernel.update_table(&mut table, &plan.changes)?
     };
+    // The policer of control frames keeps its own record of the sessions.
     lock(&kernel.maps).policer.follow(&steps);
     let placed: Vec<IndexedSession> = lock(&kernel.table).iter().copied().collect();
 
+    // The steps are not enough: the maps may differ from the table after a failed update or a change by another
+    // program. So all entries are read back and compared.
     let wanted = wanted_entries(kernel, &placed)?;
     let actual = actual_entries(kernel)?;
     let differences = Differences {
@@ -69,7 +77,9 @@ pub(crate) async fn run(
     audit_routes(kernel, &steps, &mut drift).await?;
     drift = drift.plus(kernel.sync_nat_networks()?);
     write_wrong(kernel, &differences)?;
+    // After a change of rates, the debt of a used burst would stop a session's traffic until it is paid off.
     kernel.limit_buckets(&steps);
+    // The next holder of an address must not inherit conntrack entries, with which it would bypass the firewall.
     kernel.delete_stale_flows(&steps);
     Ok(drift)
 }

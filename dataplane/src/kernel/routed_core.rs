@@ -1,4 +1,9 @@
 //! Programs what a routed core needs (`bpf/routed_core.h`): the groups' networks, their discard routes, and the relay.
+//!
+//! A *routed core* connects the nodes to routers by point-to-point links instead of a shared LAN. A *group* is a set of
+//! subscribers that fails over as a unit, and its *slot* is its index in the eBPF arrays. The programs find a
+//! downstream packet's group by its destination, and *relay* the packet through a tunnel if another node is active for
+//! that group.
 
 use super::Kernel;
 use crate::config::core::RoutedGroups;
@@ -84,6 +89,9 @@ impl Kernel {
             .map_err(map_error("relays"))
     }
 
+    /// Replaces the map from destination networks to groups. `pools` has the address pools and the public CGNAT
+    /// networks. No other group's session can be inside those, so for them the programs skip the search for a session
+    /// with a more specific route.
     fn put_group_networks(
         &self,
         routed: &RoutedGroups,

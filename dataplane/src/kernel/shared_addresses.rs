@@ -1,4 +1,8 @@
 //! Divides the ports of an address between CGNAT and the host (`bpf/shared_address.h`).
+//!
+//! A public CGNAT address is *shared* if it is also the host's own address on the core port, or the *core address* of
+//! its group: the virtual address that moves with the group at a failover. A packet for a shared address belongs to a
+//! subscriber if it has a mapping, and otherwise to the host.
 
 use super::Kernel;
 use crate::ebpf::abi::{EndpointKey, SHARES, SharedAddressValue};
@@ -65,10 +69,12 @@ impl Kernel {
 
     /// Writes the public addresses that CGNAT shares with the host, and the ports on them that the host keeps.
     pub(super) fn sync_shared_addresses(&self) -> Result<(), DataplaneError> {
+        // `own` stays empty unless the core is a single port on a LAN. `last_port` is `None` if no address is shared.
         let own = self.cfg.core.shared().map(host::ipv4_addresses).unwrap_or_default();
         let ephemeral = sockets::EphemeralPorts::read();
         let last_port = self.shared_addresses(&own).into_values().max();
-        // The host keeps all ports from `host_first` on. Below that, it keeps only those on which it listens.
+        // The host keeps all ports from `host_first` on, for its own connections. Below that, it keeps only those on
+        // which it listens. `reserve` moves the kernel's ephemeral ports above CGNAT's, if the kernel can spare them.
         let host_first = match last_port {
             Some(last_port) => ephemeral.reserve(last_port),
             None => ephemeral.first,
@@ -94,13 +100,15 @@ impl Kernel {
         let mut maps = self.maps_mut();
         let ports = replace(&mut maps.host_ports, &endpoints.collect(), "host_ports")?;
         let addresses = replace(&mut maps.shared_public, &shared, "shared_public")?;
-        // The flag is never cleared. When a group moves from the host's address to a spare one, the router's routes
-        // still lead to the host's address.
+        // With this flag, the programs look for subscribers' packets among the frames for the port's own MAC address.
+        // It is never cleared: when a group moves from the host's address to a spare one, the router's routes still
+        // lead to the host's address.
         if group_uses_host_address || !shared.is_empty() {
             maps.set_flag(SHARES, true)?;
         }
         // A subscriber that has a port on which the host now listens gets another port with its next packet.
         ports.iter().try_for_each(|endpoint| self.nat.remove_at(endpoint))?;
+        // Unlocking the maps empties the flow cache, which is needless if nothing has changed.
         maps.keep_cache_if(ports.is_empty() && addresses.is_empty());
         Ok(())
     }

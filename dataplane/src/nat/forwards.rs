@@ -76,7 +76,8 @@ impl Forwards {
     }
 }
 
-/// Returns the public endpoints that a rule reserves.
+/// Returns the public endpoints that a rule reserves. CGNAT has only IPv4, and only a rule that names ports has any to
+/// reserve: source NAT to a port range, or destination NAT for certain ports.
 fn endpoints(firewall: &Firewall, rule: &NatRule) -> Vec<EndpointKey> {
     let (addresses, ports) = match rule.translation {
         Translation::Source(IpAddr::V4(outside), Some(range)) => (vec![outside], vec![range]),
@@ -90,6 +91,8 @@ fn endpoints(firewall: &Firewall, rule: &NatRule) -> Vec<EndpointKey> {
         | Translation::Destination(..) => return Vec::new(),
     };
     let ports: Vec<u16> = ports.iter().flat_map(|range| range.first..=range.last).collect();
+    // Each address, port and protocol takes an entry of the map. The manual tells operators to put a larger rule on an
+    // address outside the CGNAT pools.
     if ports.len() > PER_RULE_MAX {
         return Vec::new();
     }

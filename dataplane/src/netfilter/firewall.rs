@@ -2,6 +2,9 @@
 //!
 //! The table runs after the built-in table of `nft.rs`, so it never sees what that one drops, and CGNAT subscribers
 //! keep their port blocks. Each chain starts with `fixed` lines that exempt the node's essential traffic.
+//!
+//! *Access* ports face the subscribers, and *core* ports the rest of the network. A *group* is a set of subscribers
+//! that fails over as a unit; different nodes may be active for different groups.
 
 mod hits;
 mod table;
@@ -136,7 +139,8 @@ fn port_range(range: &PortRange) -> String {
     if first == last { first.to_string() } else { format!("{first}-{last}") }
 }
 
-/// Returns the hooks that have rules.
+/// Returns the hooks that have rules. Rules whose schedule excludes `at` are left out. With `None` all are included,
+/// for validation.
 fn hooks(firewall: &Firewall, site: &Site, at: Option<UnixMs>) -> Vec<Hook> {
     let mut input = Vec::new();
     let mut forward = Vec::new();
@@ -147,6 +151,7 @@ fn hooks(firewall: &Firewall, site: &Site, at: Option<UnixMs>) -> Vec<Hook> {
             continue;
         }
         let rendered = Rule { id: rule.id.clone(), lines: site.filter(firewall, rule) };
+        // `Node` stands for this machine itself, whose packets pass the input hook instead of the forward hook.
         if rule.traffic.destination.addresses == Addresses::Node {
             input.push(rendered);
         } else {
@@ -155,6 +160,8 @@ fn hooks(firewall: &Firewall, site: &Site, at: Option<UnixMs>) -> Vec<Hook> {
     }
     let mut prerouting = Vec::new();
     let mut postrouting = Vec::new();
+    // Each NAT rule is rendered for both hooks, and has no lines in a hook that it does not need. Only one-to-one NAT
+    // needs both.
     for rule in &firewall.nat {
         prerouting.push(Rule { id: rule.id.clone(), lines: site.translate(firewall, rule, true) });
         postrouting
@@ -187,6 +194,7 @@ fn hooks(firewall: &Firewall, site: &Site, at: Option<UnixMs>) -> Vec<Hook> {
             rules: postrouting,
         },
     ];
+    // The fixed lines only exempt traffic from the rules, so a hook without rules needs no chain.
     hooks.retain(|hook| hook.rules.iter().any(|rule| !rule.lines.is_empty()));
     hooks
 }
@@ -232,6 +240,7 @@ impl Site {
 
     /// Returns the lines that exempt traffic to the node: anything from other interfaces, and cluster and management
     /// traffic in case it uses the core network.
+    /// `with_replies` is for the filter chain, and adds replies and the services that the built-in table guards.
     fn input_exemptions(&self, with_replies: bool) -> Vec<String> {
         let mut lines = vec![format!("iifname != {} accept", self.ports())];
         if with_replies {
@@ -357,7 +366,8 @@ impl Site {
         lines
     }
 
-    /// Renders a NAT rule for the prerouting or the postrouting hook.
+    /// Renders a NAT rule for the prerouting hook, which translates destinations, or for the postrouting hook, which
+    /// translates sources. Returns no lines if the rule has nothing to do in that hook.
     fn translate(&self, firewall: &Firewall, rule: &NatRule, is_prerouting: bool) -> Vec<String> {
         let (traffic, action) = match (rule.translation, is_prerouting) {
             (Translation::Source(address, ports), false) => {
@@ -385,7 +395,8 @@ impl Site {
         };
         let places = match (rule.translation, is_prerouting) {
             (_, true) => self.entering(&rule.interface),
-            // It takes the address of the interface that the kernel has chosen.
+            // Masquerading takes the address of the interface that the kernel has chosen. So it matches only the real
+            // output interface, whereas `leaving` counts packets for another group as leaving by the core.
             (Translation::Masquerade, false) => Vec::from_iter(self.on("oifname", &rule.interface)),
             (_, false) => self.leaving(&rule.interface),
         };

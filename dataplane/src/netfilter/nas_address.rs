@@ -2,10 +2,14 @@
 //!
 //! The address is usually a group's core address, which must not be local: the kernel would answer ARP for it on every
 //! node and refuse it as a next hop. So it is translated, without state, to and from [`NasAddress::LOCAL`].
+//!
+//! A *group* is a set of subscribers that fails over as a unit. Its core address and its virtual MAC address move with
+//! it to whichever node is active.
 
 use crate::config::{GroupConfig, NasAddress};
 
-/// Returns the commands for table `t`. They must come before the table's other rules.
+/// Returns the commands for table `t`. They must come before the table's other rules. `core` matches the core
+/// interfaces. The table's chain `plain` runs at prerouting, before conntrack.
 pub(super) fn commands<'a>(
     t: &str,
     nas: &NasAddress,
@@ -16,13 +20,16 @@ pub(super) fn commands<'a>(
     let local = NasAddress::LOCAL;
     let vmacs: Vec<String> = groups.map(|group| group.vmac.to_string()).collect();
     let servers: Vec<String> = nas.servers.iter().map(ToString::to_string).collect();
+    // Only ping, and UDP from the RADIUS servers, are translated. Any other packet would reach the node's own services.
     let mut allowed = vec!["icmp type echo-request".to_owned()];
     if !servers.is_empty() {
         allowed.push(format!("ip saddr {{ {} }} ip protocol udp", servers.join(", ")));
     }
+    // The firewall accepts all packets for the local address, so none may arrive from outside with that destination.
     let mut rules = vec![format!("plain iifname != \"lo\" ip daddr {local} counter drop")];
     if !vmacs.is_empty() {
-        // Only frames for a virtual MAC: on an older cluster the address may be a node's own.
+        // Translate only frames for a group's virtual MAC address. On an older cluster the NAS address may be a node's
+        // own, and that node's traffic, which comes to its real MAC address, must stay as it is.
         let arrives =
             format!("iifname {core} ether daddr {{ {} }} ip daddr {address}", vmacs.join(", "));
         for what in &allowed {

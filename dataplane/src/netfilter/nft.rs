@@ -1,4 +1,9 @@
 //! The node's built-in nftables table, and access to nftables through `nft`.
+//!
+//! *Access* ports face the subscribers, and *core* ports the rest of the network. A *group* is a set of subscribers
+//! that fails over as a unit, with address pools and the *gateway* addresses that its subscribers use as their router.
+//! Its *fence* lets a node forward only while that node is active for it. The eBPF *flow table* keeps the firewall's
+//! verdicts for open connections.
 
 use crate::config::{
     Config, GroupConfig, Ipv6Route, Management, ProxyEndpoint, RemoteSubscribers, Services,
@@ -163,7 +168,8 @@ impl Nft {
         NFT.run(&["-s", "-t", "list", "table", "inet", &self.table], "").await
     }
 
-    /// Renders the built-in table. `tracked` keeps conntrack enabled for all pools, as firewall rules require.
+    /// Renders the built-in table. `tracked` keeps conntrack enabled for all pools, as firewall rules require. The
+    /// chain `plain` runs before conntrack, and decides which packets it sees.
     pub(crate) fn rules(
         &self,
         cfg: &Config,
@@ -175,6 +181,8 @@ impl Nft {
         let t = &self.table;
         let core = interface_set(cfg.core.interfaces());
         let core = core.as_deref();
+        // Adding the table first lets the deletion succeed even if it does not exist. `core` is `None` on a node
+        // without a core port, which gets none of the rules about the core.
         let mut s = format!(
             "add table inet {t}\n\
              delete table inet {t}\n\
@@ -183,6 +191,7 @@ impl Nft {
              add chain inet {t} plain {{ type filter hook prerouting priority raw ; policy accept ; }}\n\
              add chain inet {t} forward {{ type filter hook forward priority mangle ; policy accept ; }}\n"
         );
+        // Traffic between the cluster's members is accepted first, so that no later rule can drop it.
         for line in cluster::commands(t, endpoints, core, access_set(cfg).as_deref()) {
             let _ = writeln!(s, "{line}");
         }
@@ -198,17 +207,21 @@ impl Nft {
             untrack_replies(&mut s, t, &services.ports);
         }
         if let Some(endpoint) = &services.tunnels {
+            // The VPN's packets can be checked against its group's fence only once that group is programmed.
             let vpn_core = if has_vpn_group { core } else { None };
             tunnels(&mut s, t, endpoint, vpn_core);
             from_tunnels(&mut s, t, endpoint, &services.ports);
         }
         protect_node(&mut s, t, core, groups, remote);
+        // The operator has chosen to keep the core from opening connections into the management network.
         if let Some((core, Management { interface, is_isolated: true })) =
             core.zip(cfg.management.as_ref())
         {
             drop_unsolicited(&mut s, t, core, &format!("oifname \"{interface}\""));
         }
         for pool in groups.values().flat_map(|g| &g.pools) {
+            // A CGNAT pool has private addresses, which must not be reachable unasked. A public pool is open to the
+            // core.
             let net = format!("{}/{}", pool.network, pool.prefix_len);
             if let Some(core) = core {
                 if let Some(nat) = &pool.nat {
@@ -255,10 +268,13 @@ fn first_rules(
 ) {
     let access = access_set(cfg);
     let mut lines: Vec<String> = Vec::new();
+    // The NAS address is the cluster's address for RADIUS, and the LNS is its L2TP endpoint. Both are reached through
+    // the core.
     if let Some(core) = interface_set(cfg.core.interfaces()) {
         if let Some(nas) = &services.nas {
             lines.extend(super::nas_address::commands(t, nas, &core, groups.values()));
         }
+        // The endpoint's group may not be programmed on this node.
         if let Some(lns) = &services.lns
             && let Some(group) = groups.get(&lns.group)
         {
@@ -266,6 +282,7 @@ fn first_rules(
         }
     }
     if let Some(access) = &access {
+        // The walled garden limits restricted subscribers, such as debtors, to a few destinations.
         let garden = &services.walled_garden;
         lines.extend(super::walled_garden::commands(t, garden, access, groups.values()));
         // Clamp the MSS to the route's MTU, which is the pool's or that of a subscriber's host route.
@@ -504,6 +521,8 @@ fn protect_node(
     groups: &BTreeMap<GroupId, GroupConfig>,
     remote_subscribers: &RemoteSubscribers,
 ) {
+    // Gateway addresses are local, so the node's own daemons would answer on them. The services that subscribers may
+    // use there were accepted by earlier rules.
     let gateways: BTreeSet<Ipv4Addr> = groups.values().flat_map(|g| &g.gateways).copied().collect();
     for gateway in gateways {
         let _ = writeln!(
@@ -512,7 +531,8 @@ fn protect_node(
         );
     }
     let Some(core) = core else { return };
-    // Subscribers could reach another node through the core, with or without NAT.
+    // Subscribers could reach another node through the core, with or without NAT, and so avoid the rules for its access
+    // ports. `remote_subscribers` are those of the groups that have no port on this node.
     let mut sources: BTreeSet<String> = BTreeSet::new();
     for pool in groups.values().flat_map(|g| &g.pools) {
         sources.insert(format!("{}/{}", pool.network, pool.prefix_len));

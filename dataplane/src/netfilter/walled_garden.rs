@@ -3,6 +3,10 @@
 //! The eBPF programs keep a restricted session off the fast path and mark its packets, so these rules need no list of
 //! sessions. They see every packet, including those of flows that the firewall has accepted. Towards the session, eBPF
 //! drops what these rules have not marked.
+//!
+//! A *restricted* session, such as a debtor's, stays online but reaches only DNS and the allowed hosts. Its other HTTP
+//! requests are redirected to a *portal* on this node. The built-in table's chain `plain` runs before conntrack, and
+//! turns it off for subscribers unless a packet is accepted there first.
 
 use super::nft::{REPLIES_CHAIN, in_flow_table};
 use crate::config::{GroupConfig, WalledGarden};
@@ -67,6 +71,8 @@ pub(super) fn commands<'a>(
     rules.push("garden tcp flags & syn == 0 counter reject with tcp reset".to_owned());
     rules.push("garden counter reject with icmpx admin-prohibited".to_owned());
     rules.push(format!("forward {restricted} jump garden"));
+    // Mark what may reach a restricted session: packets from the garden's hosts, and ICMP errors from any router on the
+    // way.
     let errors = [
         "icmp type { destination-unreachable, time-exceeded }",
         "icmpv6 type { destination-unreachable, packet-too-big, time-exceeded }",
@@ -77,6 +83,7 @@ pub(super) fn commands<'a>(
         ));
     }
     let mut chains = vec!["garden".to_owned()];
+    // The portal listens on this port. HTTP to the allowed hosts is neither tracked for it nor redirected.
     if let Some(port) = garden.redirect_port {
         chains.push(
             "portal { type nat hook prerouting priority dstnat - 10 ; policy accept ; }".to_owned(),
@@ -91,6 +98,7 @@ pub(super) fn commands<'a>(
         }
         rules.push("track_http accept".to_owned());
         rules.push(format!("plain {http} jump track_http"));
+        // Every gateway address is local to this node, so the first one of each IP version serves all groups.
         let gateway = groups
             .clone()
             .flat_map(|group| &group.gateways)
@@ -105,6 +113,7 @@ pub(super) fn commands<'a>(
                 std::net::SocketAddr::new(address, port)
             ));
         }
+        // Only redirected connections may reach the portal's port.
         rules.push(format!("input tcp dport {port} ct status dnat accept"));
         rules.push(format!("input tcp dport {port} counter drop"));
     }
@@ -130,6 +139,7 @@ fn dns_redirect(t: &str, garden: &WalledGarden) -> Vec<String> {
             continue;
         };
         let direct = direct.iter().filter(of_version).copied().collect();
+        // A query needs no redirect if its server is allowed anyway, or is this node itself.
         let elsewhere =
             format!("{query} {} fib daddr type != local", matches(&direct, "daddr !=").concat());
         let reply = format!("{ip} saddr {server} {DNS} sport 53 {ip} daddr @dns_{ip}");
@@ -138,7 +148,8 @@ fn dns_redirect(t: &str, garden: &WalledGarden) -> Vec<String> {
             format!("add chain inet {t} redirect_dns {{ type nat hook prerouting priority dstnat - 10 ; policy accept ; }}"),
             format!("add chain inet {t} {REPLIES_CHAIN}"),
             format!("add rule inet {t} plain {elsewhere} update @dns_{ip} {{ {ip} saddr }} accept"),
-            // The flow table translates its own flows.
+            // The eBPF flow table, which has the connections that the firewall has accepted, translates their replies
+            // itself. Other replies must reach conntrack, whether they are forwarded or come from this node.
             format!("add rule inet {t} plain {reply} {} notrack accept", in_flow_table()),
             format!("add rule inet {t} plain {reply} accept"),
             format!("add rule inet {t} answers {reply} accept"),

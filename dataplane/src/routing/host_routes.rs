@@ -1,5 +1,8 @@
 //! Routes to single subscribers: for addresses and prefixes outside the pools, and for those whose MTU differs from that
 //! of their pool route.
+//!
+//! A route outside the pools is *external*. It has a copy in `SUBSCRIBER_TABLE`, so that one policy rule can exempt all
+//! such routes from the multi-WAN policies.
 
 use crate::diff::Difference;
 use crate::error::DataplaneError;
@@ -77,12 +80,15 @@ impl Routes {
         old: &HostRoutes,
         new: &HostRoutes,
     ) -> Result<(), DataplaneError> {
+        // `stale` routes are only in `old`. `wrong` ones are missing from `old`, or differ there.
         let Difference { stale, wrong } = Difference::between(old, new);
         let mut done = Ok(());
         for part in stale.chunks(BATCH_SIZE) {
             let requests: Vec<_> = part
                 .iter()
                 .map(|net| {
+                    // The kernel matches the protocol and metric, which depend on `is_external`. `NoWhere` matches any
+                    // scope.
                     let is_external = old.get(net).is_some_and(|old| old.is_external);
                     route_to(*net, RouteScope::NoWhere, is_external)
                 })
@@ -90,6 +96,7 @@ impl Routes {
                 .map(|message| self.handle.route().del(message).execute())
                 .collect();
             for deleted in join_all(requests).await {
+                // The kernel may have deleted a route already, along with its interface or source address.
                 done = done.and(ignore_missing(deleted));
             }
         }

@@ -162,14 +162,14 @@ impl StaticRoutes {
         wanted: &BTreeSet<StaticRoute>,
     ) -> Result<RoutesReport, DataplaneError> {
         let mut known = self.installed.lock().await;
-        // After an error or a cancellation, the next call lists them again.
+        // Taking the set leaves `None`, so after an error or a cancellation the next call lists the routes again.
         let mut installed = match known.take() {
             Some(installed) => installed,
             None => self.list().await?.into_iter().map(|route| normalize(route, wanted)).collect(),
         };
         let mut done = RoutesReport::default();
         for route in installed.difference(wanted) {
-            // The route was deleted along with its interface.
+            // `message` fails only if the interface is gone, and the kernel has then deleted the route with it.
             let Ok(message) = message(route, self.protocol) else { continue };
             let deleted = self.handle.route().del(message).execute().await;
             ignore_missing(deleted)
@@ -239,7 +239,9 @@ fn normalize(installed: StaticRoute, wanted: &BTreeSet<StaticRoute>) -> StaticRo
     if wanted.contains(&unbound) { unbound } else { installed }
 }
 
+/// Builds the request that adds or deletes a route. Fails if the route's interface does not exist.
 fn message(route: &StaticRoute, protocol: u8) -> Result<RouteMessage, DataplaneError> {
+    // The builder's address type only sets the family, which is overwritten below.
     let mut message = RouteMessageBuilder::<Ipv4Addr>::new()
         .priority(route.metric)
         .table_id(route.table)
@@ -262,6 +264,7 @@ fn message(route: &StaticRoute, protocol: u8) -> Result<RouteMessage, DataplaneE
             attributes.push(RouteAttribute::Gateway(gateway.into()))
         }
     }
+    // The dummy next hop of discard routes is in no interface's network, so the kernel would refuse it as unreachable.
     if route.gateway == DUMMY {
         header.flags |= RouteFlags::Onlink;
     }
@@ -271,7 +274,7 @@ fn message(route: &StaticRoute, protocol: u8) -> Result<RouteMessage, DataplaneE
     Ok(message)
 }
 
-/// The route, if it is one of ours.
+/// Parses a kernel route, if it has our protocol number.
 fn ours(message: &RouteMessage, protocol: u8) -> Option<StaticRoute> {
     let header = &message.header;
     if header.protocol != RouteProtocol::Other(protocol) {
@@ -280,6 +283,7 @@ fn ours(message: &RouteMessage, protocol: u8) -> Option<StaticRoute> {
     let is_ipv4 = header.address_family == AddressFamily::Inet;
     let any: IpAddr =
         if is_ipv4 { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    // These values stand for absent attributes: a default route has no destination, and a `throw` route no gateway.
     let mut route = StaticRoute {
         destination: IpNet::new(any, 0).ok()?,
         gateway: StaticRoutes::NEXT_TABLE,

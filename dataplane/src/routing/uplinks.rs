@@ -181,13 +181,15 @@ impl UplinkRoutes {
                 }
             }
         }
+        // Each IP version that has rules needs the rule at `END`, which is the target of their `goto`.
         let versions: BTreeSet<_> = rules.iter().map(|rule| rule.is_v6).collect();
         let mut is_changed = false;
         let mut seen = BTreeSet::new();
         // Add before deleting, so that every packet matches an old or a new rule.
         for rule in versions.into_iter().map(end_rule).chain(rules.iter().map(Rule::message)) {
             let key = key(&rule);
-            // The rules that remain in `installed` are deleted below.
+            // The rules that remain in `installed` are deleted below. A repeated rule is no longer among them, so
+            // `seen` keeps it from being added again.
             let is_installed = installed.remove(&key).is_some();
             let is_duplicate = !seen.insert(key);
             if !is_installed && !is_duplicate {
@@ -217,6 +219,8 @@ impl UplinkRoutes {
     ) -> Result<BTreeMap<u32, String>, DataplaneError> {
         let failed = |e| failed("set the routes of uplinks".to_owned(), &e);
         let mut installed = BTreeMap::new();
+        // The first call searches all tables, for the routes of a previous process. Later calls search only the tables
+        // that were wanted before or are wanted now.
         self.tables.extend(wanted.keys());
         for &(table, is_v6) in &self.tables {
             let query = RouteMessageBuilder::<Ipv4Addr>::new().table_id(table).protocol(PROTOCOL);
@@ -235,6 +239,8 @@ impl UplinkRoutes {
         for (id @ &(table, is_v6), hops) in wanted {
             // The routes that remain in `installed` are deleted below.
             let is_installed = installed.remove(id).is_some();
+            // The listing shows only that a route exists. Its next hops are compared with those that this process wrote
+            // last.
             if is_installed && self.written.get(id) == Some(hops) {
                 continue;
             }

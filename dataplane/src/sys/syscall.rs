@@ -212,6 +212,8 @@ fn describe(header: &libc::msghdr, addr: &libc::sockaddr_ll, len: usize) -> RawR
         if level == libc::SOL_PACKET && kind == libc::PACKET_AUXDATA {
             // SAFETY: the kernel wrote a whole tpacket_auxdata; the read does not need alignment.
             let aux = unsafe { data.cast::<libc::tpacket_auxdata>().read_unaligned() };
+            // The kernel strips the outer VLAN tag before a packet socket sees the frame, and reports it here. Only the
+            // flag tells an untagged frame from a tag whose TCI is 0.
             if aux.tp_status & libc::TP_STATUS_VLAN_VALID != 0 {
                 // If the kernel does not report the TPID, assume 802.1Q.
                 let tpid = if aux.tp_status & libc::TP_STATUS_VLAN_TPID_VALID != 0 {

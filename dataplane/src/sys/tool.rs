@@ -114,6 +114,7 @@ impl Tool {
                 // If the tool stops reading, its standard error has the reason.
                 let _ = pipe.write_all(script.as_bytes()).await;
             }
+            // Closing the pipe ends the script. The tool would otherwise wait for more.
             drop(stdin);
         };
         // Write and read at the same time, or a full pipe could block both sides.
@@ -123,7 +124,8 @@ impl Tool {
             return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
         }
 
-        // FRR's tools print a `vtysh_pam:` line for each `vtysh` that they start as an unprivileged user.
+        // The tools of FRR, the routing daemon, print a `vtysh_pam:` line for each `vtysh` that they start as an
+        // unprivileged user. Those lines would crowd the real error out of the shortened report.
         let [stderr, stdout] = [&output.stderr, &output.stdout].map(|bytes| {
             let text = String::from_utf8_lossy(bytes);
             Vec::from_iter(text.lines().filter(|line| !line.starts_with("vtysh_pam:"))).join("\n")

@@ -1,4 +1,8 @@
 //! The networks that a node announces for each group, and their metric.
+//!
+//! A *group* is a set of subscribers that fails over as a unit, and its *epoch* increases whenever it gets a new active
+//! node. Each announced network belongs to a group, so that routers send it to that group's active node. The group's
+//! *core address* is its virtual address towards the routers.
 
 use crate::NodeContext;
 use config::Configuration;
@@ -87,10 +91,12 @@ impl Announced {
         Self { groups, first: state.groups().next().map(|group| group.id), is_routed }
     }
 
-    /// Returns the networks to announce, each with its group.
+    /// Returns the networks to announce, each with its group. A network whose group this node does not announce is left
+    /// out. If a network occurs twice, the later source wins, so a pool always stays with its own group.
     pub fn networks(&self, config: &Configuration) -> BTreeMap<IpNet, &AnnouncedGroup> {
         let host = |address: Ipv4Addr| IpNet::V4(address.into());
         let named = |name: &str| self.groups.iter().find(|group| group.name == name);
+        // `first` is the cluster's first group, so that all nodes agree on it. This node may not announce it.
         let first = self.groups.iter().find(|group| Some(group.id) == self.first);
         let mut all = BTreeMap::new();
         all.extend(
@@ -117,6 +123,8 @@ impl Announced {
         // A routed core has no LAN on which routers could find the NAS address and the core addresses by ARP.
         if self.is_routed {
             if let Some(address) = config.radius.nas_address() {
+                // The NAS address, the cluster's one address for RADIUS, moves with the group whose core network
+                // contains it.
                 let around = self.groups.iter().find(|group| {
                     Ipv4Net::around(group.core_address, group.core_prefix_len)
                         .is_some_and(|net| net.contains(address))

@@ -1,6 +1,10 @@
 //! Node configuration (`bngd.toml`). Flags and environment variables select the file and control logging.
 //!
 //! Cluster-wide configuration (groups, pools, users) is replicated and is not in this file.
+//!
+//! A *data node* forwards traffic between its *access* interfaces, which face subscribers, and its *core* interfaces. A
+//! *witness* only stores the Raft log and votes. A *group* is a set of subscribers that fails over as a unit. A *hold*
+//! is a majority's advance consent that a node may forward for a limited time without a quorum.
 
 mod access;
 mod api;
@@ -341,6 +345,7 @@ impl Config {
             (NodeRole::Witness, None) => None,
             (NodeRole::Data, None) => {
                 let problem = "a data node needs this section with its access and core interfaces";
+                // A missing section has no line, so the message points at the end of the file.
                 return Err(at(text.len(), "dataplane", problem.into()));
             }
             (NodeRole::Data, Some(d)) => {
@@ -370,6 +375,7 @@ impl Config {
             .map_err(|(offset, key, p)| at(offset, key, p))?,
             disk_slow,
             api_listen,
+            // The listener may be a wildcard address, so peers are given the cluster address with its port.
             api_addr: SocketAddr::new(address, api_listen.port()),
             api_tls,
             auto_rejoin: raw.node.auto_rejoin,
@@ -408,6 +414,7 @@ fn storage_key(raw: RawStorage, data_dir: &Path) -> Result<PathBuf, (usize, Stri
 /// An invalid value: byte offset, key and problem.
 type InvalidValue = (usize, &'static str, String);
 
+/// Validates the section `[dataplane]`. A missing key is reported at the start of the section.
 fn check_dataplane(section: Spanned<RawDataplane>) -> Result<DataplaneConfig, InvalidValue> {
     let offset = section.span().start;
     let raw = section.into_inner();
@@ -423,6 +430,7 @@ fn check_dataplane(section: Spanned<RawDataplane>) -> Result<DataplaneConfig, In
         return Err((offset, "dataplane.core", problem.into()));
     }
     let mut access: Vec<AccessConfig> = Vec::new();
+    // Each entry is checked against those before it, for a port number or VLANs that are claimed twice.
     for port in raw.access {
         access.push(check_access(port, &access)?);
     }

@@ -1,4 +1,11 @@
 //! The node context: the handles that all tasks of a member share, and requests to its peers.
+//!
+//! A *group* is a set of subscribers that fails over as a unit. Its *owner*, or active node, forwards for it while a
+//! majority of the voters renews its *quorum lease*, which keeps the *fence* in its kernel open. The Raft leader
+//! chooses owners by the nodes' verdicts. A node without a *refusal* is eligible. A refusing node may still be a *last
+//! resort*, which gets the group if no node is eligible. An *impaired* node may leave subscribers without service, so
+//! that any eligible node is better. A *revision* is an index in the Raft log. A *planted* `Bug` is a deliberate fault
+//! with which the simulation tests its own checks.
 
 use crate::eligibility::{Eligibility, Fault};
 use crate::health::Health;
@@ -191,7 +198,8 @@ impl NodeContext {
             reach.working.is_empty() || (Bug::PortStopsNode.is_planted() && !reach.down.is_empty());
         let missing_votes = self.missing_votes();
 
-        // This node cannot use a core address that is another member's own, not even as a last resort.
+        // This node cannot use a core address that is another member's own, not even as a last resort: that member's
+        // kernel answers for the address too. A simulated node has no such addresses.
         if self.has_kernel()
             && let Some(group) = state.group(group)
             && let Some(why) = self.tie(group, self.me, &state)
@@ -213,14 +221,17 @@ impl NodeContext {
             .or_else(|| reach.refusal())
             .or(carrier_loss)
             .or_else(|| missing_votes.clone());
+        // An operator drains a node for maintenance. A fault, if there is one, is reported instead.
         if refusal.is_none() && state.is_drained(self.me) {
             refusal = Some(DRAINED.to_owned());
         }
-        // A silent port may have been repaired unnoticed.
+        // A silent port has carrier, but seems not to reach its subscribers. It may have been repaired unnoticed, so it
+        // is worth a try as a last resort.
         let may_have_port = !has_no_port || !reach.silent.is_empty();
         Candidate {
             programmed,
             last_resort: refusal.is_some() && may_have_port && self.eligibility.last_resort(),
+            // The leader moves a group back to a node only after that node has been eligible for a while.
             eligible_ms: if refusal.is_none() { self.eligibility.fault_free_ms() } else { 0 },
             impaired: has_no_port || missing_votes.is_some() || self.eligibility.is_impaired(),
             refusal,
@@ -228,7 +239,7 @@ impl NodeContext {
         }
     }
 
-    /// Returns whether this node can take over a group, after briefly waiting for its kernel to catch up.
+    /// Returns whether this node can take over a group, after briefly waiting for its kernel to catch up to `revision`.
     pub async fn candidate(&self, group: GroupId, revision: Revision) -> Candidate {
         let Some(mut programmed) = self.programmed.clone() else {
             let is_witness = self.config.dataplane.is_none();
@@ -253,7 +264,8 @@ impl NodeContext {
             return verdict;
         }
 
-        // The fence can open only once the lease has settled, and the kernel must have all of the group's sessions.
+        // The kernel must have all of the group's sessions, and the lease must have *settled*: after a node has learned
+        // the members, its fence stays closed for a while, since another owner may still act on a different membership.
         let mut lease = self.lease.status();
         let ready = async {
             lease.wait_for(|l| l.settled).await.ok()?;
@@ -270,7 +282,7 @@ impl NodeContext {
         let is_settled = self.lease.status().borrow().settled;
         let why = if is_settled { KERNEL_BEHIND } else { UNSETTLED };
         // A slightly lagging kernel may just be in a full resync and still forwards its sessions. A kernel far behind
-        // may map addresses to the wrong subscribers.
+        // may map addresses to the wrong subscribers. At revision 0 this process has not programmed the kernel yet.
         let last_resort =
             is_settled && at > Revision(0) && revision.0.saturating_sub(at.0) <= LAG_MAX;
         Candidate { refusal: Some(why.to_owned()), last_resort, eligible_ms: 0, ..verdict }
@@ -311,6 +323,7 @@ impl NodeContext {
         let mut bytes = None;
         if let Some(plane) = &self.config.dataplane {
             reach = state.groups().map(|group| (group.id, self.reach(group))).collect();
+            // In the simulation, the host's interface counters have nothing to do with this node.
             if !plane.access.is_empty() && platform::simulated().is_none() {
                 bytes = port_bytes(&plane.access);
             }
@@ -325,6 +338,8 @@ impl NodeContext {
             open: lease.open,
             additional_addresses: self.lease.paths().own_addresses(),
             paths: self.lease.paths().statuses(&state),
+            // A hold lets this node forward for a group without a quorum. `extended` are the groups for which an
+            // operator has ordered that, and `holds` gives the seconds that remain.
             extended: lease.forced.keys().copied().collect(),
             holds: lease.holds.iter().map(|(g, end)| (*g, end.since(now).as_secs())).collect(),
             no_quorum_since: *self.no_quorum_since.borrow(),

@@ -119,7 +119,7 @@ impl Table {
 
     /// Returns the update from this table to `new`, or `None` if a full reload is needed.
     pub(crate) fn diff_to(&self, new: &Self, table: &str) -> Option<TableChange> {
-        // Sets cannot be replaced while chains refer to them.
+        // Only a full script creates or deletes the table, and sets cannot be replaced while chains refer to them.
         if !self.exists || !new.exists || self.sets != new.sets {
             return None;
         }
@@ -128,6 +128,7 @@ impl Table {
         let removed = self.chains.keys().filter(|name| !new.chains.contains_key(*name));
         let removed: Vec<String> = removed.cloned().collect();
         let mut s = String::new();
+        // Create or empty all chains before adding any rule, because a jump needs its target to exist.
         for (name, chain) in &written {
             if self.chains.contains_key(*name) {
                 let _ = writeln!(s, "flush chain inet {table} {name}");

@@ -1,4 +1,7 @@
 //! Access port settings: `[[dataplane.access]]` in `bngd.toml`.
+//!
+//! An *access port* is a subscriber-facing interface, or a set of outer VLANs on one. Replicated sessions name their
+//! port by its number, so each data node may use other interface names.
 
 use super::{DataplaneConfig, InvalidValue};
 use dataplane::AccessPort;
@@ -100,8 +103,10 @@ pub(super) fn check_access(
     raw: RawAccess,
     others: &[AccessConfig],
 ) -> Result<AccessConfig, InvalidValue> {
+    // `at` is the byte offset that an error points at: that of the key, or of `interface` if the key is absent.
     let port = raw.port.as_ref().map_or(1, |port| *port.get_ref());
     let at = raw.port.as_ref().map_or(raw.interface.span(), Spanned::span).start;
+    // The eBPF maps use 0 for "no port".
     if port == 0 {
         return Err((at, "dataplane.access.port", "ports count from 1".into()));
     }
@@ -109,6 +114,7 @@ pub(super) fn check_access(
         let problem = format!("{port} is listed twice; give each entry a port of its own");
         return Err((at, "dataplane.access.port", problem));
     }
+    // The data plane stores only whether the outer tag is an 802.1ad S-tag or an 802.1Q tag.
     if let Some(tpid) = &raw.outer_tpid
         && ![ethertype::VLAN, ethertype::SVLAN].contains(tpid.get_ref())
     {
