@@ -1,4 +1,9 @@
 //! Session authorisation attributes and usage counters.
+//!
+//! A session keeps two [`Terms`]: those of its last Access-Accept, and the sum of its CoAs (RFC 5176), whose values
+//! take precedence. A *plan* is a tariff. A *service* is a plan that RADIUS activates by name: it either becomes the
+//! session's plan, or is *additive* and applies beside that plan. A *shared limit* is a rate that several subscribers
+//! share.
 
 use crate::{
     Burst, DownReason, Ipv4Net, Ipv6Net, Quota, Rate, Service, Session, SessionId, SessionKind,
@@ -240,8 +245,12 @@ impl Terms {
             == (other.down_bps, other.up_bps, other.burst, &other.plan, &other.upload_plan)
     }
 
-    /// Removes the values in which the Access-Accept `new` differs from `old`. The server has then spoken more recently.
+    /// Updates the sum of a session's CoAs, `self`, when a reauthorisation replaces the Access-Accept `old` by `new`.
+    ///
+    /// A CoA's value stays while the server only repeats its earlier reply. Where `new` differs from `old`, the server
+    /// has spoken more recently than the CoA, so the CoA's value is removed and `new` applies.
     pub fn forget_changed(&mut self, old: &Self, new: &Self) {
+        // Rates, burst and plan count as one attribute, as in `change`, where a plan replaces the rates.
         let rates_changed = !old.has_same_rates(new);
         if rates_changed {
             self.down_bps = None;
@@ -252,6 +261,8 @@ impl Terms {
             self.upload_plan = None;
             self.clears_plan = false;
         }
+        // The CoAs' list of services hides the whole list of the Access-Accept, so the server's changes must be merged
+        // into it.
         if self.sets_services() {
             // The service that is the plan is reset with the rates. An additive service follows the Access-Accept only
             // if the server has added or dropped that service.
@@ -268,8 +279,10 @@ impl Terms {
                 !is_reset(one) && !is_dropped && !is_replaced
             });
             self.services.extend(added);
+            // Without the flag, an empty list would let the services of the Access-Accept apply again.
             self.clears_services = self.services.is_empty();
         }
+        // Both lists come from Filter-Id, and any change of that attribute ends the CoAs' filters.
         if old.filters != new.filters || old.rate_filters != new.rate_filters {
             self.filters.clear();
             self.clears_filters = false;
@@ -291,7 +304,10 @@ impl Terms {
         }
     }
 
-    /// Applies the values that a CoA has set. A plan replaces the rates, and both replace the burst and the guaranteed rates.
+    /// Applies the values that a CoA has set. `self` is the sum of the earlier CoAs, or the terms of an Access-Accept.
+    ///
+    /// A rate takes precedence over a plan, so a new plan removes the earlier rates, which would hide it. The burst and
+    /// the guaranteed rates belong to the rates that they came with, so a new plan or rate removes them.
     pub fn change(&mut self, change: &Self) {
         let Self {
             session_timeout_s,
@@ -311,6 +327,8 @@ impl Terms {
             clears_services,
             limit,
             guaranteed,
+            // `Session::resolve_services` has already turned the deactivations into the resulting `services`. The other
+            // four describe the Access-Accept.
             deactivated: _,
             rate_filters: _,
             result: _,
@@ -339,6 +357,7 @@ impl Terms {
         self.upload_plan = upload_plan.clone().or(self.upload_plan.take());
         if change.sets_plan() {
             self.plan.clone_from(plan);
+            // The `clears_` flags are kept, because the sum of the CoAs is itself an update to the Access-Accept.
             self.clears_plan = *clears_plan;
         }
         if change.sets_services() {

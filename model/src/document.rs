@@ -185,8 +185,11 @@ impl Collection {
         }
     }
 
-    /// Returns the size limits. Collections that administrators write reject documents when full; those that the system
-    /// writes, or that any login can fill, evict the oldest.
+    /// Returns the size limits. Every node holds all documents, so each collection is bounded.
+    ///
+    /// Collections that administrators write reject documents when full, so that no setting is lost silently. Those
+    /// that the system writes, or that any login can fill, evict the oldest. The audit collections for each kind evict
+    /// from the largest source, so that nobody can flush out the records of others.
     #[must_use]
     pub const fn limits(self) -> CollectionLimits {
         use WhenFull::{DropFromLargest, DropOldest, Refuse};

@@ -136,6 +136,8 @@ impl PoolIpv6 {
     /// [`PoolIpv6Error`] names the first invalid setting.
     pub fn check(&self) -> Result<(), PoolIpv6Error> {
         let invalid = |field, problem: String| Err(PoolIpv6Error { field, problem });
+        // Each network with its allowed prefix lengths, whose end is exclusive. The first prefix of a network is the
+        // router's, so the network must be larger than one prefix.
         let fields = [
             ("links", self.links, 16..LINK_LEN),
             ("addresses", self.addresses, LINK_LEN..125),
@@ -162,6 +164,7 @@ impl PoolIpv6 {
             }
             let overlaps =
                 |other: &Option<Ipv6Net>| other.is_some_and(|other| other.overlaps(*net));
+            // Each network is allocated on its own, so an overlap could give the same addresses to two subscribers.
             if let Some((name, ..)) = fields[..at].iter().find(|(_, other, _)| overlaps(other)) {
                 return invalid(field, format!("{net} overlaps {name}"));
             }

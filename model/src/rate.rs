@@ -50,12 +50,14 @@ pub fn parse_rate(text: &str) -> Result<u64, ParseRateError> {
     let end = whole.find(|c| !is_number(c)).unwrap_or(whole.len());
     let (digits, unit) = whole.split_at(end);
     let unit = unit.trim();
+    // A space stands for a unit without a prefix. A lower-case `m` means mega too, as in `100mbit`.
     let (letter, rest) = match unit.chars().next() {
         Some(letter @ ('k' | 'K' | 'm' | 'M' | 'g' | 'G' | 't' | 'T')) => {
             (letter.to_ascii_lowercase(), &unit[1..])
         }
         _ => (' ', unit),
     };
+    // `short` is the unit that an error message suggests.
     let (factor, short) = match letter {
         'k' => (1_000, "k"),
         'm' => (1_000_000, "M"),
@@ -63,6 +65,8 @@ pub fn parse_rate(text: &str) -> Result<u64, ParseRateError> {
         't' => (1_000_000_000_000, "T"),
         _ => (1, "bit"),
     };
+    // A capital `B` means bytes. This is tested before the case is folded, or `10 MB/s` would silently become an eighth
+    // of the intended rate.
     if matches!(rest, "B" | "Byte" | "Bytes" | "B/s" | "Bps") {
         let text = whole.to_owned();
         let digits = digits.to_owned();

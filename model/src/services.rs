@@ -1,4 +1,8 @@
 //! Services that RADIUS switches on and off by name, as on Juniper's and Cisco's gateways. Each names a plan.
+//!
+//! A *plan* is a tariff. A service either becomes the session's plan, or is *additive* and applies beside that plan.
+//! `Terms` are the attributes of an Access-Accept or of a CoA (RFC 5176). A service's *account* is its own RADIUS
+//! accounting session, with a Start and a Stop.
 
 use crate::{Session, Terms, UnixMs, Usage, parse_rate};
 use serde::{Deserialize, Serialize};
@@ -83,7 +87,9 @@ impl Session {
             .unwrap_or_default()
     }
 
-    /// Replaces the deactivations and activations in a CoA by their result. Deactivations come first.
+    /// Replaces the deactivations and activations in a CoA by their result: `change.services` becomes the complete list
+    /// of active services, or stays empty if the list does not change. Deactivations come first, so that one CoA can
+    /// deactivate a service and activate it with other parameters.
     pub fn resolve_services(&self, change: &mut Terms) {
         let mut active = self.services().to_vec();
         for text in std::mem::take(&mut change.deactivated) {
@@ -93,7 +99,8 @@ impl Session {
                 one.name() == name
                     && one.parameters().map(meaning).ne(parameters_in(&text).map(meaning))
             });
-            // The server may have activated the service with new parameters already.
+            // The server may have activated the service with new parameters already, and a deactivation of the old ones
+            // must not end it. A deactivation without parameters ends the service in any case.
             if has_parameters && runs_with_other_parameters {
                 continue;
             }
@@ -110,18 +117,22 @@ impl Session {
             active.retain(|one| one.is_additive || activated.contains(one));
         }
         for new in activated {
+            // A service that is already active keeps its place, since the newest service that sets a rate decides it.
+            // With other parameters, it replaces its earlier form and becomes the newest.
             if !active.contains(&new) {
                 active.retain(|one| one.name() != new.name());
                 active.push(new);
             }
         }
         if active != self.services() {
+            // In an update an empty list means "no change", so the end of the last service needs the flag.
             change.clears_services = active.is_empty();
             change.services = active;
         }
     }
 
-    /// Opens and closes accounts to match the active services, and returns the closed and the opened ones.
+    /// Opens and closes accounts to match the active services. Returns `[closed, opened]`, for which the caller queues
+    /// Stop and Start records. `usage` is the session's counters now, from which a new account counts.
     pub fn update_service_accounts(
         &mut self,
         now: UnixMs,
@@ -136,6 +147,7 @@ impl Session {
         }
         let mut active = self.services().to_vec();
         let policy = &mut self.policy;
+        // Services are compared with their parameters, so a change of parameters closes one account and opens another.
         let closed = policy
             .service_accounts
             .extract_if(.., |open| !active.contains(&open.service))
@@ -143,6 +155,8 @@ impl Session {
         active.retain(|one| policy.service_accounts.iter().all(|open| open.service != *one));
         let mut opened = Vec::new();
         for service in active {
+            // The number identifies the account's records, so it is not reused within a session. 0 stands for the
+            // session itself.
             policy.services_opened = policy.services_opened.saturating_add(1);
             opened.push(ServiceAccount {
                 number: policy.services_opened,

@@ -251,7 +251,8 @@ impl Tracer {
         self.on_decision(&[&session.username, session.account()], &session.attachment, message);
     }
 
-    /// Records a RADIUS packet that is exchanged with `peer` through the local socket number `socket`.
+    /// Records a RADIUS packet that is exchanged with `peer` through the local socket number `socket`. A RADIUS
+    /// identifier is unique only for one peer and socket, so all three are needed to match a response to its request.
     pub(crate) fn on_radius(
         &self,
         direction: Direction,
@@ -265,15 +266,19 @@ impl Tracer {
         let subscriber = radius::subscriber(&packet);
         let Running { traces, backlog } = &mut *running;
         for trace in traces.values_mut() {
-            // A request names its subscriber. A response is recognised by the key of its request.
+            // `subscriber` is the User-Name and the MAC address in Calling-Station-Id of a request, and `None` for a
+            // response. A response is recognised by the key of its request.
             if let Some((name, mac)) = &subscriber {
                 // The identifier may have been reused for another subscriber.
                 trace.requests.retain(|earlier| *earlier != key);
+                // The request links the traced name to a host, whose frames then belong to the trace too.
                 if trace.is_named(name)
                     && let Some(mac) = *mac
                 {
                     trace.follow(mac, backlog);
                 }
+                // The MAC address also counts, because a trace may have been started for a MAC address, or for a name
+                // other than the one in User-Name.
                 if trace.is_named(name) || mac.is_some_and(|mac| trace.macs.contains(&mac)) {
                     push_bounded(&mut trace.requests, key, REQUESTS_MAX);
                 }

@@ -189,6 +189,7 @@ impl DnsProviderConfig {
         }
     }
 
+    /// Checks the settings that this kind of provider uses. `name` is the provider's key in `dns_providers`.
     fn check(&self, name: &str, problems: &mut Problems) {
         let mut require =
             |is_valid, key, why| problems.require(is_valid, &["dns_providers", name, key], why);
@@ -196,6 +197,7 @@ impl DnsProviderConfig {
         match self.kind {
             DnsProviderKind::Manual => {}
             DnsProviderKind::Rfc2136 => {
+                // The parsers of the server's address and of the TSIG secret belong to the dynamic DNS settings.
                 let server = self.update_server();
                 require(
                     server.server().is_some(),
@@ -212,7 +214,8 @@ impl DnsProviderConfig {
             DnsProviderKind::Cloudflare
             | DnsProviderKind::Route53
             | DnsProviderKind::DigitalOcean => {
-                // An empty `server` means the provider's usual API.
+                // An empty `server` means the provider's usual API. Any other URL receives the credentials, so it must
+                // use TLS or stay on the host.
                 require(
                     self.server.is_empty() || is_secure_url(&self.server),
                     "server",
@@ -276,10 +279,13 @@ impl AcmeConfig {
             &["ca_certificate"],
             NOT_A_CERTIFICATE,
         );
+        // The contact is required once there is a certificate to order, because it stands for the operator's consent to
+        // the CA's terms.
         let is_unused = self.contact_email.is_empty() && self.certificates.is_empty();
         let why = "must be an address such as noc@example.net; setting it accepts the CA's terms of service";
         problems.require(is_unused || is_address(&self.contact_email), &["contact_email"], why);
 
+        // `names` checks the syntax of a map's keys, and that the map has at most this many entries.
         problems.names("certificates", &self.certificates, 64);
         problems.names("dns_providers", &self.dns_providers, 32);
         problems.names("targets", &self.targets, 128);
@@ -325,6 +331,7 @@ impl AcmeConfig {
             // An IPv4 address has the syntax of a host name too.
             let is_host = is_name(base) && base.parse::<std::net::IpAddr>().is_err();
             problems.require(is_host, &at, &format!("{host:?} is not a host name"));
+            // HTTP-01 proves control of one host, and not of every name in a domain.
             if host.starts_with("*.") && !by_dns {
                 problems.reject(&at, "has a wildcard, which needs the challenge dns-01");
             }

@@ -1,4 +1,12 @@
 //! Validation of groups and pools, and their conversion to domain types.
+//!
+//! A *group* is the unit of failover. Its *core address* is a virtual address on the core network that moves with it. A
+//! *pool* holds a group's subscriber addresses. With CGNAT, each subscriber gets a *block* of ports on a public
+//! address.
+//!
+//! `reject` and the other checks of `Validator` record an error and continue. Any recorded error fails the whole
+//! configuration, so a function here may return `Some` for an invalid entry. It returns `None` only if a value that the
+//! later checks need is unusable.
 
 mod overlaps;
 
@@ -141,6 +149,8 @@ impl Validator {
         written.get()
     }
 
+    /// Validates the pool at position `i` and converts it. Its reservations, relay agents and other options are added
+    /// later, by `Configuration::plan`.
     fn pool(
         &mut self,
         i: usize,
@@ -160,6 +170,8 @@ impl Validator {
 
         let range = self.range(&at("range"), &p.range);
         self.count(&at("extra_ranges"), p.extra_ranges.len(), 0..=EXTRA_RANGES_MAX);
+        // Entries beyond the maximum have just been reported, and are not parsed. `range_key` counts `range` as number
+        // 0.
         let extra_ranges: Vec<_> = (p.extra_ranges.iter().take(EXTRA_RANGES_MAX).enumerate())
             .map(|(k, text)| self.range(&at(&range_key(k + 1)), text))
             .collect();
@@ -182,7 +194,8 @@ impl Validator {
             None => None,
             Some(nat) => Some(self.nat(&at("nat"), nat, group.map(|g| groups[g].1))?),
         };
-        // An invalid rate is reported by the check of the section `pools`.
+        // A rate of 0 is unlimited, which is also the meaning of an absent rate. An invalid rate is reported
+        // separately, by `rate_errors` in `pool.rs`.
         let down_bps = p.rate_down.as_ref().and_then(BitRate::get).unwrap_or(0);
         let up_bps = p.rate_up.as_ref().and_then(BitRate::get).unwrap_or(0);
         let ipv6 = p.ipv6.as_ref().map(|ipv6| ipv6.plan().map(Box::new)).transpose();
@@ -190,7 +203,8 @@ impl Validator {
             self.reject(format!("{}.{}", at("ipv6"), error.path), error.message.clone());
         }
 
-        // An invalid field has been reported above. It leaves the pool out of the checks that follow.
+        // Each early return below is for an error that has been reported above. The pool is then left out of
+        // `pool_network` and of the checks for overlaps.
         let group = group_id(group?);
         if !has_valid_prefix_len {
             return None;
@@ -220,6 +234,7 @@ impl Validator {
 
     /// Checks that a pool's range, gateway and network are consistent.
     fn pool_network(&mut self, i: usize, pool: &Pool) {
+        // Any address of a range can be given to a subscriber.
         if let Some(range) = pool.ranges().find(|range| range.contains(pool.gateway)) {
             self.reject(format!("pools[{i}].gateway"), format!("is inside the range {range}"));
         }
@@ -235,6 +250,7 @@ impl Validator {
                     self.reject(format!("pools[{i}].prefix_len"), text);
                     return;
                 }
+                // A DHCP client reaches its gateway directly, so both must be in one subnet.
                 let network = Ipv4Range::around(pool.gateway, len);
                 for (k, range) in pool.ranges().enumerate() {
                     let has_only_hosts = [range.first, range.last]
@@ -251,6 +267,7 @@ impl Validator {
         }
     }
 
+    /// Validates a pool's CGNAT and converts it. `group` is `None` if the pool names an unknown group.
     fn nat(&mut self, path: &str, nat: &NatConfig, group: Option<&GroupConfig>) -> Option<NatPool> {
         let public = nat.public_range();
         if public.is_none() {
@@ -276,6 +293,7 @@ impl Validator {
 
         let core_address = group.and_then(|group| group.core_address.ipv4());
         let has_core_address = core_address.is_some_and(|core| public.contains(core.addr()));
+        // `None` lets the blocks go up to port 65535.
         let last_port = match nat.last_port {
             Some(port) => Some(port),
             // The nodes use the higher ports of the core address for their own connections.

@@ -1,4 +1,7 @@
 //! BGP configuration: announces subscriber networks to the core.
+//!
+//! The routing daemon FRR runs on every *data node*, that is, on every node that forwards traffic. Its configuration is
+//! generated from these settings.
 
 use super::node::{INVALID_LINK_NAME, is_link_name};
 use super::routing::{IpFamily, custom_errors, network_errors};
@@ -192,6 +195,7 @@ impl BgpNeighborConfig {
             }
         }
         let is_ibgp = self.asn == local_asn;
+        // A neighbour on the link is one hop away, and an iBGP session has no one-hop limit to raise.
         if self.multihop.is_some() && (is_on_link || is_ibgp) {
             return Some(("multihop", "applies only to an eBGP neighbour that is not link-local"));
         }
@@ -203,6 +207,7 @@ impl BgpNeighborConfig {
         if !self.communities.iter().all(|text| is_community(text)) {
             return Some(("communities", "must be such as 65001:100, 65001:1:100 or no-export"));
         }
+        // Each `?` means that there is no error: the neighbour has no password, or a valid one.
         let why = password_error(self.password.as_ref()?)?;
         Some(("password", why))
     }
@@ -214,6 +219,7 @@ impl Configuration {
         let bgp = &self.bgp;
         let mut errors = network_errors("bgp", &bgp.networks, &self.groups);
         errors.extend(custom_errors("bgp.custom", &bgp.custom));
+        // 0 is the default, and means that no AS number has been set.
         if bgp.enabled && bgp.asn == 0 {
             errors.push(FieldError::new("bgp.asn", "is missing"));
         }
@@ -228,7 +234,8 @@ impl Configuration {
         for (id, neighbor) in &bgp.neighbors {
             let peer = neighbor.peer();
             let node = neighbor.node.as_deref();
-            // Different nodes may have the same neighbour. An entry without `node` applies to every node.
+            // FRR identifies a neighbour by `peer`, so one node cannot have two entries for it. Different nodes may
+            // have the same neighbour. An entry without `node` applies to every node.
             let is_duplicate = seen.iter().any(|(other_peer, other_node)| {
                 let shares_node = *other_node == node || other_node.is_none() || node.is_none();
                 *other_peer == peer && shares_node

@@ -1,4 +1,7 @@
 //! Configuration validation: JSON Schema first, then semantic checks across values.
+//!
+//! A *group* is the unit of failover, and a *pool* holds addresses for its PPPoE or DHCP subscribers. A pool with
+//! `relays` is *routed*: its clients are behind routers that relay their DHCP messages.
 
 use super::addressing::GroupPlan;
 use super::reservation::address;
@@ -137,6 +140,7 @@ impl Configuration {
         name: &str,
         pool: &PoolConfig,
     ) -> Result<PoolOptions, (&'static str, String)> {
+        // `next` takes this pool's subscribers when it is full, so it must be able to serve them.
         if pool.next.is_some() {
             // A DHCP pool with `pppoe` takes PPPoE subscribers too, so it can continue a PPPoE pool.
             let takes_same_subscribers = self.next_pool(pool).is_some_and(|(_, next)| {
@@ -152,9 +156,12 @@ impl Configuration {
             return Err(("next", "leads back to this pool".to_owned()));
         }
 
+        // Service names are those that a client asks for in PPPoE discovery.
         if !pool.service_names.is_empty() && pool.service != ServiceName::Pppoe {
             return Err(("service_names", "applies only to a PPPoE pool".to_owned()));
         }
+        // `pppoe` lets PPPoE subscribers take addresses from a DHCP pool. The network of a pool with relays is behind
+        // other routers, whereas PPPoE subscribers are connected directly.
         let group_serves_pppoe = self
             .groups
             .get(&pool.group)
@@ -168,6 +175,8 @@ impl Configuration {
             ));
         }
 
+        // With this setting, RADIUS decides about an IPoE host that sends from an address of the pool's network without
+        // a lease. PPPoE has no such hosts.
         let has_first_packet_login = pool.first_packet == super::FirstPacket::Radius;
         if has_first_packet_login && pool.service != ServiceName::Dhcp {
             return Err(("first_packet", "applies only to a DHCP pool".to_owned()));
@@ -179,6 +188,7 @@ impl Configuration {
             ));
         }
 
+        // The empty set means that the pool is not limited to certain VLANs.
         let vlans = if pool.vlans.is_empty() {
             VlanSet::default()
         } else {
@@ -195,12 +205,15 @@ impl Configuration {
             realms: pool.realms.clone(),
             has_first_packet_login,
             line_share: pool.line_rate.map(Into::into),
+            // The rank among the default pools depends on when the pool was added, so it is set later, from the
+            // replicated state.
             order: 0,
             has_pppoe: pool.pppoe,
         })
     }
 
-    /// Adds options, reservations and relay agents to their pools.
+    /// Adds options, reservations and relay agents to their pools, which `network_plan` has built from `self.pools`.
+    /// Reservations and relay agents are keyed by their IPv4 address.
     fn add_reservations_and_relays(&self, pools: &mut [Pool]) -> Result<(), Vec<FieldError>> {
         let mut errors = Vec::new();
         for pool in &mut *pools {
@@ -236,6 +249,7 @@ impl Configuration {
                 }
             }
         }
+        // This compares the pools with each other, so it needs the relay agents of all of them.
         errors.extend(relay_errors(pools));
         if errors.is_empty() { Ok(()) } else { Err(errors) }
     }

@@ -371,7 +371,11 @@ impl BlocklistConfig {
 }
 
 impl DnsConfig {
-    /// Returns all validation errors, each with its path.
+    /// Returns all validation errors, each with its path. The limits in the `schema` attributes have already been
+    /// checked.
+    ///
+    /// Names and servers are written into unbound's configuration file, where unchecked text could add settings.
+    /// `is_name` accepts only the syntax of a host or domain name.
     pub(super) fn errors(&self) -> Vec<FieldError> {
         let mut problems = Problems::new("dns");
         let mut tls_servers = 0;
@@ -399,6 +403,8 @@ impl DnsConfig {
             if !is_name(&domain.domain) {
                 problems.reject(&["domains", id, "domain"], "is not a valid domain");
             }
+            // unbound gets its CA certificates (`tls-cert-bundle`) only if `forwarding_servers` use TLS. Without them
+            // it could not verify a domain's server.
             let is_plain_dns =
                 domain.server.parse::<Upstream>().is_ok_and(|server| server.tls_name.is_none());
             if !is_plain_dns {

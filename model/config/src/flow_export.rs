@@ -86,8 +86,11 @@ impl FlowCollectorConfig {
 }
 
 impl FlowExportConfig {
+    /// Returns all validation errors, each with its path. The limits in the `schema` attributes have already been
+    /// checked.
     pub(super) fn errors(&self) -> Vec<FieldError> {
         let mut problems = Problems::new("flow_export");
+        // `names` checks the syntax of a map's keys, and that the map has at most this many entries.
         problems.names("collectors", &self.collectors, 4);
         let mut names_by_socket = BTreeMap::new();
         for (name, collector) in &self.collectors {
@@ -101,12 +104,14 @@ impl FlowExportConfig {
                 let why = "is link-local: use another address of the collector";
                 problems.reject(&address_keys, why);
             }
+            // The username is a field of variable length, which NetFlow v9 does not have.
             if collector.usernames && collector.protocol != FlowProtocol::Ipfix {
                 problems.reject(&["collectors", name, "usernames"], "needs the protocol ipfix");
             }
 
             let are_sources_usable = collector.source_addresses.iter().all(|source| {
                 let is_unicast = !source.is_unspecified() && !source.is_multicast();
+                // Without a valid collector address, which is reported above, there is no version to compare.
                 let is_same_version = socket.is_none_or(|to| to.is_ipv4() == source.is_ipv4());
                 is_unicast && is_same_version
             });

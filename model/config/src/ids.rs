@@ -179,6 +179,8 @@ impl IdsConfig {
         self.overrides.get(&sid.to_string()).cloned().unwrap_or_default()
     }
 
+    /// Returns all validation errors, each with its path. The limits in the `schema` attributes have already been
+    /// checked.
     pub(super) fn errors(&self) -> Vec<FieldError> {
         let mut problems = Problems::new("ids");
         let why = "is empty: list the subscriber networks to inspect";
@@ -195,13 +197,17 @@ impl IdsConfig {
             }
         }
 
+        // `names` checks the syntax of a map's keys, and that the map has at most this many entries.
         problems.names("rulesets", &self.rulesets, 16);
         problems.names("overrides", &self.overrides, 5000);
         problems.names("suppressions", &self.suppressions, 5000);
         for (name, set) in &self.rulesets {
+            // A rule set without a URL has only its own `rules`. A URL may contain the key of a paid rule set, so it
+            // must use TLS or stay on the host.
             let has_url = set.source_url.is_empty() || is_secure_url(&set.source_url);
             problems.require(has_url, &["rulesets", name, "source_url"], NOT_SECURE);
             for (i, rule) in set.rules.iter().enumerate() {
+                // Suricata reads one rule from each line, so a line break would add an unchecked rule.
                 let is_rule = RuleHeader::parse(rule).is_some() && !rule.contains(char::is_control);
                 let why = format!(
                     "entry {} is not one line of at most 8 KiB with an action, options in parentheses and a sid",
@@ -217,6 +223,7 @@ impl IdsConfig {
             problems.require(is_valid, &["overrides", key], "is not a signature ID");
         }
         for (name, suppression) in &self.suppressions {
+            // 0 is the default of an absent `sid`.
             problems.require(suppression.sid > 0, &["suppressions", name, "sid"], "is missing");
             let is_network =
                 suppression.ip_cidr.as_ref().is_none_or(|network| network.get().is_some());

@@ -1,4 +1,7 @@
 //! L2TP network server configuration.
+//!
+//! The *endpoint* is the address that LACs connect to. It moves with one *group*, the unit of failover. A group's *core
+//! address* is its virtual address on the core network, and a *pool* holds subscriber addresses.
 
 #[cfg(test)]
 mod tests;
@@ -146,6 +149,7 @@ impl Configuration {
     /// Describes the first other use of the endpoint address.
     fn l2tp_address_conflict(&self, address: Ipv4Addr, pools: &[Pool]) -> Option<String> {
         for (name, group) in &self.groups {
+            // An invalid core address is reported by the validation of the groups.
             let Some(core) = group.core_address.ipv4() else { continue };
             if core.addr() == address {
                 return Some(format!("is the core address of group {name}"));
@@ -203,7 +207,7 @@ impl Configuration {
         None
     }
 
-    /// Validates the L2TP section.
+    /// Validates the L2TP section. `pools` is empty if the pools have errors themselves.
     pub(super) fn l2tp_errors(&self, pools: &[Pool]) -> Vec<FieldError> {
         let l2tp = &self.l2tp;
         let mut problems = Problems::new("l2tp");
@@ -221,6 +225,7 @@ impl Configuration {
             problems.reject(&["host_name"], "must be printable text");
         }
 
+        // `names` checks the syntax of a map's keys, and that the map has at most this many entries.
         problems.names("lacs", &l2tp.lacs, L2tpConfig::LACS_MAX);
         let mut names = BTreeMap::new();
         for (name, lac) in &l2tp.lacs {
@@ -232,6 +237,8 @@ impl Configuration {
             // A network such as 0.0.0.0/0 has unicast hosts, although its first address is not unicast.
             let has_hosts = network.prefix_len() < 8 || is_unicast(network.addr());
             problems.require(has_hosts, &keys, "is not a unicast address or network");
+            // `L2tpConfig::lac` picks the longest matching prefix, so networks may nest. Two equal networks would leave
+            // it open whose secret and limits apply.
             if let Some(other) = names.insert(network, name) {
                 problems.reject(&keys, &format!("is also the address of LAC {other}"));
             }

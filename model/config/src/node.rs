@@ -165,7 +165,7 @@ impl Configuration {
         })
     }
 
-    /// Validates the interfaces of all nodes.
+    /// Validates the router IDs and the interfaces of all nodes. `pools` is empty if the pools have errors themselves.
     pub(super) fn node_errors(&self, pools: &[Pool]) -> Vec<FieldError> {
         let mut errors = Vec::new();
         // 0.0.0.0 counts as taken, so that one test refuses both it and duplicates.
@@ -185,6 +185,8 @@ impl Configuration {
                 ));
             }
 
+            // Addresses, VLAN IDs and the default gateway must be unique only within a node. The checks below also
+            // record each value in `used`.
             let mut used = UsedValues::default();
             for (name, interface) in &config.interfaces {
                 let prefix = super::path(&["nodes", node, "interfaces", name]);
@@ -197,10 +199,10 @@ impl Configuration {
                         errors.push(FieldError::new(format!("{prefix}.addresses[{i}]"), message));
                     }
                 }
-                if let Some(message) = self.gateway_error(interface, &mut used) {
+                if let Some(message) = self.claim_gateway(interface, &mut used) {
                     errors.push(FieldError::new(format!("{prefix}.gateway"), message));
                 }
-                if let Some((field, message)) = vlan_error(name, interface, config, &mut used) {
+                if let Some((field, message)) = claim_vlan(name, interface, config, &mut used) {
                     errors.push(FieldError::new(format!("{prefix}{field}"), message));
                 }
                 if name == "lo" && interface.enabled == Some(false) {
@@ -244,7 +246,8 @@ impl Configuration {
         }
     }
 
-    fn gateway_error(&self, interface: &InterfaceConfig, used: &mut UsedValues) -> Option<String> {
+    /// Records the interface's default gateway in `used`, if it has one. Returns the error, if any.
+    fn claim_gateway(&self, interface: &InterfaceConfig, used: &mut UsedValues) -> Option<String> {
         if router(interface.gateway.as_ref()?).is_none() {
             return Some(INVALID_NEXT_HOP.to_owned());
         }
@@ -284,7 +287,8 @@ fn belongs_to_pool(pool: &Pool, address: IpAddr) -> bool {
     pool.leads_to(address) || is_cgnat_address
 }
 
-fn vlan_error(
+/// Records the parent and ID of a VLAN device in `used`. Returns the invalid field and its error, if any.
+fn claim_vlan(
     name: &str,
     interface: &InterfaceConfig,
     node: &NodeConfig,

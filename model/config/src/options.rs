@@ -375,7 +375,9 @@ fn is_dhcp_pool(name: &str, pools: &[Pool]) -> bool {
 }
 
 impl DhcpConfig {
-    /// Returns all validation errors, each with its path.
+    /// Returns all validation errors, each with its path. `pools` is empty if the pools have errors themselves.
+    ///
+    /// Options are set in three scopes: for all pools, for one pool, and for one client address.
     pub(super) fn errors(&self, pools: &[Pool]) -> Vec<FieldError> {
         let mut errors = scope_errors(&["options"], &self.options);
         for (name, options) in &self.pools {
@@ -406,6 +408,7 @@ impl DhcpConfig {
                 errors.push(FieldError::new(at, problem));
             }
         }
+        // `of_pool` would silently skip the options under such a key.
         for address in self.addresses.keys().filter(|a| a.parse::<Ipv4Addr>().is_err()) {
             let at = path(&["dhcp", "addresses", address]);
             errors.push(FieldError::new(at, "is not an IPv4 address"));

@@ -1,4 +1,7 @@
 //! Service plans.
+//!
+//! A *plan* is a tariff. A session has one main plan, and RADIUS can activate *additive* plans beside it, such as a
+//! speed boost. The *walled garden* is the few destinations that a restricted subscriber can reach.
 
 use super::{Configuration, is_default, path};
 use crate::firewall::parse_schedule;
@@ -332,7 +335,8 @@ impl PlanConfig {
             ];
             for (key, peak, rate) in pairs {
                 let Some(peak) = bps(peak) else { continue };
-                // A rate of 0 is unlimited, so no peak is above it.
+                // A burst is a peak above the plan's own rate, so it needs that rate. A rate of 0 is unlimited, so no
+                // peak is above it.
                 let is_above_rate = bps(rate).is_some_and(|rate| rate > 0 && peak > rate);
                 if !is_above_rate {
                     problems.push((
@@ -350,6 +354,8 @@ impl PlanConfig {
                     "is not a volume such as 500GB or 1.5TiB".to_owned(),
                 ));
             }
+            // `over_quota_rate` needs both. With only one, the customer would get the walled garden instead of the rate
+            // that was set.
             if quota.rate_down.is_some() != quota.rate_up.is_some() {
                 problems.push((
                     vec!["quota"],
@@ -385,6 +391,8 @@ impl PlanConfig {
         for pool in self.pools.iter().filter(|pool| !config.pools.contains_key(*pool)) {
             problems.push((vec!["pools"], format!("there is no pool {pool:?}")));
         }
+        // A filter acts only through a firewall alias of its name, or by putting the session in the walled garden. Any
+        // other name would have no effect.
         for filter in self.filters.iter().filter(|name| !config.is_filter(name)) {
             problems.push((
                 vec!["filters"],

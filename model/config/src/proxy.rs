@@ -293,6 +293,7 @@ impl ProxyConfig {
             errors.push(("middlewares", "must be enabled middlewares, and only in an HTTP router"));
         }
 
+        // A UDP router has no rule: it takes all that arrives at its entry points.
         if !is_udp && router.rule.is_empty() {
             errors.push(("rule", "is missing"));
         }
@@ -344,6 +345,8 @@ impl Configuration {
         }
     }
 
+    /// Validates the section `proxy`. Traefik itself checks its own options before a commit. `pools` is empty if the
+    /// pools have errors themselves.
     pub(super) fn proxy_errors(&self, pools: &[Pool]) -> Vec<FieldError> {
         let proxy = &self.proxy;
         let mut problems = Problems::new("proxy");
@@ -354,6 +357,7 @@ impl Configuration {
             &["metrics_address"],
             "is not an address with a port, such as 127.0.0.1:8082",
         );
+        // `names` checks the syntax of a map's keys, and that the map has at most this many entries.
         problems.names("entrypoints", &proxy.entrypoints, 32);
         problems.names("http_middlewares", &proxy.http_middlewares, OBJECTS_MAX);
         problems.names("tls_certs", &proxy.tls_certs, OBJECTS_MAX);
@@ -362,12 +366,15 @@ impl Configuration {
 
         let mut ports = BTreeSet::new();
         for (name, entrypoint) in proxy.entrypoints.iter().filter(|(_, one)| one.enabled) {
+            // TCP and UDP may use the same number. `served_ports` has the ports of the node's DNS and NTP services, if
+            // those are enabled.
             let is_new = ports.insert((entrypoint.port, entrypoint.udp));
             if !is_new || self.served_ports().contains(&entrypoint.port) {
                 let why = "is used by another entry point, or by DNS or NTP";
                 problems.reject(&["entrypoints", name, "port"], why);
             }
-            // An entry point listens on `proxy.address` and its `port`.
+            // An entry point listens on `proxy.address` and its `port`. An `address` in `config` would conflict with
+            // them.
             if has_key(&entrypoint.config, "address") {
                 let why = "cannot have an address: set port";
                 problems.reject(&["entrypoints", name, "config"], why);
@@ -392,7 +399,9 @@ impl Configuration {
         }
         for (name, resolver) in &proxy.cert_resolvers {
             let acme = resolver.config.get("acme").and_then(Value::as_object);
-            // `eab` has the key of an external account binding, which responses would show too.
+            // The generated configuration adds `acme.storage` to every resolver, so a resolver must be of the kind
+            // `acme`. `eab` has the key of an external account binding, which API responses would show, since `config`
+            // is not marked as a secret.
             let is_valid =
                 resolver.config.len() == 1 && acme.is_some_and(|acme| !has_key(acme, "eab"));
             let why = "must be one object acme, without the secret eab";

@@ -392,10 +392,12 @@ impl RadiusConfig {
         }
     }
 
-    /// Returns all validation errors, each with its path.
+    /// Returns all validation errors, each with its path. The limits in the `schema` attributes have already been
+    /// checked.
     pub(super) fn errors(&self) -> Vec<FieldError> {
         let mut problems = Problems::new("radius");
         self.check_billing(&mut problems);
+        // Every mode other than `local` and `open` sends Access-Requests.
         if self.authentication.servers.is_empty() {
             let why = "needs a server in radius.authentication.servers";
             if self.login != LoginOrder::Local {
@@ -406,6 +408,7 @@ impl RadiusConfig {
             }
         }
 
+        // The field is the text as written, and the method parses it. NAS-IP-Address can hold only an IPv4 address.
         if self.nas_address.is_some() && self.nas_address().is_none() {
             problems.reject(&["nas_address"], "is not a unicast IPv4 address");
         }

@@ -98,6 +98,7 @@ impl TemplateValues<'_> {
             _ => return None,
         };
         let [a, b, c, d, e, f] = self.host.mac.0;
+        // Modifiers apply from left to right. `dot` starts again from the octets, so `upper` must follow it.
         words.try_fold(value, |value, modifier| {
             Some(match (modifier, name) {
                 ("upper", _) => value.to_uppercase(),
@@ -106,6 +107,8 @@ impl TemplateValues<'_> {
                 ("dash", "mac") => value.replace(':', "-"),
                 ("plain" | "hex", "mac") => value.replace(':', ""),
                 ("dot", "mac") => format!("{a:02x}{b:02x}.{c:02x}{d:02x}.{e:02x}{f:02x}"),
+                // A binary ID is stored as hexadecimal text. `octets_of` recovers the octets from the wire, so that
+                // they are not encoded twice.
                 ("hex", _) => octets_of(&value)
                     .iter()
                     .map(|octet| format!("{octet:02x}"))

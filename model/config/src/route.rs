@@ -129,6 +129,7 @@ fn route_of(
     route: &RouteConfig,
 ) -> Result<StaticRoute, (Option<&'static str>, &'static str)> {
     let (destination, table) = parse_route_key(key).ok_or((None, INVALID_DESTINATION))?;
+    // Table 0 means "unspecified", and the kernel keeps the routes to the host's own addresses in `local`.
     if [0, LOCAL].contains(&table) {
         return Err((None, "uses a routing table that the kernel reserves"));
     }
@@ -144,13 +145,15 @@ fn route_of(
             let Some(gateway) = ipv6_router(&route.gateway) else {
                 return Err((Some("gateway"), "is not a valid IPv6 next hop"));
             };
+            // The same link-local address can exist on every interface.
             if gateway.is_unicast_link_local() && route.interface.is_none() {
                 return Err((Some("interface"), "is required for a link-local next hop"));
             }
             IpAddr::V6(gateway)
         }
     };
-    // The kernel gives an IPv6 route with metric 0 its default metric.
+    // The kernel gives an IPv6 route with metric 0 its default metric. Using that value here makes the route equal to
+    // the one that the kernel reports.
     let metric = if gateway.is_ipv6() && route.metric == 0 {
         StaticRoute::DEFAULT_METRIC6
     } else {

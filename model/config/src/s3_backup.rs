@@ -100,12 +100,17 @@ impl S3BackupConfig {
         names.flat_map(|name| [name, "/"]).collect()
     }
 
-    /// Returns the invalid settings. Missing ones count only if the bucket is to be used, and the key only if `enabled`.
+    /// Returns the invalid settings. A missing bucket or credential counts only if `is_used`, and a missing backup key
+    /// only if `enabled`.
+    ///
+    /// `is_used` says that the bucket is about to be accessed. An API request can do that while scheduled backups are
+    /// disabled. Otherwise the section may be incomplete.
     #[must_use]
     pub fn errors(&self, is_used: bool) -> Vec<FieldError> {
         const NOT_PLAIN: &str = "must consist of letters, digits, dots, dashes and underscores";
         let mut problems = Problems::new("s3_backup");
         let url = self.url();
+        // Region, bucket and prefix go into URLs without escaping, where a `/` or `..` would lead elsewhere.
         problems.require(is_plain(&self.region), &["region"], NOT_PLAIN);
         if url.is_none() {
             problems.reject(&["endpoint"], "must be a URL such as https://s3.example.net");

@@ -35,6 +35,7 @@ fn plain(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
+/// Converts a validator's error to a message with a path such as `ospf.families[0]`.
 pub(super) fn field_error(error: &ValidationError<'_>) -> FieldError {
     let mut path = String::new();
     for segment in error.instance_path() {
@@ -48,10 +49,12 @@ pub(super) fn field_error(error: &ValidationError<'_>) -> FieldError {
         reason = "the other errors keep the validator's text"
     )]
     let message = match error.kind() {
-        // An optional section has two alternatives: null, and the section. The error inside the section is more useful.
+        // An optional section has two alternatives: null, and the section. `context` has the errors of each, in that
+        // order. The first error inside the section is more useful than "no alternative matches".
         Kind::OneOfNotValid { context } if context.len() == 2 && !context[1].is_empty() => {
             return field_error(&context[1][0]);
         }
+        // The validator reports this at the section, but the operator needs the path of the missing key.
         Kind::Required { property } => {
             path += &format!(".{}", plain(property));
             "is required".to_owned()

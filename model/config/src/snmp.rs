@@ -124,6 +124,11 @@ impl SnmpConfig {
         self.allowed.iter().filter_map(Network::get).collect()
     }
 
+    /// Returns all validation errors, each with its path. The limits in the `schema` attributes have already been
+    /// checked.
+    ///
+    /// Networks, communities, names and texts are written into `snmpd.conf`, where a line break or a quote could add a
+    /// directive.
     pub(super) fn errors(&self) -> Vec<FieldError> {
         let mut problems = Problems::new("snmp");
         // A node that only sends traps needs neither a credential nor a list of clients.
@@ -142,7 +147,8 @@ impl SnmpConfig {
             problems.require(is_community(community), &["community"], NOT_A_COMMUNITY);
         }
         for (key, text) in [("contact", &self.contact), ("location", &self.location)] {
-            // The text goes into a line of snmpd.conf, where '#' starts a comment.
+            // The text goes into a line of snmpd.conf, where '#' starts a comment. The schema's limit counts
+            // characters, so the bytes are counted here.
             let is_one_line = text.len() <= 255 && !text.contains(char::is_control);
             if !is_one_line || text.trim().starts_with('#') {
                 let why = "must be one line of at most 255 bytes that does not start with '#'";
@@ -150,6 +156,7 @@ impl SnmpConfig {
             }
         }
 
+        // `names` checks the syntax of a map's keys, and that the map has at most this many entries.
         problems.names("users", &self.users, 8);
         for name in self.users.keys() {
             let why = format!("is longer than {USERNAME_BYTES_MAX} characters");
@@ -158,6 +165,8 @@ impl SnmpConfig {
 
         problems.names("receivers", &self.receivers, 8);
         for (name, receiver) in &self.receivers {
+            // `community` selects SNMPv2c traps and `user` selects SNMPv3 traps, so a receiver needs exactly one of
+            // them.
             let SnmpReceiverConfig { community, user, .. } = receiver;
             let mut require =
                 |is_valid, key, why| problems.require(is_valid, &["receivers", name, key], why);

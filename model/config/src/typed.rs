@@ -63,8 +63,11 @@ pub fn typed(keys: &[String], value: Value) -> Value {
     }
 }
 
+/// Coerces `value` and all values inside it to the types of `schema`. Input from a command line or a form often has the
+/// wrong JSON type, such as `"600"` for a number.
 fn coerce(schema: &'static Value, value: Value) -> Value {
     let schema = resolve(schema);
+    // `items` is the schema of the entries if a list is expected, and otherwise `None`.
     let items = if has_type(schema, "array") { schema.get("items") } else { None };
     match (value, items) {
         (Value::Array(all), Some(items)) => {
@@ -80,10 +83,12 @@ fn coerce(schema: &'static Value, value: Value) -> Value {
         (Value::Object(members), None) => {
             let members = members.into_iter().map(|(key, value)| match child(schema, &key) {
                 Some(inner) => (key, coerce(inner, value)),
+                // An unknown key is kept, so that validation reports it.
                 None => (key, value),
             });
             Value::Object(members.collect::<Map<_, _>>())
         }
+        // Some settings, such as rates and DHCP options, are text that may look like a number.
         (Value::Number(number), None) if has_type(schema, "string") => number_text(&number).into(),
         // Spreadsheets and scripts may write integers with a decimal point.
         (Value::Number(number), None) if number.is_f64() && has_type(schema, "integer") => {
@@ -252,6 +257,8 @@ fn words(list: Option<&'static Value>) -> Vec<&'static str> {
     list.and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str).collect()
 }
 
+/// Chooses the kind of form field for a schema. `outer` is the schema before [`resolve`], which removes the `oneOf`
+/// with null that marks an optional section.
 fn setting_kind(outer: &'static Value) -> SettingKind {
     let schema = resolve(outer);
     let choices = words(schema.get("enum"));
@@ -269,8 +276,10 @@ fn setting_kind(outer: &'static Value) -> SettingKind {
             | SettingKind::Other => SettingKind::Other,
         };
     }
+    // Sections and maps are both objects, but only a section has fixed keys.
     if schema.get("properties").is_some() {
         SettingKind::Section {
+            // JSON sorts the keys of `properties`, so `check::schema` adds their declared order as `x-order`.
             keys: words(schema.get("x-order")),
             is_optional: outer.get("oneOf").is_some(),
         }

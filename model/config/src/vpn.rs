@@ -264,7 +264,8 @@ impl VpnConfig {
         self.wireguard.iter().filter(|(_, tunnel)| tunnel.enabled)
     }
 
-    /// Reports tunnels whose networks overlap each other or one of `others`.
+    /// Reports tunnels whose networks overlap each other or one of `others`. A tunnel's networks are routed into it, so
+    /// an overlap would divert the other user's traffic. Disabled tunnels are checked too.
     #[must_use]
     pub fn overlap_errors(&self, others: &[UsedNetwork]) -> Vec<FieldError> {
         // The path, the ID and the networks of each tunnel.
@@ -328,7 +329,10 @@ impl Configuration {
         all
     }
 
-    /// Validates the VPN section.
+    /// Validates the VPN section. `pools` is empty if the pools have errors themselves.
+    ///
+    /// A *pool* holds subscriber addresses. A *group* is the unit of failover, and its *core address* is its virtual
+    /// address on the network towards the core routers.
     pub(super) fn vpn_errors(&self, pools: &[Pool]) -> Vec<FieldError> {
         let vpn = &self.vpn;
         if *vpn == VpnConfig::default() {
@@ -337,6 +341,7 @@ impl Configuration {
         let mut problems = Problems::new("vpn");
 
         // Tunnels must not overlap the pools, the core networks, or the endpoint addresses of the VPN and of L2TP.
+        // Traffic for those addresses would otherwise be routed into a tunnel.
         let mut used = self.used_networks(pools);
         if let Some(address) = vpn.address.map(IpAddr::from) {
             if let Some(other) = used.iter().find(|other| other.network.contains(&address)) {

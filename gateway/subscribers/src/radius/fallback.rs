@@ -2,6 +2,10 @@
 //!
 //! A server's last reply for a client lives on in the session that it authorised. Every data node remembers ended
 //! sessions from the change feed, so the replies survive a failover, but not a restart of all data nodes.
+//!
+//! An *attachment* is a host's access port, VLANs and MAC address. A *grant* is what a login gets, such as rates, a
+//! pool and an address. A *kept lease* is a DHCP lease that is still valid although its session has ended. A host
+//! without DHCP can log in at its *first packet*, with the address that it already uses.
 
 use super::{Radius, Setup};
 use crate::access::{Grant, LoginRequest};
@@ -126,6 +130,7 @@ impl Radius {
     pub(super) fn fallback(&self, request: &LoginRequest) -> Option<Grant> {
         let setup = self.setup.borrow().clone();
         let state = self.context.store.state();
+        // `Dhcp` includes logins at the first packet. PPPoE has its own fallback, the login order `radius-then-local`.
         if request.service != GroupService::Dhcp || setup.config.on_timeout == OnTimeout::Refuse {
             return None;
         }
@@ -133,7 +138,7 @@ impl Radius {
         // A login with an address is that of a first packet. Such hosts may share an attachment, and have no lease.
         let mut last = None;
         if request.address.is_none() {
-            // A client that has a session keeps that session.
+            // A client that has a session keeps that session during the outage, so it needs no provisional grant.
             let has_session = state.groups().any(|group| {
                 state.sessions_by_attachment(group.id, &request.attachment).next().is_some()
             });
@@ -141,7 +146,8 @@ impl Radius {
                 return None;
             }
             if let Some(kept) = state.kept_lease_of(request.group, request.attachment) {
-                // The client is refused if the Access-Accept of its kept lease no longer holds.
+                // The Access-Accept of a kept lease no longer holds if the client has used up its quota or has been
+                // rejected since. An outage must not give such a client its service back.
                 if !kept.is_authorised() {
                     return None;
                 }
@@ -155,15 +161,20 @@ impl Radius {
         let mut grant = match last {
             // The last reply does not apply on another access line.
             Some(last) if !last.agent_ids().is_other_line(&request.agent) => {
+                // Another session may have got the address since. The client then gets a new one from the pool.
                 let is_free = state.session_by_address(last.address).is_none();
                 let address = if is_free { Some(last.address) } else { None };
                 Grant { address, ..last_grant(&last, &request.names) }
             }
+            // Without a usable last reply, the client is admitted only if `radius.timeout_plan` is set. With
+            // `on_timeout = plan` no replies are remembered, but that of a kept lease is still used.
             Some(_) | None => super::accept::timeout_grant(request, &state)?,
         };
         // The grant is provisional, so the client is authenticated again after `retry_s`.
         let terms = &mut grant.authorisation.terms;
         terms.session_timeout_s = Some(setup.config.retry_s());
+        // `Rejected` and `Unusable` must stay, because they keep the session in the walled garden, where it reaches
+        // only a few destinations.
         if terms.result == LoginResult::Accepted {
             terms.result = LoginResult::Unanswered;
         }

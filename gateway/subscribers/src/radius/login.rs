@@ -35,9 +35,13 @@ impl Radius {
     }
 
     /// Authenticates a subscriber. Dropping the future cancels the request.
+    ///
+    /// `Timeout` stands for every case without a verdict from a server. Unlike `Rejected`, it lets the caller fall back
+    /// to the local customers, if the login order allows that.
     pub(crate) async fn login(&self, request: LoginRequest) -> LoginOutcome {
         let mut setup = self.setup.subscribe();
-        // The access engine may have seen the new configuration first.
+        // The access engine, which runs PPP and DHCP and calls this, may have seen a new configuration before the
+        // RADIUS client for it exists. So wait briefly for the client.
         let client = setup.wait_for(|setup| setup.authentication.is_some());
         let client = match tokio::time::timeout(SETUP_TIMEOUT, client).await {
             Ok(Ok(setup)) => setup.authentication.clone(),
@@ -65,17 +69,20 @@ impl Radius {
                 outcome
             }
             Ok(Answer::Reject(reject)) => {
+                // The client's last Access-Accept is forgotten, so that `fallback` cannot reuse it in a later outage.
                 self.on_reject(&request).await;
                 LoginOutcome::Rejected { message: reject.ms_chap_error.unwrap_or(reject.message) }
             }
             // These are not valid responses to an Access-Request.
             Ok(Answer::Recorded | Answer::Done | Answer::Refused(_)) => LoginOutcome::Timeout,
+            // The fault is in the request and not in the servers, so the fallback for an outage does not apply.
             Err(GiveUp::Unsendable(error)) => {
                 debug!(%error, username = names.username, "cannot encode the Access-Request");
                 LoginOutcome::Rejected { message: "authentication failed".to_owned() }
             }
             Err(why) => {
                 self.counters.add("radius_authentication", why.label());
+                // No server has responded. `radius.on_timeout` may admit an IPoE client provisionally.
                 let Some(grant) = self.fallback(&request) else { return LoginOutcome::Timeout };
                 self.counters.add("auth", "radius_fallback");
                 LoginOutcome::Accepted(Box::new(grant))

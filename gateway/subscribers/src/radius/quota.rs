@@ -2,6 +2,10 @@
 //!
 //! A RADIUS quota counts from the session's start, or from the authentication that has changed it. A plan's quota counts a
 //! customer's booked daily usage in the period, plus what its running sessions have used since they were last booked.
+//!
+//! A *plan* is a tariff. Traffic is *booked* once it has been added to the customer's daily usage in the Raft log. A
+//! session that is marked as over its quota gets the plan's reduced rates, or else the walled garden, where it reaches
+//! only a few destinations.
 
 use super::Radius;
 use config::{Configuration, OnQuota};
@@ -56,7 +60,8 @@ fn is_own_quota_used_up(session: &Session, usage: impl Fn(SessionId) -> Usage) -
     quota.is_used_up(down, up)
 }
 
-/// Like [`check`], with only the running traffic of these sessions.
+/// Like [`check`], with only the running traffic of these sessions. It iterates twice, because all sessions of a
+/// customer must be summed before any of them is judged.
 pub(super) fn check_sessions<'a, I: Iterator<Item = &'a Arc<Session>>>(
     state: &State,
     sessions: impl Fn() -> I,
@@ -78,6 +83,8 @@ pub(super) fn check_sessions<'a, I: Iterator<Item = &'a Arc<Session>>>(
         let sum = used
             .entry(name(state, session))
             .or_insert_with_key(|name| booked(state, name, first_day));
+        // The usage mark is the part of the session's counters that is already booked. The last argument only labels
+        // the result with a day, which `add` ignores.
         *sum = add(*sum, &state.usage_mark(session).since(usage(session.id), now, 0));
     }
 
@@ -94,6 +101,7 @@ pub(super) fn check_sessions<'a, I: Iterator<Item = &'a Arc<Session>>>(
         {
             is_used_up |= quota.is_used_up(down, up);
         }
+        // Only a change is proposed. The mark is also removed here, for example when a new period has begun.
         if is_used_up != session.policy.is_over_quota {
             ops.push(SessionOp::MarkQuota { session: session.id, is_used_up });
         }

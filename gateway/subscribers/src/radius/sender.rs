@@ -1,5 +1,9 @@
 //! Accounting sender: selects the queued records to send to RADIUS and the acknowledged ones to remove from the Raft
 //! log. No I/O and no clock.
+//!
+//! Start and Stop records wait in the replicated state, in chronological order, until a server has acknowledged them.
+//! One node is *responsible* for sending them. *Cluster time* is the replicated wall clock, and a `Tick` is this node's
+//! monotonic time.
 
 use super::attributes;
 use super::client::Outcome;
@@ -102,7 +106,8 @@ impl AccountingSender {
         is_over
     }
 
-    /// Returns the requests to send now, up to the in-flight limit. `wall` is cluster time.
+    /// Returns the requests to send now, up to the in-flight limit, and marks their records as in flight. `wall` is
+    /// cluster time, the clock of the records' timestamps.
     pub(super) fn next_requests(
         &mut self,
         state: &State,
@@ -117,7 +122,8 @@ impl AccountingSender {
             }
             let key = record.key();
             self.cursor = Some(key);
-            if self.follows_stop(record) {
+            // This comes before the other tests, because it must also see the Stops that they skip.
+            if self.note_stop_or_defer_start(record) {
                 continue;
             }
             let is_delayed = self.retry_at.get(&key).is_some_and(|until| *until > now);
@@ -145,9 +151,10 @@ impl AccountingSender {
         out
     }
 
-    /// Returns whether a Start must wait for the Stop of the address's previous session. A server with its own pools would
-    /// otherwise free the address while it is in use. A Stop that has failed holds up nothing.
-    fn follows_stop(&mut self, record: &AccountingRecord) -> bool {
+    /// For a Stop, updates `stops` and returns false. For a Start, returns whether it must wait for the Stop of the
+    /// address's previous session. A server with its own pools would otherwise free the address while it is in use. A
+    /// Start does not wait for a Stop that is being retried after a failure.
+    fn note_stop_or_defer_start(&mut self, record: &AccountingRecord) -> bool {
         let address = record.session.address;
         let key = record.key();
         if key.is_stop {

@@ -2,6 +2,11 @@
 //!
 //! No state needs to survive a failover. The interim schedule derives from the session's start time, and the idle timer
 //! restarts on the next owner.
+//!
+//! Subscribers fail over in *groups*. A group's *owner* is its active node, and its *epoch* increases with each new
+//! owner. A *checkpoint* is a copy of a session's counters in the Raft log. A *service* is an option that RADIUS
+//! switches on for a session, and can have accounting records of its own. A *slot* is one of the `IN_FLIGHT_MAX`
+//! permits for a session's interim updates.
 
 use super::checkpoints::Checkpointed;
 use super::daily_usage::Counted;
@@ -73,16 +78,21 @@ pub(super) struct Window {
 pub(super) async fn run(radius: Arc<Radius>) {
     let slots = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
     let mut activity = BTreeMap::new();
+    // The late assignments of each session that the accounting server is taken to know.
     let mut assigned = BTreeMap::new();
     let mut before = radius.context.store.now();
+    // How far `close_day` and `checkpoint` have got for each group and epoch.
     let mut days = Counted::new();
     let mut checkpointed = Checkpointed::new();
+    // The status channel closes when the store shuts down.
     while radius.context.store.status().has_changed().is_ok() {
         clock::until(Some(clock::now() + CHECK_INTERVAL)).await;
         let now = radius.context.store.now();
         let window = Window { after: before, until: now };
         before = now;
+        // The groups that this node forwards for right now, with their epochs.
         let owned = radius.context.lease.status().borrow().open.clone();
+        // After midnight, this books the sessions' traffic to the day that has ended.
         radius.close_day(&owned, &mut days).await;
 
         let this = radius.clone();
@@ -109,7 +119,8 @@ pub(super) async fn run(radius: Arc<Radius>) {
             }
         }
         if !radius.checkpoint(&owned, &due, now, &mut checkpointed).await {
-            // The interim updates stay due until their counters are committed.
+            // An update may report only committed counters, or a later record could report less after a crash. So the
+            // next window starts where this one did and `assigned` stays as it is, which keeps the updates due.
             before = window.after;
             continue;
         }
@@ -206,7 +217,9 @@ impl Radius {
         {
             let start = AccountingKey::start(session, None);
             let now = late_assignments(session);
-            // After a failover, the former node is assumed to have reported all but the newest sessions.
+            // A session is missing from `reported` if it has just started, or after a failover. A new session may have
+            // got an assignment after its Start record. For an older session, the former owner is assumed to have
+            // reported everything.
             let is_new = window.after < session.started_at.plus_secs(NEW_SESSION_S);
             let before = match reported.get(&session.id) {
                 Some(before) => *before,
@@ -259,11 +272,13 @@ impl Radius {
         let now = clock::now();
         let wall = self.context.store.now();
 
+        // Forget the sessions that have ended or moved to another node. If a group returns, its idle timers restart.
         activity.retain(|id, _| state.session(*id).is_some_and(|s| owned.contains_key(&s.group)));
         let mut idle = Vec::new();
         for (&group, &epoch) in owned {
             let mut ops = Vec::new();
             for session in state.sessions_of(group) {
+                // This is set only if a CoA's Session-Timeout is over before the DHCP lease. A renewal clears it.
                 if session.policy.times_out_at.is_some_and(|at| at <= wall) {
                     ops.push(SessionOp::Down {
                         session: session.id,
@@ -284,7 +299,7 @@ impl Radius {
                     });
                 }
             }
-            // The rest is handled at the next check.
+            // A batch has a maximum size. The remaining sessions are found again at the next check.
             ops.truncate(SessionBatch::OPS_MAX);
             if !ops.is_empty() {
                 idle.push(SessionBatch { group, node: self.context.me, epoch, ops });
@@ -329,6 +344,7 @@ impl Radius {
         let state = self.context.store.state();
         let now = self.context.store.now();
         let slot = Arc::new(slot);
+        // `None` stands for the session itself.
         for service in [None].into_iter().chain(session.policy.service_accounts.iter().map(Some)) {
             let Some(request) = interim(&state, (session, service), usage, now) else { continue };
             let this = self.clone();
@@ -337,7 +353,8 @@ impl Radius {
             let client = client.clone();
             let slot = slot.clone();
             tokio::spawn(async move {
-                // A retransmission after the Stop would overwrite it.
+                // The request is cancelled when the session or service ends. A retransmission that arrives after the
+                // Stop would overwrite the final counters on the server.
                 let ended = async {
                     while is_open(&this.context.store.state(), id, service.as_ref()) {
                         clock::until(Some(clock::now() + SESSION_END_POLL)).await;

@@ -78,6 +78,8 @@ impl Radius {
         self.log_in(test, timeout.max(ATTEMPT_TIMEOUT)).await
     }
 
+    /// Sends a PAP Access-Request to the server that `test` names, and to no other. No session is created. `timeout` is
+    /// that of the first attempt.
     async fn log_in(
         &self,
         test: &RadiusTestRequest,
@@ -96,6 +98,8 @@ impl Radius {
             nas_identifier: config.nas_identifier(state.cluster_id()),
             ..Authorisation::default()
         };
+        // The request imitates a PPPoE login. It has no real port, VLANs or MAC address, no line IDs and no
+        // Acct-Session-Id.
         let identity = attributes::identity(
             &names,
             Attachment::UNKNOWN,
@@ -110,6 +114,8 @@ impl Radius {
         let (outcome, mut remarks) =
             match client.send(Request::access(&identity, Credentials::Pap { password })).await {
                 Ok(Answer::Accept(mut accept)) => {
+                    // As in a real login, look up the plans, filters and shared limits that the reply names, so that
+                    // the operator learns which of them the configuration lacks.
                     let unknown = accept::resolve_names(&mut accept.limits, &state);
                     let problems =
                         accept.problems.iter().chain(&unknown).map(|problem| format!("{problem}."));
@@ -121,11 +127,13 @@ impl Radius {
                         "The server rejected the login. Its address and shared secret are correct.";
                     (RadiusTestOutcome::Rejected, vec![remark.to_owned()])
                 }
+                // These answers belong to accounting and CoA, and are not valid for an Access-Request.
                 Ok(Answer::Recorded | Answer::Done | Answer::Refused(_)) | Err(_) => {
                     (RadiusTestOutcome::NoResponse, vec![no_response(&counters)])
                 }
             };
 
+        // The test works in any login order, so its success does not show that subscribers use the server.
         if config.login == LoginOrder::Local {
             remarks.push(
                 "PPPoE logins do not use RADIUS until radius.login is changed from local."

@@ -1,4 +1,7 @@
 //! Checks that the address ranges of different pools and groups do not overlap.
+//!
+//! An address must have one holder. A *group* is the unit of failover, and its *core address* is its virtual address on
+//! the core network. With CGNAT, a pool's subscribers get blocks of ports on the addresses of its *public range*.
 
 use super::{GroupPlan, IndexedPool, Validator};
 use model::{Ipv4Range, Ipv6Net, Pool};
@@ -57,11 +60,13 @@ impl Validator {
             }
 
             let Some(nat) = &pool.nat else { continue };
-            // A shared public range is checked and recorded only for the first pool that has it.
+            // Pools of one group can share a public range if they divide it into the same blocks. The range is checked
+            // and recorded only for the first of them, or it would be reported as overlapping itself.
             if pools[..at].iter().any(|earlier| shares_public_range(pool, &earlier.pool)) {
                 continue;
             }
-            // CGNAT may share its own group's core address.
+            // CGNAT may use its own group's core address, which fails over together with the pool. By default the
+            // blocks then leave the higher ports to the nodes.
             let own_core_address = groups.iter().position(|g| g.id == pool.group);
             for (position, (other, used)) in taken.iter().enumerate() {
                 if Some(position) != own_core_address && used.overlaps(nat.public) {
@@ -76,6 +81,8 @@ impl Validator {
             taken.push((label, nat.public));
         }
 
+        // Gateways are checked last, when `taken` has the ranges of all pools. They are not added to it, so pools may
+        // share a gateway.
         for IndexedPool { index: i, pool } in pools {
             // `pool_network` has already reported a gateway inside its own pool's range.
             let own = range_label(pool);

@@ -1,4 +1,7 @@
 //! Validates the firewall configuration and converts it to rules that the data plane can compile.
+//!
+//! An *alias* is a named set of addresses or ports that rules refer to. The destination `self` (`Addresses::Node`)
+//! means traffic to the node itself, as opposed to forwarded traffic. The rules become nftables rules.
 
 use super::error::ValueError;
 use super::{
@@ -72,7 +75,8 @@ fn cgnat_conflict(rule: &NatRule, pools: &[Pool]) -> Option<FieldError> {
     Some(FieldError::new(format!("firewall.nat.{}.src_addr", rule.id), message))
 }
 
-/// Converts a configuration to rules and collects the errors.
+/// Converts a configuration to rules and collects the errors. A method that returns `None` has recorded an error. One
+/// that returns `Some` may have done so too, since `plan` discards the result after any error.
 struct Planner<'a> {
     config: &'a FirewallConfig,
     errors: Vec<FieldError>,
@@ -195,6 +199,7 @@ impl Planner<'_> {
                         ports.push(range);
                     }
                 }
+                // The type as a whole is refused below, because the gateway downloads no lists for aliases.
                 AliasType::UrlTable => {}
             }
         }
@@ -235,6 +240,7 @@ impl Planner<'_> {
             destination: EndpointText { address: &rule.dst_addr, ports: rule.dst_port.as_deref() },
         };
         let traffic = self.traffic(&path, &traffic)?;
+        // A rule for `self` goes into the input chain, where a packet has no outgoing interface.
         if traffic.destination.addresses == Addresses::Node && rule.direction == RuleDirection::Out
         {
             self.record::<()>(format_args!("{path}.direction"), Err(ValueError::OutToNode));
@@ -254,6 +260,7 @@ impl Planner<'_> {
             interface: interface?,
             traffic,
             log: rule.log,
+            // `firewall` fills this in.
             schedule: None,
         })
     }
@@ -325,6 +332,8 @@ impl Planner<'_> {
     fn nat(&mut self, id: &str, rule: &NatRuleConfig) -> Option<NatRule> {
         let path = format!("firewall.nat.{id}");
         let interface = self.record(format_args!("{path}.interface"), interface(&rule.interface));
+        // `to` is the new address: the source for SNAT, the destination for DNAT, and the outside address for 1:1 NAT.
+        // The checks below depend on it and on the new ports, so an error in either ends the validation of this rule.
         let to = match rule.redirect_addr.as_deref() {
             None => Ok(None),
             Some(text) => text.parse().map(Some).map_err(|_| ValueError::Address(text.to_owned())),
@@ -341,6 +350,8 @@ impl Planner<'_> {
             destination: EndpointText { address: &rule.dst_addr, ports: rule.dst_port.as_deref() },
         };
         let traffic = self.traffic(&path, &criteria)?;
+        // `self` is not an address match: it only selects the input chain for a filter rule. In a NAT rule it would
+        // match every destination.
         if traffic.destination.addresses == Addresses::Node {
             let why = "self is valid only in filter rules; use the address";
             self.errors.push(FieldError::new(format!("{path}.dst_addr"), why));
@@ -404,6 +415,7 @@ fn translation(
         )),
         NatType::Masquerade => Ok(Translation::Masquerade),
         NatType::Binat => {
+            // `binat` is 1:1 NAT. Inbound packets are translated back to the inside address, so there must be only one.
             let inside = match &traffic.source.addresses {
                 Addresses::Network(net) if net.prefix_len() == net.max_prefix_len() => net.addr(),
                 Addresses::Any | Addresses::Network(_) | Addresses::Set(_) | Addresses::Node => {

@@ -1,4 +1,8 @@
 //! The index from what identifies a session to the position of its limit.
+//!
+//! A *limit* is a rate that several subscribers share, such as that of a wireless sector. Its *members* are listed by
+//! username, MAC address, network, circuit ID (the name of an access line), VLAN or access port. Its *position* is its
+//! index in the list of all limits. A session matches one limit, so two limits cannot have the same entry.
 
 use super::{LimitConfig, LimitNode};
 use crate::{FieldError, Network, customer_name, path};
@@ -66,7 +70,8 @@ fn port(text: &str) -> Result<PortId, Fault> {
 }
 
 impl Members {
-    /// Adds a limit's members, and returns the errors among them.
+    /// Adds a limit's members, and returns the errors among them. `all` is needed only to name the limit that already
+    /// has an entry.
     pub(super) fn add(
         &mut self,
         limit: &LimitNode,
@@ -198,12 +203,16 @@ impl Members {
         lens.find_map(|len| self.circuit_ids.get(id.get(..*len)?).copied())
     }
 
-    /// Returns the position of a session's limit, and what has matched. The first match counts.
+    /// Returns the position of a session's limit, and what has matched. The first match counts, and the order leads
+    /// from what identifies one subscriber to what many have in common. A limit that RADIUS names is not considered
+    /// here.
     pub(super) fn of_session(&self, session: &Session) -> Option<(usize, LimitMatch)> {
         let at = session.attachment;
-        // An L2TP session has no port and no MAC address. Neither has a static subscriber that has not been seen yet.
+        // Port 0 means no port. An L2TP session has no port and no MAC address, and neither has a subscriber with a
+        // static address who has not been seen yet. Their placeholder values must not match an entry.
         let is_attached = at.port != PortId(0);
 
+        // A session can have several names, because RADIUS may replace the login name.
         if let Some(position) = session.names().find_map(|name| self.of_name(name)) {
             return Some((position, LimitMatch::Username));
         }
