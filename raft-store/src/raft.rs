@@ -118,14 +118,19 @@ pub(crate) fn config(
         // snapshots and purges itself.
         snapshot_policy: openraft::SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
-        // A leader that reaches only one voter must not block an election by a connected majority (openraft #2080).
+        // A leader that reaches only one voter must not block an election by a connected majority (openraft #2080). So
+        // a leader without a quorum alternates between silence and sending, each for this long. A silence must outlast
+        // the followers' trust in the leader plus one election timeout.
         quorum_loss_probe_interval: Some((3 * election_max).max(500)),
+        // A node that returns after a partition must not depose a healthy leader.
         enable_pre_vote: Some(true),
-        // `crate::store::reverted` enables elections.
+        // A node whose disk was reverted, for example to a hypervisor's snapshot, must not become the leader. So
+        // elections start disabled, and `crate::store::reverted` enables them after its check.
         enable_elect: false,
         // A restarted leader must win a new election, because its state may be older than replies it has already sent.
         enable_leader_restore: Some(false),
-        // A member whose disk was reverted gets the lost entries again. Otherwise it would never catch up.
+        // A member whose disk was reverted gets the lost entries again. Otherwise it would never catch up. Only a
+        // simulation plants the bug, to prove that its checks find it.
         allow_log_reversion: Some(!platform::Bug::RevertedLogIgnored.is_planted()),
         // Keep the backoff short so that a restored link is used at once. Connecting has its own timeout.
         backoff: Some("20ms 40ms 80ms ...100ms".to_owned()),

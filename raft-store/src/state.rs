@@ -1,6 +1,11 @@
 //! The replicated state and its indexes.
 //!
 //! All maps are persistent data structures, so cloning is cheap and writing a snapshot never blocks `apply`.
+//!
+//! A *session* is one subscriber's connection. A *group* is a set of sessions that fail over together. An *attachment*
+//! is where a subscriber is seen: port, VLANs and MAC address. A *port block* is a session's range of ports on a public
+//! CGNAT address. The indexes and free sets are derived from the sessions, so every change of a session must keep them
+//! in step; `attach`, `detach` and `replace` do that.
 
 mod accounting;
 mod allocation;
@@ -295,6 +300,7 @@ impl State {
                 self.by_user.insert((session.username.clone(), id));
                 self.index_account(&session);
                 self.index_spellings(&session);
+                // A PPP session over L2TP has no PPPoE session id.
                 if let Some(free) = self.free_sids.get_mut(&group)
                     && let Some(sid) = session.kind.pppoe_sid()
                 {
@@ -312,6 +318,7 @@ impl State {
         if let Some(at) = session.ends_at() {
             self.by_end.insert((at, id));
         }
+        // The caller has already taken the blocks from their allocator, so they are only indexed here.
         for (block, _) in session.port_blocks() {
             self.by_nat.insert((block.public, block.first_port), id);
         }
@@ -320,6 +327,7 @@ impl State {
         }
         self.hold_ipv6(&session);
         self.index_nas_port(&session);
+        // The early id is the Acct-Session-Id that the Access-Request carried before the session existed.
         if let Some(early_id) = session.policy.early_id {
             self.by_early_id.insert((early_id, id));
         }
@@ -343,6 +351,8 @@ impl State {
                 self.by_link.remove(&(group, ppp.transport));
                 self.by_user.remove(&(session.username.clone(), id));
                 self.unindex_account(&session);
+                // This recomputes the spellings from the two indexes above, so it removes one that no session uses any
+                // more.
                 self.index_spellings(&session);
                 if let Some(free) = self.free_sids.get_mut(&group)
                     && let Some(sid) = session.kind.pppoe_sid()
@@ -361,6 +371,7 @@ impl State {
         if let Some(at) = session.ends_at() {
             self.by_end.remove(&(at, id));
         }
+        // This also returns the blocks to their allocator and records them in `nat_log`.
         self.release_port_blocks(&session);
         if let Some(pool) = self.pools.get_mut(&session.pool) {
             pool.sessions -= 1;
@@ -377,7 +388,8 @@ impl State {
     }
 
     /// Replaces a session with its new version. Of the indexed fields, only the expiry time, the IPv6 state, the
-    /// routes, the DHCP client identifier and a static subscriber's attachment may differ.
+    /// routes, a DHCP session's client identifier and `disallowed` flag, and a static subscriber's attachment may
+    /// differ. The other indexes are not updated. The session must exist.
     fn replace(&mut self, session: &Arc<Session>) {
         let Session { id, group, attachment, .. } = **session;
         let new_end = session.ends_at();

@@ -1,4 +1,10 @@
 //! Lease voter: promises each group to one holder at a time.
+//!
+//! A *group* is a set of subscribers that one node forwards for. That node, the *holder*, may forward only while a
+//! majority of the voters has promised it the group. The Raft log gives each new holder a higher *epoch*. Before a
+//! takeover the Raft leader *seals* the new epoch, which makes the voters reject renewals of older ones. A *hold* is a
+//! log entry that lets the holder forward without a majority for a limited time. *Quarantine* is the time after a start
+//! in which a voter promises nothing.
 
 use crate::config::Timing;
 use crate::wire::{Answer, Message, SealOutcome};
@@ -25,6 +31,7 @@ struct Slot {
     /// Renewals below this epoch are rejected.
     highest: Epoch,
     /// The highest epoch seen in a renewal.
+    /// `seal` refuses such an epoch, because it already has a holder.
     renewed: Option<Epoch>,
     promise: Option<Promise>,
     /// Sequence number of the newest renewal that made or extended the promise.
@@ -128,6 +135,7 @@ impl Voter {
         let quarantined = now < self.quarantined_until;
         let slot = self.slot(group, now)?;
         if epoch < slot.highest {
+            // The sender's epoch has ended. Extending its promise would keep the next holder waiting.
             return Some(Answer::EpochTooLow { seen: slot.highest });
         }
 
@@ -139,13 +147,16 @@ impl Voter {
         if quarantined {
             return Some(Answer::Quarantined);
         }
-        // A voter never has live promises to two nodes, whatever their epochs.
+        // A voter never has live promises to two nodes, whatever their epochs. Any two majorities share a voter, so
+        // this is what keeps two nodes from forwarding at once.
         let live = slot.live(now);
         if live.is_some_and(|p| p.holder != from) {
             return Some(Answer::HeldByOther);
         }
 
-        // Renewals may be reordered; a release must be newer than the latest one sent.
+        // `release` accepts only a sequence number above `promise_seq`, so that a delayed release cannot end a newer
+        // promise. Renewals may be reordered, so the number must not decrease while the promise is live. An expired
+        // promise may have been another node's, whose numbers are unrelated.
         slot.promise_seq = if live.is_some() { slot.promise_seq.max(seq) } else { seq };
         debug_assert!(
             live.is_none_or(|p| p.epoch <= epoch),

@@ -13,6 +13,10 @@
 //! answer   1 Promised  2 EpochTooLow(seen)  3 HeldByOther  4 Quarantined; seen is there for 2 only
 //! outcome  1 Sealed(left)  2 Refused(seen)
 //! ```
+//!
+//! The node that forwards for a group of subscribers, the *holder*, keeps renewing time-limited promises from a
+//! majority of the *voters*. Each new holder has a higher *epoch*. The holder's *fence* is the deadline up to which its
+//! kernel forwards. A voter's *terms* are its timers, which the holder needs if they are shorter than its own.
 
 use crate::config::{LEASE_MAX, Terms};
 use crate::error::WireError;
@@ -142,6 +146,8 @@ impl Message {
                 }
             }
             Self::RenewAck { seq, membership_index, results, terms } => {
+                // The layout of kind 2 has no room for the terms, so an acknowledgement with terms is a kind of its
+                // own.
                 if let Some(terms) = terms {
                     out.push(RENEW_ACK_WITH_TERMS);
                     put_terms(&mut out, *terms);
@@ -179,7 +185,7 @@ impl Message {
     /// Decodes one message, which must fill `octets`.
     ///
     /// # Errors
-    /// [`WireError`] for anything that this version's [`Message::encode`] cannot produce.
+    /// [`WireError`] for anything that this version's [`Message::encode`] cannot produce, including trailing octets.
     pub fn decode(octets: &[u8]) -> Result<Self, WireError> {
         let mut r = Reader { octets, at: 0 };
         let version = r.u8()?;

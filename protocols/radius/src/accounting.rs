@@ -1,4 +1,8 @@
 //! Accounting records. RFC 2866, RFC 2869.
+//!
+//! A *service* is a named tariff or add-on that the server has activated within a session. It can have records of its
+//! own beside those of the session. A *port block* is the range of ports on a public address that CGNAT gives a
+//! session.
 
 use crate::attributes::Attributes;
 use crate::dictionary::attr;
@@ -101,7 +105,8 @@ pub struct Record {
 }
 
 impl Record {
-    /// Builds the Accounting-Request. `now` must come from the clock that stamped `at`.
+    /// Builds the Accounting-Request. `now` must come from the clock that stamped `at`, because their difference
+    /// becomes the Acct-Delay-Time.
     #[must_use]
     pub fn request(&self, now: UnixMs) -> Request {
         let mut attributes = Attributes::default();
@@ -113,10 +118,13 @@ impl Record {
         // the vendor that activated it.
         match &self.service {
             None => {
+                // Each block is marked as allocated or released (RFC 8045), and the end of the session releases them
+                // all.
                 let is_released = matches!(self.status, Status::Stop(..));
                 self.addresses.push_port_blocks(&mut attributes, is_released);
             }
             Some((service, session)) if service.is_cisco => {
+                // In Cisco-Service-Info, the prefix `N` marks the service's name.
                 attributes.push(attr::CISCO_SERVICE_INFO, &format!("N{}", service.text));
                 attributes.push(attr::CISCO_AVPAIR, &format!("parent-session-id={session}"));
             }

@@ -180,10 +180,12 @@ impl Accept {
         Self::read_with(attributes, &[])
     }
 
-    /// Like [`Accept::read`], with configured meanings that come first.
+    /// Like [`Accept::read`], with the meanings that the operator has configured in `table`. An attribute that matches
+    /// a row loses its built-in meaning. An unusable attribute never fails the call: it is listed in `problems`.
     #[must_use]
     pub fn read_with(attributes: &Attributes, table: &[Mapping]) -> Self {
         let (configured, problems, attributes) = read_configured(attributes, table);
+        // The reader collects the problems, and remembers which attributes have been read.
         let mut reader = Reader::new(&attributes);
         reader.problems = problems;
         let r = &mut reader;
@@ -191,12 +193,14 @@ impl Accept {
         let accept = Self {
             username: r.one(attr::USER_NAME),
             address: r.one_with(attr::FRAMED_IP_ADDRESS, framed_ip).unwrap_or_default(),
+            // The pool's name can come from several vendors' attributes, which `Limits::read` has looked up.
             pool: limits.pool.take(),
             addresses_v6: r.all(attr::FRAMED_IPV6_ADDRESS),
             address_v6_pool: r.one(attr::STATEFUL_IPV6_ADDRESS_POOL),
             link_prefixes: r.all(attr::FRAMED_IPV6_PREFIX),
             link_prefix_pool: r.one(attr::FRAMED_IPV6_POOL),
             delegated_prefixes: r.all(attr::DELEGATED_IPV6_PREFIX),
+            // Both attributes are read even if the first is present, so that the second is not reported as unread.
             delegated_prefix_pool: r
                 .one(attr::DELEGATED_IPV6_PREFIX_POOL)
                 .or(r.one(attr::MIKROTIK_DELEGATED_IPV6_POOL)),
@@ -212,6 +216,8 @@ impl Accept {
             problems: vec![],
         };
 
+        // A valid Mikrotik-Rate-Limit is reported too if it probably lacks its unit, or sets a priority, which has no
+        // effect.
         crate::rates::report_mikrotik_warnings(r);
         // Every attribute that nothing has read is reported, except the harmless ones.
         r.report_unread(|id, _| IGNORED.contains(&id));

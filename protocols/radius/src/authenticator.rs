@@ -92,6 +92,7 @@ fn sign(
     if !is_accounting {
         all.push_raw(attr::MESSAGE_AUTHENTICATOR, &ZEROS);
     }
+    // A Message-Authenticator among the caller's attributes is dropped, because a packet may have only one.
     for (id, value) in attributes.iter().filter(|(id, _)| *id != attr::MESSAGE_AUTHENTICATOR) {
         all.push_raw(id, value);
     }
@@ -159,7 +160,9 @@ fn check_authenticator(
 }
 
 /// Checks the Message-Authenticator, which the sender computed with `seed` in the authenticator field and zeros in the
-/// attribute's own value. A packet without the attribute passes unless `require_ma` is set.
+/// attribute's own value. A packet without the attribute passes unless `require_ma` is set. Callers set it where the
+/// authenticator field is not enough: that of an Access-Request is only random, and the MD5 in a response to one can be
+/// forged (CVE-2024-3596). `octets` is a whole packet without padding.
 fn check_message_authenticator(
     octets: &[u8],
     seed: &[u8],
@@ -184,6 +187,7 @@ fn check_message_authenticator(
         return if require_ma { Err(DropReason::NoMessageAuthenticator) } else { Ok(()) };
     };
 
+    // The value must be the 16 octets of an HMAC-MD5. `CtOutput` compares it in constant time.
     let have = <Authenticator>::try_from(&octets[from..to])
         .map_err(|_| DropReason::BadMessageAuthenticator)?;
     let parts = [&octets[..4], seed, &octets[HEADER_OCTETS..from], &ZEROS, &octets[to..]];

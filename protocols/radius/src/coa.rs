@@ -19,7 +19,7 @@ pub const CACHE_MAX: usize = 16_384;
 /// Duplicate detection window for requests without an Event-Timestamp. RFC 5080 §2.2.2.
 const DUPLICATE_WINDOW: Duration = Duration::from_secs(30);
 
-/// Maximum number of requests in progress.
+/// Maximum number of requests in progress. It bounds the work that a flood of requests can queue.
 pub const IN_PROGRESS_MAX: usize = 1024;
 
 /// A dynamic authorisation client that may send requests.
@@ -311,11 +311,13 @@ impl Server {
             && (has_timestamp || now.since(entry.seen_at) <= DUPLICATE_WINDOW)
         {
             return match &entry.state {
+                // The response to the first copy is still to come, and answers this copy too.
                 State::InProgress { .. } => Err(DropReason::InProgress),
                 State::Answered(signed) => Ok(Action::Reply { to: from, payload: signed.clone()? }),
             };
         }
 
+        // Neither of these two drops is cached, so the client's retransmission is judged again.
         check_time(attributes, wall, cfg)?;
         if self.in_progress >= IN_PROGRESS_MAX {
             return Err(DropReason::Busy);
@@ -469,7 +471,9 @@ fn read_command(code: Code, attributes: &Attributes, cfg: &Config) -> Result<Com
     // A CoA-Request with Cisco's logoff command is treated like a Disconnect-Request.
     let is_disconnect = code == Code::DisconnectRequest
         || attributes.iter().any(|(id, octets)| is_logoff(id, octets));
+    // The logoff command has been understood, and must not count as an unsupported attribute below.
     let attributes = &attributes.filtered(|id, octets| !is_logoff(id, octets));
+    // Attributes to which the operator has given a meaning are read first, and are exempt from the check for support.
     let (configured, problems, attributes) = read_configured(attributes, &cfg.table);
     let mut reader = Reader::new(&attributes);
     reader.problems = problems;
@@ -490,13 +494,16 @@ fn read_command(code: Code, attributes: &Attributes, cfg: &Config) -> Result<Com
     let selector = Selector::read(&mut reader);
     let limits =
         if is_disconnect { Limits::default() } else { Limits::read(&mut reader, configured) };
-    // A single attribute that cannot be applied rejects the whole request.
+    // A single attribute that cannot be applied rejects the whole request. `NoEffect` is a value that has no meaning
+    // here; every other problem is a bad value of a supported attribute.
     if reader.problems.iter().any(|problem| problem.why == BadValue::NoEffect) {
         return Err(ErrorCause::UnsupportedAttribute);
     }
     if !reader.problems.is_empty() {
         return Err(ErrorCause::InvalidAttributeValue);
     }
+    // A request that identifies no session could hit any subscriber. An ACK for a CoA without a change would claim that
+    // something was applied.
     let changes_nothing = !is_disconnect && limits == Limits::default();
     if selector.is_ambiguous() || changes_nothing {
         return Err(ErrorCause::MissingAttribute);

@@ -2,6 +2,9 @@
 //!
 //! A request is queued, sent to the first live server, retransmitted there, and then sent to the next server. It ends
 //! in exactly one [`Action::Answered`] or [`Action::GaveUp`], unless it is cancelled or replaced.
+//!
+//! A *flight* is a request's stay at one server. A *slot* is one identifier on one source socket; it remembers what it
+//! was last used for, so that a response can be matched or its drop explained.
 
 use crate::answer::Answer;
 use crate::attributes::Attributes;
@@ -311,16 +314,19 @@ impl Client {
     /// Handles a request that timed out, in flight or in the queue.
     fn on_timeout(&mut self, token: Token, now: Tick, out: &mut Vec<Action>) {
         let Some(pending) = self.open.get_mut(&token) else { return };
+        // A queued request has only one timer, `give_up_at`. If no server has timed out on it, it was never sent.
         let Some(flight) = &pending.flight else {
             let why = if pending.tried == 0 { GiveUp::NeverSent } else { GiveUp::NoAnswer };
             return self.give_up(token, why, out);
         };
         let server = flight.server;
+        // This counts the timeout against the server, and returns true if the server has thereby become dead.
         if self.peers[server].health.on_no_response(flight.sent_at, now, &self.cfg) {
             out.push(Action::ServerDown(self.cfg.servers[server].address));
         }
 
-        // A request leaves a dead server before it has used up its attempts there, but only if another server is left.
+        // A request leaves a dead server before it has used up its attempts there, so that it does not wait for
+        // timeouts that are all but certain. It stays if no other server is left.
         let tried = pending.tried | 1 << server;
         let has_next = choose(&self.peers, tried).is_some();
         let fails_over_early = has_next && self.peers[server].health.is_down();
@@ -375,6 +381,7 @@ impl Client {
         let found = peer.identifiers.find(socket, packet.id);
         let (slot, found) = found.ok_or(DropReason::UnknownId(packet.id))?;
         match found {
+            // The first three cases are all dropped. They differ only in the reason that is counted.
             SlotState::Never => return Err(DropReason::UnknownId(packet.id)),
             SlotState::Answered => return Err(DropReason::Duplicate(packet.id)),
             SlotState::Abandoned => return Err(DropReason::Late(packet.id)),

@@ -1,4 +1,9 @@
 //! Parses a session's rates, plan, quota, timers and filters from RADIUS attributes.
+//!
+//! Many attributes only carry a name, which the operator's configuration defines. A *plan* is a tariff, and a session
+//! has one. A *filter* is a firewall alias, or a name that restricts the session to the walled garden. A *service* is a
+//! plan's name with parameters, such as `internet(50M,10M)`. An *additive* service, such as a speed boost, applies
+//! beside the session's plan. A *policy* is Juniper's or Cisco's name of a plan for one direction.
 
 use crate::attributes::{AttributeId, Reader};
 use crate::dictionary::attr;
@@ -93,6 +98,7 @@ impl Limits {
             } else if is_plan(&name) {
                 self.plans.push((attr::FILTER_ID, name));
             } else if let Some(rate) = rates::filter_id(&name) {
+                // A rate attribute takes precedence: `or` fills only the directions that are still unset.
                 self.rate = self.rate.or(rate);
             } else {
                 filters.push((attr::FILTER_ID, name));
@@ -102,6 +108,7 @@ impl Limits {
 
         self.policy_names_as_rates(is_plan);
         let unused_plans = self.select_plan(is_plan);
+        // An unknown upload plan is not applied. Its name was in `plans` too, and is reported from there.
         self.upload_plan.take_if(|name| !is_plan(name));
 
         let mut problems = Vec::new();
@@ -207,10 +214,12 @@ impl Limits {
                 continue;
             }
             // A service becomes active only as the session's plan, or as an additive service beside that plan.
+            // `resolve` has already reported any other service.
             if !service.is_additive && self.plan() != Some(service.name()) {
                 continue;
             }
 
+            // The plan's configuration says what each parameter means, by position. A meaning is a rate or `Ignore`.
             let parameter_meanings = meanings(service.name());
             let mut rate = RateLimit::default();
             for (at, text) in service.parameters().enumerate() {

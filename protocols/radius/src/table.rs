@@ -2,6 +2,10 @@
 //!
 //! A configured row takes its attribute away from all built-in meanings. Rate attributes with a vendor's own syntax are
 //! parsed in `rates.rs`.
+//!
+//! A *plan* is a tariff from the operator's configuration. A message may name several, so `Limits::plans` only collects
+//! candidates, of which `Limits::resolve` later selects the first that exists. A *service* is a plan's name with
+//! parameters, such as `internet(50M,10M)`.
 
 use crate::attributes::{AttributeId, Attributes, Reader, Value as _};
 use crate::dictionary::{ValueType, attr, definition, describe, vendor};
@@ -227,7 +231,8 @@ impl Mapping {
         problems
     }
 
-    /// Stores one value in `limits` by the row's meaning. Where `limits` holds a single value, the first one stays.
+    /// Stores one value in `limits` by the row's meaning. Where `limits` holds a single value, the first one stays, so
+    /// configured rows, which are read first, take precedence over built-in ones.
     fn read(&self, octets: &[u8], limits: &mut Limits) -> Result<(), BadValue> {
         let DhcpSettings { gateway, prefix_len, lease_s } = &mut limits.dhcp;
         match self.meaning {
@@ -238,13 +243,14 @@ impl Mapping {
             Meaning::Plan if self.attribute != attr::ERX_SERVICE_ACTIVATE => {
                 limits.plans.push((self.attribute, self.name(octets)?));
             }
-            // The upload plan is also a candidate for the session's plan.
+            // The upload plan is also a candidate for the session's plan, in case no other attribute names one.
             Meaning::UploadPlan => {
                 limits.plans.push((self.attribute, self.name(octets)?));
                 limits.upload_plan.get_or_insert(self.name(octets)?);
             }
             // A service's name is a candidate for the session's plan.
             Meaning::Plan | Meaning::Activate => {
+                // The service's accounting records must name it in the attributes of the same vendor.
                 let is_cisco = self.attribute.vendor == vendor::CISCO;
                 let service =
                     Service { text: String::read(octets)?, is_cisco, ..Service::default() };
@@ -267,7 +273,8 @@ impl Mapping {
                 gateway.get_or_insert(address(octets)?);
             }
             Meaning::Netmask => {
-                // Servers send a host mask out of habit, so a /32 is ignored.
+                // Servers send a host mask out of habit. It would leave a DHCP client without a subnet, so a /32 is
+                // ignored.
                 let len = mask_len(octets)?;
                 if len < 32 {
                     prefix_len.get_or_insert(len);

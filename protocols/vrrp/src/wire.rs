@@ -80,14 +80,17 @@ impl Advert {
             return Err(WireError::Type(h[0] & 0x0f));
         }
         let count = usize::from(h[3]);
+        // An advert must list at least one address. RFC 9568 §5.2.5.
         if count == 0 {
             return Err(WireError::NoAddress);
         }
+        // The message has no field for the address family, which is that of the IP header.
         let address_octets = if src.is_ipv4() { 4 } else { 16 };
         let need = HEADER_OCTETS + count * address_octets;
         let octets =
             rest.get(..count * address_octets).ok_or(WireError::Truncated { have, need })?;
         let form = verify(payload, src, dst)?;
+        // The upper four bits are reserved, and are ignored.
         let max_advert_interval_cs = u16::from_be_bytes([h[4], h[5]]) & ADVERT_INTERVAL_CS_MAX;
         // An interval of 0 would make backups take over at once.
         if max_advert_interval_cs == 0 {

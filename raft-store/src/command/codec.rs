@@ -1,4 +1,8 @@
 //! Protobuf conversions for commands and log entries.
+//!
+//! The encoding is stored in the Raft log, so it can only be extended. The *cluster level* is the version of this
+//! format that every member supports. Protobuf skips unknown fields silently, but an unknown `Kind` leaves `kind` empty
+//! and is detected. `Field::read` takes a field's name only for its error message.
 
 mod replies;
 
@@ -103,6 +107,7 @@ impl From<&Command> for proto::Command {
             Command::RemoveSubscriber(username) => Kind::RemoveSubscriber(username.clone()),
             Command::PutApiUser(user) => Kind::PutApiUser(user.into()),
             Command::RemoveApiUser(username) => Kind::RemoveApiUser(username.clone()),
+            // `Acquire` and `Place` share one message, whose `reason` only `Place` uses.
             Command::Acquire { group, node, epoch } => Kind::Acquire(proto::Acquire {
                 group: group.0,
                 node: node.0,
@@ -177,6 +182,8 @@ impl TryFrom<proto::Command> for Command {
     type Error = CommandError;
 
     fn try_from(command: proto::Command) -> Result<Self, CommandError> {
+        // An empty `kind` is a command of a newer build. Skipping it would make this node's state differ from the
+        // others'.
         let kind = command.kind.ok_or(CommandError::UnknownVariant("command"))?;
         Ok(match kind {
             Kind::Bootstrap(bootstrap) => Self::Bootstrap(Box::new(bootstrap.try_into()?)),

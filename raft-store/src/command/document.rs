@@ -1,4 +1,8 @@
 //! Document operations and their protobuf conversions.
+//!
+//! A *document* is an opaque value, by convention JSON, under a key in a collection of the replicated state. Its
+//! *revision* is the index of the Raft log entry that last changed it. `apply` is the function that executes an entry
+//! on every node.
 
 use super::field::{Field, required};
 use super::proto::{self, document_op, expect};
@@ -285,6 +289,7 @@ impl TryFrom<proto::DocumentOp> for DocumentOp {
     type Error = CommandError;
 
     fn try_from(op: proto::DocumentOp) -> Result<Self, CommandError> {
+        // Protobuf leaves `kind` empty for an operation of a newer build. The strings below name fields in errors.
         let kind = op.kind.ok_or(CommandError::UnknownVariant("document_op"))?;
         Ok(match kind {
             document_op::Kind::Put(put) => Self::Put {

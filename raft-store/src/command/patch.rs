@@ -67,13 +67,14 @@ impl Part {
     /// Computes the delta that turns `old` into `new`.
     ///
     /// JSON is compared token by token, so values that appear in the same order in both are kept. If both inputs are
-    /// UTF-8, no insertion splits a character.
+    /// UTF-8, no insertion splits a character, because tokens end at ASCII bytes.
     #[must_use]
     pub fn between(old: &[u8], new: &[u8]) -> Vec<Self> {
         // Most edits are local, so strip the common prefix and suffix before diffing. Both are shortened to whole
         // tokens.
         let front = common_prefix(old, new);
         let front = new[..front].iter().rposition(ends_token).map_or(0, |last| last + 1);
+        // The suffix is sought only after the prefix, so that the two cannot overlap.
         let back = common_suffix(&old[front..], &new[front..]);
         let tail = &new[new.len() - back..];
         let back = tail.iter().position(ends_token).map_or(0, |first| back - first - 1);
@@ -99,6 +100,7 @@ impl Part {
             parts.push(Self::Insert(new_middle[added].to_vec()));
         }
         parts.push(Self::Keep { from: kept_to, len: old.len() - kept_to });
+        // A hunk that only removes, or that is at either end of the document, has left an empty part.
         parts.retain(|part| part.size() > 0);
         parts
     }

@@ -56,7 +56,8 @@ impl Model {
         self.entries.last_key_value().map(|(i, t)| Position { term: *t, index: *i }).or(self.purged)
     }
 
-    /// Generates and applies the `n`th operation, deterministically.
+    /// Generates and applies the `n`th operation. It depends only on `n` and the earlier operations, so that the next
+    /// boot can compute what the store should hold. Most operations are appends of one to three entries.
     fn step(&mut self, n: u64) -> Step {
         let chance = crc32c::crc32c(&n.to_le_bytes());
         let next = self.last().map_or(0, |p| p.index + 1);
@@ -68,10 +69,12 @@ impl Model {
                 Step::Vote(vote)
             }
             4..=6 => {
+                // Remove up to three entries from the end, as a new leader would, but none that is already purged.
                 let first = self.purged.map_or(0, |p| p.index + 1);
                 self.entries.retain(|i, _| *i < first.max(next.saturating_sub(3)));
                 Step::Truncate(self.last())
             }
+            // A purge removes the oldest 201 entries. While the log is too short to keep a tail, this is an append.
             7..=8 if self.entries.len() > 300 => {
                 let (index, term) = self.entries.iter().nth(200).map(|(i, t)| (*i, *t)).unwrap();
                 self.entries.retain(|i, _| *i > index);
@@ -129,10 +132,13 @@ fn check(dir: &Path, acknowledged: u64) -> (Opened, Model, u64) {
     );
 }
 
-/// Guest side of the tests below: checks the store against `ACKNOWLEDGED`, then writes until it is killed.
+/// Guest side of the tests below: checks the store against `ACKNOWLEDGED`, then writes until it is killed. That
+/// variable is the number of operations that earlier boots have acknowledged. The host reads the printed lines.
 #[tokio::test]
 async fn guest() {
+    // Without the variable, this is an ordinary test run on the host.
     let Ok(acknowledged) = std::env::var("ACKNOWLEDGED") else { return };
+    // The test of the sled engine has a scenario of its own.
     if std::env::var_os("SLED").is_some() {
         return restart_sled();
     }
@@ -143,6 +149,7 @@ async fn guest() {
     let (_writer, handle) = Writer::start(opened, Arc::new(Counters::default()), failed).unwrap();
     let refused = Arc::new(AtomicU64::new(0));
     for n in begin.. {
+        // On a full or read-only disk nobody kills the guest. It ends once the writer has kept refusing operations.
         if refused.load(Ordering::Relaxed) > 100 {
             break;
         }

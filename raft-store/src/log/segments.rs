@@ -205,13 +205,16 @@ impl State {
         Ok(segment)
     }
 
-    /// Applies a record of segment `file` to the index. Its body starts at `offset`. Returns `None` if it is malformed.
+    /// Applies a record of segment `file` to the index. Its body starts at `offset`. Returns `None` if it is malformed
+    /// or has an unknown kind or version. The caller has verified the checksum or has just written the record, so
+    /// `None` never means a torn write.
     fn replay(&mut self, file: u64, kind: u8, mut body: &[u8], offset: u64) -> Option<()> {
         let body_len = body.len();
         if kind == Kind::Entries as u8 {
             while !body.is_empty() {
                 let index = decode_index(take(&mut body, 8)?)?;
                 let length = take_length(&mut body)?;
+                // The index keeps only the frame's place in the file; `range` reads the frame when it is needed.
                 let location = Location {
                     file,
                     offset: offset + u64::try_from(body_len - body.len()).ok()?,
@@ -323,7 +326,8 @@ impl SegmentEngine {
         };
         let rolled = engine.roll_if_needed(&mut engine.lock());
         engine.publish_size(&engine.lock());
-        // A node with a full disk must start, for its lease vote. The first write tries again.
+        // A node with a full disk must start: it also votes on the quorum lease, which lets another node keep
+        // forwarding and needs no disk. The first write tries again to start the segment.
         if let Err(e) = rolled
             && e.kind() != io::ErrorKind::StorageFull
         {

@@ -105,6 +105,7 @@ impl SledEngine {
             // sled's recovery writes a durable index of all that it can read, including what a killed process left in
             // the page cache. If a power failure then took that away, sled would refuse to open.
             Ok(main) => {
+                // So everything is synced first. The directory of the blobs may not exist yet.
                 if let Err(e) = blobs.sync()
                     && e.kind() != io::ErrorKind::NotFound
                 {
@@ -133,6 +134,7 @@ impl SledEngine {
         match opened {
             Ok(result) => result.map_err(to_io_error),
             Err(panic) => {
+                // A panic is reported as `InvalidData`, which the caller takes for a corrupt log.
                 let text = panic
                     .downcast_ref::<String>()
                     .cloned()

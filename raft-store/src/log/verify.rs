@@ -1,4 +1,7 @@
 //! Opens a log and verifies every entry, the vote and the mark file.
+//!
+//! The *mark file* records, outside the engine, the last entry and vote that this node has acknowledged, so that a log
+//! that has lost its tail is detected. Entries are *purged* from the front of the log once a snapshot covers them.
 
 use super::frame::{self, FrameError};
 use super::mark::{Mark, MarkFile};
@@ -116,7 +119,9 @@ fn check_owner(
     }
 }
 
-/// Verifies every entry. Returns the last position and the indexes of the membership entries.
+/// Verifies every entry. Returns the last position, or `None` without entries, and the indexes of the membership
+/// entries. The quorum lease voter must know the newest membership in the log, even before Raft has applied it. The
+/// caller has removed all entries up to `purged`, so the first entry must be the one after it, or entry 0.
 fn scan(
     engine: &dyn LogEngine,
     purged: Option<Position>,

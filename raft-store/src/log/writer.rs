@@ -3,6 +3,10 @@
 //! It implements group commit: it drains the queue, writes everything, flushes once, and then runs the callbacks.
 //! Votes, appends, truncations and purges share one queue because Raft needs them in order. After a failed write or
 //! flush the disk contents cannot be trusted, so the thread reports the error once and fails all later operations.
+//!
+//! The *mark* is the last acknowledged entry and vote. It is kept in a file outside the engine, so that the next start
+//! detects a log that has lost its tail. A *purge* drops old entries that a snapshot covers; they are removed from the
+//! engine in small steps between the batches.
 
 use super::mark::{Mark, MarkFile};
 use super::verify::{
@@ -162,6 +166,8 @@ impl State {
             }
 
             let mut callbacks = Vec::with_capacity(batch.len());
+            // The disk's health report shows how long a write has been unfinished, and takes its latency only from
+            // batches that were flushed.
             self.counters.disk.begin(Instant::now());
             // The engine may panic on a failing disk. Treat that like an I/O error.
             let written = AssertUnwindSafe(async {
@@ -238,6 +244,7 @@ impl State {
                 Op::Committed(Some(p)) => {
                     outcome.and_then(|()| self.engine.meta_put(KEY_COMMITTED, &encode_position(p)))
                 }
+                // Nothing is known to be committed, so there is no hint to store.
                 Op::Committed(None) => outcome,
                 Op::Probe => {
                     probed = true;
@@ -262,17 +269,20 @@ impl State {
         // waits for the next flush.
         let flush = probed || !callbacks.is_empty();
         if flush {
+            // Only a simulation plants this bug, to prove that its checks find it.
             if Bug::AckBeforeSync.is_planted() {
                 for done in callbacks.drain(..) {
                     done(Ok(()));
                 }
             }
             let start = Instant::now();
+            // This waits only in a simulation, whose disk does not block.
             platform::disk_latency().await;
             self.engine.flush()?;
             self.counters.flush.record(start.elapsed());
             add(&self.counters.flushes, 1);
-            // Here the mark is synced only for a vote. A mark that lags behind the appends is still a valid lower bound.
+            // The mark follows the flush, so that it is never ahead of the disk. It is synced only for a vote, which
+            // spares appends a second sync. A mark that lags behind the appends is still a valid lower bound.
             self.write_mark(voted)?;
         }
         Ok(flush)

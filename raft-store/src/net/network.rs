@@ -1,4 +1,7 @@
 //! Client side of the Raft transport: implements openraft's network traits.
+//!
+//! A *lane* is a traffic class with its own connection, so that votes and heartbeats never queue behind entries or
+//! snapshots. A peer may be reachable over several network *paths*, of which one is selected at a time.
 
 use super::KEY_REMOVED;
 use super::peers::{Client, Lane, Peers, within};
@@ -170,6 +173,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             let sent = Instant::now();
             // Cannot fail: the channel is empty.
             drop(requests.try_send(first.into()));
+            // The call may have to connect first, so its timeout covers both the connection and an append.
             let call = client.append(ReceiverStream::new(outgoing));
             let replies = tokio::select! {
                 replies = within(timeouts.connect + timeouts.append_timeout, call) => {
@@ -189,7 +193,8 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             let stream = futures::stream::unfold(Some(pipeline), |pipeline| async move {
                 let mut pipeline = pipeline?;
                 let item = pipeline.next().await?;
-                // A transport error, a conflict or a higher vote is the last item of the stream.
+                // A transport error, a conflict or a higher vote is the last item of the stream, because the requests
+                // behind it assume that this one was appended.
                 let was_appended = matches!(item, Ok(Ok(_)));
                 let remaining = if was_appended { Some(pipeline) } else { None };
                 Some((item, remaining))
@@ -267,7 +272,9 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
 /// openraft's request stream is polled here rather than by the HTTP client. It holds a lock for its whole lifetime, so
 /// it must be dropped together with the response stream.
 struct Pipeline<S> {
+    /// `None` once openraft has no further requests.
     input: Option<S>,
+    /// Dropped together with `input`, which ends the request stream to the peer.
     requests: Option<mpsc::Sender<proto::AppendRequest>>,
     replies: Streaming<proto::AppendReply>,
     /// Send times of the requests that await a response.
@@ -284,7 +291,7 @@ where
     /// Sends requests until the next response arrives. Returns `None` once the input and the responses have ended.
     async fn next(&mut self) -> Option<AppendItem> {
         loop {
-            // Responses come in order, so the oldest request is the first to time out.
+            // Responses come in order, so the oldest request is the first to time out. An idle stream has no timeout.
             let due = self.in_flight.front().map(|sent| *sent + self.reply_timeout);
             let overdue = async {
                 match due {
@@ -292,6 +299,7 @@ where
                     None => std::future::pending().await,
                 }
             };
+            // At the limit no further request is taken, so that entries for a slow peer do not pile up in memory.
             let has_capacity = self.in_flight.len() < APPENDS_IN_FLIGHT_MAX;
             let request = async {
                 match self.input.as_mut() {
@@ -300,6 +308,7 @@ where
                 }
             };
 
+            // The order matters: a response that has arrived wins over its timeout.
             tokio::select! {
                 biased;
                 () = self.superseded.cancelled() => return Some(Err(path_changed())),

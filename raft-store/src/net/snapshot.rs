@@ -1,4 +1,9 @@
 //! Resumable snapshot transfer in checksummed frames.
+//!
+//! Each snapshot file is encrypted with a key of its own. The body travels unchanged, and the key with it over the
+//! cluster's mutual TLS. The receiver stores the key in the file's *prefix*, encrypted with its own node key. Lengths
+//! and offsets refer to the body. A *vote* is openraft's term and leader: the sender's lets the receiver reject a
+//! deposed leader, and the receiver's shows the sender a newer term.
 
 use super::peers::{Client, within};
 use crate::metrics::{Counters, add};
@@ -44,11 +49,13 @@ pub(super) async fn send(
         length: handle.length,
         digest: handle.digest.to_vec(),
     };
-    // Resume after the bytes that the peer has from an earlier attempt.
+    // Resume after the bytes that the peer has from an earlier attempt. More than the whole file cannot be a part of
+    // it.
     let have = within(FRAME_STALL, client.probe_snapshot(file.clone())).await?.have;
     let mut offset = if have <= handle.length { have } else { 0 };
 
     let (frames, outgoing) = mpsc::channel(FRAMES_AHEAD);
+    // The call runs in its own task, because it must drain the channel while the loop below fills it.
     let mut receiver = client.clone();
     let call = tokio::spawn(async move {
         receiver.snapshot(ReceiverStream::new(outgoing)).await.map(tonic::Response::into_inner)
@@ -140,7 +147,8 @@ pub(super) struct Received {
     pub(super) handle: SnapshotHandle,
 }
 
-/// Receives the frames of a snapshot and verifies the complete file.
+/// Receives the frames of a snapshot and verifies the complete file. `check_vote` refuses a vote that is not the
+/// authenticated sender's own, before anything is stored. The caller allows only one transfer at a time.
 pub(super) async fn receive(
     dir: &Arc<SnapshotDir>,
     mut frames: Streaming<proto::SnapshotFrame>,
@@ -168,6 +176,7 @@ pub(super) async fn receive(
         have = store_frame(dir, &path, frame, have, file.length).await?;
     }
     if have != file.length {
+        // The sender has stopped early. The partial file stays, so that the next attempt resumes it.
         return Err(Status::aborted(format!("{have} of {} bytes arrived", file.length)));
     }
 

@@ -45,6 +45,8 @@ impl Published {
     /// # Errors
     /// The reason for the refusal. If a quorum has accepted the entry, this build is too old and the store fails.
     pub(crate) fn admit(&self, request: &AppendEntriesRequest<TypeConfig>) -> Result<(), String> {
+        // This refuses a leader that has committed other entries than this node has applied, which can happen after
+        // members' disks were reverted.
         self.check_history(request)?;
         let undecodable = request.entries.iter().find_map(|entry| match &entry.payload {
             EntryPayload::Normal(payload) => {
@@ -57,12 +59,15 @@ impl Published {
         let mut refused = self.refused_term.lock().unwrap_or_else(PoisonError::into_inner);
         let is_refused = *refused == Some(leader.term);
         if let Some((revision, error)) = undecodable {
+            // Followers accept only what they can decode. So if the entry is committed, other nodes understand it: the
+            // fault is this build's and not the leader's, and an election would not help.
             let is_committed = request.leader_commit.is_some_and(|id| id.index >= revision);
             if is_committed {
                 let what = format!("entry {revision} cannot be decoded by this build: {error}");
                 return Err(self.too_old(&what).to_string());
             }
-            // Log the refusal only once for each term.
+            // Remember the term, so that this leader's later requests are refused too and the refusal is logged once. A
+            // delayed request of an older leader must not replace a newer term.
             if *refused < Some(leader.term) {
                 *refused = Some(leader.term);
                 tracing::error!(

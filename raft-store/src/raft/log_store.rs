@@ -191,11 +191,13 @@ impl LogStore {
             .map_err(|_| io::Error::new(io::ErrorKind::BrokenPipe, "the log writer has stopped"))?
     }
 
-    /// Reads `start..end`, stopping early once the payload exceeds `bytes_max`.
+    /// Reads `start..end`, stopping early once the payload exceeds `bytes_max`, which bounds the size of an append
+    /// request.
     async fn read(&self, start: u64, end: u64, bytes_max: usize) -> io::Result<Vec<LogEntry>> {
         let (cache_first, mut cached) = {
             let shared = self.lock();
             let start = start.max(shared.purged.map_or(0, |p| p.index + 1));
+            // Only written entries are evicted, so with an empty cache the engine has everything.
             let first = shared.cache.first().unwrap_or(u64::MAX);
             (first, shared.cache.range(start, end).cloned().collect::<Vec<_>>())
         };
@@ -223,17 +225,18 @@ impl LogStore {
             }
             fitting += 1;
         }
-        // The first entry is returned even if it alone exceeds the limit.
+        // The first entry is returned even if it alone exceeds the limit. Otherwise replication could never pass it.
         out.truncate(fitting.max(1));
         Ok(out)
     }
 
-    /// Reads `start..end` from the engine. A sequential read also prefetches entries up to `cached`.
+    /// Reads `start..end` from the engine. A sequential read also prefetches entries up to `cache_first`, the index at
+    /// which the cache begins.
     async fn read_uncached(
         &self,
         start: u64,
         end: u64,
-        cached: u64,
+        cache_first: u64,
         bytes_max: usize,
     ) -> io::Result<Vec<LogEntry>> {
         let generation = {
@@ -251,7 +254,7 @@ impl LogStore {
             let is_sequential = end - start >= SEQUENTIAL_MIN
                 && wanted.last().is_some_and(|e| e.log_id.index + 1 == end);
             let more = if is_sequential {
-                read_engine(engine.as_ref(), end, cached, READ_AHEAD_BYTES_MAX)?
+                read_engine(engine.as_ref(), end, cache_first, READ_AHEAD_BYTES_MAX)?
             } else {
                 Vec::new()
             };
@@ -259,6 +262,8 @@ impl LogStore {
         });
         let (wanted, more) = read.await.map_err(io::Error::other)??;
         if !more.is_empty() {
+            // The lock was not held during the read. `keep` drops the entries if the log was truncated or purged
+            // meanwhile.
             self.lock().read_ahead.keep(more, generation);
         }
         Ok(wanted)

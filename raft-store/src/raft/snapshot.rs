@@ -207,7 +207,12 @@ pub(crate) struct SnapshotDir {
 }
 
 impl SnapshotDir {
-    /// Opens the directory and loads the newest valid snapshot. Corrupt ones are renamed with [`DAMAGED_SUFFIX`].
+    /// Opens the directory and loads the newest valid snapshot. Corrupt ones are renamed with [`DAMAGED_SUFFIX`], so
+    /// that they no longer count among the snapshots that are kept.
+    ///
+    /// The caller has already opened the log, which refuses a wrong key and another cluster's store. So a file that
+    /// does not decrypt or names another cluster is itself at fault. Finding no snapshot is not an error here: the
+    /// caller checks that the snapshot and the log leave no gap.
     pub(crate) fn open(dir: PathBuf, cluster: ClusterId, vault: Arc<Vault>) -> io::Result<Self> {
         crate::files::create_dir(&dir)?;
         for path in fs::list(&dir)? {
@@ -232,7 +237,8 @@ impl SnapshotDir {
             match checked {
                 Ok((contents, handle)) => {
                     let meta = contents.meta;
-                    // A snapshot of a newer build is not corrupt. Installing it reports the error.
+                    // `state` is an error if a newer build wrote a state that this build cannot use. The file is not
+                    // corrupt, so it still becomes the current snapshot. Installing it reports the error.
                     if let Ok(state) = contents.state {
                         let loaded = Loaded { meta: meta.clone(), state };
                         *this.loaded.lock().unwrap_or_else(PoisonError::into_inner) = Some(loaded);
@@ -240,7 +246,8 @@ impl SnapshotDir {
                     this.set_current(&meta, &handle);
                     break;
                 }
-                // A file in another build's format is not corrupt either, and must not be renamed.
+                // A file in another build's format is not corrupt either. It keeps its name, so that the build that
+                // wrote it can still start from it.
                 Err(SnapshotError::Version(v)) => {
                     return Err(SnapshotError::Version(v).into());
                 }

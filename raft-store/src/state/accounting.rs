@@ -3,6 +3,14 @@
 //! `apply` creates the records in the same entries that start and end sessions, so a node failure cannot separate a
 //! session from its record. One node at a time sends them to the servers, and an
 //! [`AccountingUpdate`](crate::AccountingUpdate) removes them.
+//!
+//! Traffic counters live in the data nodes' kernels, not in the Raft log. So a Stop is queued without them, and a later
+//! update supplies them. A *service* is a tariff or add-on within a session that has records of its own. A *checkpoint*
+//! is a running session's counters, stored so that they survive the loss of every node's memory.
+//!
+//! The *cluster level* is the version of the replicated format. Every node must reach the same state from the same log,
+//! also from entries that an older release applied, so the behaviour of lower levels stays behind tests of
+//! `self.level`.
 
 use super::apply::Effects;
 use super::config::invalid;
@@ -277,12 +285,14 @@ impl State {
     /// already.
     pub(super) fn account(&mut self, update: &AccountingUpdate) -> Result<(), Refusal> {
         let AccountingUpdate { delivered, counted, day, checkpoints } = update;
+        // The limit bounds the size of one log entry and the time to apply it. Senders split their updates to fit.
         if delivered.len() + counted.len() + checkpoints.len() > AccountingUpdate::KEYS_MAX {
             let max = AccountingUpdate::KEYS_MAX;
             return invalid(format!("an update has at most {max} records"));
         }
 
         for (key, usage) in counted {
+            // Only the first report for a Stop counts, so that no traffic is booked twice.
             let Some(record) = self.accounting.count(key, *usage) else { continue };
             // The Stops of the services carry the session's final counters, so they are queued only now.
             self.queue_services(&record, record.session.policy.service_accounts.clone());
@@ -293,6 +303,7 @@ impl State {
             }
             self.accounting.final_usage.insert(*key, *usage);
             evict_oldest(&mut self.accounting.final_usage, FINAL_USAGE_MAX);
+            // Book the traffic in the subscriber's daily usage and in the history of ended sessions.
             self.count_ended(&record, *usage, *day);
             self.past_sessions.count(record.session.account(), (key.at, key.session), *usage);
 
@@ -306,6 +317,7 @@ impl State {
             self.accounting.remove(key);
         }
         self.store_checkpoints(checkpoints);
+        // Daily usage that is too old is removed a little at a time, with each update.
         self.age_usage();
         Ok(())
     }

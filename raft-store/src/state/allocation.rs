@@ -1,4 +1,11 @@
 //! Allocation of IPv4 addresses and CGNAT port blocks for new sessions.
+//!
+//! A *customer* (`Subscriber`) is a stored account, which may have a fixed address or name a pool. A *plan* is a
+//! tariff, which may name pools too. A *port block* is a session's range of ports on a public CGNAT address.
+//!
+//! The *cluster level* is the version of the replicated format. Every node must reach the same state from the same log,
+//! also from entries that an older release applied, so the behaviour of lower levels stays behind tests of
+//! `self.level`.
 
 use super::State;
 use super::pool::PoolState;
@@ -49,11 +56,14 @@ impl State {
         &self,
         request: &AddressRequest<'_>,
     ) -> Result<(Arc<model::Pool>, Ipv4Addr), Refusal> {
+        // The candidates, in the order of use: the required pool or those that select this subscriber, each followed by
+        // the pools that continue it.
         let scope = (request.group, request.service);
         let pools = self.pools_for(scope, request.pool, request.selection);
         let pools: Vec<&PoolState> =
             pools.iter().filter_map(|pool| self.pools.get(&pool.name)).collect();
 
+        // A required address has no substitute: the session gets that address or is refused.
         if let Some(address) = request.address {
             let pool = self.pool_of_fixed(request, &pools, address)?;
             return if self.is_assignable(request, address) {
@@ -83,6 +93,8 @@ impl State {
                 }
             }
         }
+        // If only port blocks are short, a pool is still returned, and the caller's check of the blocks names that
+        // cause.
         for pool in &pools {
             if let Some(address) = pool.next_free(&|_| false) {
                 return Ok((Arc::clone(&pool.pool), address));
@@ -135,7 +147,9 @@ impl State {
         }
     }
 
-    /// Returns the constraints on the address of a new session of this customer.
+    /// Returns the constraints on the address of a new session. `user` is its customer, if it has a stored account. An
+    /// address or pool in `draft` was chosen for this login, by RADIUS or by the proposing node, and overrides the
+    /// account.
     pub(super) fn address_request<'a>(
         &'a self,
         draft: &'a NewSession<'_>,
@@ -150,6 +164,7 @@ impl State {
             // A fixed address decides the pool, whatever the plan says.
             user.and_then(|user| user.pool.as_deref())
         } else {
+            // The customer's pool, or else the first of the plan's pools that serves this group and access type.
             self.named_pool((group, service), draft.authorisation, user)
         };
 
@@ -166,6 +181,8 @@ impl State {
                 service_name: draft.service_name,
                 username: draft.username,
             },
+            // Only an address that comes with a login's attributes can be a Framed-IP-Address. A customer's fixed
+            // address must belong to a pool.
             is_framed: draft.address.is_some() && draft.authorisation.is_some(),
             replaced: draft.replaced,
             predecessor: draft.predecessor,

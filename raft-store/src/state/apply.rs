@@ -1,5 +1,8 @@
 //! Applies log entries to the state. This is deterministic: the same entries give the same state, replies and changes
 //! on every node and in every build.
+//!
+//! A *revision* is the index of a log entry. A *group* is a set of sessions that fail over together. The *cluster
+//! level* is the version of the replicated format that every member supports.
 
 use super::State;
 use super::clients::Lookup;
@@ -48,7 +51,8 @@ impl Effects {
 }
 
 impl State {
-    /// Applies one entry. Never fails: an invalid command changes nothing and gets a refusal as its reply.
+    /// Applies one entry. Never fails: an invalid command changes nothing and gets a refusal as its reply. The changes
+    /// are for the change feed, from which the rest of the node follows the state.
     pub fn apply(&mut self, revision: Revision, entry: &Entry) -> (Reply, Vec<Change>) {
         self.advance(revision);
         // Keep time monotonic even if a new leader's clock lags.
@@ -59,12 +63,15 @@ impl State {
             match self.clients.look_up(client, sequence) {
                 Lookup::New => {}
                 Lookup::Reply(reply) => return ((*reply).clone(), Vec::new()),
+                // The cached reply has been evicted. The request may have been executed, so it must not run again.
                 Lookup::TooOld => return (Reply::Refused(Refusal::SequenceTooOld), Vec::new()),
             }
         }
 
         let mut effects = Effects::new(revision);
         let reply = self.run(&entry.command, &mut effects).unwrap_or_else(Reply::Refused);
+        // Handlers only note the sessions whose rates, filters or routes may be outdated, for example after a change of
+        // a plan. Those are derived again here, after the whole command.
         self.update_policies(&mut effects);
 
         // A node can take over a group only once its data plane has reached the group's revision.
@@ -103,12 +110,14 @@ impl State {
         self.applied = self.applied.max(revision);
     }
 
-    /// Executes a command. Every handler refuses before it changes anything.
+    /// Executes a command. Every handler refuses before it changes anything, because a refusal is not rolled back. An
+    /// arm returns early if its handler has a reply of its own; the others reply `Done`.
     pub(super) fn run(
         &mut self,
         command: &Command,
         effects: &mut Effects,
     ) -> Result<Reply, Refusal> {
+        // `Bootstrap` creates the cluster and sets its level, so the two checks below cannot apply to it.
         if let Command::Bootstrap(bootstrap) = command {
             return self.bootstrap(bootstrap, effects);
         }
@@ -121,6 +130,7 @@ impl State {
         }
 
         match command {
+            // Not reached: `bootstrap` above refuses a second one itself.
             Command::Bootstrap(_) => return Err(Refusal::AlreadyBootstrapped),
             Command::PutNode(node) => self.put_node(node, effects)?,
             Command::RemoveNode(id) => self.remove_node(*id, effects)?,

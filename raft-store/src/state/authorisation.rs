@@ -1,4 +1,14 @@
 //! Stores what RADIUS says about a running session: a CoA, or the answer to a later authentication.
+//!
+//! A session's *terms* are its rates, plan (tariff), services, filters, quota and timeouts. From [`LEVEL_SOURCES`] on,
+//! their sources are stored apart: the last Access-Accept in `authorisation`, the sum of the CoAs in `policy.coa`, and
+//! an operator's rate, which overrides both, in `policy.own_rate`. `derive_policy` computes what is in effect. The
+//! *walled garden* is the restricted access of a login that was rejected or whose attributes were unusable. A
+//! *checkpoint* is the highest counters of a session that the Raft log has stored.
+//!
+//! The *cluster level* is the version of the replicated format. Every node must reach the same state from the same log,
+//! also from entries that an older release applied, so the behaviour of lower levels stays behind tests of
+//! `self.level`.
 
 use super::State;
 use super::accounting::check_authorisation;
@@ -20,6 +30,7 @@ fn changed(rate: Rate, change: &ChangeTerms) -> Rate {
 fn add_coa(session: &mut Session, change: &ChangeTerms, now: UnixMs) {
     let mut terms =
         Terms { down_bps: change.down_bps, up_bps: change.up_bps, ..change.terms.clone() };
+    // This turns the CoA's activations and deactivations in `terms` into the resulting list of services.
     session.resolve_services(&mut terms);
 
     // For a DHCP session, a CoA's Session-Timeout is the time that is left. It matters only if it is over before the
@@ -44,12 +55,15 @@ fn add_coa(session: &mut Session, change: &ChangeTerms, now: UnixMs) {
             (Some(old), Some(new)) if awaits_next_login => Some(old.min(new)),
             _ => new.or(old),
         };
+        // Only a test plants this bug, to prove that its checks find it.
         if Bug::CoaLiftsReject.is_planted() {
             given.terms.result = LoginResult::Accepted;
         }
     }
 
     let policy = &mut session.policy;
+    // The operator's rate would hide the CoA's. It ends if the CoA decides both directions, as a plan does. Otherwise
+    // it takes over the one direction that the CoA sets, if any.
     let replaces_both_rates =
         terms.sets_plan() || (terms.down_bps.is_some() && terms.up_bps.is_some());
     if replaces_both_rates {
@@ -58,7 +72,8 @@ fn add_coa(session: &mut Session, change: &ChangeTerms, now: UnixMs) {
         policy.own_rate = Some(changed(rate, change));
     }
 
-    // All of the session's traffic counts towards a quota from a CoA.
+    // All of the session's traffic counts towards a quota from a CoA, so the part that `reauthorise` has exempted from
+    // an earlier quota is reset.
     if terms.quota.is_some() {
         policy.before_quota_down_bytes = 0;
         policy.before_quota_up_bytes = 0;
@@ -81,6 +96,7 @@ impl State {
             self.merge_coa(&mut new, change)?;
         }
 
+        // The size is checked on the sum, because CoAs accumulate.
         check_authorisation(new.current_authorisation().as_deref())?;
         // An Access-Accept may have activated more services than the limit. Such a session can lose services, but
         // cannot gain any.
@@ -93,7 +109,9 @@ impl State {
 
         self.end_own_rate_for_service(&session, &mut new);
         self.derive_policy(&mut new);
+        // A CoA that repeats what is in effect makes no new version of the session.
         if new != *session {
+            // The counters open and close the accounting of services. The checkpoint stands in if the CoA has none.
             let usage = change.usage.unwrap_or_else(|| self.checkpoint(session.id));
             self.store_with_services(new, usage, effects);
         }
@@ -133,6 +151,9 @@ impl State {
     }
 
     /// Replaces the last Access-Accept. Where the new one differs, it also ends what a CoA or an operator has set.
+    ///
+    /// `rate` becomes the session's own rate. It is how lower levels pass the server's rates; from [`LEVEL_SOURCES`] on
+    /// those are in `given` instead.
     pub(super) fn reauthorise(
         &mut self,
         session: &Arc<Session>,
@@ -143,6 +164,7 @@ impl State {
     ) -> Result<OpReply, Refusal> {
         check_authorisation(Some(given))?;
         let mut new = Session::clone(session);
+        // A session that started without a login's attributes has no Access-Accept to replace.
         let old = new.authorisation.as_mut().ok_or(Refusal::UnknownSession)?;
         let policy = &mut new.policy;
         let terms = &given.terms;
@@ -155,7 +177,8 @@ impl State {
             if rate.is_some() || !old.terms.has_same_rates(terms) {
                 policy.own_rate = rate;
             }
-            // The server has subtracted the traffic that it knows of, which is at most the last checkpoint.
+            // A changed quota is what is left: the server has subtracted the traffic that it knows of, which is at most
+            // the last checkpoint. That traffic must not count a second time.
             if old.terms.quota != terms.quota {
                 let reported = self.checkpoint(session.id);
                 policy.before_quota_down_bytes = reported.octets_down;
@@ -170,6 +193,7 @@ impl State {
         }
 
         **old = old.with_answer_of(given);
+        // After a reject, a DHCP session is not extended until an accept such as this one.
         policy.is_rejected = false;
 
         // The stored Session-Timeout of a PPP session counts from the session's start, but the new one counts from now.

@@ -1,4 +1,15 @@
 //! Validates and applies changes to groups and pools.
+//!
+//! A *group* is a set of subscribers that fail over together. One node, its *owner*, forwards for it, and each new
+//! owner has a higher *epoch*. The group's *core address* is its virtual address towards the core network, and its VRID
+//! determines its virtual MAC address. A *pool* holds a group's subscriber addresses. With CGNAT, each session also
+//! gets a *port block* on one of the pool's public addresses.
+//!
+//! Every node keeps these settings in memory and in its snapshots, so each list and name has a bound.
+//!
+//! The *cluster level* is the version of the replicated format. Every node must reach the same state from the same log,
+//! also from entries that an older release applied, so the behaviour of lower levels stays behind tests of
+//! `self.level`.
 
 use super::apply::Effects;
 use super::nat::NatSpace;
@@ -78,14 +89,17 @@ fn validate_pool(pool: &Pool) -> Result<(), Refusal> {
     }
     for (i, range) in pool.ranges().enumerate() {
         check_unicast(range, "the range")?;
+        // An address is looked up in the range that starts nearest below it, which works only without overlaps.
         if pool.ranges().take(i).any(|earlier| earlier.overlaps(range)) {
             return invalid(format!("the range {range} overlaps another of the same pool"));
         }
     }
 
+    // The shift below relies on this range of the prefix length.
     if !(1..=32).contains(&pool.prefix_len) || pool.dns.len() > LIST_MAX {
         return invalid("the prefix length is 1 to 32, and DNS servers are few");
     }
+    // PPP has neither leases nor a subnet.
     if pool.service == GroupService::Dhcp {
         if pool.lease_s == 0 {
             return invalid("a lease lasts at least a second");
@@ -220,9 +234,11 @@ impl State {
         // VRIDs are distinct, so there are at most 255 groups and their number needs no limit of its own.
         for other in self.groups.values().filter(|other| other.id != group.id) {
             if other.name == group.name || other.vrid == group.vrid {
+                // Operators select a group by name, and two groups with one VRID would share a virtual MAC address.
                 return invalid(format!("group {} has the same name or VRID", other.id));
             }
         }
+        // The pool could otherwise assign the core address to a subscriber.
         if let Some(pool) = self.pool_containing(group.core_address) {
             return invalid(format!("the core address lies in pool {:?}", pool.pool.name));
         }
@@ -234,12 +250,14 @@ impl State {
         let placement = Placement { arrival, ..group.placement.clone() };
         let epoch = match old {
             Some(old) => old.epoch,
-            // A recreated group continues at its last epoch, which the quorum lease voters still remember.
+            // A recreated group continues at its last epoch. The quorum lease voters still remember that epoch, and
+            // would refuse an owner with a lower one the lease that it needs to forward.
             None => self.removed_groups.get(&group.id).copied().unwrap_or_default(),
         };
 
         if old.is_none() {
             self.removed_groups.remove(&group.id);
+            // PPPoE session ids are allocated per group, and a new group has all of them free.
             self.free_sids.insert(group.id, RangeSet::span(1, SID_MAX.into()));
         }
         let revision = effects.revision;
@@ -275,10 +293,13 @@ impl State {
 
         // The following steps can refuse after they have changed something, so they work on a copy.
         let mut trial = self.clone();
+        // Pools that share public addresses are resized together. Otherwise the first change would conflict with the
+        // rest.
         let resized = trial.resize_shared_nat(pool)?;
         for other in trial.pools().filter(|other| other.name != pool.name) {
             check_no_conflict(pool, other)?;
         }
+        // The pool could otherwise assign that address to a subscriber.
         if let Some(group) = self.groups().find(|group| pool.contains(group.core_address)) {
             return invalid(format!("the range holds the core address of group {:?}", group.name));
         }
@@ -294,11 +315,13 @@ impl State {
             self.store_version(session, effects);
         }
         if let Some(old) = old {
-            // Running sessions follow the pool's options. They follow its rate only from `LEVEL_SOURCES` on.
+            // Running sessions follow the pool's options. They follow its rate only from `LEVEL_SOURCES` on. `is_all`
+            // makes `apply` derive the rates and filters of every session again.
             let has_new_rate = old.pool.rate != pool.rate && self.level >= LEVEL_SOURCES;
             effects.outdated.is_all |= old.pool.options != pool.options || has_new_rate;
             effects.touch(old.pool.group);
         }
+        // A node can take over a touched group only after its data plane has this change.
         effects.touch(pool.group);
         for other in resized.into_iter().filter(|name| *name != pool.name) {
             effects.push(Change::PoolChanged(other));
@@ -355,16 +378,19 @@ impl State {
                 self.nat.remove(&nat.public.first);
             }
         }
+        // The gateway address may lie in another pool's range, where it may now be free.
         self.refresh_address(pool.gateway);
         Some(state)
     }
 
-    /// Inserts a pool and re-attaches the sessions of its `old` version. A refusal may leave the state half changed.
+    /// Inserts a pool and re-attaches the sessions of its `old` version, which the caller has detached. A refusal may
+    /// leave the state half changed, so the caller must then discard the state.
     pub(super) fn attach_pool(
         &mut self,
         pool: &Pool,
         old: Option<&PoolState>,
     ) -> Result<(), Refusal> {
+        // The gateway is the group's own address towards the subscribers, so no subscriber may have it.
         if self.by_address.contains_key(&pool.gateway)
             || self.reservations_by_address.contains_key(&pool.gateway)
         {
@@ -373,6 +399,8 @@ impl State {
         }
         *self.gateways.entry(pool.gateway).or_insert(0) += 1;
 
+        // An allocator that other pools have kept alive still has the sessions' port blocks. A new one is empty, and
+        // `retain_nat_blocks` must take them again.
         let mut space_existed = true;
         if let Some(nat) = &pool.nat {
             space_existed = self.nat.contains_key(&nat.public.first);
@@ -390,7 +418,8 @@ impl State {
 
         let mut sessions: Vec<Arc<Session>> = Vec::new();
         if let Some(old) = old {
-            // Released addresses keep their place in the reuse queue.
+            // Released addresses keep their place in the reuse queue, so that a change of settings does not make a
+            // recently released address the next to be assigned.
             for (revision, address) in old.freed() {
                 if state.is_free(address) {
                     state.release(address, revision);
@@ -410,9 +439,11 @@ impl State {
         self.pools_by_use
             .extend(pool.services().map(|service| (pool.group, service, pool.name.clone())));
         self.pools_by_first.extend(pool.ranges().map(|range| (range.first, pool.name.clone())));
+        // The gateway address may lie in another pool's range, which must no longer assign it.
         self.refresh_address(pool.gateway);
 
-        // The sessions of a renumbered pool have no port blocks to retain. The caller assigns new ones.
+        // The sessions of a pool that has moved to other public addresses have no port blocks to retain. The caller
+        // assigns new ones.
         if old.is_some_and(|old| self.is_renumbered(&old.pool, pool)) {
             return Ok(());
         }

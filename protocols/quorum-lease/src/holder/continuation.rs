@@ -1,7 +1,11 @@
 //! Continuation: an owner keeps an open fence open without a quorum, while no other data node replies to its port
 //! probes.
 //!
-//! The crate documentation explains why this is safe.
+//! The *owner* is the one node that forwards for a group of subscribers. Its *fence* is the deadline up to which its
+//! kernel does so, and normally only the promises of a quorum of voters advance it. A node is *announced* while its
+//! probe replies say that it may take over. It opens a closed fence only after it has been announced for so long that
+//! the old owner has seen a reply or has stalled until its own fence closed. So two fences are never open at once,
+//! provided that probes pass between running nodes. The crate documentation has the full argument.
 
 use super::{Event, Holder};
 use crate::config::Timing;
@@ -79,6 +83,8 @@ impl Holder {
         let ProbeRound { began_at, ended_at, is_announced, others } = round;
         let timing = self.timing;
         let Some(own) = &mut self.continuation else { return Vec::new() };
+        // The gap runs from the start of the previous round to the end of this one, so it is never underestimated. The
+        // first round counts as following a long gap.
         let gap = match own.last_round {
             Some(at) => ended_at.since(at),
             None => Duration::MAX,
@@ -96,16 +102,19 @@ impl Holder {
         if others == Others::Present || gap > timing.lease {
             own.unanswered_since = ended_at;
         }
+        // Silence proves nothing until a reply to the oldest unanswered request would have arrived.
         let is_alone = began_at >= own.unanswered_since + reply_timeout(&timing);
 
+        // A group is lost once so many voters reject its epoch that no quorum is left: another node is taking over.
         let mut events = Vec::new();
         for (&group, held) in self.held.iter_mut().filter(|(_, held)| !held.lost) {
             let before = held.fence();
-            // Continuation never opens a closed fence.
+            // Continuation never opens a closed fence: another node may have taken over since the fence closed.
             let is_open = now < before;
             if is_alone && is_open {
                 held.continued_until = began_at + timing.open_for();
             } else if others == Others::Present {
+                // Another node may take over, so the fence falls back to the deadline that it has without continuation.
                 held.continued_until = Tick::ZERO;
             }
             if is_open && held.fence() != before {

@@ -159,8 +159,11 @@ fn to_client(text: &mut String, request: &Datagram, answer: &Datagram, setup: &S
     let (token, id, sent) = (Token(1), request.packet.id, &request.packet);
     let server = Server { address: answer.from, secret: setup.secret.clone() };
     let mut client = Client::new(Config::authentication(vec![server]));
+    // `Request::dynamic` takes any code and attributes as they are. Submitting it only opens a request for `token`.
     let ours = Request::dynamic(sent.code, sent.attributes.clone());
     let _ = client.step(Event::Submit { token, request: ours, random: [0; 16] }, request.now);
+    // The client has chosen its own identifier and authenticator, but the recorded response is signed for the recorded
+    // ones. So those are put into the client's table.
     let peer = &mut client.peers[0];
     let (slot, _) = peer.identifiers.find(0, id).unwrap();
     let is_probe = sent.code == Code::StatusServer;
@@ -176,6 +179,7 @@ fn to_client(text: &mut String, request: &Datagram, answer: &Datagram, setup: &S
             Action::Answered { answer, .. } => writeln!(text, "client gets {answer:#?}").unwrap(),
             Action::Drop(reason) => {
                 writeln!(text, "client drops it, {}: {reason}", reason.label()).unwrap();
+                // The attributes of a dropped accept still test the parser.
                 if answer.packet.code == Code::AccessAccept {
                     let accept = Accept::read(&answer.packet.attributes);
                     writeln!(text, "it would mean {accept:#?}").unwrap();
@@ -188,6 +192,8 @@ fn to_client(text: &mut String, request: &Datagram, answer: &Datagram, setup: &S
         }
     }
     if is_probe {
+        // The response to a probe causes no action here, because the server was never marked dead. Only the
+        // identifier's state shows that it was accepted.
         let is_alive = client.peers[0].identifiers.find(0, id).unwrap().1 == SlotState::Answered;
         writeln!(text, "the server lives: {is_alive}").unwrap();
     }

@@ -83,7 +83,9 @@ impl From<&Refusal> for proto::Refusal {
     fn from(refusal: &Refusal) -> Self {
         use proto::RefusalKind as K;
 
-        // All refusals share one message. Its kind decides what the number, the text and the revision mean.
+        // All refusals share one message. Its kind decides what the number, the text and the revision mean; 0 and ""
+        // fill the fields that a kind does not use. In a conflict, `modified` is the object's current revision (the log
+        // index of its last change), or `None` if the object does not exist.
         let mut modified = None;
         let (kind, number, text) = match refusal {
             Refusal::StaleEpoch { current } => (K::StaleEpoch, current.0, ""),
@@ -151,6 +153,7 @@ impl TryFrom<proto::Refusal> for Refusal {
         let kind = K::try_from(number).map_err(|_| unknown.clone())?;
 
         Ok(match kind {
+            // This is protobuf's default for a missing field, and no refusal is encoded with it.
             K::Unspecified => return Err(unknown),
             K::StaleEpoch => Self::StaleEpoch { current: Epoch(value) },
             K::PoolExhausted => Self::PoolExhausted { pool: text },
@@ -188,6 +191,7 @@ impl TryFrom<proto::Refusal> for Refusal {
             K::TooManySessions => Self::TooManySessions,
             K::ClusterFull => Self::ClusterFull,
             K::SessionConflict => {
+                // The field is optional only for the other kinds; the encoder always sets it for this one.
                 Self::SessionConflict { revision: Revision(revision.unwrap_or_default()) }
             }
         })

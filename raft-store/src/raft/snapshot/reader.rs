@@ -1,4 +1,7 @@
 //! Reads, decrypts and verifies snapshot files.
+//!
+//! The body of a file is a header block, the blocks of the state's *sections* (lists of records of one kind), an end
+//! marker, and a SHA-256 digest of all that. The *cluster level* is the version of the replicated format.
 
 use super::{
     BLOCK_BYTES, BLOCK_BYTES_MAX, DIGEST_BYTES, SnapshotError, SnapshotHandle, SnapshotMeta, meta,
@@ -100,7 +103,8 @@ fn level(first: &Section) -> Option<u32> {
     Some(meta.ok()?.level)
 }
 
-/// Passes the blocks of a snapshot to `consume` one at a time, and verifies the whole file.
+/// Passes the blocks of a snapshot to `consume` one at a time, so that the file is never in memory as a whole, and
+/// verifies the whole file. The result of `consume` is returned only if the file is intact.
 pub(super) fn read<T>(
     handle: &SnapshotHandle,
     cluster: &ClusterId,
@@ -112,6 +116,7 @@ pub(super) fn read<T>(
     let header = from.block()?.ok_or_else(|| SnapshotError::Damaged("no header".to_owned()))?;
     let header = proto::SnapshotHeader::decode(header.as_slice())
         .map_err(|e| SnapshotError::Damaged(format!("header: {e}")))?;
+    // An intact file of another cluster would replace this cluster's state with a foreign one.
     if header.cluster != cluster.0 {
         let expected = cluster.0.clone();
         return Err(SnapshotError::Cluster { found: header.cluster, expected });
@@ -140,6 +145,7 @@ pub(super) fn read<T>(
     if digest.finalize()[..] != stored {
         return Err(SnapshotError::Damaged("digest mismatch".to_owned()));
     }
+    // A handle takes the last bytes of the file for the digest, which identifies the file in a transfer.
     if inner.read(&mut [0])? != 0 {
         return Err(SnapshotError::Damaged("trailing data".to_owned()));
     }

@@ -77,6 +77,8 @@ pub(crate) fn write(
     meta: &SnapshotMeta,
     sections: impl IntoIterator<Item: Borrow<Section>>,
 ) -> io::Result<()> {
+    // Each file gets a new random key. The prefix holds that key, encrypted with this node's key. A peer that receives
+    // the body writes its own prefix, so the digest leaves the prefix out.
     let key = vault.file_key()?;
     let file = SyncingFile { file: File::create(path)?, unsynced: 0 };
     let mut inner = BufWriter::with_capacity(BLOCK_BYTES, file);
