@@ -1,4 +1,9 @@
 //! Reach: which access ports of a group work on a node, and which of two nodes serves more of the group.
+//!
+//! A group is the set of subscribers that fails over together, and one data node is active for it. The Raft leader
+//! compares the nodes' reaches to choose that node. The nodes probe each other and the hosts on every port, and
+//! `Findings` holds the results. A planted `Bug` is a deliberate fault with which the simulation tests its own checks;
+//! `bngd` never has one.
 
 use crate::eligibility::Links;
 use crate::findings::Findings;
@@ -73,6 +78,7 @@ impl Reach {
         findings: &Findings,
         now: Tick,
     ) -> Self {
+        // Comparisons ask only whether there is a suspected fault, so one description is enough.
         let mut suspected_fault = findings.forwarding_fault.clone();
         if suspected_fault.is_none() && findings.lacks_radius {
             suspected_fault = Some("no RADIUS server answers it".to_owned());
@@ -87,8 +93,11 @@ impl Reach {
         };
 
         for AccessConfig { interface, port, .. } in ports {
+            // `links` has only the interfaces that have been down since the daemon started. Any other has been up all
+            // along, and so is stable too.
             let link = links.get(interface);
             let port = PortId(*port);
+            // A port that is not probed has no evidence, and is judged by its carrier.
             let evidence = findings.ports.get(&port).copied();
 
             if link.is_some_and(|link| !link.is_up) {
@@ -179,6 +188,7 @@ impl Reach {
         if self.lacks_ipv4 != other.lacks_ipv4 {
             return other.lacks_ipv4;
         }
+        // A router that answers neither node, or whose state is still open on one, does not tell the nodes apart.
         if self.has_lost_router(other) || other.has_lost_router(self) {
             return other.has_lost_router(self);
         }
@@ -224,6 +234,8 @@ impl Reach {
     /// Describes what this node lacks and `other` has.
     #[must_use]
     pub fn deficit(&self, other: &Self) -> String {
+        // `other` is the active node. The text tells the operator why the group does not move here, so it leaves out
+        // the faults that both nodes have. `unheard` has the ports that seem to work, but that `is_doubtful` discounts.
         let unheard = &self.working - &self.ports_beside(other);
         let absent = &other.working - &self.working;
 

@@ -1,5 +1,8 @@
 //! Disk health monitor for the Raft log: detects a full, read-only or slow disk, and checks the requirements of profile
 //! `fast`.
+//!
+//! An ineligible node takes over a subscriber group only as a last resort. It also asks the leader to move its own
+//! groups away, and tries to give up the Raft leadership.
 
 use context::clock;
 use context::eligibility::{Eligibility, Fault};
@@ -98,7 +101,7 @@ impl Monitor {
         Some(if self.slow { Transition::Slow { took } } else { Transition::Recovered })
     }
 
-    /// Returns whether a probe write is due: the disk is slow and idle.
+    /// Returns whether a probe write is due: the disk is slow and idle. If so, records that the caller now makes one.
     fn wants_probe(&mut self, health: DiskHealth, now: Tick) -> bool {
         let idle = health.unfinished.is_none()
             && health.last_ended.is_none_or(|ago| ago >= self.threshold);
@@ -121,6 +124,7 @@ pub async fn watch(store: Store, eligibility: Eligibility, threshold: Duration) 
     let mut space = SpaceMonitor::default();
     let mut slow = None;
     let mut reported = None;
+    // `has_changed` fails once the store has stopped. The status itself is not needed.
     while raft.has_changed().is_ok() {
         let health = store.disk();
         let now = clock::now();
@@ -148,7 +152,8 @@ pub async fn watch(store: Store, eligibility: Eligibility, threshold: Duration) 
             None => {}
         }
 
-        // Both conditions share one fault. Slowness is named if both apply.
+        // Both conditions share one fault, which clears only when both are gone. `set` keeps the description with which
+        // the fault was raised.
         let why = slow.clone().or_else(|| space.lack.map(|(lack, _)| lack.to_string()));
         if why != reported {
             eligibility.set(Fault::Disk, why.clone());

@@ -2,6 +2,12 @@
 //!
 //! The active node proposes, renews and ends its own holds. Every node also ends a hold that was not renewed for its
 //! whole duration. `quorum_lease` explains why this is safe.
+//!
+//! The active node, or owner, of a group forwards while its fence, a deadline in the kernel, is open. Normally it
+//! renews a short lease for that, and a majority of the voters promises to let no other node forward. The epoch counts
+//! a group's owners. A voter promises nothing during its quarantine, just after its start. A hold is an entry in the
+//! Raft log, and no other node takes over while it lasts. A forced hold, or extension, is an operator's order to one
+//! node, and is not in the log.
 
 mod error;
 pub mod unheard;
@@ -98,6 +104,7 @@ impl Holds {
         self.observe_holds(&state, now);
         self.renew_at.retain(|group, _| lease.open.contains_key(group));
         let has_quorum = self.check_quorum(lease, now);
+        // A forced hold only bridges the time without a quorum. It is handed back before any ordinary hold is managed.
         let is_forced = !lease.forced.is_empty();
         if is_forced && self.context.store.has_leader() {
             self.leader_since.get_or_insert(now);
@@ -121,6 +128,7 @@ impl Holds {
             let since = self.seen.get(&group).map_or(now, |(_, since)| *since);
             if node == self.context.me {
                 let is_forwarding = lease.open.get(&group) == Some(&epoch);
+                // A hold blocks every takeover, so it must not outlast the risk or this node's forwarding.
                 if !is_wanted || !is_forwarding {
                     self.end_own(group).await;
                 }
@@ -136,6 +144,7 @@ impl Holds {
         // A new hold would block the switchover for which this node has just given one up.
         if is_wanted && lease.hold_ended_at.is_none_or(|at| at + PAUSE <= now) {
             for (group, epoch) in &lease.open {
+                // A group without an entry has no request yet, so its first one is due at once.
                 if self.renew_at.get(group).is_none_or(|at| *at <= now) {
                     self.request(&state, *group, *epoch).await;
                 }
@@ -311,11 +320,13 @@ pub async fn give_up(context: &NodeContext, request: &ReleaseHold) -> Result<Rev
     ended.ok_or(HoldError::Stopping)
 }
 
-/// Handles an [`ExtendHold`].
+/// Handles an [`ExtendHold`]: forces this node's fence open for the requested time. That is safe only if the other
+/// nodes are down, which the operator must know. The checks refuse where this node can see otherwise.
 pub async fn extend(context: &NodeContext, request: &ExtendHold) -> Result<(), HoldError> {
     let ExtendHold { group, duration_s, by } = request;
     let lease = context.lease.status().borrow().clone();
-    // A standby goes on believing in a dead leader for ten elections.
+    // With a quorum, the leader assigns the group safely, so nothing needs forcing. A standby goes on believing in a
+    // dead leader for ten elections, so only a read index proves the quorum.
     let is_confirmed = async {
         matches!(tokio::time::timeout(TIMEOUT, context.store.read_index()).await, Ok(Ok(_)))
     };
@@ -335,9 +346,11 @@ pub async fn extend(context: &NodeContext, request: &ExtendHold) -> Result<(), H
         return Err(HoldError::OwnerAlive(node.name.clone()));
     }
 
+    // `refusal` says why this node is not eligible, and `last_resort` that it could forward all the same.
     let verdict = context.candidate(*group, record.revision).await;
     // A node that was serving is not refused for a passing fault, such as a link that is down.
     let was_serving = lease.holds.contains_key(group) || record.owner == Some(context.me);
+    // With `Fault::Firewall` the node cannot read the firewall rules, and would forward traffic that they block.
     let is_safe = context.dataplane.is_some() && !context.eligibility.has(Fault::Firewall);
     let may_serve = verdict.last_resort || (was_serving && is_safe);
     // A duration of 0 ends the forwarding, which needs no eligibility.
@@ -349,6 +362,7 @@ pub async fn extend(context: &NodeContext, request: &ExtendHold) -> Result<(), H
     }
 
     let until = clock::now() + Duration::from_secs((*duration_s).into());
+    // The lease thread refuses while this node's voter has a promise to another node, which may be forwarding.
     if !context.lease.force_hold(*group, record.epoch, until).await {
         return Err(HoldError::LeaseHeld);
     }

@@ -2,6 +2,13 @@
 //!
 //! Safety depends only on the voters' promises (`quorum_lease`). This module makes failover fast and orderly and
 //! selects a good owner.
+//!
+//! The active node, or owner, forwards only while a majority of the voters promises it a short lease, which it keeps
+//! renewing. The epoch counts a group's owners. In a takeover the owner is presumed dead, so the leader first seals the
+//! group: a quorum refuses the old epoch from then on, and the leader waits until its promises have expired. In a
+//! planned switchover the owner releases the lease itself. A quarantine is the longest time that a promise can last. A
+//! hold is an owner's committed right to forward for a while without renewals. A verdict is a node's own report of
+//! whether it can serve a group, and on which ports.
 
 mod candidates;
 mod lease_feed;
@@ -163,6 +170,7 @@ impl Manager {
                 self.voters_at(&status).is_older_than(clock::now(), self.timing.quarantine());
 
             // Every node makes the observations above, so that it can act as soon as it is elected.
+            // A leader without a recent quorum may have been replaced, and its seal would disturb a healthy owner.
             if !status.leads_within(QUORUM_FRESH) {
                 continue;
             }
@@ -261,12 +269,15 @@ impl Manager {
             return Err(SwitchError::Superseded);
         }
 
+        // The reason is recorded for the operator.
         let reason = match record.owner {
             None => MoveReason::NoOwner,
             Some(_) if self.has_released(group, suspected) => MoveReason::GivenUp,
             Some(_) => MoveReason::OwnerLost,
         };
         let voters_since = self.voters_changed_at();
+        // The group is not served meanwhile, so the nodes are queried during the seal. The former owner is a candidate
+        // too, because it may only have restarted.
         let (sealed, candidates) = tokio::join!(
             self.seal(group, record.epoch),
             self.candidates(&state, record, |node| node.role == NodeRole::Data)
@@ -285,6 +296,8 @@ impl Manager {
         let target = match pick(&state, record, &candidates) {
             Some(target) => target,
             None => {
+                // A fault such as a slow disk can hit all nodes at once. The sessions in such a node's kernel still
+                // work, whereas without an owner they would all drop.
                 let target = last_resort(&state, record, &candidates)
                     .ok_or_else(|| no_candidate(&state, &refusals(&candidates)))?;
                 let why = no_candidate(&state, &refusals(&candidates)).to_string();
@@ -359,7 +372,8 @@ impl Manager {
     }
 
     /// Moves a group away from an owner that is still running. With `asks_owner`, the owner is queried too, so that the
-    /// group does not move to a node that serves less of it.
+    /// group does not move to a node that serves less of it. Without `to`, the best other data node is chosen. `force`
+    /// is an operator's order to accept a node that serves less or has a fault.
     async fn switch_from(
         &self,
         request::Failover { group, to, reason, force }: request::Failover,
@@ -382,6 +396,7 @@ impl Manager {
             }
             let owner = record.owner?;
             // The timeout is short, because the takeover from an owner that has just failed must not wait for it.
+            // With revision 0, the owner responds without waiting for its kernel to catch up with the log.
             let verdict = self.context.query_candidate(owner, group, Revision(0));
             tokio::time::timeout(self.timing.lease / 2, verdict).await.ok()?.ok()
         };
@@ -396,6 +411,7 @@ impl Manager {
             None => Owner::Unknown,
         };
 
+        // This reason marks a move that was requested because the owner has a fault or has lost ports.
         let wants_better = reason == MoveReason::BetterFound;
         // A node that did not respond has a verdict without ports.
         let unheard =
@@ -417,9 +433,11 @@ impl Manager {
             }
         };
 
-        // An impaired owner still forwards if it could be a last resort and has a working port.
+        // `impaired` means that subscribers may lack service. Such an owner still forwards if it could be a last resort
+        // and has a working port. Otherwise the group is down, and the move is recorded as `GivenUp`.
         let is_down =
             owner.verdict().is_some_and(|o| o.impaired && (!o.last_resort || o.reaches_nobody()));
+        // Without a verdict, the faulty owner may be down as well.
         let is_urgent = wants_better && (is_down || owner.verdict().is_none());
         let reason = if is_down && wants_better { MoveReason::GivenUp } else { reason };
         // The failure of an owner that is also the leader adds an election to the failover. But transferring the
@@ -440,6 +458,7 @@ impl Manager {
             .map_err(|error| SwitchError::Propose(error.to_string()))?;
         let seen =
             self.context.lease.status().borrow().seen.get(&group).copied().unwrap_or_default();
+        // An abandoned seal may have raised the voters' epoch above that of the log, and they refuse a lower one.
         let epoch = record.epoch.max(seen).next();
         self.commit(Command::Place { group, node: target, epoch, reason }).await?;
         info!(event = "TANDEM-OWNER-SWITCHED", %group, from = ?record.owner, to = %target, %epoch, "planned switch");

@@ -3,6 +3,11 @@
 //!
 //! Members learn addresses from each other's status, not from the Raft log, so this needs neither a quorum nor a
 //! cluster level. Each keeps them in a file, for a restart while the management network is down.
+//!
+//! A path is a pair of a local and a remote address. Besides its cluster address on the management network, a node can
+//! have additional addresses: those listed in `bngd.toml`, or by default one on the core interface, which faces the
+//! Internet. They keep the quorum alive when the management network fails. The cluster level is the version of the
+//! replicated format that all members support.
 
 use super::ownership::statuses;
 use context::node_config::paths::{ADDITIONAL_ADDRESSES_MAX, is_routable};
@@ -69,12 +74,16 @@ async fn follow_addresses(context: NodeContext, mut saved: AdditionalAddresses) 
     let mut core_due = Tick::ZERO;
     loop {
         let before = known.clone();
+        // A missing address is looked for in every round. Listed addresses stay as they are: `on_core` is empty then,
+        // and `choose_own` keeps the current ones.
         if known.own.is_empty() || clock::now() >= core_due {
             core_due = clock::now() + CORE_INTERVAL;
             let on_core = core_addresses(&context.config).await;
             known.own = choose_own(&known.own, &on_core, context.config.raft_addr.ip());
         }
-        // `learn` may wait for a silent member, so the data plane gets this node's addresses first.
+        // The data plane admits only members to the Raft and lease ports of an additional address, which may be public.
+        // So it gets the addresses before `publish` starts to use them. `learn` may wait for a silent member, so this
+        // node's own go first.
         protect(&context, &known, &mut protected).await;
         learn(&context, &mut known.peers).await;
         protect(&context, &known, &mut protected).await;

@@ -4,6 +4,10 @@
 //! one at a time. Two changes of the voters are separated by the quarantine of the slowest timer profile in use.
 //!
 //! Two voters would stop when either fails. So of two members only one votes: the one that is active.
+//!
+//! The active node forwards for a group of subscribers only while a majority of these same voters promises it a short
+//! lease, which it keeps renewing. The quarantine is the longest time that such a promise can last. It depends on the
+//! node's timer profile, and a voter that has just started promises nothing for that long.
 
 use crate::ownership;
 use crate::voters::VoterWatch;
@@ -52,6 +56,7 @@ pub async fn run(context: NodeContext) {
             return;
         }
         let mut status = context.store.status().borrow().clone();
+        // Followers observe too, so that a new leader knows how long ago the voters changed.
         voters.observe(&status.membership, status.committed, clock::now());
         if !may_change_members(&status) {
             continue;
@@ -60,6 +65,7 @@ pub async fn run(context: NodeContext) {
         let state = context.store.state();
         let desired: BTreeSet<NodeId> = state.nodes().map(|n| n.id).collect();
         let only_voter = if has_one_voter(&state) {
+            // Unless one node renews the leases of all groups, the vote stays with this leader.
             Some(active_node(&context, &state).unwrap_or(context.me))
         } else {
             None
@@ -218,12 +224,15 @@ fn is_caught_up(status: &RaftStatus, learner: NodeId) -> bool {
 }
 
 /// Returns the next change. `only_voter` is the node that should vote in a pair.
+///
+/// `desired` has the members on record, and `only_voter` is `None` unless there are exactly two.
 fn next_step(
     desired: &BTreeSet<NodeId>,
     only_voter: Option<NodeId>,
     status: &RaftStatus,
 ) -> Option<Step> {
     // Do nothing during joint consensus. An empty node list means that the state is not loaded yet.
+    // Joint consensus has two sets of voters, and means that the previous change is not complete.
     if desired.is_empty() || status.membership.voters.len() != 1 {
         return None;
     }
@@ -235,12 +244,14 @@ fn next_step(
         .copied()
         .filter(|id| desired.contains(id) && is_caught_up(status, *id))
         .collect();
+    // The voters that are not about to be removed.
     let staying = voters.intersection(desired).count();
     for &id in &ready {
         let should_vote = match only_voter {
             // The standby of a pair gets a vote only if no voter would remain without it.
             Some(only) => only == id || staying == 0,
-            // A second vote helps only together with a third, so a single voter waits for two ready learners.
+            // With two voters, the failure of either costs the quorum. So a single voter waits for two ready learners
+            // if a third member is on record.
             None => {
                 let has_single_voter = staying == 1 && voters.len() == 1;
                 let awaits_third = has_single_voter && ready.len() == 1 && desired.len() >= 3;
@@ -262,6 +273,7 @@ fn next_step(
 
     // A pair with two voters keeps only one. That node becomes the leader first, and then demotes the other.
     let only = only_voter?;
+    // While `only` is still a learner that has not caught up, the present voters stay.
     if voters.len() <= 1 || !voters.contains(&only) {
         return None;
     }

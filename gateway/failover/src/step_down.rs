@@ -3,6 +3,11 @@
 //! The node keeps forwarding until another has taken over. A released group needs a Raft entry to be served again, so
 //! releasing it would turn a link flap without a quorum into a lasting outage. The exception is a node that cannot read
 //! the firewall rules.
+//!
+//! A group is the set of subscribers that fails over together. Its owner forwards while the fence, a deadline in the
+//! kernel, is open. That needs a majority of the voters to keep promising it a short lease. The findings are the
+//! results of the port probes and route checks. A planted `Bug` is a deliberate fault with which the simulation tests
+//! its own checks; `bngd` never has one.
 
 use crate::ownership::Manager;
 use context::eligibility::Fault;
@@ -154,15 +159,19 @@ async fn request_moves(context: &NodeContext, manager: &Manager) {
         let now = clock::now();
         let mut requests = Vec::new();
         for (group, shortfall) in &all {
+            // A move for lost ports is due only after `PORT_LOSS_DELAY`.
             if shortfall.due <= now {
                 requests.push(request_move(context, manager, *group, shortfall));
             }
         }
         join_all(requests).await;
 
-        // There is no backoff while the subscribers of a group have no service at all.
+        // There is no backoff while the subscribers of a group have no service at all. A fenced node may have no
+        // shortfall yet: missing votes become one through the passing of time, which none of the channels below
+        // reports.
         let is_urgent = all.iter().any(|(_, shortfall)| shortfall.is_total) || is_fenced(context);
         let retry_at = clock::now() + if is_urgent { RETRY_MIN } else { delay };
+        // Wake up before the retry if a delayed move becomes due.
         let wake = all
             .iter()
             .map(|(_, shortfall)| shortfall.due)

@@ -6,6 +6,9 @@
 //! extended by the step. The same applies after a full cluster outage, whose length only the wall clocks can give.
 //!
 //! Leases also outlast a time in which their clients cannot renew; see [`pause`].
+//!
+//! Cluster time is the replicated clock in which sessions and leases end. It never steps back, and does not follow a
+//! wall clock that is set. An offset is how far a wall clock is ahead of it, in milliseconds.
 
 mod offsets;
 mod pause;
@@ -192,8 +195,11 @@ pub async fn run(context: NodeContext) {
     for round in 0_u32.. {
         clock::until(Some(clock::now() + EXPIRE_INTERVAL)).await;
         timekeeper.observe();
-        // Every node observes outages, but only the leader expires sessions and corrects the time.
+        // Every node observes outages, because any may lead afterwards. Only the leader expires sessions and corrects
+        // the time, and only once it has applied the log, since an old state lacks the latest renewals.
         if !timekeeper.context.store.status().borrow().is_caught_up_leader() {
+            // End any slowing of cluster time that this node began as leader. The next leader may correct the time, so
+            // the last offset is no basis for detecting a jump either.
             timekeeper.context.store.hold_time(false);
             timekeeper.last_offset = None;
             continue;
@@ -255,6 +261,8 @@ impl Timekeeper {
         let guessed = store.guessed_time();
         if !guessed.is_zero() {
             let state = store.state();
+            // A clock that is ahead would end leases on which clients still rely. So the outage is recorded like a
+            // forward step, which extends them.
             if guessed >= OUTAGE_MIN && state.sessions().len() > 0 {
                 self.write(Plan::of(&state).after_step(guessed)).await?;
                 info!(
@@ -267,7 +275,9 @@ impl Timekeeper {
         }
 
         let store = &self.context.store;
+        // Once a pause is over, the next one is logged again.
         self.is_pause_logged &= self.pause.holds_any(store.now());
+        // This local check saves the read index, a round trip to a quorum, while nothing is due.
         let is_due = store.state().next_expiry().is_some_and(|at| at <= store.now());
         if !is_due || !store.has_leader() {
             return Ok(());
@@ -278,8 +288,11 @@ impl Timekeeper {
         let now = store.now();
         let Some(oldest) = state.next_expiry().filter(|at| *at <= now) else { return Ok(()) };
         let stepped_ms = Plan::of(&state).stepped_ms;
+        // An expiry that is long overdue, even with its extension, shows an outage that this node did not see because
+        // it was down itself. That starts a pause too.
         self.pause.on_due(UnixMs(oldest.0.saturating_add(stepped_ms)), now);
-        // With extended or paused leases, expiry needs a scan of all sessions.
+        // With extended or paused leases, expiry needs a scan of all sessions. An overdue lease would cause that scan
+        // every second, so it runs only in the rounds with `full_scan`.
         let is_paused = self.pause.holds_any(now);
         if (stepped_ms > 0 || is_paused) && !full_scan {
             return Ok(());
@@ -295,6 +308,8 @@ impl Timekeeper {
                         "DHCP clients could not renew; their leases are kept until ten minutes after service has resumed"
                     );
                 }
+                // `Command::Expire` would end the protected leases too, so each session needs a log entry of its own.
+                // The sessions beyond the limit wait for the next scan.
                 for ended in expired.into_iter().take(EXPIRE_BATCH_MAX) {
                     store.propose(ended.command()).await?;
                 }
@@ -313,17 +328,21 @@ impl Timekeeper {
         let clocks = self.context.store.clocks().await;
         let state = self.context.store.state();
         let Some(offset) = majority_offset(&clocks, state.nodes().count()) else {
-            // Without a majority of clocks that agree, there is nothing to correct towards.
+            // Without a majority of clocks that agree, there is nothing to correct towards, so cluster time returns to
+            // its normal speed.
             self.context.store.hold_time(false);
             return Ok(());
         };
 
         let (plan, since) = Plan::with_revision(&state);
         if plan.stepped_ms > 0 && !has_lease_from(&state, since) {
-            // Every lease has been granted or renewed since the step.
+            // Every lease has been granted or renewed since the step. Clearing the step lets `expire` do without its
+            // scan.
             self.write(Plan { stepped_ms: 0, ..plan }).await?;
         }
 
+        // `Offsets` is the replicated history of the cluster time's error. It corrects the times in the log of who had
+        // which address. `revise` and `record` change it, and return whether it must be stored.
         let mut offsets = Offsets::of(&state);
         let now = self.context.store.now();
         // Cluster time runs steadily except during a correction. At any other time, a jump of the offset means that the
@@ -332,6 +351,7 @@ impl Timekeeper {
         self.last_offset = if plan.requested { None } else { Some(offset) };
         let has_jumped = last.is_some_and(|last| last.abs_diff(offset) > AGREE_MS.unsigned_abs());
         let were_set = has_jumped && !plan.requested;
+        // The clocks were wrong when the newest offset was measured, so that offset is replaced.
         let is_revised = were_set && offsets.revise(offset);
         if is_revised || offsets.record(offset, now, self.verified_at.unwrap_or(now)) {
             self.context.store.propose(Command::Documents(vec![offsets.op()].into())).await?;

@@ -85,6 +85,8 @@ fn normalize(name: &str) -> String {
 }
 
 /// Generates the blocking part of Unbound's configuration: one local zone per name, covering its subdomains.
+///
+/// `lists` has the downloaded names by list ID, one per line, as `names_of` returns them.
 pub(super) fn zones(dns: &DnsConfig, lists: &BTreeMap<String, Arc<[u8]>>) -> String {
     let mut all: BTreeMap<&str, (BlockAction, Option<IpAddr>)> = BTreeMap::new();
     if !dns.blocklists_enabled {
@@ -97,6 +99,7 @@ pub(super) fn zones(dns: &DnsConfig, lists: &BTreeMap<String, Arc<[u8]>>) -> Str
     let mut allowed: BTreeSet<String> = dns.whitelist.keys().map(|name| normalize(name)).collect();
     for (id, list) in dns.blocklists.iter().filter(|(_, list)| list.enabled) {
         let redirect = list.redirect_ip.as_ref().and_then(Address::get);
+        // A list that has not been downloaded yet blocks nothing.
         let names = lists.get(id).and_then(|names| std::str::from_utf8(names).ok());
         for name in names.into_iter().flat_map(str::lines) {
             match name.strip_prefix(EXCEPTION) {
@@ -113,7 +116,8 @@ pub(super) fn zones(dns: &DnsConfig, lists: &BTreeMap<String, Arc<[u8]>>) -> Str
         }
     }
 
-    // Locally defined names have their own zones.
+    // The operator's own hosts and domains get their zones elsewhere in Unbound's configuration. They get no second
+    // zone here, whether a list blocks or allows them.
     let hosts = dns.hosts.values().filter(|host| host.enabled).map(DnsHostConfig::full_name);
     let domains = dns.domains.values().filter(|domain| domain.enabled);
     let domains = domains.map(|domain| domain.domain.clone());
@@ -134,6 +138,7 @@ pub(super) fn zones(dns: &DnsConfig, lists: &BTreeMap<String, Arc<[u8]>>) -> Str
             BlockAction::Redirect => "redirect",
         };
         let _ = writeln!(text, "local-zone: \"{name}.\" {kind}");
+        // Validation ensures that a list with this action has an address.
         if action == BlockAction::Redirect
             && let Some(address) = address
         {

@@ -64,26 +64,34 @@ fn text(time: &TimeConfig, site: &Site, dirs: &Dirs) -> String {
         format!("dumpdir {state}"),
         format!("ntsdumpdir {state}"),
         format!("pidfile {state}/pid"),
+        // `/` disables the Unix command socket. `chronyc` is run over loopback instead.
         "bindcmdaddress /".to_owned(),
     ];
     lines.extend(time.enabled_sources().map(server));
 
     if time.clock_discipline {
+        // The clock may be stepped only just after the start. Later, an offset above the panic threshold is ignored. If
+        // it persists, chronyd exits, and `bngd` restarts it, which allows a step again.
         lines.push(format!("makestep {} {INITIAL_UPDATES}", seconds(time.clock_step_threshold_ms)));
         let panic = seconds(time.clock_panic_threshold_ms);
         lines.push(format!("maxchange {panic} {INITIAL_UPDATES} {IGNORED_CORRECTIONS}"));
         // Without this, the kernel never reports its clock as synchronised.
         lines.push("rtcsync".to_owned());
     }
+    // This serves the local clock while no source is reachable. With 0, clients are told that it is unsynchronised.
     if time.local_stratum > 0 {
         lines.push(format!("local stratum {}", time.local_stratum));
     }
 
+    // `ntp_enabled` turns on the server for other hosts. The client runs in either case.
     if time.ntp_enabled {
+        // A configured rate of 0 means no limit.
         if let Some(limit) = rate(time) {
             lines.push(limit);
         }
         lines.push(format!("clientloglimit {CLIENT_LOG_BYTES}"));
+        // chronyd answers only the allowed networks: the address pools, subscribers' addresses outside the pools, the
+        // cluster's members and the operator's own list.
         let others = time.allowed.iter().filter_map(Network::get);
         let members = site.members.iter().map(|address| (*address).into());
         let all: BTreeSet<_> = site

@@ -1,4 +1,9 @@
 //! Service manager: starts, reloads, restarts and stops one daemon to match the configuration.
+//!
+//! The daemon is a third-party program, such as Unbound, chrony or a part of FRR. A `Plan` holds its generated files
+//! and arguments, and a `Site` the facts about the cluster that go into them. A node is active for a group of
+//! subscribers while it has the group's quorum lease. On a routed core, the nodes reach the Internet over routed links,
+//! and attract a group's traffic by the metric of its routes.
 
 use super::backoff::Backoff;
 use super::daemon::{ConfigSource, Daemon, Dirs, Plan};
@@ -107,7 +112,8 @@ impl ServiceManager {
             drop(state);
             let enabled = desired_plan.is_some();
 
-            // ospfd changes its metrics briefly when a core link fails, see `LinkLoss`.
+            // When a core link fails, ospfd changes its metrics briefly. Routers recalculate a changed external route
+            // at once, and would otherwise take a second longer. See `LinkLoss`.
             let follows_links = has_metrics && enabled && self.daemon.name == OSPF.name;
             if !follows_links {
                 // Events would pile up in a socket that nobody reads.
@@ -130,6 +136,7 @@ impl ServiceManager {
                 next_check
             };
             tokio::select! {
+                // This completes when another configuration is committed, and fails when the store stops.
                 committed = replaced(store, current) => {
                     if committed.is_err() {
                         return;
@@ -149,16 +156,20 @@ impl ServiceManager {
         }
     }
 
-    /// Returns the daemon's plan. It is regenerated only when its inputs change, because blocklists can be large.
+    /// Returns the daemon's plan, or `None` if the daemon is disabled. The plan is regenerated only when its inputs
+    /// change, because blocklists can be large.
     fn desired_plan(&mut self, state: &State, context: &NodeContext) -> Option<Arc<Plan>> {
         let config = running(state);
+        // The site is part of the cache key. Only FRR's has the current metrics, so a failover leaves the other daemons
+        // alone.
         let site = if !self.daemon.is_routing() {
             let mut site = Site::with_data(state, context, &config.config);
             let Configuration { dns, time, snmp, .. } = &config.config;
             let name = self.daemon.name;
             let serves_dns = name == DNS.name && dns.enabled;
             let serves_ntp = name == TIME.name && time.enabled && time.ntp_enabled;
-            // These servers must also admit the subscribers whose addresses are outside the pools.
+            // These servers must also admit the subscribers whose addresses are outside the pools. Finding those scans
+            // all sessions. The cached addresses are kept, so that a subscriber who reconnects causes no reload.
             if serves_dns || serves_ntp {
                 site.add_outside(state, self.cached.as_ref().map(|cached| &cached.site));
             }
@@ -168,6 +179,7 @@ impl ServiceManager {
             site
         } else if config.config.has_routing() {
             let mut site = Site::for_routing(state, context);
+            // This changes the metrics only in ospfd's manager, just after the loss of a core link.
             self.link_loss.adjust(&mut site.announced);
             site
         } else {
@@ -209,14 +221,17 @@ impl ServiceManager {
             return self.last_failure();
         }
 
+        // Such a daemon starts unconfigured, and gets its file only through a reload.
         let loads_by_reload = self.daemon.config_source == ConfigSource::Reload;
         let files_changed = self
             .write_files(&plan)
             .map_err(|error| ServiceError::WriteFiles { dir: self.dirs.files.clone(), error })?;
+        // Commands carry FRR's metrics, which are all that changes at a failover.
         if may_keep_running && self.run_commands(&plan).await {
             self.plan = Some(plan);
             return Ok(());
         }
+        // An FRR daemon that does not find zebra or bfdd retries only after 10 s, and loses its BFD sessions.
         if self.daemon.is_routing() {
             let settings = running(&context.store.state());
             super::frr::wait_for_dependencies(self.daemon, &settings.config, &context.config.name)
@@ -224,6 +239,8 @@ impl ServiceManager {
         }
 
         // A daemon that gets its whole configuration through a reload is reloaded at the end instead.
+        // `restart_settings` are those that no reload can change. They are unknown for a daemon that an earlier process
+        // started.
         let can_reload = !loads_by_reload
             && self.plan.as_ref().is_some_and(|old| old.restart_settings == plan.restart_settings);
         if may_keep_running && files_changed && can_reload {
@@ -240,6 +257,7 @@ impl ServiceManager {
         if !may_keep_running || has_stale_settings {
             self.force_restart = false;
             self.status.send_modify(|status| status.running = false);
+            // The daemon may need an address that the data plane is still adding for the same configuration.
             wait_for_address(plan.address).await;
             if let Err(error) = self.runner.start(&plan.options).await {
                 self.not_before = clock::now() + self.backoff.record(clock::now());

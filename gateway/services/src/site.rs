@@ -1,4 +1,8 @@
 //! Cluster facts that managed services need in addition to their own settings.
+//!
+//! A managed service is a daemon that `bngd` configures, such as Unbound or FRR. Its configuration is generated again
+//! whenever its `Site` changes. A group is the set of subscribers that fails over together, and its pools supply their
+//! addresses. The core is the network towards the Internet: one segment that all nodes share, or routed links.
 
 use super::blocklist::{is_used, names_key};
 use config::Configuration;
@@ -82,15 +86,18 @@ fn management(
 impl Site {
     /// Collects the facts that do not change at a failover, without blocklists.
     pub(super) fn of(state: &State, context: &NodeContext) -> Self {
+        // A node that has just joined may not have applied its own record yet, and has no name or router ID until then.
         let node = state.node(context.me).map(|node| match node.raft_addr.ip() {
             IpAddr::V4(address) if !address.is_loopback() => (node.name.clone(), address),
             IpAddr::V4(_) | IpAddr::V6(_) => {
-                // This address cannot serve as a router ID, so one is derived from the node ID.
+                // A router ID has 32 bits and must be unique, so an IPv6 or loopback address cannot serve. One is
+                // derived from the node ID instead.
                 let [.., a, b, c] = context.me.0.to_be_bytes();
                 (node.name.clone(), Ipv4Addr::new(10, a, b, c))
             }
         });
         let mut announced = Announced::of(state, context);
+        // The real metric depends on which node is active. A fixed one keeps a failover from changing the site.
         for group in &mut announced.groups {
             group.metric = STANDBY_METRIC;
         }
@@ -99,11 +106,15 @@ impl Site {
         if site.announced.is_routed {
             site.routed_core = context.config.core().interfaces().map(str::to_owned).collect();
             if let AdditionalAddressConfig::Listed(listed) = &context.config.additional_addresses {
+                // The other members reach this node at these addresses if the management network fails. They share no
+                // segment with it on a routed core, so the addresses must be announced.
                 site.own.clone_from(listed);
             }
         }
 
         for pool in state.pools() {
+            // The gateway of a pool behind a downstream router is that router's address, where no service here can
+            // listen.
             if let Some(gateway) = pool.own_gateway() {
                 site.gateways.insert(IpAddr::from(gateway));
             }
@@ -113,6 +124,7 @@ impl Site {
                 site.gateways.insert(IpAddr::from(router));
             }
             site.subscribers.extend(pool.ip_networks());
+            // Unbound chooses its own source ports, and must avoid those that CGNAT uses on an address of the host.
             site.cgnat_last_port =
                 site.cgnat_last_port.max(pool.nat.as_ref().and_then(|nat| nat.last_port));
         }

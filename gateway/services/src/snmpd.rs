@@ -205,12 +205,16 @@ fn general(snmp: &SnmpConfig, agent: &Agent, node: &str, dirs: &Dirs) -> Vec<Str
     };
     let mut lines = vec![
         "# Written by bngd from the section `snmp` of the configuration.".to_owned(),
+        // Load no MIB files: every identifier here is numeric.
         "[snmp] mibs :".to_owned(),
         format!("[snmp] persistentDir {state}"),
+        // Traps leave from the node's cluster address, at which the agent also listens.
         format!("[snmp] clientaddr {source}"),
-        // That file counts the restarts, without which SNMPv3 managers would take responses for replays.
+        // snmpd's own state file counts the restarts, without which SNMPv3 managers would take responses for replays.
+        // Because of `-C`, snmpd reads it only if it is included.
         format!("includeFile {state}/snmpd.conf"),
         format!("agentaddress {}", transport(SocketAddr::new(agent.address, SnmpConfig::PORT))),
+        // The users' keys are derived from this ID, so snmpd must not choose its own.
         format!("exactEngineID 0x{}", hex::encode(&agent.engine_id)),
         "dontLogTCPWrappersConnects yes".to_owned(),
         "master agentx".to_owned(),
@@ -227,7 +231,9 @@ fn general(snmp: &SnmpConfig, agent: &Agent, node: &str, dirs: &Dirs) -> Vec<Str
     let texts = [("sysName", node), ("sysContact", &snmp.contact), ("sysLocation", &snmp.location)];
     let texts = texts.into_iter().filter(|(_, text)| !text.trim().is_empty());
     lines.extend(texts.map(|(key, text)| format!("{key} {text}")));
-    // These empty objects hide the kernel's port counters while the subagent is away.
+    // The subagent serves its own counters for the access and core ports. While it is away, snmpd would serve the
+    // kernel's, and a poller would draw the difference as a spike. `/bin/true` prints nothing, so these objects have no
+    // value instead.
     let counters = agent.ports.iter().copied().flat_map(PortColumn::instances);
     lines.extend(counters.map(|oid| format!("pass -p {PLACEHOLDER_PRIORITY} {oid} /bin/true")));
     lines
@@ -239,11 +245,14 @@ fn credentials(snmp: &SnmpConfig, agent: &Agent) -> Vec<String> {
     const AES_128: &str = ".1.3.6.1.6.3.10.1.2.4";
     let engine = hex::encode(&agent.engine_id);
     let mut lines = vec![
+        // Both groups may read the view `readable` and write nothing. SNMPv3 users must authenticate and encrypt.
+        // Without a `com2sec` or `group users` line below, a group admits nobody.
         "group community v2c community".to_owned(),
         "access community \"\" v2c noauth exact readable none none".to_owned(),
         "access users \"\" usm priv exact readable none none".to_owned(),
     ];
     if let Some(community) = &snmp.community {
+        // The community is valid only from the allowed networks. Validation has refused quotes and backslashes in it.
         lines.extend(snmp.allowed_networks().into_iter().map(|network| {
             let key = if network.addr().is_ipv4() { "com2sec" } else { "com2sec6" };
             format!("{key} community {network} \"{}\"", community.expose())
@@ -264,6 +273,7 @@ fn credentials(snmp: &SnmpConfig, agent: &Agent) -> Vec<String> {
         let security = match &receiver.community {
             Some(community) => format!("-v 2c -c \"{}\"", community.expose()),
             None => {
+                // Validation requires either a community or a user, and a unicast address.
                 let Some(user) = &receiver.user else { continue };
                 let Some((name, [auth, privacy])) = keys.get_key_value(user) else { continue };
                 format!(

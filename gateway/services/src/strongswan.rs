@@ -1,5 +1,9 @@
 //! strongSwan, the IKE daemon. It runs without connections on every data node; `crate::vpn::ipsec` loads the tunnels on
 //! the active node.
+//!
+//! A group is the set of subscribers that fails over together, and one data node is active for it. The fence is the
+//! kernel's gate that lets only that node send the group's traffic. A `Plan` is the generated configuration of a
+//! daemon; `None` means that the daemon must not run.
 
 use super::daemon::{ConfigSource, Daemon, Dirs, Plan};
 use super::site::Site;
@@ -40,8 +44,11 @@ fn plan(config: &Configuration, _: &Site, dirs: &Dirs) -> Option<Plan> {
     // The daemon runs only while a tunnel is enabled.
     ipsec.enabled_tunnels().next()?;
     let socket = dirs.state.join(SOCKET);
+    // `kernel-libipsec` does ESP in the daemon, for a kernel that lacks it. It is listed before `kernel-netlink` so
+    // that it is the one used. A `!` makes the daemon fail to start without that plugin.
     let esp = if ipsec.userspace { "kernel-libipsec! " } else { "" };
     let socket = socket.display();
+    // The log goes to standard output, so the daemon's own journal logger is silenced with -1.
     let text = format!(
         "# Written by bngd from the section `vpn.ipsec` of the configuration.
 charon-systemd {{

@@ -1,4 +1,14 @@
 //! The lease thread: drives the `quorum_lease` state machines and moves the kernel's fence.
+//!
+//! A node forwards for a subscriber group only while its fence, a deadline in the kernel, lies ahead. The epoch counts
+//! the group's owners. Every node plays three roles:
+//!
+//! - The holder renews the leases of this node's groups. Each quorum of acknowledgements advances the fence.
+//! - The voter promises a group to one node at a time, for the length of a lease.
+//! - A sealer, on the Raft leader, makes a quorum refuse older epochs and waits out their promises before a takeover.
+//!
+//! A hold lets the owner forward for a limited time without renewals. The Raft log grants it, or an operator forces it.
+//! A planted `Bug` is a deliberate fault with which the simulation tests its own checks; `bngd` never has one.
 
 use super::fence_gaps::FenceGaps;
 use super::net::Transport;
@@ -46,10 +56,15 @@ impl Actor {
         transport: Transport,
         publish: watch::Sender<LeaseStatus>,
     ) -> Self {
+        // The voters are unknown until the first `Command::Membership`.
         let empty = Membership::default();
         let mut voter = Voter::new(clock::now(), settings.timing);
+        // Promises are kept only in memory, so a new voter makes none until those of the previous process have expired.
+        // That process may have used a longer lease.
         voter.extend_quarantine(settings.previous_lease);
         let mut holder = Holder::new(settings.me, settings.timing, empty.clone());
+        // With `without_quorum = "continue"`, an open fence stays open while the port probes find the other data nodes
+        // silent.
         if settings.continues {
             holder.enable_continuation();
         }
@@ -64,6 +79,7 @@ impl Actor {
             hold_ended_at: None,
             newest_index: 0,
             seals: BTreeMap::new(),
+            // Starting from the clock keeps the numbers apart from those of the previous process.
             seal_seq: clock::now().as_ns(),
             open: BTreeMap::new(),
             gaps: FenceGaps::new(settings.timing),
@@ -99,15 +115,20 @@ impl Actor {
         match command {
             Command::Peers(peers) => self.transport.set_peers(&peers),
             Command::Membership { newest_index, committed } => {
+                // Quorums are counted in the committed membership. The voter reports the index of the newest one,
+                // committed or not. A holder with an older one then discounts the vote, because the new voters could
+                // form a majority that is disjoint from its own.
                 self.newest_index = newest_index;
                 self.holder.set_membership(committed.clone());
                 self.membership = committed;
             }
             Command::Groups(groups) => {
+                // `gaps` measures how long each group was not served during a change of owner, for the outage reports.
                 self.gaps.retain(&groups);
                 self.groups = groups;
             }
             Command::Acquire { group, epoch } => {
+                // A released epoch is never resumed, because another node may have been promised the group since.
                 if !self.holder.acquire(group, epoch, now) {
                     debug!(%group, %epoch, "this epoch was already released");
                 }
@@ -137,6 +158,7 @@ impl Actor {
                     now,
                     self.timing,
                 );
+                // This replaces an earlier seal of the group, whose caller sees its channel close.
                 self.seals.insert(group, Seal { sealer, done });
             }
             // The caller may have stopped waiting.
@@ -163,13 +185,14 @@ impl Actor {
         let now = clock::now();
         match message {
             Message::Renew { .. } | Message::Seal { .. } | Message::Release { .. } => {
-                // The message may show that a group has a newer owner, to which this node gives way at once.
+                // `snoop` returns this node's groups that another node renews at a newer epoch. Releasing them first
+                // frees this node's voter to grant that renewal at once.
                 for group in self.holder.snoop(from, message, now) {
                     self.release(group, now);
                 }
 
-                // The voter must know every membership and hold that this node has acknowledged to Raft, even if
-                // the entry is not applied yet.
+                // The voter must know every membership and hold that this node has acknowledged to Raft, even if the
+                // entry is not applied yet: the acknowledgement may have committed it, and other nodes then act on it.
                 let logged = self.logged_membership.load(Ordering::Acquire);
                 self.voter.set_membership_index(logged.max(self.newest_index));
                 for (group, epoch) in self.logged_holds.epochs().iter() {
@@ -196,6 +219,7 @@ impl Actor {
                 }
             }
             Message::SealAck { group, .. } => {
+                // An acknowledgement may arrive after its seal has ended.
                 if let Some(seal) = self.seals.get_mut(group) {
                     seal.sealer.on_ack(from, message, now);
                 }
@@ -205,6 +229,7 @@ impl Actor {
 
     fn on_event(&mut self, event: Event) {
         match event {
+            // The holder has earned the right to forward until `until`.
             Event::Deadline { group, epoch, until } => {
                 debug_assert_eq!(
                     self.holder.epoch(group),

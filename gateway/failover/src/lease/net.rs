@@ -3,6 +3,10 @@
 //! TCP is unsuitable because one retransmission takes longer than a lease. Every node connects to every other over each
 //! path, and sends each message over all paths. On a path it uses the connection that last received, so one dead
 //! connection of a pair never delays a response.
+//!
+//! The quorum lease is a majority's short-lived permission to forward, typically for 200 ms. A path is a pair of a
+//! local and a remote address. The primary path joins two nodes' cluster addresses. Additional addresses, such as those
+//! on the core network, give further paths, so that the lease survives the failure of one network.
 
 use bytes::Bytes;
 use context::lease::{Paths, PeerPaths, Peers};
@@ -76,6 +80,7 @@ impl Transport {
         timing: Timing,
         paths: Paths,
     ) -> std::io::Result<Self> {
+        // Every node both accepts and opens connections, so each endpoint is a server and a client.
         let tls = identity.rustls_server().map_err(|e| tls_error(&e))?;
         let server_tls = quinn::crypto::rustls::QuicServerConfig::try_from(with_alpn_server(&tls))
             .map_err(|e| tls_error(&e))?;
@@ -104,6 +109,7 @@ impl Transport {
             connectors: BTreeMap::new(),
             me: identity.node,
         };
+        // Only the primary address must be bound. `reconfigure` opens the additional ones, and merely logs a failure.
         this.open_endpoint(listen.ip())?;
         Ok(this)
     }
@@ -135,6 +141,8 @@ impl Transport {
         self.set_endpoints(&additional.own);
 
         let mut targets = BTreeSet::new();
+        // `paths.peers` shares the state of each path with the tasks that steer Raft to a working path and report the
+        // paths to the operator.
         self.links.paths.peers.send_modify(|states| {
             states.retain(|peer, _| self.peers.contains_key(peer));
             for (&peer, addr) in &self.peers {
@@ -146,6 +154,7 @@ impl Transport {
             }
         });
 
+        // A connector reconnects for ever, and dropping its handle would not stop it.
         self.connectors.retain(|target, task| {
             let keep = targets.contains(target);
             if !keep {

@@ -1,4 +1,11 @@
 //! Candidate selection: collects eligibility responses and picks a group's next owner.
+//!
+//! The owner is the node that forwards for a group of subscribers. Each node responds with its verdict, a `Candidate`:
+//!
+//! - `refusal` says why the node is not eligible; `None` means that it is.
+//! - `last_resort` says that it could forward despite the refusal, for example with a slow disk.
+//! - `impaired` says that its fault may leave subscribers without service.
+//! - `reach` lists its working ports and routes. A silent port has carrier, but nothing answers probes on it.
 
 use super::SwitchError;
 use context::clock;
@@ -42,6 +49,7 @@ pub(super) async fn collect_verdicts<F: Future<Output = Candidate>>(
             () = clock::until(stop_at) => None,
         };
         let Some((node, answer)) = next else { return answers };
+        // Until a node is eligible there is no deadline, because any outstanding response may be the only good one.
         if answer.refusal.is_none() && stop_at.is_none() {
             stop_at = Some(clock::now() + GRACE);
         }
@@ -126,6 +134,7 @@ pub(super) fn successor(
     mut answers: Verdicts,
     reason: MoveReason,
 ) -> Result<NodeId, Refusals> {
+    // This reason marks a move that was requested because the owner has a fault or has lost ports.
     let wants_better = reason == MoveReason::BetterFound;
     let is_forced = matches!(owner, Owner::Overruled);
     let owner = owner.verdict();
@@ -134,6 +143,7 @@ pub(super) fn successor(
 
     // What the successor must serve at least; `None` if any node will do.
     let served = match owner {
+        // The ports of an impaired owner do not show whom it really serves, so they set no minimum.
         Some(owner) if owner.impaired && !is_owner_silent => None,
         Some(owner) => owner.reach.clone(),
         // An owner without a verdict still renews its lease, so it may be forwarding on all ports.
@@ -141,12 +151,15 @@ pub(super) fn successor(
             let working: Ports = state.ports_in_use(group.id).collect();
             Some(Reach { unverified: working.clone(), working, ..Reach::default() })
         }
+        // The owner is stopping, was overruled, or is silent in a move that does not depend on its faults.
         None => None,
     };
     // A fault that the nodes share, such as a failed switch, must not move the group back and forth.
     let is_owner_eligible = owner.is_some_and(|owner| owner.refusal.is_none());
     let must_gain = wants_better && (is_owner_silent || is_owner_eligible);
 
+    // Refuse the usable nodes that would be no improvement, as a last resort too. `answers` has no entry for the owner
+    // unless the request names the owner as its target.
     for answer in
         answers.values_mut().filter(|answer| answer.refusal.is_none() || answer.last_resort)
     {

@@ -1,4 +1,8 @@
 //! Passes committed changes of ownership, members and groups to the lease thread.
+//!
+//! The owner of a subscriber group forwards only while a majority grants it a short quorum lease. The lease thread
+//! renews that lease, votes on those of other nodes, and does not read the replicated state itself. The epoch counts a
+//! group's owners.
 
 use context::NodeContext;
 use model::{GroupId, NodeId};
@@ -26,6 +30,8 @@ pub async fn follow(context: NodeContext, timing: Timing) {
                     if *owner == context.me {
                         context.lease.acquire(*group, *epoch);
                     } else if *previous == Some(context.me) {
+                        // Forward until the new owner requests the lease, so that the gap is one exchange of datagrams.
+                        // After one renewal interval the group is released anyway.
                         context.lease.hand_over(*group, timing.renew).await;
                     }
                 } else if let Change::GroupChanged(group) = change
@@ -38,6 +44,7 @@ pub async fn follow(context: NodeContext, timing: Timing) {
             // Lease renewals share this thread and must not wait behind a long backlog.
             tokio::task::yield_now().await;
         }
+        // The feed has ended, because this task lagged or because the store has stopped. Only the latter is final.
         if context.store.status().has_changed().is_err() {
             return;
         }
@@ -58,7 +65,9 @@ pub async fn feed_lease(context: NodeContext) {
         let peers: BTreeMap<NodeId, SocketAddr> =
             state.nodes().filter(|n| n.id != context.me).map(|n| (n.id, n.lease_addr)).collect();
 
-        // The lease uses a membership only once it is committed.
+        // The lease counts its quorums in a membership only once that is committed, because Raft may still discard it
+        // before. The index of the newest membership is passed too: this node's voter reports it, so that an owner
+        // notices when its own membership is out of date.
         let newest = &status.membership;
         // Equal indexes count too: a new cluster's first membership is entry 0.
         if status.committed >= newest.log_index && newest.log_index >= committed.log_index {

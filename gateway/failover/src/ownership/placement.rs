@@ -1,6 +1,10 @@
 //! Leader placement: keeps Raft leadership on a node that owns no group and has a healthy disk.
 //!
 //! If the owner is also the leader, its failure adds an election to the failover time.
+//!
+//! The owner is the node that forwards for a group of subscribers, and the epoch counts a group's owners. A drained
+//! node is one that an operator has emptied for maintenance. A witness votes but never forwards. A planted `Bug` is a
+//! deliberate fault with which the simulation tests its own checks; `bngd` never has one.
 
 use super::Manager;
 use crate::hold::unheard;
@@ -25,7 +29,8 @@ const QUIET: Duration = Duration::from_secs(60);
 const LAG_MAX: u64 = 100;
 
 impl Manager {
-    /// Transfers leadership away from this node if it owns a group, is drained or has a disk fault.
+    /// Transfers leadership away from this node if it owns a group, is drained or has a disk fault. The caller has
+    /// checked that this node leads, and calls again at every change of the cluster's state.
     pub(super) fn place_leader(&self, status: &RaftStatus, limiter: &mut TransferLimiter) {
         let state = self.context.store.state();
         let owners: BTreeSet<NodeId> = state.groups().filter_map(|g| g.owner).collect();
@@ -36,7 +41,9 @@ impl Manager {
         if !should_transfer || has_one_voter(&state) {
             return;
         }
-        // Let a running takeover, switchover or transfer finish first. The next check follows shortly.
+        // Let a running takeover, switchover or transfer finish first, because a move fails if its leader changes.
+        // `requesting` is read-locked while this node asks for a move, for which the leadership may have come here. The
+        // next check follows shortly.
         if !self.moving().is_empty()
             || self.transferring.load(Ordering::Acquire)
             || self.requesting.try_write().is_err()
@@ -51,6 +58,8 @@ impl Manager {
         if Bug::TransferToUnhealthy.is_planted() {
             *limiter = TransferLimiter::default();
         }
+        // `due` also records the attempt, so it is tested last. Without its backoff, a transfer that fails or that is
+        // handed back would be repeated at every check.
         if targets.is_empty() || !limiter.due((epochs, unsuitable), clock::now()) {
             return;
         }

@@ -1,5 +1,8 @@
 //! Preemption: moves groups to their preferred nodes. Applies after the first assignment, because a preferred node may
 //! join later, and after a failover if `preempt` is set.
+//!
+//! A group of subscribers has one owner, the node that forwards for it, and an operator's list of preferred nodes. The
+//! hold-down time keeps a group from returning to a node that is still flapping.
 
 use super::{Manager, QUORUM_FRESH, SwitchError};
 use context::clock;
@@ -15,14 +18,17 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Runs until the store stops.
 pub(super) async fn run(manager: &Manager) {
     let mut timers = HoldDownTimers::default();
+    // `has_changed` fails once the store has stopped.
     while manager.context.store.status().has_changed().is_ok() {
         clock::until(Some(clock::now() + POLL_INTERVAL)).await;
         if !manager.context.store.status().borrow().leads_within(QUORUM_FRESH) {
-            // Observations do not carry over a change of leader.
+            // Only a leader with a recent quorum polls the nodes. A timer that survived this gap would count time in
+            // which its node was not observed.
             timers = HoldDownTimers::default();
             continue;
         }
         let state = manager.context.store.state();
+        // For the same reason, drop the timers of the nodes that are no longer polled.
         timers.retain(|group, node| {
             state.group(group).is_some_and(|group| preferred_over_owner(group).any(|id| id == node))
         });
@@ -38,6 +44,8 @@ pub(super) async fn run(manager: &Manager) {
                 Err(error @ (SwitchError::Busy | SwitchError::NotLeader)) => {
                     debug!(%error, "preemption skipped")
                 }
+                // An eligible node is still refused if it serves less of the group than the owner. Every poll tries
+                // again, so this is no warning.
                 Err(error) => {
                     debug!(group = group.name, %to, %error, "cannot move the group to a preferred node yet")
                 }

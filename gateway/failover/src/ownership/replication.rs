@@ -2,6 +2,11 @@
 //!
 //! Such a node forwards, but admits nobody and extends no DHCP lease. It gives the group up when it sees the next owner's
 //! renewal, which needs no TCP.
+//!
+//! The active node, or owner, forwards for a group of subscribers as long as a majority renews its quorum lease.
+//! Renewals use UDP and Raft uses TCP, so one can fail without the other, and the ordinary takeover sees only missing
+//! renewals. A hold is an owner's committed right to forward without renewals. A planted `Bug` is a deliberate fault
+//! with which the simulation tests its own checks; `bngd` never has one.
 
 use super::{Manager, QUORUM_FRESH, statuses};
 use context::clock;
@@ -21,6 +26,7 @@ const STALL_MAX: Duration = Duration::from_secs(5);
 /// What the leader knows of an active node's replication.
 #[derive(Clone, Copy)]
 struct Progress {
+    /// The index of the last log entry that the node is known to have; `None` if the leader knows of none.
     matched: Option<u64>,
     /// When it was last known to replicate.
     at: Tick,
@@ -40,6 +46,7 @@ pub(super) async fn run(manager: &Manager) {
             owners
                 .extend(state.groups().filter_map(|g| g.owner).filter(|node| *node != context.me));
         }
+        // A new owner, and every owner under a new leader, gets the whole of `STALL_MAX`.
         known.retain(|node, _| owners.contains(node));
 
         // A node makes progress if it stores new entries. It is idle if it already has all committed entries.
@@ -88,6 +95,7 @@ async fn relieve(manager: &Manager, state: &State, group: &Group, from: NodeId) 
     } else if is_renewed {
         let request =
             Failover { group: group.id, to: None, reason: MoveReason::BetterFound, force: false };
+        // `false`: the owner is not asked what it serves, because that request would need TCP too.
         match manager.switch_from(request, false).await {
             Ok(moved) => {
                 warn!(event = "TANDEM-OWNER-CUT-OFF", group = group.name, %from, to = %moved.to, "the active node did not replicate; group moved");

@@ -2,6 +2,10 @@
 //!
 //! On a shared segment all nodes announce a group's virtual address as next hop, so a failover needs no update. On a
 //! routed core each announces its own address, and the MED decides.
+//!
+//! A group is the set of subscribers that fails over together. The core is the network towards the Internet: either one
+//! segment that all nodes share, or routed links. The route map from `policy::announcement` selects the routes to
+//! announce. It tags a group's routes with the group's VRID, and this node's own addresses with `OWN_TAG`.
 
 use super::policy::{self, Ipv6Match, OWN_TAG, announce, entry, words};
 use super::{BFD_PROFILE, router_id};
@@ -22,6 +26,8 @@ fn route_maps(neighbor: &BgpNeighborConfig, site: &Site, family: IpFamily) -> Ve
     if let Some(value) = neighbor.local_preference {
         preference.push(format!("set local-preference {value}"));
     }
+    // Inbound, routes into the subscriber and management networks are denied, so that a neighbour cannot divert that
+    // traffic.
     let mut lines =
         policy::acceptance(&map("FROM", family, neighbor), family, &preference).to_vec();
 
@@ -41,6 +47,7 @@ fn route_maps(neighbor: &BgpNeighborConfig, site: &Site, family: IpFamily) -> Ve
 
     let outbound = map("TO", family, neighbor);
     for group in &site.announced.groups {
+        // The tag also serves as the entry's sequence number.
         let tag = u16::from(group.vrid);
         let mut clauses = vec![format!("match tag {tag}")];
         // On a shared segment the next hop is the group's virtual address, so that a failover needs no update.
@@ -53,6 +60,7 @@ fn route_maps(neighbor: &BgpNeighborConfig, site: &Site, family: IpFamily) -> Ve
         clauses.extend_from_slice(&communities);
         lines.push(entry(&outbound, "permit", tag, &clauses));
     }
+    // This node's own addresses never move to another node, so they keep the ordinary next hop.
     let mut clauses = vec![format!("match tag {OWN_TAG}")];
     clauses.extend(communities);
     lines.push(entry(&outbound, "permit", OWN_TAG, &clauses));
@@ -63,6 +71,7 @@ fn route_maps(neighbor: &BgpNeighborConfig, site: &Site, family: IpFamily) -> Ve
 fn session(neighbor: &BgpNeighborConfig, config: &Configuration) -> Vec<String> {
     let asn = neighbor.asn;
     let hold_s = neighbor.hold_s.unwrap_or(HOLD_S);
+    // A neighbour without an address is unnumbered, and `peer()` is then the name of its interface.
     let mut settings = match (neighbor.address, &neighbor.interface) {
         // Without `v6only`, FRR would peer with the other address of a /30 or /31.
         (None, _) => vec![format!("interface v6only remote-as {asn}")],
@@ -71,6 +80,7 @@ fn session(neighbor: &BgpNeighborConfig, config: &Configuration) -> Vec<String> 
         }
         (Some(_), None) => vec![format!("remote-as {asn}")],
     };
+    // The keepalive interval is a third of the hold time. A failed connection is retried after 5 s.
     settings.extend([format!("timers {} {hold_s}", hold_s / 3), "timers connect 5".to_owned()]);
     if let Some(key) = &neighbor.password {
         settings.push(format!("password {}", key.expose()));
@@ -86,6 +96,7 @@ fn session(neighbor: &BgpNeighborConfig, config: &Configuration) -> Vec<String> 
     if is_ipv6_session && neighbor.carries(IpFamily::Ipv4) {
         settings.push("capability extended-nexthop".to_owned());
     }
+    // BFD applies to every neighbour, except one that the operator has marked as having none.
     if config.bfd.enabled && neighbor.bfd != Some(false) {
         settings.extend(["bfd".to_owned(), format!("bfd profile {BFD_PROFILE}")]);
     }
@@ -102,10 +113,12 @@ fn address_family(
     let selection = announce(family);
     let is_routed = site.announced.is_routed;
     let mut lines = vec![format!(" address-family ipv{} unicast", words(family).1)];
+    // The fixed networks are listed, because some, such as the public CGNAT addresses, have no kernel route.
     let networks =
         site.announced.networks(config).into_keys().chain(site.own.iter().copied().map(Into::into));
     let networks = networks.filter(|network| IpFamily::of(network.addr()) == family);
     lines.extend(networks.map(|network| format!("  network {network} route-map {selection}")));
+    // Subscribers' addresses and networks outside the pools come and go with their sessions, as kernel routes.
     lines.push(format!("  redistribute kernel route-map {selection}"));
 
     for neighbor in neighbors {
@@ -117,6 +130,7 @@ fn address_family(
             (true, IpFamily::Ipv4) | (false, IpFamily::Ipv6) => {}
         }
         if neighbor.carries(family) {
+            // A neighbour that exceeds the limit loses its session for one minute.
             let mut settings = vec![
                 format!(
                     "maximum-prefix {} restart 1",
@@ -136,10 +150,12 @@ fn address_family(
     lines
 }
 
-/// Returns the configuration without the metrics.
+/// Returns the configuration without the metrics. Those change at a failover, and are sent to the running daemon as
+/// commands, so that it needs no reload.
 pub(super) fn lines(config: &Configuration, site: &Site) -> Vec<String> {
     let bgp = &config.bgp;
     let is_routed = site.announced.is_routed;
+    // All nodes share one configuration, in which a neighbour may be meant for only some of them.
     let neighbors: Vec<_> =
         bgp.neighbors.values().filter(|neighbor| neighbor.is_for(site.name())).collect();
     let mut lines = Vec::new();
@@ -158,6 +174,7 @@ pub(super) fn lines(config: &Configuration, site: &Site) -> Vec<String> {
     if let Some(id) = router_id(config, site) {
         lines.push(format!(" bgp router-id {id}"));
     }
+    // Otherwise FRR would announce a `network` only if it has a route, and the public CGNAT addresses have none.
     lines.push(" no bgp network import-check".to_owned());
     if is_routed {
         // Spread traffic over routers whose AS paths have the same length but differ.
@@ -168,6 +185,7 @@ pub(super) fn lines(config: &Configuration, site: &Site) -> Vec<String> {
         lines.extend(address_family(config, site, &neighbors, family));
     }
     lines.push("exit".to_owned());
+    // The operator's own lines come last, so that they can add to or override the generated ones.
     lines.extend(bgp.custom.iter().cloned());
     lines
 }

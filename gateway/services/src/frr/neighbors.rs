@@ -1,4 +1,7 @@
 //! Polls FRR for its neighbours. Logs their changes, and makes the node ineligible while it has none.
+//!
+//! An ineligible node asks the Raft leader to move its groups of subscribers to another node, and takes one over only
+//! as a last resort.
 
 use super::policy::PROTECTED;
 use super::vty;
@@ -245,6 +248,8 @@ fn log_changes(old: &Routing, new: &Routing) {
 }
 
 /// Publishes the routing status until the store stops.
+///
+/// `poll_now` cuts the interval short, for a caller that waits for the neighbours to come up.
 pub(crate) async fn watch(
     context: NodeContext,
     status: tokio::sync::watch::Sender<Routing>,
@@ -254,6 +259,8 @@ pub(crate) async fn watch(
     while context.store.status().has_changed().is_ok() {
         let settings = running(&context.store.state());
         let frr = Frr { context: &context, config: &settings.config };
+        // `None` means that a daemon was too busy to respond. That says nothing about its neighbours, so the last
+        // status and the node's eligibility stay.
         if let Some(routing) = frr.status().await {
             let is_cut_off = frr.is_cut_off(&routing).await;
             let why =
@@ -265,6 +272,8 @@ pub(crate) async fn watch(
                     "no routing neighbour is up; this node hands its groups over"
                 );
             }
+            // The data plane's periodic audit stops listing the kernel's routes while there are very many. That listing
+            // can stall the node for so long that it loses its permission to forward.
             if let Some(plane) = &context.dataplane {
                 plane.set_learned_routes(
                     routing.neighbors.iter().filter_map(|one| one.prefixes_received).sum(),
@@ -273,6 +282,7 @@ pub(crate) async fn watch(
 
             let old = status.send_replace(routing.clone());
             log_changes(&old, &routing);
+            // `rejected_routes` counts the hits of the inbound filter, so only an increase shows a new announcement.
             if routing.rejected_routes > old.rejected_routes && clock::now() >= quiet_until {
                 quiet_until = clock::now() + REJECTED_INTERVAL;
                 warn!(

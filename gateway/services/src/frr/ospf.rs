@@ -1,4 +1,7 @@
 //! The configuration of ospfd and ospf6d, and zebra's filter for the routes that they learn.
+//!
+//! A node announces the networks of its subscriber groups as external routes over the core, its links towards the
+//! Internet. A failover changes their metric. A `Plan` is the generated configuration of one daemon.
 
 use super::policy::{self, Ipv6Match, announce, words};
 use super::{BFD_PROFILE, router_id};
@@ -59,22 +62,27 @@ pub(super) fn plan(
     }
     let ip = words(family).0;
     let protocol = protocol(family);
+    // This route map selects the routes to announce. ospf6d cannot match next hops, so it finds the group of a
+    // subscriber's route by the interface.
     let mut lines = policy::announcement(config, site, family, Ipv6Match::Interface);
     lines.push(format!("router {protocol}"));
     if let Some(id) = router_id(config, site) {
         lines.push(format!(" {protocol} router-id {id}"));
     }
-    // A loopback address, such as the VPN endpoint's, is connected.
+    // The subscribers' routes are kernel routes. An address on the loopback interface, such as the VPN endpoint's, is a
+    // connected route.
     lines.extend(
         ["kernel", "connected"]
             .map(|kind| format!(" redistribute {kind} route-map {}", announce(family))),
     );
-    // ospf6d has no such setting, and takes 5 s.
+    // Routers follow a failover only once the new metric is announced, so the delay between LSAs is shortened. ospf6d
+    // has no such setting, and takes 5 s.
     if family == IpFamily::Ipv4 {
         lines.push(format!(" timers throttle lsa all {METRIC_DELAY_MS}"));
     }
     lines.push("exit".to_owned());
 
+    // OSPF runs only on the interfaces of a routed core.
     for name in &site.routed_core {
         lines.push(format!("interface {name}"));
         lines.extend(
@@ -83,6 +91,7 @@ pub(super) fn plan(
         lines.push("exit".to_owned());
     }
 
+    // The operator's own lines come last, so that they can add to or override the generated ones.
     let custom = if family == IpFamily::Ipv4 { &ospf.custom } else { &ospf.custom6 };
     lines.extend(custom.iter().cloned());
     Some(super::plan(&lines, &[family], site, dirs))

@@ -1,4 +1,8 @@
 //! The prefix lists and route maps that decide what is announced and what is accepted.
+//!
+//! A group is the set of subscribers that fails over together, and its VRID is a number from 1 to 255 that identifies
+//! it. Its subscribers get their addresses from pools. BGP chooses a route's next hop by the tag that is set here, and
+//! `metrics` adds each group's metric to its entries.
 
 use crate::site::Site;
 use config::{Configuration, IpFamily};
@@ -68,6 +72,9 @@ fn matches(family: IpFamily, list: &str) -> String {
 }
 
 /// Returns the route map [`announce`] with its prefix lists.
+///
+/// FRR evaluates the entries by sequence number, not in the order written: the groups' networks, this node's own
+/// addresses, the denial of the pools, and the routes of single subscribers. All other routes are denied.
 pub(super) fn announcement(
     config: &Configuration,
     site: &Site,
@@ -83,7 +90,8 @@ pub(super) fn announcement(
         OWN_TAG,
         &[matches(family, "OWN"), format!("set tag {OWN_TAG}")],
     ));
-    // Routes inside the pools have the same next hops as those of single subscribers.
+    // Routes inside the pools have the same next hops as those of single subscribers, so the last entries would match
+    // them. They must not: a public pool is announced as a whole, and a pool behind CGNAT not at all.
     lines.extend(list("POOLS", family, site.subscribers.iter().copied(), true));
     lines.push(entry(&map, "deny", OWN_TAG + 1, &[matches(family, "POOLS")]));
 
@@ -93,7 +101,8 @@ pub(super) fn announcement(
         let own = networks.iter().filter(|(_, of)| of.id == group.id).map(|(network, _)| *network);
         lines.extend(list(&name, family, own, false));
         lines.push(entry(&map, "permit", (*vrid).into(), &[matches(family, &name), tag.clone()]));
-        // The routes of single subscribers belong to the group that their next hop or interface belongs to.
+        // A subscriber's address or network outside the pools is a kernel route, which comes and goes with the session.
+        // No fixed prefix list can name it, so its next hop or interface identifies the group.
         let of_group = match (family, ipv6, group.access.first()) {
             (IpFamily::Ipv4, ..) => {
                 lines.push(format!("ip prefix-list HOP-{vrid} permit {core_address}/32"));

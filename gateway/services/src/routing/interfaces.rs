@@ -1,4 +1,7 @@
 //! Reconciles this node's interfaces and static routes with the configuration.
+//!
+//! All members of the cluster share that configuration, and changing it needs a Raft quorum. A data node forwards
+//! subscriber traffic, and a witness only votes. An ineligible node would hand its subscribers over to another node.
 
 mod guard;
 mod other_members;
@@ -33,6 +36,7 @@ pub async fn run(store: Store, node_config: Arc<Config>) {
             return;
         }
     };
+    // Kernel events only speed up the repair. Without them, the periodic pass still makes it.
     let mut monitor = Monitor::open().ok();
     let mut links = LinkEvents::open().ok();
     loop {
@@ -144,6 +148,7 @@ impl Reconciler {
         state: &State,
     ) -> Result<(), DataplaneError> {
         let mut desired = BTreeSet::new();
+        // The shared static routes are for the nodes that forward. A witness gets only its own default route, below.
         if self.node_config.role == NodeRole::Data {
             desired.extend(config.static_routes());
         }
@@ -157,6 +162,7 @@ impl Reconciler {
             refused.insert(route.clone(), why);
             false
         });
+        // A node's own default route must not compete with one from the host's network configuration.
         if let Some(route) = config.default_route_of(&self.node_config.name) {
             if let Some(why) = self.default_route_conflict(&route).await? {
                 refused.insert(route, why);
@@ -165,6 +171,7 @@ impl Reconciler {
             }
         }
 
+        // `set` also removes this daemon's earlier routes that are not in `desired`, including those refused above.
         let result = self.routes.set(&desired).await?;
         log_drift(result.drift, "static routes");
         refused.extend(result.refused);

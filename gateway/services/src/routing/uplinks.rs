@@ -4,6 +4,10 @@
 //! Each gateway, group and instance has a routing table, which holds a default route while one of its gateways is up.
 //! Policy rules do not change when a gateway fails, because a lookup in an empty table falls through to the next rule.
 //! NAT addresses do not depend on the uplink, so connections survive.
+//!
+//! A gateway is an upstream router. A group is a set of gateways that back each other up or share the load. An instance
+//! is a separate routing table with its own gateways and interfaces. A policy sends matching packets to any of these
+//! three, its target. A standby is a node that can take over the subscribers of another.
 
 mod flows;
 mod health;
@@ -190,9 +194,12 @@ impl UplinkState {
         }
 
         // A group selects its IPv4 and its IPv6 gateways independently.
+        // Each IP version has its own default route, so a gateway of one cannot replace a gateway of the other.
         for ((name, group), is_v6) in
             config.groups.iter().flat_map(|group| [(group, false), (group, true)])
         {
+            // `is_active` and `good_for` let the selection keep traffic where it is, instead of following a gateway
+            // that flaps.
             let before = self.active.get(name).map_or(&[][..], Vec::as_slice);
             let candidates = group.members.iter().filter_map(|(id, member)| {
                 let MonitoredGateway { probe, health, .. } =
@@ -382,6 +389,9 @@ impl Uplinks {
     }
 
     /// Programs the selection into the kernel. Routes go first, so that no new rule sees an empty table.
+    ///
+    /// An error is the problem to show in this node's status. It includes an unreachable gateway, in which case
+    /// everything else has been programmed.
     async fn program(
         &self,
         kernel: &mut UplinkRoutes,
@@ -393,6 +403,8 @@ impl Uplinks {
         let mut policy_rules =
             rules::compile(config, &access(context), &exempt_networks(&running.config, state));
         if let Some(endpoint) = running.config.l2tp.address {
+            // The node sends the packets of its L2TP tunnels itself, so rules with an incoming interface would miss
+            // them.
             rules::apply_to_tunnels(&mut policy_rules, endpoint);
         }
         // The public CGNAT ranges, as networks.
@@ -401,6 +413,7 @@ impl Uplinks {
             .flat_map(|range| ipnet::Ipv4Subnets::new(range.first, range.last, 0))
             .map(IpNet::V4)
             .collect();
+        // These rules keep packets for subscribers, and for their public addresses, from being sent to a gateway.
         let first = rules::for_subscribers(&policy_rules, context.config.core().shared(), &public);
         let (defaults, rules) = {
             let mut inner = self.lock();
@@ -413,6 +426,8 @@ impl Uplinks {
         let refused = kernel.set_defaults(&defaults).await.map_err(|error| error.to_string())?;
         {
             let mut inner = self.lock();
+            // A gateway without an interface has no route to refuse, and keeps the reason that `configure` gave it. A
+            // probe's mark is also the number of its table, by which `refused` is keyed.
             for entry in
                 inner.gateways.values_mut().filter(|entry| !entry.probe.interface.is_empty())
             {
@@ -424,15 +439,19 @@ impl Uplinks {
                     )
                 });
             }
+            // The routes above are then out of date, so `run` must make another pass.
             if inner.select(config, clock::now()) {
                 self.changed.notify_one();
             }
         }
 
         let rules_changed = kernel.set_rules(&rules).await.map_err(|error| error.to_string())?;
+        // The XDP fast path caches routes, and the rules determine whether and how it may.
         if rules_changed && let Some(plane) = &context.dataplane {
             plane.follow_routing_rules().await.map_err(|error| error.to_string())?;
         }
+        // The hash policy belongs to the whole host, so it is left alone without uplink routes. A sticky group or
+        // policy keeps each source address on one gateway.
         if !defaults.is_empty() {
             // The kernel has one multipath hash policy for all routes, so one sticky group or policy decides for all.
             let is_sticky = config.groups.values().any(|group| group.sticky == Sticky::Src)
@@ -448,6 +467,7 @@ impl Uplinks {
 
     /// Follows the configuration and probe results until the store stops.
     pub async fn run(self, context: NodeContext) {
+        // A simulated node must not configure the host.
         if !context.has_kernel() {
             return;
         }
@@ -460,7 +480,9 @@ impl Uplinks {
         };
         let mut probers = JoinSet::new();
         let mut intervals = Vec::new();
+        // The monitor reports routes and rules that other programs delete. Without it, the periodic pass restores them.
         let mut monitor = Monitor::open().ok();
+        // Whether the kernel is known to have no uplink routes or rules. A previous process may have left some.
         let mut is_clean = false;
         loop {
             let state = context.store.state();

@@ -1,4 +1,8 @@
 //! Lockout protection: rejects interface settings that would cut this node off or stop subscriber traffic.
+//!
+//! The settings come from the replicated configuration. `bngd.toml` is the node's local file. It names the access
+//! ports, which face the subscribers, the core ports, which face the Internet, and the cluster address, at which the
+//! other members reach this node. A node that loses that address cannot receive the change that would repair it.
 
 use context::node_config::Config;
 use dataplane::Link;
@@ -58,12 +62,16 @@ fn vlan_of(link: &Link, links: &[Link]) -> Option<VlanLink> {
 }
 
 /// Removes unsafe settings from `desired` and returns them.
+///
+/// `desired` is the complete target: a VLAN device or address that this daemon created (`ours`) is deleted if it is
+/// missing there. So this also adds what must stay. `links` are the kernel's current interfaces.
 pub(crate) fn guard(
     desired: &mut Vec<LinkSettings>,
     links: &[Link],
     node_config: &Config,
 ) -> BTreeSet<Refusal> {
     let mut refused = BTreeSet::new();
+    // Subscribers may use any VLAN of an access port, so none can be given to a device of the host.
     desired.retain(|LinkSettings { name, vlan, .. }| {
         let parent = vlan.as_ref().map(|vlan| vlan.parent.as_str());
         let Some(port) = parent.filter(|parent| is_access(parent, node_config)) else {
@@ -92,6 +100,7 @@ pub(crate) fn guard(
             refuse("vlan", "the device must stay as it is".to_owned());
             settings.vlan = vlan;
         }
+        // `None` leaves the link as it is.
         if settings.up == Some(false) {
             refuse("enabled", "it must stay enabled".to_owned());
             settings.up = None;
@@ -114,6 +123,7 @@ pub(crate) fn guard(
             }
         }
 
+        // A link for which nothing is set needs no entry.
         if settings != untouched {
             desired.push(settings);
         }

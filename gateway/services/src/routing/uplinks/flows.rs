@@ -1,4 +1,8 @@
 //! Shows which uplink each flow on this node uses, and previews the effect of other policies.
+//!
+//! A flow is a conntrack entry. A policy sends matching packets to a gateway, a group of gateways or a routing
+//! instance, which has a table of its own. A session is one subscriber's connection. Every node knows all sessions, but
+//! only the owner of a session's redundancy group forwards for it. Access ports are those that face the subscribers.
 
 use super::rules::{PolicyRule, RuleTarget, compile};
 use super::{Uplinks, access, exempt_networks};
@@ -132,6 +136,8 @@ impl Uplinks {
 
 /// Returns a function that finds a flow's uplink. It returns `None` for a flow that is not from this node's subscribers,
 /// or that `preview` would not move.
+///
+/// `gateways` has the selected IPv4 gateways of each policy target.
 fn describer<'a>(
     context: &'a NodeContext,
     state: &'a State,
@@ -153,22 +159,27 @@ fn describer<'a>(
     let ports: BTreeMap<_, _> = ports.map(|port| (port.port, &port.interface)).collect();
 
     move |flow| {
+        // An endpoint is an IPv4 address and a port. Only flows with IPv4 addresses are described.
         let (from, to) = flow.source.0.zip(flow.destination.0)?;
         let session = state.session_by_address(from)?;
         if state.group(session.group)?.owner != Some(context.me) {
             return None;
         }
+        // The rules match on the incoming interface, which a `Flow` does not record.
         let interface = match ports.get(&session.attachment.port.0) {
             Some(interface) => interface,
-            // The IP stack sees L2TP subscribers on an access port too.
+            // An L2TP session has no access port. XDP decapsulates its packets and presents them to the IP stack on the
+            // first access port of its group (ADR 0018). This takes the node's first port, which gives the same result
+            // unless a policy or instance names an access interface.
             None if session.attachment.l2tp_call().is_some() => ports.values().next()?,
+            // This node lacks the session's port, so it does not forward the flow.
             None => return None,
         };
         let ends = [(from, flow.source.1), (to, flow.destination.1)];
         let ends @ [src, dst] =
             ends.map(|(address, port)| SocketAddr::new(IpAddr::V4(address), port));
 
-        // Traffic between subscribers matches no policy.
+        // Traffic between subscribers matches no policy: the kernel has rules for it ahead of those from `compile`.
         let is_local = state.session_by_address(to).is_some();
         let resolve = |rules: &Vec<PolicyRule>| {
             tables.resolve(
@@ -188,6 +199,7 @@ fn describer<'a>(
             return None;
         }
 
+        // The counters are packets and bytes. They are absent while conntrack accounting is off.
         let bytes = flow.sent.zip(flow.received).map(|((_, up), (_, down))| up + down);
         Some(UplinkFlow {
             protocol: protocol_name(flow.protocol),

@@ -1,4 +1,7 @@
 //! Health state of one gateway, derived from probe results. No I/O and no clock.
+//!
+//! A gateway is an upstream router. It gets no traffic while it is `Down`. `Warning` means that it is usable, but has
+//! more loss or latency than the limits for coming up allow.
 
 use config::UplinkGatewayConfig;
 use model::{Tick, UnixMs};
@@ -158,6 +161,8 @@ impl Health {
         self.consecutive = if same_as_last { self.consecutive.saturating_add(1) } else { 1 };
         if self.state == GatewayState::Down && time.is_some() && self.is_silent(config) {
             // Losses during an outage must not count against the recovered gateway.
+            // `recent` does not have this probe yet, so this is the first response after a silence. A gateway that is
+            // down for partial loss or latency keeps its samples.
             self.recent.0.clear();
         }
         self.recent.0.push_back(time);
@@ -167,6 +172,7 @@ impl Health {
         let from = self.state;
         let (to, reason) = self.evaluate(config, now);
         self.state = to;
+        // For the availability history, each probe stands for one probe interval.
         let up_ms = if to == GatewayState::Down { 0 } else { config.interval_ms };
         self.minutes.record(wall.as_secs(), time, up_ms);
         self.hours.record(wall.as_secs(), time, up_ms);
@@ -174,6 +180,8 @@ impl Health {
         if to == from {
             return None;
         }
+        // `since` times the dampening in `evaluate`, and how long a recovered gateway waits until traffic returns to
+        // it. A change between `Up` and `Warning` must not restart that wait.
         if from == GatewayState::Down || to == GatewayState::Down {
             self.since = now;
         }
@@ -191,11 +199,14 @@ impl Health {
     /// Returns the state that the recent probes call for, and the reason.
     fn evaluate(&self, config: &UplinkGatewayConfig, now: Tick) -> (GatewayState, String) {
         let problem = self.last.as_ref().and_then(|(_, problem)| problem.as_ref());
+        // There are separate limits for coming up and for going down, so that a gateway near a limit does not flap.
+        // Without a latency limit for coming up, the one for going down serves for both.
         let degraded = self
             .recent
             .exceeds(config.loss_pct_up, config.latency_ms_up.or(config.latency_ms_down));
         if self.state == GatewayState::Down {
-            // A failed gateway stays down for a minimum time, and returns only after a series of good probes.
+            // A failed gateway stays down for a minimum time, and returns only after a series of good probes, because
+            // each change moves traffic. `record` uses the reason only if the state changes.
             let dampening_over =
                 now.since(self.since).as_secs() >= u64::from(config.dampening_secs);
             let is_good =
@@ -211,7 +222,8 @@ impl Health {
             let reason = format!("{} probes in a row have failed: {why}", self.consecutive);
             return (GatewayState::Down, reason);
         }
-        // Loss and latency take a gateway down only when they are measured over a full window of probes.
+        // Loss and latency take a gateway down only when they are measured over a full window of probes. In a short
+        // window, a single lost probe would be a high percentage.
         if self.recent.0.len() == RECENT
             && let Some(why) = self.recent.exceeds(config.loss_pct_down, config.latency_ms_down)
         {

@@ -1,5 +1,10 @@
 //! Compiles policies, instances and route leaks into ordered policy routing rules, used by both the kernel and the
 //! preview.
+//!
+//! A policy sends matching packets to a target: a gateway, a group of gateways or an instance. An instance is a
+//! separate routing table with its own gateways and interfaces; the default instance is the host's own routing. A leak
+//! diverts some of an instance's packets to another instance. The kernel tries rules by ascending rank, and goes on to
+//! the next rule if a table has no route. Access ports are those that face the subscribers.
 
 use config::firewall::IpVersion;
 use config::{DEFAULT_INSTANCE, LeakDirection, PacketMatch, UplinkProtocol, UplinksConfig};
@@ -164,7 +169,9 @@ pub(super) fn compile(
     for (id, policy) in config.ordered_policies().into_iter().filter(|(_, policy)| policy.enabled) {
         let from = policy.iface_in.as_ref().map_or(access, std::slice::from_ref);
         let origin = format!("policies.{id}");
+        // A kernel rule has one port range for each end, so there is one match for each combination of ports.
         for packets in policy.packets().unwrap_or_default() {
+            // A leak is an exception to its instance, so it must rank before the rule that leads there.
             compiler.leaks(rank, from, &packets, &policy.target_id);
             // The fallback has the next rank, so the kernel uses it while the target's table is empty.
             let targets = [&policy.target_id].into_iter().chain(&policy.fallback_target_id);
@@ -182,10 +189,13 @@ pub(super) fn compile(
         compiler.leaks(rank, &from, &all, id);
         compiler.add(rank + 1, &from, &all, &format!("instances.{id}"), id);
     }
+    // The remaining subscriber packets are in the default instance. That needs no rule, but its leaks do.
     compiler.leaks(rank + 2, access, &all, DEFAULT_INSTANCE);
 
     let mut rules = compiler.rules;
-    // The exempt networks need rules only if there is something to bypass.
+    // The exempt networks are those of the subscribers, the core, the cluster, tunnels and static routes. A target's
+    // default route would send their traffic to a gateway, so they rank before all policies. They need rules only if
+    // there is something to bypass.
     if !rules.is_empty() {
         for net in exempt {
             let rule = Rule {
@@ -197,6 +207,7 @@ pub(super) fn compile(
             rules.push(PolicyRule { rule, to: None });
         }
     }
+    // The preview takes the first match in this list, so the list must be in the kernel's order.
     rules.sort_by_key(|entry| entry.rule.rank);
     rules
 }

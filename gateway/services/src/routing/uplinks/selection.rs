@@ -1,4 +1,7 @@
 //! Gateway selection within an uplink group. No I/O and no clock.
+//!
+//! A group's members are upstream routers in tiers. The lowest tier is preferred, and higher tiers are its backups. The
+//! group's policy decides how the gateways of one tier share the traffic.
 
 use config::{Sharing, UplinkGroupConfig};
 use status::uplinks::GatewayState;
@@ -29,7 +32,8 @@ pub(super) fn select<'a>(
     group: &UplinkGroupConfig,
     mut candidates: Vec<Candidate<'a>>,
 ) -> Vec<(&'a str, u32)> {
-    // A recovered gateway must stay up for a while before traffic returns to it.
+    // Each step narrows the candidates but never removes the last, because a poor gateway is better than none. A
+    // recovered gateway must stay up for a while before traffic returns to it, in case it is flapping.
     let hysteresis = Duration::from_millis(group.hysteresis_ms.into());
     prefer(&mut candidates, |candidate| candidate.is_active || candidate.good_for >= hysteresis);
 
@@ -43,6 +47,8 @@ pub(super) fn select<'a>(
     prefer(&mut candidates, |candidate| Some(candidate.tier) == lowest_tier);
 
     match group.policy {
+        // One gateway carries everything, and the weight is its priority. Without preemption, a recovered gateway of a
+        // higher weight does not displace the active one.
         Sharing::Failover => {
             if !group.preempt {
                 prefer(&mut candidates, |candidate| candidate.is_active);
@@ -54,6 +60,7 @@ pub(super) fn select<'a>(
             candidates.truncate(1);
         }
         Sharing::Adaptive => {
+            // `Warning` means that the gateway works, but with high loss or latency.
             prefer(&mut candidates, |candidate| candidate.state != GatewayState::Warning);
         }
         Sharing::WeightedLb | Sharing::LoadBalance => {}
