@@ -2,6 +2,10 @@
 //!
 //! The sources are stored apart from each other: the pool, the plans, the customer's record, the last Access-Accept
 //! ([`Authorisation::terms`]), CoA-Requests ([`SessionPolicy::coa`](crate::SessionPolicy::coa)) and an operator's rate.
+//!
+//! A session's *terms* are its rates, burst and restriction. A *plan* is a tariff. An *additive service* is a further
+//! plan on top of it, such as a speed boost. An *upload policy* is a plan of which RADIUS has requested the upload rate
+//! in place of that of the session's plan.
 
 use crate::{
     Authorisation, Burst, Direction, DownAndUp, LoginResult, Plan, PlanSet, Pool, Rate,
@@ -148,7 +152,8 @@ impl<'a> Sources<'a> {
         self.additive_services().map(|(_, plan)| plan).chain(self.upload_plan())
     }
 
-    /// Returns the rate in one direction, from the strongest source that has one.
+    /// Returns the rate in one direction, from the strongest source that has one. A rate of 0 means unlimited, and
+    /// hides weaker sources like any other. `plan` is the plan in effect, with the source that named it.
     fn rate(&self, direction: Direction, plan: Option<(&Plan, Source)>) -> (u64, Source) {
         let Self { session, customer, pool, .. } = *self;
         let policy = &session.policy;
@@ -157,6 +162,8 @@ impl<'a> Sources<'a> {
         let of_terms = |terms: &Terms| terms.bps(direction);
         let of_plan = |plan: &Plan| plan.bps(direction);
 
+        // A plan without `over_quota_rate` does not throttle: `restriction` puts the session in the walled garden
+        // instead.
         let throttled = match plan {
             Some((plan, _)) if policy.is_over_quota => plan.over_quota_rate,
             _ => None,
@@ -166,13 +173,14 @@ impl<'a> Sources<'a> {
             .find_map(|(service, plan)| service.bps(direction).or(of_plan(plan)));
         let by_coa = coa.and_then(of_terms);
 
-        // A CoA that names a plan replaces the rates of the Access-Accept.
+        // A CoA that names a plan replaces the rates of the Access-Accept, which would otherwise hide the new plan's.
+        // An upload policy does so for the upload only.
         let coa_names_plan = coa.is_some_and(|coa| {
             coa.sets_plan() || (direction == Direction::Up && coa.upload_plan.is_some())
         });
         let accepted = if coa_names_plan { None } else { session.accepted() };
 
-        // A plan from RADIUS replaces the customer's rates.
+        // Likewise, a plan from RADIUS replaces the rates in the customer's record.
         let upload_plan = if direction == Direction::Up { self.upload_plan() } else { None };
         let radius_names_plan =
             upload_plan.is_some() || matches!(plan, Some((_, Source::Coa | Source::Radius)));
@@ -181,6 +189,8 @@ impl<'a> Sources<'a> {
         // The strongest source comes first.
         let candidates = [
             (throttled.map(of_rate), Source::Quota),
+            // `own_rate` is set for this one session, usually by an operator. A CoA for only one direction is also
+            // written into `own_rate`. That value is skipped here, so that it counts as the CoA's.
             (policy.own_rate.map(of_rate).filter(|bps| Some(*bps) != by_coa), Source::Session),
             (by_service, Source::Service),
             (by_coa, Source::Coa),

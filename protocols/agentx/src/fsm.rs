@@ -1,4 +1,7 @@
 //! One session: opens it, registers the subtrees, answers requests and checks that the master agent is alive.
+//!
+//! This is the subagent's side of AgentX (RFC 2741). The master agent is the SNMP daemon, which passes on the requests
+//! for the registered subtrees.
 
 use crate::config::{
     BULK_VARBINDS_MAX, Config, OUTPUT_OCTETS_MAX, PING_INTERVAL, RESPONSE_TIMEOUT,
@@ -153,6 +156,7 @@ impl Subagent {
         Ok(())
     }
 
+    /// Handles one PDU from the master agent, and queues the response if the PDU needs one. An error ends the session.
     fn on_pdu(
         &mut self,
         ids: Ids,
@@ -162,6 +166,7 @@ impl Subagent {
     ) -> Result<(), SessionError> {
         let result = match pdu {
             Incoming::Close { reason } => return Err(SessionError::Closed(reason)),
+            // This comes before the check of the session ID, since the response to our Open is what assigns that ID.
             Incoming::Response { error } => return self.on_response(ids, error, now),
             // A CleanupSet gets no response.
             Incoming::CleanupSet => return Ok(()),
@@ -169,14 +174,16 @@ impl Subagent {
             Incoming::Get(ranges) => {
                 Ok(ranges.iter().map(|range| objects.get(&range.start)).collect())
             }
+            // A GetNext has the same result as a GetBulk with one repetition.
             Incoming::GetNext(ranges) => Ok(bulk(objects, ranges, 0, 1)),
             Incoming::GetBulk { non_repeaters, repetitions_max, ranges } => {
                 Ok(bulk(objects, ranges, non_repeaters.into(), repetitions_max))
             }
-            // All objects are read-only.
+            // All objects are read-only. No TestSet succeeds, so there is never anything to commit or undo.
             Incoming::TestSet => Err(Refusal::NotWritable),
             Incoming::CommitSet => Err(Refusal::CommitFailed),
             Incoming::UndoSet => Err(Refusal::UndoFailed),
+            // The subtrees are registered only in the default SNMP context.
             Incoming::OtherContext => Err(Refusal::UnsupportedContext),
         };
         match result {

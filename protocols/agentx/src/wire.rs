@@ -252,6 +252,7 @@ impl Outgoing<'_> {
     fn put_payload(self, out: &mut Vec<u8>) -> u8 {
         match self {
             Self::Open { description } => {
+                // The timeout and three reserved octets, then the subagent's identifier, which is left empty.
                 out.extend([0; 4]);
                 put_oid(out, &Oid::default());
                 put_string(out, description.as_bytes());
@@ -262,6 +263,7 @@ impl Outgoing<'_> {
                 CLOSE
             }
             Self::Register { subtree, priority } => {
+                // The timeout, the priority, `range_subid` (0 for a single subtree, not a range) and a reserved octet.
                 out.extend([0, priority, 0, 0]);
                 put_oid(out, subtree);
                 REGISTER
@@ -272,12 +274,14 @@ impl Outgoing<'_> {
             }
             Self::Ping => PING,
             Self::Response(varbinds) => {
+                // `sysUpTime` (4 octets), which a subagent leaves 0, then the error and its index (2 octets each).
                 out.extend([0; 8]);
                 put_varbinds(out, varbinds);
                 RESPONSE
             }
             Self::Refusal(refusal) => {
-                // Only `NotWritable` refers to a variable. No variable is writable, so it names the first.
+                // The same fields, without variables. The index names the offending variable, counted from 1. Only
+                // `NotWritable` refers to a variable. No variable is writable, so the index names the first.
                 let index = if refusal == Refusal::NotWritable { 1 } else { 0 };
                 out.extend([0, 0, refusal as u16, index].into_iter().flat_map(u16::to_be_bytes));
                 RESPONSE

@@ -1,4 +1,18 @@
 //! DHCPv4 server state machine. RFC 2131 §4.3.
+//!
+//! The server belongs to a *group*, a set of subscribers that fails over between nodes as a unit. Leases live in the
+//! cluster's Raft log and are read through [`Leases`]. A lease is ACKed only after it is committed there, so that it
+//! survives a failover. Offers and pending commits exist only in this node's memory.
+//!
+//! An *attachment* is an access port, VLANs and a MAC address. A client is identified in three ways:
+//!
+//! - `request.key` is its attachment and its client identifier (option 61). Leases are looked up by this key.
+//! - `request.key.host()` is the attachment alone. Offers and pending commits are kept under it, since cloned machines
+//!   share an identifier and a network-booted machine uses several.
+//! - `request.client()` adds option 82 to the key, since a reservation can name an access line.
+//!
+//! A lease is *pre-allocated* (`is_acked` is false) if its host came online over IPv6 first. The host's session then
+//! has an IPv4 address that no ACK has announced yet.
 
 use crate::lease::{ClientKey, Lease, Leases};
 use crate::offers::{MAX_OFFERS, Offers};
@@ -217,6 +231,8 @@ impl Server {
             }
             Outcome::Granted { .. } | Outcome::Renewed => vec![reply::ack(&request, address, cfg)],
             Outcome::Refused => vec![reply::nak(&request, NakReason::Refused, cfg)],
+            // If the outcome is unknown, an ACK could promise a lease that was never stored, and a NAK could end a
+            // valid lease. The client will retransmit. `Done` belongs only to a RELEASE or DECLINE.
             Outcome::Done | Outcome::Unknown => vec![],
         }
     }
@@ -291,6 +307,7 @@ impl Server {
         if let Some(lease) = lease_of(leases, request, cfg) {
             return Some(lease.address);
         }
+        // The second element is a delegated prefix, which only DHCPv6 has.
         if let [Some(address), _] = self.pending.new_addresses_of(client) {
             return Some(address);
         }
@@ -307,6 +324,8 @@ impl Server {
         let mut at = request.key.hash() % count;
         for _ in 0..PROBES_MAX.min(usize::try_from(count).unwrap_or(PROBES_MAX)) {
             let wanted = cfg.nth(at)?;
+            // This is `wanted` if it is free, or else another free address. `None` means that nothing can be leased at
+            // all, so evicting an offer would not help either.
             let found = leases.free(Some(wanted))?;
             if cfg.is_grantable(found) && !self.is_held_for_other(found, client) {
                 return Some(found);
@@ -372,8 +391,9 @@ impl Server {
                 let lease_s = Self::new_lease_s(&request, cfg);
                 self.grant(address, &client, request, lease_s, now)
             }
-            // The client's lease is on another address. That is a NAK, with one exception: the lease was only
-            // pre-allocated, and the client accepts an offer that it got before the pre-allocation.
+            // The client's lease is on another address. That is a NAK, with one exception: the lease is only
+            // pre-allocated, so the client has never heard of it, and the client accepts an offer that it got before
+            // its host came online over IPv6.
             Some(lease) if lease.is_acked || client_state != ClientState::Selecting => {
                 Ok(reply::nak(&request, NakReason::NotYourAddress, cfg))
             }
@@ -583,6 +603,8 @@ fn classify(
     if request.is_relayed() || request.dst_ip.is_broadcast() {
         return Ok((ClientState::Rebinding, address));
     }
+    // A renewing client sends by unicast to the server identifier of its lease. That is the pool's gateway address at
+    // the time of the ACK, which an operator may have changed since.
     let is_sent_to_us = request.dst_ip == request.our_address(cfg)
         || is_former_gateway(leases, request, request.dst_ip, cfg);
     if is_sent_to_us {
@@ -592,7 +614,9 @@ fn classify(
     }
 }
 
-/// Whether `server` is a former gateway address of the pool, which the client still uses for a lease from us.
+/// Whether `server` is a former gateway address of the pool, which the client still uses for a lease from us. Former
+/// addresses are not recorded, so any address in the pool's network counts if the client holds a lease. A pool with
+/// `relays` is behind routers, and its gateway address is a router's, never ours.
 fn is_former_gateway(
     leases: &impl Leases,
     request: &Request,

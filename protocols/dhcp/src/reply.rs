@@ -129,13 +129,15 @@ fn reply_options(
         options.push(code::LEASE_TIME, &lease_s.to_be_bytes());
     }
 
-    // Reserve room for message type, end, and the client identifier, which must be echoed.
+    // Reserve room for message type, end, and the client identifier, which must be echoed. Option 82 is echoed too, but
+    // does not count: the relay agent removes it before the reply reaches the client.
     let mut used = OPTIONS_AT + Options::encoded_octets(1) + 1;
     used += options.iter().map(|(_, data)| Options::encoded_octets(data.len())).sum::<usize>();
     if !request.key.client_id.is_empty() {
         used += Options::encoded_octets(request.key.client_id.len());
     }
-    // A client that supports FORCERENEW gets its key with the ACK of a lease, so reserve room for the key too.
+    // A client that supports FORCERENEW gets the key that authenticates such messages with the ACK of a lease, which is
+    // the reply to a REQUEST. Reserve room for the key too. Without a `signer`, FORCERENEW is disabled.
     let mut key = None;
     if request.kind == MessageType::Request
         && request.accepts_force_renew
@@ -146,7 +148,8 @@ fn reply_options(
         key = Some(option);
     }
 
-    // A client without a parameter request list gets all configured options.
+    // A client without a parameter request list gets all configured options. Those of its own address come before those
+    // of the whole pool, in case not all fit.
     let mut unrequested: Vec<u8> = Vec::new();
     if request.parameters.is_empty() {
         if let Some(own) = cfg.custom_options.by_address.get(&address) {

@@ -1,4 +1,7 @@
 //! Parses and validates DHCPv4 client messages.
+//!
+//! An `Attachment` is an access port, VLANs and a MAC address. A pool's network is *directly attached* to the access
+//! ports, or *routed*: behind routers, whose trusted relay agents `PoolConfig::relays` lists by `giaddr`.
 
 use crate::wire::{Message, MessageType, Op, code};
 use crate::{ClientKey, DropReason, PoolConfig};
@@ -57,7 +60,8 @@ impl Request {
         let router = check_source(&message, from, cfg)?;
         let options = &message.options;
 
-        // Both values are stored in the Raft log with the lease, so their length is bounded.
+        // A repeated option is concatenated, so it can be as long as the message. Both values are stored with the lease
+        // in the Raft log, which every node keeps, so their length is bounded.
         let client_id = options.get(code::CLIENT_ID).unwrap_or_default().to_vec();
         if client_id.len() > OPTION_OCTETS_MAX {
             return Err(DropReason::ClientIdTooLong(client_id.len()));
@@ -81,8 +85,10 @@ impl Request {
             wants_broadcast: message.wants_broadcast(),
             ciaddr: message.ciaddr,
             giaddr: message.giaddr,
+            // The client is known by `chaddr`, since the frame's source may be a relay agent or a router.
             key: ClientKey { attachment: Attachment { mac: message.chaddr, ..from }, client_id },
             router,
+            // An option 50 of 0.0.0.0 counts as absent.
             requested: options.ipv4(code::REQUESTED_ADDRESS)?.filter(|a| !a.is_unspecified()),
             server_id: options.ipv4(code::SERVER_ID)?,
             server_id_override: message.server_id_override(),
@@ -128,9 +134,9 @@ impl Request {
 
 /// Validates the sender and its network. Returns the MAC address of the router in front of the client, if any.
 ///
-/// On a directly attached network, the frame's source must be the client itself or a relay agent. The data plane
-/// accepts a session's packets only from `chaddr`, and without this check one port could exhaust the pool with spoofed
-/// MAC addresses. A routed network accepts only its trusted relay agents; renewals and releases bypass the agent but
+/// On a directly attached network, the frame's source must be `chaddr`, unless the message has a `giaddr` or a
+/// `ciaddr`. The data plane accepts a session's packets only from `chaddr`, and a host that invents values for it could
+/// exhaust the pool. A routed network accepts only its trusted relay agents; renewals and releases bypass the agent but
 /// must come through the same routers.
 fn check_source(
     message: &Message,
@@ -140,10 +146,12 @@ fn check_source(
     if message.op == Op::Reply {
         return Err(DropReason::ServerMessage);
     }
+    // `chaddr` becomes the MAC address of the session, so it must be that of one host. The default is all zeros.
     if message.chaddr.is_multicast() || message.chaddr == MacAddr::default() {
         return Err(DropReason::BadHardwareAddress);
     }
 
+    // For a relayed message this is an address in the client's subnet: the link selection of option 82, or `giaddr`.
     let link = message.link();
     if let Some(link) = link
         && !cfg.in_network(link)
@@ -158,11 +166,13 @@ fn check_source(
             // Only a client that has an address can bypass the relay agent.
             !message.ciaddr.is_unspecified() && cfg.relays.values().any(|relay| relay.admits(&from))
         } else {
+            // Any host can write a `giaddr`, so the frame must also come from where that agent is configured to be.
             cfg.relays.get(&message.giaddr).is_some_and(|relay| relay.admits(&from))
         };
         if !is_trusted {
             return Err(DropReason::UntrustedRelay);
         }
+        // The frame's source is the router, and so the next hop for the client's traffic.
         return Ok(Some(from.mac));
     }
 

@@ -363,11 +363,13 @@ impl Message {
             return Err(WireError::Hardware { htype: fixed[1], hlen: fixed[2] });
         }
         let word = |at: usize| [fixed[at], fixed[at + 1], fixed[at + 2], fixed[at + 3]];
+        // Without the magic cookie, what follows is not in the format of DHCP options.
         if word(236) != COOKIE {
             return Err(WireError::Cookie(word(236)));
         }
 
         let mut options = read_options(fixed, field)?;
+        // A message without a type is plain BOOTP, which is not served.
         let kind = match options.take(code::MESSAGE_TYPE).as_deref() {
             None => return Err(WireError::NoMessageType),
             Some([octet]) => {

@@ -66,10 +66,13 @@ impl<'a> Frame<'a> {
         let (dst, rest) = octets.split_first_chunk::<6>().ok_or(truncated)?;
         let (src, mut rest) = rest.split_first_chunk::<6>().ok_or(truncated)?;
         let src = MacAddr(*src);
+        // A group address is never a valid source. A reply to it would go to many hosts.
         if src.is_multicast() {
             return Err(WireError::GroupSource(src));
         }
 
+        // In `Vlans`, an identifier of 0 means that the tag is absent. Each pass of the loop reads one type field,
+        // which either starts a tag or is the EtherType that ends the header.
         let mut vlans = Vlans::NONE;
         let mut s_tag = false;
         let mut tags = 0;
@@ -84,6 +87,7 @@ impl<'a> Frame<'a> {
                 return Ok(Self { dst, src, vlans, s_tag, ethertype: field, payload: after });
             }
 
+            // `Vlans` has room for only two identifiers, so frames that differ in a third could not be told apart.
             if tags == TAGS_MAX {
                 return Err(WireError::TooManyTags);
             }

@@ -140,6 +140,7 @@ impl<'a> Udp4<'a> {
     /// [`WireError::UdpLength`] or [`WireError::UdpChecksum`].
     pub fn parse(packet: &'a [u8]) -> Result<Option<Udp4<'a>>, WireError> {
         let ip = match Ipv4::parse(packet) {
+            // A fragment is not malformed, but this crate does not reassemble, so there is no datagram to return.
             Err(WireError::Fragment) => return Ok(None),
             parsed => parsed?,
         };
@@ -154,6 +155,7 @@ impl<'a> Udp4<'a> {
                 need: UDP_HEADER_OCTETS,
             });
         };
+        // The UDP length includes the header. Octets of the IP payload beyond that length are ignored.
         let udp_octets = usize::from(u16::from_be_bytes([h[4], h[5]]));
         let bad_length = WireError::UdpLength { udp_octets, ip_payload_octets: ip.payload.len() };
         if udp_octets < UDP_HEADER_OCTETS {
@@ -161,6 +163,7 @@ impl<'a> Udp4<'a> {
         }
         let datagram = ip.payload.get(..udp_octets).ok_or(bad_length)?;
 
+        // The sum includes the checksum field, so it is 0 for an intact datagram.
         let has_checksum = (h[6], h[7]) != (0, 0);
         if has_checksum && checksum(&[&pseudo_header(ip.src, ip.dst, [h[4], h[5]]), datagram]) != 0
         {

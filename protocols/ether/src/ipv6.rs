@@ -127,6 +127,7 @@ impl<'a> Udp6<'a> {
     /// does not let the sender leave out.
     pub fn parse(packet: &'a [u8]) -> Result<Option<Udp6<'a>>, WireError> {
         let ip = Ipv6::parse(packet)?;
+        // Extension headers are not followed, so this also covers a fragment, whose next header is the Fragment header.
         if ip.next_header != ip_protocol::UDP {
             return Ok(None);
         }
@@ -138,6 +139,7 @@ impl<'a> Udp6<'a> {
             });
         };
         let udp_octets = usize::from(u16::from_be_bytes([h[4], h[5]]));
+        // `payload_checksum` takes its length from the IP payload, so it verifies the datagram only if both agree.
         if udp_octets != ip.payload.len() {
             let ip_payload_octets = ip.payload.len();
             return Err(WireError::UdpLength { udp_octets, ip_payload_octets });

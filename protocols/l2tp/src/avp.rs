@@ -103,7 +103,9 @@ fn take_avp<'a>(body: &mut &'a [u8]) -> Option<(u16, Name, &'a [u8])> {
 }
 
 impl<'a> Message<'a> {
-    /// Parses the body of a control message.
+    /// Parses the body of a control message. It never fails: the first problem is recorded in `flaw`, and the caller
+    /// decides whether that ends a call or the tunnel. `secret` is the tunnel's shared secret, which hidden values
+    /// need.
     #[must_use]
     pub fn parse(mut body: &'a [u8], secret: Option<&Secret>) -> Self {
         let mut message = Self { kind: 0, is_optional: false, flaw: None, values: Vec::new() };
@@ -116,7 +118,8 @@ impl<'a> Message<'a> {
                 message.kind = u16::from_be_bytes([high, low]);
                 message.is_optional = flags & MANDATORY == 0;
             }
-            // A vendor's own message type may be ignored unless it is mandatory.
+            // A vendor's own message type may be ignored unless it is mandatory. `kind` stays 0, since the number is
+            // not one of the RFC's. An optional Message Type that is hidden or has a wrong length is treated alike.
             Some((flags, (_, attribute::MESSAGE_TYPE), _)) if flags & MANDATORY == 0 => {
                 message.is_optional = true
             }
@@ -127,9 +130,12 @@ impl<'a> Message<'a> {
         let mut vector = None;
         while !body.is_empty() {
             let Some((flags, name @ (vendor, attribute), value)) = take_avp(&mut body) else {
+                // Without a valid length, the start of the next AVP is unknown.
                 message.flaw.get_or_insert(DropReason::AvpLength);
                 break;
             };
+            // Sequencing Required is the last attribute of RFC 2661. The ADSL Forum's attributes describe the
+            // subscriber's access line.
             let is_known = matches!(
                 name,
                 (VENDOR_IETF, ..=attribute::SEQUENCING_REQUIRED) | (VENDOR_ADSL_FORUM, _)
@@ -150,6 +156,7 @@ impl<'a> Message<'a> {
             {
                 message.values.push((name, value.into()));
             } else {
+                // There is no secret or no Random Vector, or the decrypted length is impossible.
                 message.flaw.get_or_insert(DropReason::HiddenAvp(attribute));
             }
         }

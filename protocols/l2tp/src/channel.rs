@@ -1,4 +1,11 @@
 //! Reliable delivery of control messages (RFC 2661 §5.8), in step with their commits.
+//!
+//! We are the network server (LNS), and the peer is the access concentrator (LAC). A *commit* stores the tunnel's state
+//! in the cluster's Raft log, which needs a quorum of nodes. At a *failover*, another node continues the tunnel from
+//! the last commit, without the LAC's help. So a message is committed before it is sent, and is normally acknowledged
+//! only when its effects are committed. The *former node* is the one that had the tunnel before the failover.
+//!
+//! Messages are numbered from 0 in each direction. A message's *number* never wraps; Ns and Nr are its low 16 bits.
 
 use crate::wire::{Control, Packet};
 use crate::{DropReason, Head, Outgoing};
@@ -43,6 +50,7 @@ fn next_number_of(sequence: u16, base: u64) -> u64 {
 pub(crate) struct Incoming {
     pub(crate) session: u16,
     pub(crate) body: Vec<u8>,
+    /// How often it has arrived. After a failover, `next_message` skips a gap before a message that keeps arriving.
     copies: u8,
     first_at: Tick,
 }
@@ -50,8 +58,11 @@ pub(crate) struct Incoming {
 /// How far the channel has come, in numbers of messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Progress {
+    /// The LAC's messages that have been handled or skipped.
     pub(crate) received: u64,
+    /// Our messages that the LAC has acknowledged.
     pub(crate) acknowledged: u64,
+    /// Our messages that have been queued, whether or not they have been sent.
     queued: u64,
 }
 
@@ -59,6 +70,7 @@ pub(crate) struct Progress {
 #[derive(Default)]
 pub(crate) struct Channel {
     pub(crate) progress: Progress,
+    /// The progress as of the last completed commit, from which another node would continue.
     committed: Progress,
     /// The commit under way, and when it becomes overdue. That time is `None` once the commit is overdue.
     committing: Option<(Progress, Option<Tick>)>,
@@ -135,10 +147,13 @@ impl Channel {
             }
             self.outgoing = self.outgoing.split_off(&number);
             self.progress.acknowledged = number;
+            // The acknowledgement may cover messages that were due for retransmission, or that the former node sent.
             self.transmitted = self.transmitted.max(number);
             self.retries = 0;
             self.retry_at = None;
         }
+        // This Nr fits our state, so the state is not from an older backup, and `adopt_if_outdated` must not replace
+        // it.
         self.too_high = None;
 
         // A packet without a body is only an acknowledgement.
@@ -148,6 +163,7 @@ impl Channel {
         let Some(number) = number_of(control.ns, received) else {
             // The LAC repeats an old message, so it has missed our acknowledgement or, for an SCCRQ, our reply.
             self.is_ack_due = true;
+            // No timer retransmits the reply to an SCCRQ, so send it again now.
             if self.is_unconfirmed() {
                 self.transmitted = 0;
             }
@@ -156,6 +172,7 @@ impl Channel {
 
         // After a failover the LAC may be ahead by any number of messages that only the former node has seen.
         let is_too_far = number >= received + u64::from(WINDOW) && self.resumed_at.is_none();
+        // A message that arrives early waits in memory, so its size is bounded. The LAC will retransmit it.
         let is_too_long_to_keep = number > received && control.body.len() > EARLY_OCTETS_MAX;
         if is_too_far || is_too_long_to_keep {
             return Err(DropReason::OutOfWindow);
@@ -170,6 +187,7 @@ impl Channel {
         // A late copy counts twice, since a LAC that has backed off may give up before it sends another.
         let weight = if now.since(message.first_at) >= BACKED_OFF { 2 } else { 1 };
         message.copies = message.copies.saturating_add(weight);
+        // After a failover the window does not bound the waiting messages, so drop the one that is needed last.
         if self.incoming.len() > WINDOW.into() {
             self.incoming.pop_last();
         }
@@ -281,6 +299,7 @@ impl Channel {
         } else {
             self.committed.received
         };
+        // An acknowledgement is due if the LAC has repeated a message, or if our Nr advances.
         let is_ack_due = std::mem::take(&mut self.is_ack_due) || to_confirm > self.confirmed;
         self.confirmed = self.confirmed.max(to_confirm);
 

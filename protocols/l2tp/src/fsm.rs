@@ -1,4 +1,9 @@
 //! The network server: admits LACs, and passes their packets to their tunnels.
+//!
+//! A LAC is an L2TP access concentrator. It opens a tunnel with an SCCRQ, gets our SCCRP and completes the handshake
+//! with an SCCCN, which proves that it knows the secret if one is configured. Only then is the tunnel *open*. Each end
+//! assigns its own tunnel ID: `id` is ours, and `peer_id` is the LAC's. A *call* is one subscriber's PPP session in a
+//! tunnel. Tunnels are stored in the cluster's Raft log, so that another node can continue them after a failover.
 
 use crate::avp::{Message, attribute, kind};
 use crate::tunnel::{Tunnel, free_id};
@@ -280,11 +285,13 @@ impl Lns {
         now: Tick,
         cfg: &Config,
     ) -> Result<(), DropReason> {
+        // Only the addresses that the operator has configured as LACs are served.
         let lac = cfg.lac(from.ip()).ok_or(DropReason::UnknownLac)?;
         let control = match Packet::parse(datagram)? {
             Packet::Control(control) => control,
             Packet::Data { tunnel, session, ppp } => {
                 let call = self.tunnel_from(tunnel, from)?.calls.get(&session);
+                // PPP starts only with the call's ICCN, so the driver has no link for an earlier frame.
                 if !call.is_some_and(|call| call.is_connected) {
                     return Err(DropReason::UnknownSession);
                 }
@@ -299,6 +306,7 @@ impl Lns {
             0 => self.admit(from, &control, lac, random, now)?,
             id => id,
         };
+        // This also checks the sender, so that one LAC cannot act on another's tunnel by guessing its ID.
         let peer_id = self.tunnel_from(id, from)?.head.peer_id;
         let has_opened = self.change(id, |tunnel, out| {
             let was_open = tunnel.is_open();
@@ -323,7 +331,8 @@ impl Lns {
         Ok(())
     }
 
-    /// Returns the tunnel for a message whose sender does not know our ID yet. A new SCCRQ creates one.
+    /// Returns the tunnel for a message whose sender does not know our ID yet. A new SCCRQ creates one. Of the random
+    /// octets, two choose our tunnel ID, and the rest are our challenge.
     fn admit(
         &mut self,
         peer: SocketAddr,
@@ -337,7 +346,9 @@ impl Lns {
         let same_id = self.tunnels_with_id(peer, peer_id);
         let is_first = message.kind == kind::SCCRQ && control.ns == 0 && control.nr == 0;
 
-        // A LAC that has not received our SCCRP can only repeat its SCCRQ, or give up with a StopCCN.
+        // A LAC that has not received our SCCRP can only repeat its SCCRQ, or give up with a StopCCN. Either belongs to
+        // the tunnel that its first SCCRQ created, unless `is_meant_by` finds that the LAC has restarted and reuses its
+        // ID.
         if is_first || message.kind == kind::STOP_CCN {
             for id in &same_id {
                 if self.tunnels.get(id).is_some_and(|tunnel| tunnel.is_meant_by(&message, lac)) {
@@ -362,6 +373,7 @@ impl Lns {
             peer,
             peer_id,
             peer_name: crate::call::text(message.get(attribute::HOST_NAME).unwrap_or_default()),
+            // With a window of 0, no message could ever be sent.
             peer_window: window.clamp(1, PEER_WINDOW_MAX),
             phase: Phase::Connecting { challenge },
             last_session: 0,

@@ -388,6 +388,8 @@ impl Concentrator {
         is_idle.then(|| self.heard_at + self.settings.hello_interval)
     }
 
+    /// Handles a control packet for this tunnel. After an error, the caller ends the tunnel with a StopCCN. Any flawed
+    /// or unexpected message is an error, so that a test notices the server's mistake.
     fn on_control(&mut self, control: &Control<'_>) -> Result<(), End> {
         // A tunnel that has ended still acknowledges messages, but does not act on them.
         let is_next = self.channel.receive(control)?;
@@ -400,13 +402,17 @@ impl Concentrator {
         let session = control.session;
         let result = result_of(&message);
         match message.kind {
+            // Only the first SCCRP is valid. A retransmission does not get this far, so another one is unexpected.
             kind::SCCRP if self.peer_tunnel().is_none() => {
+                // The ID is stored before the reply is checked, since a StopCCN that refuses the reply needs it.
                 self.channel.peer_tunnel = assigned_id(&message, attribute::ASSIGNED_TUNNEL_ID)?;
                 self.on_sccrp(&message)?;
             }
             kind::STOP_CCN => {
+                // If the server refuses the SCCRQ, only this message has the ID that our acknowledgement must carry.
                 self.channel.peer_tunnel = assigned_id(&message, attribute::ASSIGNED_TUNNEL_ID)?;
-                // Messages that have not been sent yet are discarded.
+                // Messages that have not been sent yet are discarded. Those in flight stay, since the server may still
+                // acknowledge them.
                 self.channel.unacknowledged.truncate(usize::from(self.channel.in_flight));
                 self.finish(End::Stopped(result));
             }
@@ -414,11 +420,13 @@ impl Concentrator {
                 self.on_icrp(session, assigned_id(&message, attribute::ASSIGNED_SESSION_ID)?)?
             }
             kind::CDN => {
+                // The call may be gone already, if this CDN has crossed ours.
                 let ended = self.calls.remove(&session);
                 if ended.is_some() {
                     self.events.push(Event::CallDown { session, result });
                 }
             }
+            // A keepalive and a Set-Link-Info need only the acknowledgement.
             kind::HELLO | kind::SLI => {}
             _unexpected => return Err(End::ProtocolError),
         }

@@ -1,4 +1,11 @@
 //! One tunnel and its calls. RFC 2661 §7.2 and §7.4.2.
+//!
+//! We are the network server (LNS), and the peer is the access concentrator (LAC). A tunnel is set up by SCCRQ, SCCRP
+//! and SCCCN, and is then *open* until a StopCCN. A *call*, one subscriber's PPP session, is set up by ICRQ, ICRP and
+//! ICCN, and ended by a CDN. Each end assigns its own IDs: `id` and `session` are ours, and `peer_id` is the LAC's.
+//!
+//! A *commit* stores the tunnel's changes in the cluster's Raft log, so that another node can continue the tunnel after
+//! a failover. The channel sends a queued message only after it is committed.
 
 use crate::avp::{self, Message, attribute, challenge_response, kind};
 use crate::call::{read_info, read_proxy};
@@ -138,18 +145,24 @@ impl Tunnel {
         out: &mut Vec<Action>,
     ) {
         if let Err(why) = self.channel.receive(control, now) {
-            // A tunnel whose state is from an older backup is closed, since the LAC may have given the stored calls'
-            // IDs to other subscribers.
+            // `WrongAck` means that the LAC acknowledges messages that we have no record of. If that repeats after a
+            // failover, the stored state is from an older backup, and the channel adopts the LAC's sequence numbers so
+            // that a StopCCN can reach it. The tunnel is closed, since the LAC may have given the stored calls' IDs to
+            // other subscribers.
             if why == DropReason::WrongAck && self.channel.adopt_if_outdated(control) {
                 self.stop(EndReason::Refused(why), now);
             }
             return out.push(Action::Drop(why));
         }
+        // An accepted packet shows that the LAC is alive, and postpones the Hello. Unless the tunnel is open, `since`
+        // times the phase itself, which the LAC must not be able to prolong.
         if self.is_open() {
             self.since = now;
         }
 
         while let Some((incoming, skipped)) = self.channel.next_message(now) {
+            // After a failover: the former node has acknowledged these messages without committing them, so the LAC
+            // will not repeat them and their content is lost.
             if skipped > 0 {
                 out.push(Action::Missed { tunnel: self.id, messages: skipped });
             }
@@ -159,9 +172,10 @@ impl Tunnel {
                 kind::OCRQ..=kind::SLI if self.is_open() => {
                     self.on_call_message(incoming.session, &message, lac, now, out)
                 }
+                // A closed tunnel remains only to acknowledge messages and to retransmit its own.
                 _ if self.head.phase == Phase::Closed => Err(DropReason::Unexpected(message.kind)),
-                // An unknown message type may be ignored if it is not mandatory (RFC 2661 §4.4.1). A vendor's own
-                // message has type 0 here.
+                // An unknown message type may be ignored if it is not mandatory (RFC 2661 §4.4.1). The known types end
+                // at 16, and a vendor's own message has type 0 here.
                 0 | 17.. if message.is_optional => Err(DropReason::Unexpected(message.kind)),
                 // An error in any other message ends the tunnel.
                 _ => {
@@ -193,14 +207,15 @@ impl Tunnel {
         }
         message.check()?;
         match (message.kind, self.head.phase) {
-            // An SCCRQ is valid only as the tunnel's first message.
+            // An SCCRQ is valid only as the tunnel's first message. `received` already counts this message.
             (kind::SCCRQ, Phase::Connecting { challenge })
                 if self.channel.progress.received == 1 =>
             {
                 self.accept(message, &challenge, lac, cfg)
             }
             (kind::SCCCN, Phase::Connecting { challenge }) => {
-                // A challenge allows one attempt, so the time of the comparison reveals nothing of use.
+                // A LAC that is configured without a secret is not challenged. The comparison need not take constant
+                // time: a wrong response closes the tunnel, so each challenge allows one attempt.
                 if let Some(secret) = &lac.secret {
                     let wanted = challenge_response(kind::SCCCN, secret, &challenge);
                     if message.get(attribute::CHALLENGE_RESPONSE) != Some(&wanted[..]) {
@@ -208,15 +223,18 @@ impl Tunnel {
                     }
                 }
                 self.set_phase(Phase::Established, now);
+                // The tunnel is reported only once it would survive a failover.
                 self.after_next_commit.push(Action::TunnelUp { tunnel: self.id });
                 Ok(())
             }
+            // A keepalive needs only the channel's acknowledgement.
             (kind::HELLO, _) => Ok(()),
             (other, _) => Err(DropReason::Unexpected(other)),
         }
     }
 
-    /// Answers the SCCRQ.
+    /// Answers the SCCRQ with an SCCRP. Each end may challenge the other: `challenge` is ours, which the SCCCN must
+    /// answer if the LAC is configured with a secret.
     fn accept(
         &mut self,
         request: &Message<'_>,
@@ -262,6 +280,7 @@ impl Tunnel {
         now: Tick,
         out: &mut Vec<Action>,
     ) -> Result<(), DropReason> {
+        // Only some messages carry the LAC's ID, so its absence is an error only where the ID is used.
         let peer_id = message.assigned_id(attribute::ASSIGNED_SESSION_ID);
         match message.kind {
             kind::ICRQ | kind::OCRQ => self.on_call_request(peer_id?, message, lac, now),
@@ -271,6 +290,7 @@ impl Tunnel {
                     Ok(())
                 }
                 Err(why) => {
+                    // The LAC takes the call for connected once it has sent the ICCN, so it needs a CDN.
                     self.disconnect(session, EndReason::Refused(why));
                     Err(why)
                 }
@@ -300,11 +320,13 @@ impl Tunnel {
         lac: &Lac,
         now: Tick,
     ) -> Result<(), DropReason> {
-        // The LAC reuses an ID only when its call is over.
+        // The LAC reuses an ID only when its call is over. The old call ends without a CDN, which the LAC would apply
+        // to the new call.
         if let Some(&stale) = self.by_peer_id.get(&peer_id) {
             self.end_call(stale, EndReason::Replaced);
         }
-        // Even a refusal would add to the backlog, so the request gets no answer.
+        // The LAC is not acknowledging our messages, or they cannot be committed, and their queue must stay bounded.
+        // Even a refusal would add to it, so the request gets no answer.
         if self.channel.backlog() >= BACKLOG_MAX {
             return Err(DropReason::Backlog);
         }
@@ -323,6 +345,7 @@ impl Tunnel {
         self.calls.insert(session, Call { peer_id, is_connected: false, info });
         self.by_peer_id.insert(peer_id, session);
         self.setups.insert(session, now + WAIT);
+        // The next commit stores the call together with its ICRP. `None` means that the call has not ended.
         self.changed_calls.insert(session, None);
         let reply =
             avp::body(kind::ICRP, &[(attribute::ASSIGNED_SESSION_ID, &session.to_be_bytes())]);

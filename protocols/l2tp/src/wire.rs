@@ -9,6 +9,7 @@
 
 use crate::DropReason;
 
+/// Set in a control message, and clear in a data packet.
 const TYPE: u16 = 0x8000;
 const LENGTH: u16 = 0x4000;
 const SEQUENCE: u16 = 0x0800;
@@ -86,10 +87,13 @@ impl<'a> Packet<'a> {
         }
         if flags & LENGTH != 0 {
             let length = take_field(&mut rest)?;
+            // The length counts from the start of the header, of which 4 octets have been read.
             rest = datagram.get(4..end(length)).ok_or(DropReason::Header)?;
         }
         let tunnel = take_field(&mut rest)?;
         let session = take_field(&mut rest)?;
+        // A data packet may have sequence numbers too. They are skipped, since calls that require sequencing are
+        // refused.
         let mut ns = 0;
         let mut nr = 0;
         if flags & SEQUENCE != 0 {

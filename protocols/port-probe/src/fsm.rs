@@ -1,6 +1,16 @@
 //! The prober of one port.
 //!
 //! Timeouts are counted in rounds, so that a stall of the driver is not taken for a silent network.
+//!
+//! Carrier says nothing about the switch behind a link. So the *data nodes*, the cluster's nodes that forward traffic,
+//! send each other authenticated requests on each port. The others are this node's *peers*. The resulting [`Evidence`]
+//! helps the cluster to choose a node that can reach the subscribers. An *access port* faces subscribers, and has the
+//! same number on every node. The *core port* faces the core router.
+//!
+//! When replies stop, either end may be at fault, and a subscriber may be able to disturb the probes. The driver then
+//! queries the *hosts* behind the port: subscribers, or the core router. Only their silence makes a port silent.
+//!
+//! A [`Standing`] is a node's takeover state. Probes carry it for the driver, and the prober does not interpret it.
 
 use crate::config::Config;
 use crate::error::WireError;
@@ -192,7 +202,8 @@ impl Prober {
         self.s_tag
     }
 
-    /// Handles a frame that arrived on the port. `standing` returns this node's standing towards a requester.
+    /// Handles a frame that arrived on the port. `standing` returns this node's standing towards a requester. `mac` is
+    /// the port's own address, the source of a reply.
     ///
     /// # Errors
     /// [`WireError`]; the frame then has no effect.
@@ -205,16 +216,19 @@ impl Prober {
     ) -> Result<Received, WireError> {
         let probe = Probe::parse(frame.payload, &self.config.key, frame.src)?;
         let path = Path { mac: frame.src, vlans: frame.vlans, s_tag: frame.s_tag };
+        // Two ports of this node may share a network. A reply to itself would confirm a port that reaches no peer.
         if probe.from.node == self.config.endpoint.node {
             return Ok(Received::Own);
         }
+        // The reply returns the request's token, on the VLANs that the request came by, so it proves both directions.
         if probe.kind == Kind::Request {
             let standing = standing(probe.from.node);
             let reply = Probe { kind: Kind::Reply, from: self.config.endpoint, standing, ..probe };
             return Ok(Received::Request(self.frame(&reply, mac, path)));
         }
 
-        // A token is this process's nonce plus the request's send time, so a replayed reply shows its age.
+        // A token is this process's nonce plus the request's send time, so a replayed reply shows its age. An old reply
+        // would confirm a path that may have failed since.
         if Duration::from_nanos(self.token(now).wrapping_sub(probe.token)) > REPLY_AGE_MAX {
             return Err(WireError::Stale);
         }
@@ -223,6 +237,7 @@ impl Prober {
         if probe.from.access != self.config.endpoint.access {
             self.other_port = Some((probe.from, self.rounds));
         } else if self.peers.len() < PEERS_MAX || self.peers.contains_key(&probe.from.node) {
+            // The next requests to the peer take this path, which is known to work.
             self.peers.insert(probe.from.node, Peer { path, misses: 0 });
             self.vlan_misses.remove(&path.vlans.outer);
             // Only a QinQ reply shows the outer TPID. If the switch passes both TPIDs, the S-tag wins, because the
@@ -273,14 +288,17 @@ impl Prober {
         // Evaluate the last round. Two nodes that are cut off together still reply to each other, so a port is
         // confirmed only if all required nodes reply.
         let answering = self.peers.values().filter(|peer| peer.is_answering()).count();
+        // A reply resets `misses`, so 0 marks a peer that has replied since the previous round.
         let last_responder =
             self.peers.values().find(|peer| peer.misses == 0).map(|peer| peer.path.mac);
         let have_required_replied =
             round.required.iter().all(|node| self.peers.get(node).is_some_and(Peer::is_answering));
         let is_answered = answering > 0 && have_required_replied;
+        // `None`, for never heard, is less than any time.
         let is_heard = round.heard_at > Some(self.heard_until);
         self.update_evidence(is_answered, is_heard);
         self.heard_until = now;
+        // The new round counts as missed until a reply arrives.
         for peer in self.peers.values_mut() {
             peer.misses = peer.misses.saturating_add(1);
         }
@@ -301,7 +319,8 @@ impl Prober {
                 for &s_tag in self.s_tags_to_try(round, vlans) {
                     frames.push(self.frame(&request, round.mac, Path { mac, vlans, s_tag }));
                 }
-                // A missing reply counts against a VLAN only while a peer replies elsewhere.
+                // The miss is counted in advance, and `on_frame` clears it on a reply. It counts only while a peer
+                // replies elsewhere, since otherwise the fault is not that of one VLAN.
                 if last_responder.is_some() {
                     let misses = self.vlan_misses.entry(vlans.outer).or_default();
                     *misses = misses.saturating_add(1);
@@ -311,15 +330,19 @@ impl Prober {
 
         // Decide whether the driver queries the hosts behind the port.
         let asks = match self.evidence {
-            // The core router is queried regularly, even while peers reply.
+            // The core router is queried regularly: replies from peers do not show that the router is reachable.
             Evidence::Confirmed | Evidence::Heard if self.is_core() => is_slow_turn,
             Evidence::Confirmed => false,
             // Subscribers are queried before the evidence expires, which is much sooner on a once confirmed port.
+            // There, the queries start three rounds before `STRICT_HEARD_ROUNDS`, and are sent in every round.
             Evidence::Heard if self.was_confirmed => self.age >= SLOW_DIVISOR - 1,
             Evidence::Heard => is_slow_turn && self.age >= HEARD_ROUNDS / 3,
+            // While silence would be a verdict, query in every round, since each such round is counted below.
             Evidence::Unverified | Evidence::Lost => is_turn || self.may_be_silent(round),
+            // Queries go on, so that the port's recovery is noticed.
             Evidence::Silent => is_slow_turn,
         };
+        // This too counts in advance. An answer changes the evidence to `Heard`, which resets the count.
         self.unanswered_queries =
             if self.may_be_silent(round) { self.unanswered_queries + 1 } else { 0 };
         Actions { frames, asks }

@@ -1,4 +1,7 @@
 //! PAP (RFC 1334 §2), CHAP-MD5 (RFC 1994) and MS-CHAPv2 (RFC 2759), both roles.
+//!
+//! The [`Authenticator`] checks no password itself. It hands the credentials to the *driver*, the code that runs this
+//! sans-IO engine, which consults the customer's record or RADIUS and reports the result later.
 
 use crate::config::{AuthProtocol, Policy, Seed};
 use crate::wire::{Packet, frame, protocol};
@@ -209,7 +212,7 @@ pub(crate) enum Output {
 /// The server side of authentication.
 #[derive(Clone, Debug)]
 pub(crate) struct Authenticator {
-    /// Whether another node has negotiated the link.
+    /// Whether another node has negotiated the link. The server then closes the link if the peer renegotiates LCP.
     pub(crate) is_resumed: bool,
     stage: Stage,
     protocol: AuthProtocol,
@@ -226,7 +229,8 @@ pub(crate) struct Authenticator {
     /// Remaining retries after a wrong password.
     retries_left: u8,
     deadline: Option<Tick>,
-    /// Message of the outcome, resent if the peer retransmits.
+    /// Message of the outcome, resent if the peer retransmits. In `Stage::Waiting` it is empty, unless it is that of an
+    /// MS-CHAPv2 Failure that allows a retry.
     message: String,
 }
 
@@ -371,6 +375,8 @@ impl Authenticator {
         }
     }
 
+    /// Handles a CHAP or MS-CHAPv2 Response: requests a check of its credentials, or repeats a lost outcome. `receive`
+    /// has already refused packets in `Stage::Idle`.
     fn chap_received(&mut self, packet: Packet<'_>) -> Result<Output, WireError> {
         if packet.code != chap::RESPONSE {
             return Err(WireError::Unexpected { protocol: protocol::CHAP, code: packet.code });
@@ -382,6 +388,7 @@ impl Authenticator {
         if awaits_retry && packet.id == self.id.wrapping_sub(1) {
             return Ok(Output::Send(self.retry_failure()));
         }
+        // The response answers another challenge than the current one, so it could not be verified.
         if packet.id != self.id {
             return Err(WireError::Stale {
                 protocol: protocol::CHAP,
@@ -393,10 +400,12 @@ impl Authenticator {
         let (value, username) = take_counted(packet.data, "CHAP value")?;
         let credentials = self.credentials(value, name(username)?)?;
         match self.stage {
+            // The driver's result does not name its check, so a second check must wait for the first one's result.
             Stage::Idle | Stage::Waiting if self.check_pending => Err(WireError::Busy),
             Stage::Idle | Stage::Waiting => {
                 self.check_pending = true;
                 credentials.username().clone_into(&mut self.username);
+                // The peer has answered, so the challenge is no longer retransmitted.
                 self.deadline = None;
                 Ok(Output::Check(credentials))
             }
@@ -420,6 +429,8 @@ impl Authenticator {
     /// Applies the driver's result. Returns the user name and the frame for the peer; `None` if no current check is
     /// pending. After a rejection, [`Self::may_retry`] shows whether the link stays up.
     pub(crate) fn decide(&mut self, accepted: bool, message: &str) -> Option<(String, Vec<u8>)> {
+        // If LCP went down during the check, the result is about the link's earlier authentication, and must not admit
+        // whoever negotiates now.
         let is_current = self.check_pending && !self.check_is_stale;
         self.check_pending = false;
         self.check_is_stale = false;
@@ -437,10 +448,12 @@ impl Authenticator {
         }
 
         // A RADIUS server's MS-CHAP-Error starts with its code, and 691 is a wrong password (RFC 2759 §6). Another
-        // password would not help with any other error.
+        // password would not help with any other error. A message without a code, as from a local check, is taken for a
+        // wrong password.
         let is_about_password = !message.starts_with("E=") || message.starts_with("E=691");
         let allows_retry = is_about_password && self.retries_left > 0;
         if !allows_retry {
+            // The flag is the Failure's `R` field, which allows or forbids a retry.
             self.message = mschap::failure(message, false, &self.challenge);
             return Some((username, self.outcome()));
         }

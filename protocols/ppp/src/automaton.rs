@@ -1,4 +1,7 @@
 //! Option negotiation for one control protocol: drives the [`crate::fsm`] table with timers, counters and packets.
+//!
+//! This is the automaton of RFC 1661 §4, which LCP, IPCP and IPv6CP share. Max-Configure, Max-Terminate, Max-Failure
+//! and the Restart timer are that RFC's, and the `Policy` has their values.
 
 use crate::WireError;
 use crate::config::Policy;
@@ -69,8 +72,8 @@ pub(crate) trait Negotiation {
 
 /// Combines the verdicts on all options of a request into a reply.
 ///
-/// Rejects take precedence over Naks (RFC 1661 §5.4). A verdict is at most as long as its option (six octets for a Nak
-/// of a six-octet option), so the reply never exceeds the request.
+/// Rejects take precedence over Naks (RFC 1661 §5.4). `may_nak` is false once Max-Failure Naks have been sent without
+/// an Ack in between.
 pub(crate) fn evaluate_each<'a>(
     options: &'a [u8],
     may_nak: bool,
@@ -87,7 +90,7 @@ pub(crate) fn evaluate_each<'a>(
                 naks.extend(suggestion)
             }
             // Max-Failure Naks have been sent, so further Naks become Rejects (RFC 1661 §4.6). A mandatory option
-            // cannot be rejected.
+            // cannot be rejected, since the peer would then open the layer without it.
             Verdict::Require(_) => give_up = true,
             Verdict::Nak(_) | Verdict::Reject => rejects.extend_from_slice(option.whole),
         }
@@ -151,7 +154,9 @@ pub(crate) struct Automaton<N> {
 
 /// The context that the actions of one event need.
 struct Input<'a> {
+    /// The received packet; `None` for a timeout or a local event.
     packet: Option<Packet<'a>>,
+    /// The code and the options of the reply, if the packet is a Configure-Request.
     reply: Option<(u8, Vec<u8>)>,
     now: Tick,
 }
@@ -271,6 +276,7 @@ impl<N: Negotiation> Automaton<N> {
                     input.reply = Some((code::CONFIGURE_REJECT, options));
                     Event::RequestBad
                 }
+                // The table has no event for this. The state stays as it is, and the engine closes the layer.
                 Reply::GiveUp => return Self::give_up(out),
             },
             code::CONFIGURE_ACK => {
@@ -295,6 +301,7 @@ impl<N: Negotiation> Automaton<N> {
                     return Err(WireError::Truncated { what, have: 0, need: 1 });
                 }
             },
+            // Such as LCP's echoes and Protocol-Reject, which the enclosing engine handles.
             other if N::is_extended(other) => Event::Extended,
             _ => Event::UnknownCode,
         };
@@ -349,7 +356,9 @@ impl<N: Negotiation> Automaton<N> {
         let is_nak = packet.code == code::CONFIGURE_NAK;
         let mut requested = Vec::new();
         self.options.write_request(&mut requested);
-        // A Nak may suggest other values and further options, but a Reject must repeat our options unchanged.
+        // A Nak may suggest other values and further options, but a Reject must repeat our options unchanged. An empty
+        // reply refuses nothing. Both kinds of invalid reply are dropped before any state changes, so a valid reply to
+        // the same request still counts.
         let is_foreign_reject =
             !is_nak && !refused.iter().all(|option| has_option(&requested, option));
         if refused.is_empty() || is_foreign_reject {
@@ -392,10 +401,12 @@ impl<N: Negotiation> Automaton<N> {
 
     /// Performs one action of the transition table. RFC 1661 §4.4.
     fn act(&mut self, act: Act, input: &Input<'_>, p: &Policy<'_>, out: &mut Vec<Output>) {
+        // Only replies use this identifier, and the table sends those only for a received packet.
         let received_id = input.packet.map_or(0, |packet| packet.id);
         match act {
             Act::LayerUp => out.push(Output::Up),
             Act::LayerDown => out.push(Output::Down),
+            // This action would request the lower layer. The engine brings that up by itself, and calls `lower_up`.
             Act::LayerStarted => {}
             Act::LayerFinished => out.push(Output::Finished),
             Act::InitCounter => self.attempts_left = self.attempts(p),
@@ -417,11 +428,13 @@ impl<N: Negotiation> Automaton<N> {
                 self.spend_attempt(input.now, p);
             }
             Act::SendAck | Act::SendNak => {
+                // `receive` has prepared the reply. For `SendNak` it is a Configure-Nak or a Configure-Reject.
                 if let Some((code, options)) = &input.reply {
                     out.push(Self::send(*code, received_id, options));
                 }
             }
             Act::SendTerminate => {
+                // The Configure-Request is abandoned, so a late reply to it is stale.
                 self.awaits_reply = false;
                 let id = self.next_id();
                 out.push(Self::send(
@@ -435,6 +448,7 @@ impl<N: Negotiation> Automaton<N> {
             Act::SendCodeReject => {
                 if let Some(packet) = input.packet {
                     let id = self.next_id();
+                    // The copy is cut off so that the reject fits any MRU.
                     out.push(Self::send(code::CODE_REJECT, id, wire::rejected_copy(packet.whole)));
                 }
             }

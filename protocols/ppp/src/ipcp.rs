@@ -1,4 +1,6 @@
 //! IPCP options of both roles. RFC 1332, RFC 1877.
+//!
+//! The server's *grant* is the set of addresses that the cluster has committed to its Raft log for the session.
 
 use crate::WireError;
 use crate::automaton::{Negotiation, Next, Reply, Verdict, evaluate_each};
@@ -81,7 +83,8 @@ impl Negotiation for ServerOptions {
         // The engine starts IPCP only with a grant; without one there is nothing to agree on.
         let Some(addresses) = &self.addresses else { return Ok(Reply::GiveUp) };
         let reply = evaluate_each(options, may_nak, |o| match (o.kind, address(o.data)) {
-            // The peer may use only the address that the cluster has granted.
+            // The peer may use only the granted address: any other could be another subscriber's. A peer usually
+            // requests 0.0.0.0, and learns its address from the Nak.
             (IP_ADDRESS, Some(requested)) => {
                 if requested == addresses.peer {
                     Verdict::Ack
@@ -94,6 +97,7 @@ impl Negotiation for ServerOptions {
                 match addresses.dns.get(index) {
                     Some(ours) if *ours == requested => Verdict::Ack,
                     Some(ours) => Verdict::Nak(option(o.kind, *ours)),
+                    // There is no server to suggest. The Reject makes the peer go on without this option.
                     None => Verdict::Reject,
                 }
             }
@@ -102,6 +106,7 @@ impl Negotiation for ServerOptions {
             (_, _) => Verdict::Reject,
         })?;
 
+        // `evaluate_each` sees only the options that are present, so a missing address is handled here.
         let has_address =
             ConfigOptions::new(options).any(|o| o.is_ok_and(|o| o.kind == IP_ADDRESS));
         Ok(match reply {

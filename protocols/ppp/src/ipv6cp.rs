@@ -71,13 +71,14 @@ impl Negotiation for Options {
     ) -> Result<Reply, WireError> {
         let mut peer = None;
         let reply = evaluate_each(options, may_nak, |o| match interface_id(o) {
-            // On a collision, the client accepts the server's identifier and changes its own when the server sends a
-            // Nak. If both sides sent Naks, they would exhaust each other's Max-Failure.
+            // `accepts_nak` marks the client. On a collision, the client accepts the server's identifier and changes
+            // its own when the server sends a Nak. If both sides sent Naks, they would exhaust each other's
+            // Max-Failure.
             Some(id) if id != 0 && (self.accepts_nak || id != self.ids.local) => {
                 peer = Some(id);
                 Verdict::Ack
             }
-            // The identifier is 0, or collides with the server's.
+            // The identifier is 0, which requests a suggestion, or would give both ends the same link-local address.
             Some(_) => Verdict::Require(self.proposal()),
             // The deprecated compression (2), unknown and malformed options.
             None => Verdict::Reject,
@@ -86,11 +87,13 @@ impl Negotiation for Options {
         let has_id = ConfigOptions::new(options).any(|o| o.is_ok_and(|o| o.kind == INTERFACE_ID));
         Ok(match (reply, peer) {
             (Reply::Ack, Some(id)) => {
+                // The identifier is stored only if the whole request is acknowledged.
                 self.ids.peer = id;
                 Reply::Ack
             }
             // Without an identifier the peer has no address, so suggest one. RFC 5072 §4.1.
             (Reply::Ack, None) if may_nak && !has_id => Reply::Nak(self.proposal()),
+            // After Max-Failure Naks, the peer still sends no identifier.
             (Reply::Ack, None) => Reply::GiveUp,
             (other, _) => other,
         })

@@ -1,4 +1,8 @@
 //! PPP server for one session: the access concentrator's end.
+//!
+//! The engine does no I/O: its *driver* passes it events and carries out its actions. The *grant* is the cluster's
+//! commit of the session and its addresses to the Raft log. At a *takeover*, another node *resumes* the link from what
+//! was committed, and the peer does not negotiate again. The NCPs are IPCP and IPv6CP.
 
 use crate::auth::{Authenticator, short_text};
 use crate::automaton::{Automaton, Output};
@@ -138,18 +142,22 @@ impl Server {
     ) -> Self {
         let networks = networks.into();
         let policy = &cfg.policy();
-        // The peer may still have packets from the other node. A per-session starting identifier makes a collision
-        // unlikely.
+        // `id` starts the identifiers of our requests. The former node's last identifier is not stored, and the peer
+        // may still reply to its packets. A starting value that differs by session makes a collision unlikely.
         let [id, ..] = link.local_magic.to_le_bytes();
+        // A placeholder: `link` does not name the negotiated protocol, and a resumed engine never negotiates LCP.
         let required = Auth::Required(AuthProtocol::ChapMd5);
         let lcp =
             LcpOptions::agreed(required, link.mru, link.local_magic, link.mtu, link.peer_magic);
         let ipv6 = networks.ipv6.map(|ids| Ipv6::opened(ids, networks.ipv4.is_some(), id, policy));
         let mut ipcp = Automaton::new(ipcp::ServerOptions::new(None));
+        // In an IPv6-only session, IPCP stays in its initial state.
         if let Some(addresses) = networks.ipv4 {
             ipcp = Automaton::opened(ipcp.options, id, policy);
             ipcp.options.grant(addresses);
         }
+        // All links resume at about the same time, so the jitter keeps their echoes from leaving in one burst. An
+        // interval of zero disables echoes.
         let first_echo = now + Keepalive::jitter(link.local_magic, cfg.echo_interval);
         let keepalive =
             if cfg.echo_interval.is_zero() { None } else { Some(Keepalive::new(first_echo, id)) };
@@ -164,6 +172,7 @@ impl Server {
             mru_octets: None,
             establish_by: None,
             link: Some(link),
+            // The former node has been through these steps, so the driver gets no `RequestSession` and no first `Up`.
             granted: true,
             announced: true,
             peer_started_ncp: true,
@@ -471,12 +480,14 @@ impl Server {
         }
     }
 
+    /// Runs the timers that are due. Each part checks its own deadline, so an early call does nothing.
     fn expire(&mut self, run: &mut Run<'_>) {
         if self.phase == Phase::Done {
             return;
         }
         if self.establish_by.is_some_and(|at| at <= run.now) {
-            // While listening, the deadline only ends the wait for the peer's first frame.
+            // While listening, the deadline only ends the wait for the peer's first frame. Later it bounds the whole
+            // setup, so that a peer that never completes it cannot keep its PPPoE session.
             if self.phase != Phase::Listen {
                 return self.close(DownReason::NegotiationFailed, "the link took too long", run);
             }
@@ -494,7 +505,8 @@ impl Server {
             ours.ncp.expire(run.now, &run.policy, &mut ipv6);
         }
         // A peer that has sent no NCP packet by the time of a retransmission may have missed the outcome of its
-        // authentication, so the outcome is repeated first.
+        // authentication, so the outcome is repeated first. Common clients do not retransmit their CHAP response, so
+        // one lost Success would deadlock both ends.
         let has_ncp_output = !ipv4.is_empty() || !ipv6.is_empty();
         if has_ncp_output && !self.peer_started_ncp {
             self.repeat_success(run);
@@ -506,6 +518,7 @@ impl Server {
             let output = auth.expire(&run.cfg.name, run.now, &run.policy);
             self.auth_output(output, run);
         }
+        // Only on a resumed link: see `with_success_in_doubt`.
         self.replace_lost_success(run);
         self.echo(run);
     }

@@ -1,4 +1,8 @@
 //! PPPoE discovery server (access concentrator). RFC 2516 §5.
+//!
+//! The server keeps no record of its offers. Instead, the AC-Cookie in a PADO holds the time and an HMAC over the
+//! host's *attachment*: its access port, VLANs and MAC address. A PADR that returns the cookie proves that its sender
+//! received the PADO. All nodes of the cluster share the key, so a cookie stays valid across a failover.
 
 use crate::cookie::{self, CookieCheck};
 use crate::limit::{HostLimit, PortLimit};
@@ -213,6 +217,8 @@ impl Server {
         }
         let service = packet.tag(tag::SERVICE_NAME).ok_or(DropReason::NoServiceName)?;
 
+        // The limits come before the cookie's HMAC, and the host's comes first, so that a flooding host cannot use up
+        // its VLAN's. PADRs have the same rates as PADIs, but buckets of their own.
         if !self.padr_hosts.take(from, now, cfg.padi_per_mac_per_s.into()) {
             return Err(DropReason::HostRate);
         }
@@ -230,7 +236,8 @@ impl Server {
                 reply(from, pads_refused(cfg, &request, PadsError::AcSystemError, text), cfg)
             }
             CookieCheck::Valid if cfg.offers(service) => {
-                // The PADS is built later from this request, so check now that it will fit.
+                // The driver builds the PADS later from this request. It echoes the host's tags, which can make it
+                // exceed the MTU, so check that before a session is opened. The session ID does not affect the length.
                 let pads_octets = pads(cfg, &request, u16::MAX).len();
                 if pads_octets > usize::from(cfg.mtu) {
                     return Err(DropReason::AnswerTooLong(pads_octets));

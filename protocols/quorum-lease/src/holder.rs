@@ -1,4 +1,14 @@
 //! Lease holder: renews the leases of a node's groups and computes their fence deadlines.
+//!
+//! A *group* is a set of subscribers that one node, its *owner*, forwards for. Raft chooses the owner, and each change
+//! raises the group's *epoch*. The *fence* is a deadline in the owner's kernel, after which it stops forwarding for the
+//! group. Each Raft *voter* promises a group to one node at a time, for one lease. The fence advances only as far as
+//! the promises of a quorum reach, so two nodes never forward at once. The *membership* is the set of voters, and a
+//! *quarantine* is a wait that outlasts any earlier promise.
+//!
+//! Two things keep a fence open without a quorum. A *hold* is a limited time that the Raft log has granted in advance.
+//! *Continuation* is an option, under which the owner goes on while no other data node replies to its *port probes*,
+//! the requests that nodes exchange on their forwarding ports.
 
 mod continuation;
 mod hold;
@@ -238,7 +248,8 @@ impl Holder {
             return Vec::new();
         }
 
-        // Renewals follow the voter that needs them most often. Groups that are nearly due join the same message.
+        // A voter with a shorter lease needs renewals more often, so they follow the shortest interval. Groups that are
+        // nearly due join the same message. A lost group is not renewed, since no quorum will accept its epoch again.
         let renew = self.intervals.values().copied().fold(self.timing.renew, Duration::min);
         let early = now + renew / EARLY_DIVISOR;
         let mut due = Vec::new();
@@ -259,6 +270,7 @@ impl Holder {
             due.push((group, held.epoch));
         }
 
+        // One message has room for `GRANTS_MAX` groups.
         due.chunks(GRANTS_MAX).map(|grants| self.renewal(grants, now)).collect()
     }
 
@@ -282,13 +294,16 @@ impl Holder {
         let Message::RenewAck { seq, membership_index, results, terms } = msg else {
             return Vec::new();
         };
+        // Without the renewal's send time, its promise cannot be dated. The renewal has expired, was evicted, or was
+        // sent by an earlier process.
         let Ok(i) = self.sent.binary_search_by_key(seq, |&(seq, _)| seq) else { return Vec::new() };
         let (_, sent_at) = self.sent[i];
         if !self.membership.contains(from) {
             return Vec::new();
         }
 
-        // A promise counts from the renewal's send time, for the shorter of the voter's timing and ours.
+        // A promise counts from the renewal's send time, which is certainly before the voter began to count, and for
+        // the shorter of the voter's timing and ours. A voter that reports no terms has our timing.
         let terms = terms.unwrap_or(self.timing.terms());
         let granted =
             Granted { sent_at, until: sent_at + terms.open_for.min(self.timing.open_for()) };
@@ -297,6 +312,7 @@ impl Holder {
         // A voter that knows a newer membership may be part of a majority that is disjoint from ours.
         let counts = *membership_index <= self.membership.log_index;
         let settled = self.settled_at.is_some_and(|at| at <= now);
+        // Always true without continuation.
         let is_announced = self.is_announced(now);
         let mut events = Vec::new();
         for &(group, epoch, answer) in results {
@@ -307,8 +323,10 @@ impl Holder {
             }
             match answer {
                 Answer::Promised if counts => {
+                    // Acknowledgements can arrive out of order, so keep the newest.
                     let newest = held.acked.entry(from).or_insert(granted);
                     *newest = granted.max(*newest);
+                    // The latest time that the promises of a whole quorum cover; `None` until a quorum has promised.
                     let until = self.membership.quorum_best(|n| Some(held.acked.get(&n)?.until));
                     let Some(until) = until else { continue };
                     // The quorum's promises have expired, or cover no more than the current deadline.
@@ -328,6 +346,8 @@ impl Holder {
                     }
 
                     held.deadline = Some(until);
+                    // A hold takes effect only once a quorum has granted a renewal that was sent after the hold was
+                    // committed. Those promises outlast any that an earlier owner could still use.
                     let newest = self.membership.quorum_best(|n| Some(held.acked.get(&n)?.sent_at));
                     if let Some(hold) = &mut held.hold {
                         hold.on_quorum(newest);

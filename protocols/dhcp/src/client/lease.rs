@@ -16,7 +16,10 @@ pub(super) struct Bound {
     pub(super) expires_at: Tick,
 }
 
-/// Extracts a lease that starts at `from`; `None` if the ACK lacks a required field.
+/// Extracts a lease from an ACK, and returns it with the action that reports it. Returns `None` if the ACK lacks the
+/// address, the lease time or the server identifier, which renewals are sent to.
+///
+/// `from` is when the client sent its REQUEST. Counted from then, the lease cannot outlast the server's record of it.
 ///
 /// T1 and T2 default to 1/2 and 7/8 of the lease (RFC 2131 §4.4.5) if they are missing or inconsistent.
 pub(super) fn accept(ack: &Message, from: Tick) -> Option<(Bound, Action)> {
@@ -41,6 +44,8 @@ pub(super) fn accept(ack: &Message, from: Tick) -> Option<(Bound, Action)> {
         expires_at: after(lease_s),
     };
 
+    // The other options are not essential, so a malformed one counts as missing. Without a mask, no other address is
+    // known to be on the link, which makes the prefix a /32.
     let mask = options.ipv4(code::SUBNET_MASK).ok().flatten();
     let bound = Action::Bound {
         address,

@@ -1,4 +1,7 @@
 //! Router advertisement state machine.
+//!
+//! Each subscriber has an advertiser of its own, on the node that serves the subscriber. At a *takeover* another node
+//! of the cluster continues with the same router address, and with a new advertiser.
 
 use super::wire::{ALL_NODES, Advertisement, Message, Packet, Prefix};
 use super::{DropReason, RouterConfig};
@@ -88,6 +91,7 @@ impl Advertiser {
         match event {
             Event::Start => self.start_advertising(now, cfg),
             Event::Resume => {
+                // The hosts know the router already, so the quick initial advertisements are not repeated.
                 self.initial_left = 0;
                 // The next advertisement is due at a random phase of the interval. The phase is fixed on the clock,
                 // not counted from now, so that repeated takeovers cannot postpone the advertisement.
@@ -106,6 +110,7 @@ impl Advertiser {
                 self.schedule(now, cfg);
                 vec![self.advertisement(now, cfg)]
             }
+            // An unchanged prefix must not restart the initial advertisements.
             Event::Prefix(prefix) if prefix == self.prefix => vec![],
             Event::Prefix(prefix) => {
                 self.replace_prefix(prefix, now, cfg);
@@ -167,13 +172,15 @@ impl Advertiser {
                 Err(DropReason::NotForRouter)
             }
             Message::RouterSolicitation { .. } => {
+                // The limit keeps a flood of solicitations from causing a flood of advertisements.
                 if self.answered_at.is_some_and(|at| now < at + REPLY_INTERVAL_MIN) {
                     return Err(DropReason::TooSoon);
                 }
                 self.answered_at = Some(now);
                 Ok(self.advertisement(now, cfg))
             }
-            // RFC 4861 §7.2.4. An unspecified source means duplicate address detection.
+            // RFC 4861 §7.2.4. An unspecified source means duplicate address detection: the sender has no address to
+            // reply to, so the reply goes to all nodes, as an unsolicited one.
             Message::NeighborSolicitation { target, .. } if target == cfg.router => {
                 let solicited = !packet.src.is_unspecified();
                 let message = Message::NeighborAdvertisement {

@@ -131,6 +131,7 @@ impl Packet {
         if ip.hop_limit != HOP_LIMIT {
             return Err(WireError::HopLimit(ip.hop_limit));
         }
+        // The sum includes the checksum field, so it is 0 for an intact packet.
         if ip.payload_checksum() != 0 {
             return Err(WireError::Checksum);
         }
@@ -150,6 +151,7 @@ impl Packet {
                 Message::RouterAdvertisement(Advertisement::decode(fixed, options)?)
             }
             neighbor => {
+                // Both neighbour messages have 4 octets of ICMPv6 header, 4 of flags or padding, and the target.
                 let target = fixed.last_chunk::<16>().copied().map(Ipv6Addr::from).ok_or(bad)?;
                 if neighbor == NEIGHBOR_SOLICITATION {
                     Message::NeighborSolicitation { target, mac: mac(options, SOURCE_MAC)? }
@@ -241,6 +243,7 @@ impl Advertisement {
 
         for option in Options(field) {
             let (kind, data) = option?;
+            // `data` lacks the type and length octets. The length field is rebuilt only for the error.
             let units = u8::try_from((data.len() + 2) / UNIT_OCTETS).unwrap_or(u8::MAX);
             let bad = WireError::OptionLength { kind, units };
             match kind {
@@ -250,6 +253,7 @@ impl Advertisement {
                 DNS => {
                     let lifetime_s = u32_at(data, 2).ok_or(bad)?;
                     let (addresses, _) = data.get(6..).ok_or(bad)?.as_chunks::<16>();
+                    // The servers of all DNS options share one lifetime here: that of the last option that lists any.
                     if !addresses.is_empty() {
                         advertisement.dns_lifetime_s = lifetime_s;
                         advertisement
@@ -267,6 +271,7 @@ impl Advertisement {
             }
         }
 
+        // `encode` writes no more than this, so a longer list would be cut off silently if it were encoded again.
         if advertisement.prefixes.len().max(advertisement.dns.len()) > ENTRIES_MAX {
             return Err(WireError::TooMany);
         }
@@ -283,6 +288,7 @@ impl Advertisement {
 
         for prefix in self.prefixes.iter().take(ENTRIES_MAX) {
             let flags = u8::from(prefix.on_link) << 7 | u8::from(prefix.autonomous) << 6;
+            // The option has 4 units, including 4 reserved octets before the prefix.
             out.extend([PREFIX, 4, prefix.net.prefix_len(), flags]);
             out.extend(prefix.valid_s.to_be_bytes());
             out.extend(prefix.preferred_s.to_be_bytes());
@@ -292,6 +298,7 @@ impl Advertisement {
 
         let dns = &self.dns[..self.dns.len().min(ENTRIES_MAX)];
         if !dns.is_empty() {
+            // One unit for the header and the lifetime, and two for each address.
             let units = u8::try_from(1 + 2 * dns.len()).expect("ENTRIES_MAX bounds the list");
             out.extend([DNS, units, 0, 0]);
             out.extend(self.dns_lifetime_s.to_be_bytes());

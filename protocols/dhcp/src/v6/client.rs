@@ -232,6 +232,7 @@ impl Client {
         if message.xid != self.xid || !is_ours {
             return vec![];
         }
+        // Every ADVERTISE and REPLY must name its server, which a later REQUEST, RENEW or RELEASE has to repeat.
         let Some(server) = message.options.get(code::SERVER_ID) else { return vec![] };
         let server = server.to_vec();
         let Ok(mut ias) = message.options.ias() else { return vec![] };
@@ -244,6 +245,8 @@ impl Client {
 
         let is_soliciting = matches!(self.state, State::Soliciting { .. });
         match message.kind {
+            // An ADVERTISE without a lease is ignored, so the client goes on soliciting. The REQUEST is a new exchange
+            // with its own transaction ID, so further ADVERTISEs no longer match.
             MessageType::Advertise if is_soliciting && !ias.is_empty() => {
                 self.new_exchange(now);
                 let request = self.message(MessageType::Request, Some(&server), &ias, now);

@@ -1,4 +1,13 @@
 //! DHCPv6 server state machine. RFC 8415 §18.3.
+//!
+//! The server belongs to a *group*, a set of subscribers that fails over between nodes as a unit. Leases live in the
+//! cluster's Raft log and are read through [`Leases`]. A REPLY that grants or ends a lease is sent only after the
+//! change is committed there, so that it survives a failover. Offers and pending commits exist only in this node's
+//! memory.
+//!
+//! A *binding* is an address or a delegated prefix with the IAID under which the client has it. A lease has at most one
+//! binding of each kind, and the pair is a [`Holding`]. An *attachment* is an access port, VLANs and a MAC address. A
+//! client's `identity()` is its DUID, port and VLANs, so the client keeps its lease if its MAC address changes.
 
 use super::request::{Datagram, Request};
 use super::wire::{IAS_MAX, Ia, IaKind, MessageType, StatusCode};
@@ -150,6 +159,7 @@ impl Server {
             MessageType::InformationRequest => {
                 Ok(reply::leases(&request, MessageType::Reply, &[], cfg))
             }
+            // `Request::parse` has already refused these types.
             MessageType::Advertise | MessageType::Reply | MessageType::Reconfigure => {
                 Err(DropReason::ServerMessage)
             }
@@ -171,6 +181,7 @@ impl Server {
         let is_end = pending::Operation::is_end(&op);
         let PendingOp { request, mut ias, .. } = op;
         match outcome {
+            // Any REPLY could contradict the Raft log. The client will retransmit.
             Outcome::Unknown => return vec![],
             // Releasing a lease that has already ended counts as success.
             Outcome::Done | Outcome::Refused if is_end => {
@@ -280,11 +291,12 @@ impl Server {
             };
             holding.set(ia.kind, binding);
             let mut answer = reply::granted(ia.kind, binding, cfg);
-            // Whatever else the client lists in this IA is withdrawn. An unspecified address is only a hint.
+            // The lease has only this binding of the kind, so whatever else the client lists in this IA is returned
+            // with lifetimes of zero, which makes the client stop using it. An unspecified address is only a hint.
             let others = ia.leases.iter().map(|lease| lease.net);
             let others =
                 others.filter(|net| *net != binding.net && !net.address().is_unspecified());
-            // Stay within the limit that our own decoder accepts.
+            // With the binding itself, the IA then has at most `IAS_MAX` entries, the limit of this crate's decoder.
             answer.leases.extend(others.take(IAS_MAX - 1).map(reply::withdrawn));
             ias.push(answer);
         }
@@ -296,7 +308,9 @@ impl Server {
         self.grant(leases, request, ias, holding, now, cfg)
     }
 
-    /// Handles a RELEASE or DECLINE. RFC 8415 §18.3.7, §18.3.8. Only the attachment that holds a lease may end it.
+    /// Handles a RELEASE or DECLINE. RFC 8415 §18.3.7, §18.3.8. Only the attachment that holds a lease may end it. The
+    /// lookup ignores the MAC address, so another host on the same VLAN could otherwise end the lease by copying the
+    /// DUID.
     fn on_release(
         &mut self,
         leases: &impl Leases,
@@ -315,6 +329,8 @@ impl Server {
         for ia in &request.ias {
             // A client can decline only an address, not a delegated prefix.
             let may_end = !is_decline || ia.kind == IaKind::Address;
+            // A binding ends only if the client lists its very address or prefix. A message about an earlier binding
+            // under the same IAID must not end the current one.
             if may_end
                 && let Some(binding) = binding_of(lease.as_ref(), ia)
                 && ia.leases.iter().any(|listed| listed.net == binding.net)
@@ -336,6 +352,7 @@ impl Server {
             }
             Some(_) | None => Commit::Release { session, holding },
         };
+        // Nothing is newly granted, so nothing must be kept from other clients during the commit.
         self.propose(request, ias, Holding::default(), commit, now)
     }
 
@@ -381,7 +398,8 @@ impl Server {
     }
 
     /// Selects a new address or prefix, in this order: the client's pending grant, its hint, its previous offer, or the
-    /// first free one from a position hashed from the client's key.
+    /// first free one from the client's `first_position` in the pool. That position is the same each time, so a client
+    /// tends to get the same prefix again. Returns `None` if the link has no pool of this kind or nothing is available.
     fn choose(
         &self,
         leases: &impl Leases,
@@ -396,10 +414,13 @@ impl Server {
             IaKind::Address => (cfg.addresses?, address, &self.addresses),
             IaKind::Prefix => (cfg.prefixes?, prefix, &self.prefixes),
         };
+        // A client that repeats its message during the commit must get the same answer, not a second lease.
         if granting.is_some() {
             return granting;
         }
 
+        // `free` returns the client's reservation if it has one, else the given entry if that is free, else the next
+        // free entry. So a hint is available only if `free` returns it unchanged.
         let hints = ia.leases.iter().map(|lease| lease.net).filter(|net| pool.contains(*net));
         for net in hints.chain(offers.address_of(&client)) {
             if !self.is_held_for_other(offers, net, &client)
@@ -418,7 +439,8 @@ impl Server {
             if !self.is_held_for_other(offers, found, &client) {
                 return Some(found);
             }
-            // The search wrapped around, or this is the client's only permitted choice.
+            // The same entry came up again: the search has wrapped around, or the entry is the client's reservation,
+            // which `free` returns from any position.
             if first == Some(found) {
                 return None;
             }
@@ -439,7 +461,9 @@ impl Server {
         holders.into_iter().flatten().any(|holder| holder != client)
     }
 
-    /// Proposes `holding` for the client, keeping any binding of the other kind.
+    /// Proposes `holding` for the client, keeping any binding of the other kind. `Commit::Grant` replaces all of the
+    /// client's bindings, but a client may request its address and its prefix in separate messages. `ias` is the
+    /// content of the REPLY.
     fn grant(
         &mut self,
         leases: &impl Leases,

@@ -1,4 +1,7 @@
 //! Parses and validates DHCPv6 client messages.
+//!
+//! An `Attachment` is an access port, VLANs and a MAC address. A *routed* link is one whose clients are behind trusted
+//! relay agents, instead of directly on the access port.
 
 use super::relay::{RelayInfo, Relayed};
 use super::wire::{Ia, Message, MessageType, code};
@@ -57,13 +60,16 @@ impl Request {
         check_identifiers(kind, &client_id, options.get(code::SERVER_ID), cfg)?;
 
         // A message for all servers must not arrive by unicast (RFC 8415 §16). A message for one server passes here,
-        // and is answered with UseMulticast.
+        // and is answered with UseMulticast. The rule is about how the client sent it, so it does not apply to a relay
+        // agent.
         let is_unicast = relayed.relays.is_empty() && !datagram.dst.is_multicast();
         if is_unicast && !needs_server_id(kind) {
             return Err(DropReason::Unicast);
         }
 
-        // A relay agent must be on the link that we serve. Only the trusted agents of a routed link need not be.
+        // A relay agent's link address must be in the prefix that we serve, or the client would get an address of
+        // another link. The trusted agents of a routed link may have any address. Without a link address or an on-link
+        // prefix there is nothing to compare.
         if !cfg.is_routed
             && let Some(link) = relayed.link()
             && let Some(on_link) = cfg.on_link
@@ -71,7 +77,8 @@ impl Request {
         {
             return Err(DropReason::ForeignRelay(link));
         }
-        // The agent's identifiers are stored in the Raft log, so their length is bounded.
+        // The agent's identifiers are stored with the lease in the Raft log, which every node keeps, so their length is
+        // bounded.
         let relay_info = relayed.info();
         let octets = relay_info.interface_id.len().max(relay_info.remote_id.len());
         if octets > RELAY_INFO_OCTETS_MAX {
@@ -123,6 +130,7 @@ fn needs_server_id(kind: MessageType) -> bool {
 }
 
 /// Checks that a message has the client and server identifiers that its type requires. RFC 8415 §16.2 to §16.13.
+/// `client_id` is empty if the option is absent.
 fn check_identifiers(
     kind: MessageType,
     client_id: &[u8],
@@ -152,6 +160,8 @@ fn check_identifiers(
     match server_id {
         // SOLICIT, CONFIRM and REBIND go to all servers and must not name one. An INFORMATION-REQUEST may do either.
         Some(_) if !needs_server_id(kind) && !is_information_request => Err(DropReason::ServerId),
+        // The client has chosen another server. All nodes of the cluster share `cfg.server_id`, so a lease from before
+        // a failover still matches.
         Some(id) if id != cfg.server_id => Err(DropReason::OtherServer),
         None if needs_server_id(kind) => Err(DropReason::ServerId),
         Some(_) | None => Ok(()),

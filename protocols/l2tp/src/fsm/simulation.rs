@@ -1,4 +1,7 @@
 //! A plain LAC opens and ends calls while packets are lost, commits stall and the server fails over.
+//!
+//! The LAC is the peer that opens the L2TP tunnel. The server *commits* each change to a replicated store, which
+//! `World::store` stands for. At a *failover*, a new server continues from that store alone.
 
 use super::tests::{PEER, config, icrq, sccrq};
 use super::*;
@@ -31,14 +34,18 @@ struct PlainLac {
 }
 
 impl PlainLac {
+    /// Handles a datagram from the server. Panics if the server breaks the protocol.
     fn receive(&mut self, datagram: &[u8], now_ms: u64) {
         let Ok(Packet::Control(control)) = Packet::parse(datagram) else { panic!() };
+        // A server that lost a sent message in a failover would reuse its Ns for another one.
         if !control.body.is_empty() {
             assert_eq!(self.seen.entry(control.ns).or_insert(control.body.to_vec()), control.body);
         }
+        // Like xl2tpd, ignore a duplicate or an early packet entirely, even its acknowledgement.
         if control.ns != self.nr {
             return;
         }
+        // Remove the acknowledged messages. Each one restarts the time after which the LAC would give up.
         while control.nr.wrapping_sub(self.ns).cast_signed() > 0 {
             self.queue.pop_front().expect("only what was sent is acknowledged");
             (self.ns, self.sent, self.progress_ms) =
@@ -46,12 +53,14 @@ impl PlainLac {
         }
         let message = Message::parse(control.body, None);
         match message.kind {
+            // An empty message (ZLB) only acknowledges. It takes no sequence number and gets no acknowledgement.
             0 => return,
             kind::SCCRP => {
                 self.tunnel = message.u16(attribute::ASSIGNED_TUNNEL_ID).unwrap();
                 self.queue.push_back((0, body(kind::SCCCN, &[])));
             }
             kind::ICRP => {
+                // The LAC may have ended the call while the reply was under way.
                 if let Some(theirs) = self.calls.get_mut(&control.session) {
                     *theirs = message.u16(attribute::ASSIGNED_SESSION_ID).unwrap();
                     self.queue.push_back((*theirs, body(kind::ICCN, &[])));
@@ -172,10 +181,12 @@ impl World {
         }
     }
 
+    /// Advances the time by one step. `loss` is the probability that a datagram is lost, in either direction.
     fn step(&mut self, loss: f64) {
         self.now_ms += STEP_MS;
         let (now, cfg) = (Tick::from_ms(self.now_ms), config());
         for datagram in std::mem::take(&mut self.upstream) {
+            // A datagram is lost, or delayed to the next step and so reordered, or delivered.
             match (self.random.random_bool(loss), self.random.random_bool(loss)) {
                 (true, _) => {}
                 (false, true) => self.upstream.push(datagram),
@@ -184,8 +195,10 @@ impl World {
                 }
             }
         }
+        // While commits are stalled, as without a quorum, the server's updates stay unstored and unanswered.
         if self.now_ms >= self.stalled_until_ms {
             for (id, update) in self.commits.drain(..) {
+                // The driver may repeat a proposal, so applying an update twice must be harmless.
                 update.clone().apply(id, &mut self.store);
                 update.apply(id, &mut self.store);
                 self.lns.on_committed(id);
@@ -196,9 +209,11 @@ impl World {
                 Action::Send { .. } if self.random.random_bool(loss) => {}
                 Action::Send { datagram, .. } => self.lac.receive(&datagram, self.now_ms),
                 Action::Commit { tunnel, update } => self.commits.push((tunnel, update)),
+                // Each call must be reported once, and its end only after that.
                 Action::Connected { call, .. } => assert!(self.connected.insert(call)),
                 Action::Disconnected { call, .. } => assert!(self.connected.remove(&call)),
                 Action::Missed { messages, .. } => self.missed += messages,
+                // The tunnel must survive everything here, and the LAC sends no PPP frames.
                 Action::TunnelDown { .. } | Action::Frame { .. } => panic!("{action:?}"),
                 Action::TunnelUp { .. } | Action::Drop(_) => {}
             }

@@ -1,4 +1,7 @@
 //! Client side of PAP, CHAP and MS-CHAPv2.
+//!
+//! The client simulates a subscriber. An `Attempt` is its PAP request or CHAP response, which it retransmits until the
+//! server's verdict arrives.
 
 use super::{Attempt, Cause, Client, Phase, Run};
 use crate::auth::{self, Exchange, MsChapResponse, chap, chap_md5, pap};
@@ -65,6 +68,7 @@ impl Client {
         Ok(())
     }
 
+    /// Handles a CHAP or MS-CHAPv2 packet: answers a Challenge, or acts on a Success or Failure.
     pub(super) fn chap_frame(
         &mut self,
         packet: Packet<'_>,
@@ -98,6 +102,8 @@ impl Client {
                 Err(WireError::Stale { protocol, code, id })
             }
             chap::SUCCESS => {
+                // Only MS-CHAPv2 has a proof: the authenticator response, by which the server shows that it knows the
+                // password too. A text for the user may follow it, so only the start is compared.
                 let proof = self.attempt.as_ref().and_then(|attempt| attempt.proof.as_ref());
                 if proof.is_some_and(|proof| !packet.data.starts_with(proof.as_bytes())) {
                     // RFC 2759 §5: the authenticator response is wrong, so the server is not authenticated.

@@ -1,4 +1,8 @@
 //! Server network phase: the session grant, IPCP, IPv6CP and unsupported protocols.
+//!
+//! The *grant* is the cluster's commit of the session to the Raft log. It decides whether the session has IPv4, IPv6 or
+//! both. In `Phase::Authorize` the peer is authenticated and the grant is awaited. The NCPs, IPCP and IPv6CP, start
+//! only with the grant, since an address that no quorum has committed could be assigned twice.
 
 use super::{Action, Phase, Run, Server, SessionOutcome};
 use crate::automaton::{Automaton, Output};
@@ -122,7 +126,9 @@ impl Server {
         information: &[u8],
         run: &mut Run<'_>,
     ) -> Result<(), WireError> {
-        // Before the grant, the session may still get an IPv4 address, so IPCP is not rejected.
+        // Before the grant, the session may still get an IPv4 address, so IPCP is not rejected. `self.ipv6` is `None`
+        // if IPv6 is disabled or was not granted. A protocol that the session does not have gets a Protocol-Reject, so
+        // that the peer stops requesting it.
         let has_ipv4 = !self.granted || self.ipcp.options.addresses().is_some();
         let is_enabled = if protocol == protocol::IPCP { has_ipv4 } else { self.ipv6.is_some() };
         if !is_enabled {
@@ -141,10 +147,13 @@ impl Server {
                         self.ipcp.receive(packet, run.now, &run.policy, &mut out)?;
                     }
                 }
-                // A peer that sends NCP packets has received the outcome of its authentication.
+                // A peer that sends NCP packets has received the outcome of its authentication. Both ways of repeating
+                // that outcome can stop: before NCP retransmissions, and on the timer of a resumed link (`success`).
                 self.peer_started_ncp = true;
                 self.success = None;
                 self.ncp_outputs(protocol, out, run);
+                // The automaton would report the end only after a Restart period, and that would count as a failed
+                // negotiation. The peer has requested the end, so act on it now.
                 if packet.code == code::TERMINATE_REQUEST {
                     self.ncp_ended(protocol, DownReason::UserRequest, "", run);
                 }
@@ -160,6 +169,8 @@ impl Server {
                 }
                 Ok(())
             }
+            // No NCP runs before authentication or while the link ends, and only a request is worth keeping for the
+            // grant.
             Phase::Idle
             | Phase::Listen
             | Phase::Establish
