@@ -127,12 +127,14 @@ impl Running {
     /// Moves the kernel's frames to the captures that they belong to.
     fn collect(&mut self, dataplane: &Dataplane) {
         let (frames, missed) = dataplane.take_captured();
-        // The kernel does not know whose frames it has missed, so they count for every capture.
+        // `missed` is a running total. The kernel does not know whose frames it has missed, so they count for every
+        // capture.
         let newly_missed = missed.saturating_sub(self.missed);
         self.missed = missed;
         for capture in self.captures.values_mut() {
             capture.collected.missed += newly_missed;
         }
+        // The kernel stamps frames with the monotonic clock. `origin` converts that to Unix time.
         let (origin, origin_us) =
             *self.origin.get_or_insert_with(|| (clock::now(), clock::wall().0 * 1000));
         for CapturedFrame { at, is_sent, length, mut bytes } in frames {
@@ -143,8 +145,10 @@ impl Running {
                 if !capture.filters.iter().any(|filter| filter.matches(&frame, is_sent)) {
                     continue;
                 }
+                // The kernel cuts frames at the largest length that any capture wants, so cut again for this capture.
                 let kept = &bytes[..bytes.len().min(capture.snap_bytes as usize)];
                 capture.collected_bytes += kept.len() + FRAME_OVERHEAD_BYTES;
+                // A larger response would delay Raft's messages on the same connection.
                 if capture.collected_bytes > POLL_BYTES_MAX {
                     capture.collected.missed += 1;
                 } else {
@@ -189,6 +193,7 @@ impl Captures {
         request: &request::Capture,
     ) -> Result<Packets, String> {
         let dataplane = context.dataplane.clone().ok_or("it has no data plane")?;
+        // The filters are computed at each poll, so the capture follows a subscriber who connects or moves.
         let filters = Filter::of(&context.store.state(), &request.name);
         let request::Capture { id, snap_bytes, is_last, .. } = *request;
         let this = self.clone();
@@ -199,6 +204,8 @@ impl Captures {
             // The capture is taken out with its frames, and replaced by an empty one unless this is the last poll.
             let previous = running.captures.remove(&id);
             let is_new = previous.is_none();
+            // The kernel's table of hosts has a fixed size. This capture has just been removed, so it cannot be refused
+            // once it runs.
             if running.captures.len() >= CAPTURES_MAX {
                 return Err(format!("{CAPTURES_MAX} captures are running already"));
             }
@@ -217,6 +224,7 @@ impl Captures {
             Ok((previous.map(|capture| capture.collected).unwrap_or_default(), is_new))
         });
         let (packets, is_new) = polled.await.map_err(|e| e.to_string())??;
+        // If the reader vanishes, no poll removes the capture, so a task does.
         if is_new {
             tokio::spawn(self.clone().expire(id, dataplane));
         }

@@ -10,6 +10,11 @@
 //! while the owner fails.
 //!
 //! If every node loses its memory, the next owner continues from the checkpoints in the Raft log ([`checkpoint`]).
+//!
+//! The *owner* is a group's active node, and the *epoch* grows with each change of ownership. The *fence* is the gate
+//! in the kernel that lets a node forward for a group. It is open only while the owner holds its lease from a quorum. A
+//! *witness* votes but has no data plane. A *revision* is an index in the Raft log. `Bug::is_planted` is true only in
+//! tests that inject a fault to prove that they detect it.
 
 pub mod checkpoint;
 pub mod error;
@@ -119,13 +124,16 @@ impl Traffic {
     ) -> Arc<Self> {
         let state = context.store.state();
         let plane = MaybePlane(context.dataplane.clone());
+        // The random number identifies this process. When it changes, an owner knows that this node has lost the
+        // counters that it had acknowledged.
         let mut ledger = Ledger::new(context.me, rand::random(), &plane);
         for group in state.groups() {
             if let Some(owner) = group.owner {
                 ledger.start(group.id, Ownership { owner, epoch: group.epoch });
             }
         }
-        // An earlier process may have applied every entry in the local log, not only those that are applied by now.
+        // An earlier process may have applied every entry in the local log, not only those that are applied by now. For
+        // changes of owner up to this revision, the kernel's counters may already include that owner's reports.
         let restart_revision =
             state.applied().max(Revision(context.store.status().borrow().last_log));
         let this = Arc::new(Self {
@@ -141,6 +149,7 @@ impl Traffic {
             line_history,
         });
         this.context.tasks.spawn("counters", this.clone(), Self::follow);
+        // A witness only receives counters.
         if this.context.dataplane.is_some() {
             this.context.tasks.spawn("counter replication", this.clone(), Self::report);
         }
@@ -352,8 +361,11 @@ impl Traffic {
     /// Sends this node's counters right after a takeover and then every [`INTERVAL`].
     async fn report(self: Arc<Self>) {
         let mut lease = self.context.lease.status();
+        // A round is one reading of all counters. A pass sends one peer what has changed since the last round that it
+        // acknowledged. Each pass is a task of its own, so a slow peer does not delay the others.
         let mut outbox = Outbox::default();
         let mut passes: JoinSet<(NodeId, u64, Outcome)> = JoinSet::new();
+        // The groups whose fence is open on this node, each with its epoch.
         let mut open: BTreeMap<GroupId, Epoch> = BTreeMap::new();
         let mut due = clock::now() + INTERVAL;
         loop {
@@ -365,10 +377,13 @@ impl Traffic {
                     let now = lease.borrow_and_update().open.clone();
                     let is_unchanged = now == open;
                     open = now;
+                    // With no fence open there is nothing to count. `finish_group` reports on a group that was lost.
                     if is_unchanged || open.is_empty() {
                         continue;
                     }
-                    // A fence has opened or closed. Start counting, and send the next report early.
+                    // A fence has opened or closed. Start counting, and send the next report early: the peers'
+                    // responses bring any counters that this node has missed. The short delay leaves the CPU to the
+                    // takeover.
                     let this = self.clone();
                     let counted = open.clone();
                     run_blocking(move || this.start_counting_all(&counted)).await;
@@ -386,7 +401,7 @@ impl Traffic {
             }
 
             let Some(revision) = self.begin_round(&mut outbox, &open).await else {
-                // The ledger does not know the lease's epoch yet.
+                // The fence can open before `follow` has passed the change of owner to the ledger. Retry soon.
                 due = clock::now() + READ_RETRY_DELAY;
                 continue;
             };
@@ -568,6 +583,7 @@ impl Traffic {
             if !self.start_counting(session.group, epoch) {
                 return Err(CounterError::OwnerNotApplied);
             }
+            // Raise the counters to the session's checkpoint, in case every node has lost its memory.
             self.resume(&state, session.group, epoch, &[id]);
 
             // A value that a quorum has confirmed before needs no new round trip.
@@ -582,7 +598,10 @@ impl Traffic {
             let frame = Frame {
                 group: session.group,
                 epoch,
+                // A peer waits until it has applied this revision. Otherwise it could skip the session as unknown, and
+                // still acknowledge the frame.
                 revision: (*self.followed.borrow()).max(session.created),
+                // This is not the final report of an epoch.
                 last: false,
                 records: vec![Record::new(id, total)],
             };

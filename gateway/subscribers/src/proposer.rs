@@ -2,6 +2,9 @@
 //!
 //! A group's changes within one millisecond share an entry, and entries are pipelined. Each entry carries a client
 //! sequence number, so a retry after a timeout or a leader change is applied only once.
+//!
+//! A group's *epoch* grows with each change of its active node. The state machine refuses a batch from an earlier
+//! epoch, so a node that has lost the group cannot change its sessions.
 
 use context::{clock, supervisor};
 use model::{Epoch, GroupId, NodeId};
@@ -110,6 +113,7 @@ async fn batch(store: Store, me: NodeId, group: GroupId, mut inbox: mpsc::Receiv
             Some(item) => item,
             None => match inbox.recv().await {
                 Some(item) => item,
+                // Every `Proposer` has been dropped.
                 None => return,
             },
         };
@@ -118,6 +122,7 @@ async fn batch(store: Store, me: NodeId, group: GroupId, mut inbox: mpsc::Receiv
         let close_at = clock::now() + LINGER;
         while items.len() < BATCH_MAX {
             let next = tokio::select! {
+                // Take what is already queued even after the deadline, so that a backlog fills its batches.
                 biased;
                 item = inbox.recv() => item,
                 () = clock::until(Some(close_at)) => None,
@@ -132,14 +137,16 @@ async fn batch(store: Store, me: NodeId, group: GroupId, mut inbox: mpsc::Receiv
             }
         }
 
+        // While all permits are taken, the queue fills, which makes the access task shed new subscribers.
         let Ok(permit) = in_flight.clone().acquire_owned().await else { return };
         let store = store.clone();
-        let name = client.next_request();
+        // All retries of this batch use the same request ID.
+        let request_id = client.next_request();
         tokio::spawn(async move {
             let (ops, waiters): (Vec<_>, Vec<_>) =
                 items.into_iter().map(|i| (i.op, i.done)).unzip();
             let batch = SessionBatch { group, node: me, epoch, ops };
-            deliver(commit(&store, batch, name).await, waiters);
+            deliver(commit(&store, batch, request_id).await, waiters);
             drop(permit);
         });
     }

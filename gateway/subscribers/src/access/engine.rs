@@ -1,4 +1,11 @@
 //! The sans-I/O access engine of one group: dispatches frames to PPPoE, L2TP, DHCP, IPv6 and static access.
+//!
+//! A *group* is the unit of failover: access ports, pools and a virtual MAC address. Only its active node runs an
+//! engine, and a change of the settings replaces the engine. The engine changes sessions by *proposing* operations to
+//! the Raft log, which needs a quorum of nodes. A proposal's result arrives twice, in either order: as its outcome in
+//! `on_outcome`, and as a committed change in `on_changes`. `OpOutcome::Unknown` means that the operation may or may
+//! not have been applied. A *link* is the PPP state machine of a session, and exists only in the engine. To *resume* a
+//! session is to create its link from the replicated state.
 
 mod ipv6_events;
 mod no_quorum;
@@ -162,6 +169,8 @@ impl Engine {
             first_packet: FirstPacketAccess::new(group.id, state, counters.clone(), now),
             packets_sent,
             pending_hosts,
+            // The addresses for which the engine answers ARP. PPP needs no ARP, and the gateway of a pool behind a
+            // relay belongs to that router.
             gateways: state
                 .pools_of(group.id, GroupService::Dhcp)
                 .filter_map(Pool::own_gateway)
@@ -202,7 +211,8 @@ impl Engine {
             return self.counters.add("pppoe_drop", NO_QUORUM);
         }
 
-        // A trusted router may be a subscriber too, so look for its relayed DHCPv6 before its own IPv6 packets.
+        // A router that a pool trusts as its relay agent may be a subscriber too. Look for the DHCPv6 that it relays
+        // first, or that would be taken for the router's own.
         if self.on_router_frame(from, &frame, state, now) {
             return;
         }
@@ -210,6 +220,7 @@ impl Engine {
             && let Some(incoming) = SubscriberPacket::of(&frame, from, self.wire.group, state)
         {
             ipv6.on_packet(&mut self.wire, &incoming, state, now);
+            // The packet may show that a host without a DHCPv4 lease is still there, which extends its session.
             return self.extend_ipv6_hosts(state, now);
         }
 
@@ -224,6 +235,7 @@ impl Engine {
             ethertype::IPV4 => self.on_ipv4(from, &frame, state, now),
             // The sender has no session with IPv6. DHCP may create a session for it as an IPv6-only host.
             ethertype::IPV6 => match &mut self.dhcp {
+                // That session could not be committed without a quorum.
                 Some(_) if self.wire.quorum.is_lost() => self.counters.add("ipv6_drop", NO_QUORUM),
                 Some(dhcp) => dhcp.on_ipv6(&mut self.wire, from, &frame, state, now),
                 None => self.counters.add("ipv6_drop", "no_session"),
@@ -344,11 +356,13 @@ impl Engine {
                 if let Some(dhcp) = &mut self.dhcp {
                     dhcp.on_host(&at, outcome);
                 }
-                // The host still uses the DHCPv6 lease of its previous session.
+                // This is the session of an IPv6-only host. If it succeeds an ended session, the host still uses that
+                // session's DHCPv6 lease, which is transferred as after a reconnect.
                 if let Some(previous) = previous {
                     self.on_outcome(Pending::Reconnect { previous }, outcome, state, now);
                 }
             }
+            // An IPoE client has not noticed that `previous` ended, so its DHCPv6 lease moves to the new session.
             Pending::Reconnect { previous } => match (outcome, &self.dhcp) {
                 (OpOutcome::Committed(OpReply::Session(session)), _) => {
                     ipv6::transfer_lease(&mut self.wire, &previous, session, state);
@@ -359,7 +373,8 @@ impl Engine {
                 _ => {}
             },
             Pending::Down { session } => {
-                // The session may live on without a link. A resumed link sends LCP echoes, whose timeout ends it.
+                // The link is gone, but its session may not have ended. Resume it, so that the session is ended again
+                // when its LCP echoes go unanswered.
                 if matches!(outcome, OpOutcome::Unknown)
                     && let Some(ppp) = &mut self.ppp
                 {
@@ -400,6 +415,7 @@ impl Engine {
 
     /// Handles committed changes: sessions that started, were disconnected or were replaced, and IPv6 changes.
     pub fn on_changes(&mut self, batch: &ChangeBatch, state: &State, now: Tick) {
+        // A changed customer record may lift a suspension, so hosts that were kept offline may try again.
         if batch.changes.iter().any(|change| matches!(change, Change::SubscriberChanged(_))) {
             self.first_packet.on_customers_changed();
         }
@@ -418,6 +434,7 @@ impl Engine {
             if let Change::SessionUp(session) = change
                 && session.group == self.wire.group
             {
+                // The address has a session now, so it no longer waits for an operator to admit it.
                 self.pending_hosts.forget(session.group, session.address);
                 log_withheld_routes(session, state);
                 if let Some(dhcp) = &mut self.dhcp {
@@ -434,12 +451,14 @@ impl Engine {
             if let Change::SessionChanged(session) = change
                 && let Some(ppp) = &mut self.ppp
             {
+                // A CoA or a new Access-Accept may have moved the time at which the peer is authenticated again.
                 ppp.links.on_changed(session, state, now);
             }
             if let Change::SessionDown { session, reason } = change
                 && session.group == self.wire.group
             {
-                // The next session with this address must not inherit the unanswered probes.
+                // Hosts that log in at their first packet are probed by ARP, and lose their session if they stay
+                // silent. The next session with this address must not inherit the unanswered probes, so clear them.
                 self.first_packet.presence.on_heard(session.address);
                 if let Some(dhcp) = &mut self.dhcp {
                     dhcp.on_down(&mut self.wire, session, *reason, state, now);

@@ -2,6 +2,10 @@
 //!
 //! An unknown source gets an ARP request, and only its reply starts a login, so a spoofed source costs no memory and no
 //! RADIUS request. A trusted router vouches for the hosts behind it.
+//!
+//! A *routed* pool has its hosts behind such routers, where ARP cannot reach them. An *attachment* is a port, VLANs and
+//! a MAC address, and a *line* is the same without the MAC address. If so configured, a host that RADIUS rejects still
+//! gets a session in the *walled garden*, which reaches only a few destinations such as a payment portal.
 
 mod presence;
 
@@ -137,7 +141,8 @@ impl FirstPacketAccess {
         }
     }
 
-    /// Handles a packet without a session, or with `is_verified` an ARP reply.
+    /// Handles a packet without a session. `is_verified` means that it is the host's own ARP reply, which shows that
+    /// the source address is not spoofed.
     pub(super) fn on_source(
         &mut self,
         wire: &mut Wire,
@@ -150,14 +155,19 @@ impl FirstPacketAccess {
         let Some(pool) = pool_of(address, wire.group, state) else { return };
         let session = state.session_by_address(address);
         if session.is_some_and(|session| session.attachment == from) {
+            // The host is logged in already. Hearing from it keeps its session from ending for silence.
             return self.presence.on_heard(address);
         }
 
-        // Another first-packet login can lose its address if its host is silent, which only ARP on the link can show.
+        // Only a session from a first-packet login can lose its address to a new host, and only if its own host no
+        // longer answers ARP. Behind a router that cannot be tested, so the session keeps the address.
         let is_held =
             session.is_some_and(|session| !session.is_first_packet_login() || pool.is_routed());
+        // A reserved address is given out only by DHCP. A kept lease has outlived its session, and its client may still
+        // use the address.
         let is_taken =
             is_held || state.reserved_for(address).is_some() || state.kept_lease(address).is_some();
+        // An all-zero or multicast MAC address, or the group's own, cannot be that of a subscriber.
         let is_station = from.is_known() && !from.mac.is_multicast() && from.mac != wire.vmac;
         if is_taken || !is_station {
             return;
@@ -170,6 +180,7 @@ impl FirstPacketAccess {
         if pool.is_routed() && !pool.relays.values().any(|router| router.admits(&from)) {
             self.counters.add("source_refused", "untrusted_router");
         } else if !self.attempts.has_room(from, pool.is_routed()) {
+            // Without limits, one host or line could fill the table and flood RADIUS by trying many addresses.
             self.counters.add("source_refused", "too_many_logins");
         } else if !is_verified && !pool.is_routed() {
             // The source may be spoofed, so only its ARP reply starts a login.
@@ -187,6 +198,7 @@ impl FirstPacketAccess {
     /// Sends the RADIUS request for a source, unless its customer is suspended.
     fn request(&mut self, wire: &mut Wire, source: Source, state: &State, now: Tick) {
         let (host, address) = source;
+        // Unlike a DHCP request, a data packet carries no circuit ID or remote ID.
         let agent = AgentIds::default();
         let values = TemplateValues {
             host: &host,
@@ -200,10 +212,13 @@ impl FirstPacketAccess {
             template => template,
         };
         let (username, _) = values.render(template).unwrap_or_default();
+        // The host has no credentials, so the request uses PAP with a configured password, or else with the name.
         let password = match &formats.dhcp_password {
             Some(secret) => values.render(secret.expose()).unwrap_or_default().0,
             None => username.clone(),
         };
+        // A suspension in the cluster's customer records overrides RADIUS. The check records the refusal, and the
+        // attempt keeps the host's next packets from repeating it at once.
         if self.checker.check_suspended(&username, HostLine { host: &host, agent: &agent }, state) {
             self.counters.add("auth", SUSPENDED);
             return self.attempts.set(source, now + RETRY_DELAY);
@@ -234,6 +249,7 @@ impl FirstPacketAccess {
         state: &State,
         now: Tick,
     ) {
+        // `names` holds the User-Name and the other identifiers that the request was sent with.
         let Some((source, names)) = self.requests.remove(&id) else { return };
         let (attachment, address) = source;
         let from = HostLine { host: &attachment, agent: &AgentIds::default() };
@@ -241,6 +257,8 @@ impl FirstPacketAccess {
         let holder = state.session_by_address(address).filter(|session| is_rejected(session));
         let refuse = |reason: &str| self.checker.refuse(&names.username, from, reason, state);
 
+        // `delay` is how long this source may not start another login. It is set for an accept too, since the proposed
+        // session may yet be refused. `on_outcome` lifts it otherwise.
         let (label, delay, grant) = match outcome {
             // The server may return another User-Name than the one that was checked before the request.
             LoginOutcome::Accepted(grant)
@@ -262,7 +280,7 @@ impl FirstPacketAccess {
             LoginOutcome::Rejected { message } => {
                 refuse(&refusal(&message));
                 // A rejected host gets the walled garden only for an address outside the pool's range. Otherwise one
-                // line could take all of the DHCP clients' addresses.
+                // line could take all of the DHCP clients' addresses. It does not displace another rejected host.
                 let is_static =
                     pool_of(address, wire.group, state).is_some_and(|pool| !pool.contains(address));
                 let grant = if is_static && holder.is_none() {
@@ -281,6 +299,7 @@ impl FirstPacketAccess {
         self.counters.add("auth", label);
         self.attempts.set(source, now + delay);
         if label == SUSPENDED {
+            // `on_customers_changed` ends this delay early, so that a lifted suspension takes effect at once.
             self.attempts.suspended.insert(source);
         }
 

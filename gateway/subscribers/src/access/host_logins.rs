@@ -1,5 +1,10 @@
 //! RADIUS authorisation of IPoE hosts. A host is authorised once, before its first OFFER, ACK or IPv6 session, and
 //! again at each renewal if it has a Session-Timeout.
+//!
+//! In `DhcpLogin::Open` mode RADIUS is not asked. A *grant* holds the attributes of an Access-Accept. A *line* is the
+//! subscriber's access line, as the circuit ID of option 82 names it. A *kept lease* is still valid although its
+//! session has ended. A customer who is *suspended* in the cluster's records is refused whatever RADIUS says. If so
+//! configured, a rejected host is admitted to the *walled garden*, which reaches only a few destinations.
 
 use super::engine::{Ingress, Output, Pending, Wire};
 use super::login::{
@@ -144,7 +149,7 @@ struct CacheEntry {
 
 /// The admission decision for a message.
 pub(super) enum Admission {
-    /// Pass it to the pool's server, with the RADIUS grant if there is one.
+    /// Pass it to the pool's server. Without a grant, an existing session keeps the authorisation that it has stored.
     Admit(Option<Arc<Grant>>),
     /// Hold it for RADIUS (`None`), or drop it with this counter label.
     Deny(Option<&'static str>),
@@ -239,6 +244,7 @@ impl HostLogins {
         // Leave malformed messages to the pool's server, which counts them.
         let Ok(message) = Message::decode(udp.payload) else { return Admission::Admit(None) };
 
+        // Behind a relay agent the frame comes from the router, so `chaddr` identifies the client.
         let host = Attachment { mac: message.chaddr, ..from };
         let wants_lease = matches!(message.kind, MessageType::Discover | MessageType::Request);
         let relay_info = message.options.get(code::RELAY_INFO).unwrap_or_default();
@@ -247,7 +253,8 @@ impl HostLogins {
             Some(session) => !needs_reauthorisation(session, &agent),
             None => false,
         };
-        // Without RADIUS, each renewal checks that the host is still a customer.
+        // Only DISCOVER and REQUEST can create or extend a lease, so other messages need no login. Without RADIUS, each
+        // renewal goes on to check that the host is still a customer.
         if !wants_lease || (stays_authorised && self.mode != DhcpLogin::Open) {
             return Admission::Admit(None);
         }
@@ -264,7 +271,8 @@ impl HostLogins {
         self.admit(wire, host, &agent, pending_login, state, now)
     }
 
-    /// Decides whether to admit a host, sending a RADIUS request unless a result is cached or pending.
+    /// Decides whether to admit a host, sending a RADIUS request unless a result is cached or pending. `newest` is the
+    /// event that needs the decision. If it has to wait, [`Self::answer`] returns it to be handled again.
     pub(super) fn admit(
         &mut self,
         wire: &mut Wire,
@@ -274,6 +282,7 @@ impl HostLogins {
         state: &State,
         now: Tick,
     ) -> Admission {
+        // The customer record of an IPoE host may be named after its MAC address.
         if self.checker.check_suspended(
             &host.mac.to_string(),
             HostLine { host: &host, agent },
@@ -296,7 +305,8 @@ impl HostLogins {
             return Admission::Admit(None);
         }
 
-        // A cached answer holds only for a while, and only for the line for which it was given.
+        // A cached answer holds only for a while, and only for the line for which it was given. The same MAC address on
+        // another line may belong to another customer.
         if let Some(entry) = self.cache.get(&host)
             && (entry.until <= now || entry.agent.is_other_line(agent))
         {
@@ -306,7 +316,8 @@ impl HostLogins {
             Some(AuthState::Accepted(grant)) => return Admission::Admit(Some(grant.clone())),
             Some(AuthState::Rejected) => return Admission::Deny(Some("radius_rejected")),
             Some(AuthState::Pending(_, pending_login, _)) => {
-                // Reply to the newest message, whose transaction ID may differ.
+                // Only one event waits for each host. A DHCPv4 message replaces it, because the reply needs the newest
+                // transaction ID. So does a reconnect. The other triggers leave the waiting event in place.
                 if matches!(newest.trigger, Trigger::Dhcp { .. } | Trigger::Ended(_)) {
                     **pending_login = newest;
                 }
@@ -344,12 +355,14 @@ impl HostLogins {
             );
             return Admission::Deny(Some("no_circuit_id"));
         };
+        // `admit` has checked the MAC address, but the customer record may have this name instead.
         if self.checker.check_suspended(&username, HostLine { host: &host, agent: &agent }, state) {
             return Admission::Deny(Some(SUSPENDED));
         }
 
         if self.requests.len() >= REQUESTS_MAX {
-            // As in a RADIUS outage, an authorised lease continues.
+            // No request can be sent. As in a RADIUS outage, an authorised lease continues, so that a flood of new
+            // hosts cannot take existing subscribers offline.
             return if has_authorised_lease(state, wire.group, &host) {
                 Admission::Admit(None)
             } else {
@@ -397,7 +410,8 @@ impl HostLogins {
         })
     }
 
-    /// Records the outcome of a request. Returns the waiting login and a counter label.
+    /// Records the outcome of a request. Returns the waiting login and a counter label, or `None` if the request was
+    /// cancelled. The caller continues the login with [`Self::grant`], and recognises a timeout by `radius_silent`.
     pub(super) fn answer(
         &mut self,
         wire: &mut Wire,
@@ -435,8 +449,8 @@ impl HostLogins {
                 self.checker.refuse(&names.username, from, &refusal(&message), state);
                 let restricted = self.checker.restricted_grant(*names).map(Arc::new);
 
-                // Unless the host is admitted to the walled garden, store the reject with its lease. Otherwise a later
-                // RADIUS outage would extend or restore the lease.
+                // Unless the host is admitted to the walled garden, store the reject with its lease, once. Otherwise a
+                // later RADIUS outage would extend or restore the lease.
                 let lease = state
                     .sessions_by_attachment(wire.group, &host)
                     .find(|s| matches!(s.kind, SessionKind::Dhcp(_)))
@@ -451,6 +465,7 @@ impl HostLogins {
                     );
                 }
 
+                // The reject is cached, so that the client's retransmissions do not each cause a request.
                 let auth = match restricted {
                     Some(grant) => AuthState::Accepted(grant),
                     None => AuthState::Rejected,

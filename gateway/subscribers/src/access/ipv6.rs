@@ -3,6 +3,11 @@
 //!
 //! All assignments are stored in the session, so the next owner can continue. It responds to any subscriber immediately
 //! and resumes periodic advertisements in small batches.
+//!
+//! The *owner* is the group's active node, and a *takeover* is a change of owner. An *IPv6-only* session
+//! (`waits_for_dhcp`) is that of an IPoE host without a DHCPv4 lease. No DHCPv4 renewal extends it, so its host is
+//! probed with neighbour solicitations. A DHCPv6 binding is *proposed* to the Raft log, and the client gets its reply
+//! only after the commit.
 
 mod core;
 mod presence;
@@ -279,6 +284,7 @@ impl Ipv6Access {
         let Some(pool) = pool_of(incoming.session, state) else {
             return self.counters.add("ipv6_drop", "no_pool");
         };
+        // The previous owner may have failed before it committed that IPv6CP is open. The packet shows that it is.
         presence::record_interface_id(wire, incoming);
         match Ipv6::parse(incoming.packet) {
             Ok(ip) if ip.next_header == ip_protocol::UDP => {
@@ -295,6 +301,7 @@ impl Ipv6Access {
                 if !self.hosts.contains_key(&incoming.session.id) {
                     self.begin(wire, incoming.session, nd::Event::Resume, state, now);
                 }
+                // The answer to a probe extends an IPv6-only session, and is of no use to the advertiser.
                 if self.on_probe_reply(wire, incoming.session, incoming.packet) {
                     return;
                 }
@@ -324,12 +331,17 @@ impl Ipv6Access {
         }
 
         let mut cfg = self.link_config(Some(incoming.session), pool, state);
+        // This also decodes a message without relay headers. A malformed message is left to the server, which counts
+        // it.
         let relayed = Relayed::decode(udp.payload).ok();
         if let Some(relayed) = &relayed {
+            // A session that a router solicitation has started learns its line IDs only from DHCPv6 relay options.
             record_line(wire, incoming.session, relayed);
         }
         if relayed.is_some_and(|all| all.message.kind == MessageType::Confirm) {
-            // Only the session's own address is valid on this link.
+            // A CONFIRM checks only that the client's addresses are in `on_link`, but the pool's prefix is shared by
+            // all subscribers. Narrow it to the session's own address, or to the prefix's zero address if the session
+            // has none, so that a client with any other address gets `NotOnLink`.
             let own = incoming.session.ipv6.as_deref().and_then(|ipv6| ipv6.address);
             cfg.on_link = cfg.on_link.map(|net| Ipv6Net::host(own.unwrap_or(net.address())));
         }
@@ -377,6 +389,7 @@ impl Ipv6Access {
                     };
                     send_to(wire, session, to.attachment, s_tag, &packet.emit());
                 }
+                // The server withholds its reply until `on_outcome` returns `token` with the result.
                 Action::Commit { token, request } => {
                     let pool_name = pool.name.clone();
                     let pending =
@@ -414,7 +427,8 @@ impl Ipv6Access {
         let Some(server) = self.servers.get_mut(&pool.name) else { return };
         let outcome = match outcome {
             OpOutcome::Committed(OpReply::Session(_) | OpReply::Done) => Outcome::Done,
-            // This node is not the owner, or the outcome is unknown. Send no reply.
+            // A stale epoch means that another node has become the owner, which says nothing about the request. As
+            // after an unknown outcome, send no reply, so that the client retransmits.
             OpOutcome::Committed(OpReply::Refused(Refusal::StaleEpoch { .. }))
             | OpOutcome::Unknown => Outcome::Unknown,
             OpOutcome::Committed(OpReply::Refused(refusal)) => {
@@ -429,8 +443,10 @@ impl Ipv6Access {
         let Some(session) = session else { return };
         self.act(wire, session, s_tag, pool, state.time(), actions);
         if outcome == Outcome::Done {
+            // After a RELEASE, an IPv6-only session may have no address left, and then ends.
             presence::end_if_empty(wire, session);
-            // DHCPv6 does not extend an IPv6-only session with a Session-Timeout. Only RADIUS can do that.
+            // DHCPv6 does not extend an IPv6-only session with a Session-Timeout. Only RADIUS can do that, so the
+            // session is queued for the engine, which has it authorised again.
             let is_bound = lease_of(session).is_some();
             if is_bound && session.waits_for_dhcp() && session.has_timeout() {
                 self.to_extend.push(session.id);

@@ -1,4 +1,9 @@
 //! L2TP as the transport of a group's PPP links.
+//!
+//! The group is the network server (LNS), and a LAC is the peer that tunnels subscribers to it. A *call* is one L2TP
+//! session, and its *link* is the PPP state machine on it. Tunnel state is committed to the Raft log, so that the next
+//! active node continues the tunnels. The kernel forwards data packets in XDP. Only control traffic, and data that had
+//! to be reassembled from fragments, normally reaches the daemon's UDP socket.
 
 mod admission;
 mod commits;
@@ -200,7 +205,8 @@ impl L2tpAccess {
         self.lns.poll(now, &self.settings.server)
     }
 
-    /// Carries out an action. Returns a call's link-local IPv6 packet, which the caller must handle.
+    /// Carries out an action of the LNS. `sender` is the source of the datagram that caused it, if any, for the log.
+    /// Returns a call's link-local IPv6 packet, which the caller must pass to neighbour discovery and DHCPv6.
     pub(super) fn act(
         &mut self,
         links: &mut PppLinks,
@@ -219,9 +225,11 @@ impl L2tpAccess {
             Action::Frame { call, ppp } => {
                 return self.on_frame(links, wire, call, &ppp, state, now);
             }
+            // The call waits in a queue that paces logins, and `poll` opens its link.
             Action::Connected { call, proxy } => self.admission.push(call, proxy),
             Action::Disconnected { call, reason } => {
                 self.admission.end(call);
+                // The log entry that ends a call also ends its session, so the link proposes nothing.
                 links.forget(wire, LinkId::L2tp(call), reason.into());
             }
             Action::TunnelUp { tunnel } => {
@@ -236,6 +244,8 @@ impl L2tpAccess {
                     warn!(event = "TANDEM-L2TP-TUNNEL-DOWN", tunnel, lac = %peer, %reason, "an L2TP tunnel has ended");
                 }
             }
+            // A node that cannot commit acknowledges messages anyway, to keep the tunnel up. After a failover in that
+            // state the stored sequence number is too low, and the LNS has now skipped ahead.
             Action::Missed { tunnel, messages } => {
                 self.counters.add("l2tp_tunnel", "resynchronised");
                 warn!(
@@ -294,7 +304,9 @@ impl L2tpAccess {
             }
         };
 
-        // An IP packet that has reached the daemon is handed back to the kernel to be forwarded.
+        // An IP packet that has reached the daemon is handed back to the kernel, which checks, counts and routes it
+        // like any other. The kernel recognises the frame by the source `INJECTED`, and finds the session by the
+        // destination, a MAC address that stands for the call.
         self.counters.add("l2tp_data", "through_daemon");
         let frame = Frame {
             dst: call.attachment().mac,

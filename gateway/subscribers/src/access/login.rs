@@ -1,5 +1,10 @@
 //! Subscriber authentication for PPPoE and IPoE, against local users or RADIUS. No I/O: RADIUS requests leave as
 //! outputs and return as outcomes.
+//!
+//! A *link* is one PPP connection, over PPPoE or L2TP. An `Authorisation` called `names` holds only the identifiers for
+//! RADIUS, such as User-Name and NAS-Port, before a server has added attributes. A customer who is *suspended* in the
+//! cluster's records is refused whatever RADIUS says. If so configured, a rejected subscriber is admitted to the
+//! *walled garden*, which reaches only a few destinations such as a payment portal.
 
 use super::carrier::{Carrier, LinkId};
 use super::events::EventCounters;
@@ -172,7 +177,7 @@ struct PendingRequest {
     id: LoginId,
     credentials: Credentials,
     names: Authorisation,
-    /// Whether the link has no session yet.
+    /// Whether this is a first login, and not the reauthentication of a session that has an authorisation.
     is_new: bool,
 }
 
@@ -212,7 +217,8 @@ impl Login {
         self.granted.take().map(|granted| *granted)
     }
 
-    /// Builds the operation that creates the session with the granted attributes.
+    /// Builds the operation that creates the session, and consumes the grant. A local login may have no grant, and then
+    /// gets the defaults of its customer and pool.
     pub(super) fn session(
         &mut self,
         group: GroupId,
@@ -223,6 +229,7 @@ impl Login {
     ) -> SessionOp {
         let granted = self.take_grant().unwrap_or_default();
         let LineLimits { agent, limits } = line;
+        // These are kept for the log, in case the session is refused or does not get what it requested.
         self.wish = granted.ipv6.clone();
         self.user = Some(link.username.clone());
         self.address = granted.address;
@@ -237,21 +244,23 @@ impl Login {
         } else {
             link.username
         };
-        // The service name is stored only if a pool has it, and in that pool's spelling.
+        // The service name only serves to select a pool. So it is stored only if a pool has it, and in that pool's
+        // spelling.
         let service_name = state
             .pools_of(group, GroupService::Pppoe)
             .flat_map(|pool| &pool.options.service_names)
             .find(|name| name.eq_ignore_ascii_case(&self.service_name))
             .cloned()
             .unwrap_or_default();
-        // RADIUS can only lower the negotiated MTU.
+        // RADIUS can only lower the negotiated MTU, because the peer accepts nothing larger.
         let mtu = match granted.mtu {
             Some(mtu) => mtu.max(MTU_MIN).min(link.mtu),
             None => link.mtu,
         };
         let (sid, limits) = match carrier.link() {
             LinkId::Pppoe { sid } => (sid, limits),
-            // Each call is a host and a line of its own.
+            // An L2TP call has no PPPoE session ID, hence 0. Each call is a host and a line of its own, so it has one
+            // session and needs no limit per line (0 is unlimited).
             LinkId::L2tp(_) => (0, SessionLimits { per_host: 1, per_line: 0, ..limits }),
         };
 
@@ -458,7 +467,7 @@ impl LoginChecker {
             LoginOrder::LocalThenRadius => !is_known(state, username),
         };
         if !uses_radius {
-            return Step::Decided(self.check(login, &credentials, names, from, state));
+            return Step::Decided(self.check_locally(login, &credentials, names, from, state));
         }
 
         let id = self.next_id(Requester::Link(link));
@@ -489,7 +498,8 @@ impl LoginChecker {
     ) -> Option<Event<'static>> {
         let pending = login.pending.take_if(|pending| pending.id == id)?;
         let result = match outcome {
-            // The server may know the customer by another spelling than the router's.
+            // `receive` has checked the name that the subscriber sent, but the server may return another User-Name,
+            // which may be that of a suspended customer.
             LoginOutcome::Accepted(grant)
                 if self.check_suspended(&grant.authorisation.username, from, state) =>
             {
@@ -507,8 +517,9 @@ impl LoginChecker {
                 let username = pending.credentials.username();
                 self.refuse(username, from, &refusal(&message), state);
                 let names = unauthenticated(username, &pending.names);
-                // Only a new link can be admitted to the walled garden. An MS-CHAPv2 peer cannot, because it verifies
-                // the server and would notice that we do not know its password.
+                // Only a new link can be admitted to the walled garden, because that needs the name from
+                // `unauthenticated`, and a running session's name is fixed at login. An MS-CHAPv2 peer cannot be
+                // admitted, because it verifies the server and would notice that we do not know its password.
                 let can_admit =
                     pending.is_new && !matches!(pending.credentials, Credentials::MsChapV2 { .. });
                 login.granted =
@@ -529,14 +540,14 @@ impl LoginChecker {
                     return Some(Event::Close(DownReason::NegotiationFailed));
                 }
                 let PendingRequest { credentials, names, .. } = *pending;
-                self.check(login, &credentials, names, from, state)
+                self.check_locally(login, &credentials, names, from, state)
             }
         };
         Some(Event::Auth(result))
     }
 
     /// Authenticates against the local users.
-    fn check(
+    fn check_locally(
         &self,
         login: &mut Login,
         credentials: &Credentials,

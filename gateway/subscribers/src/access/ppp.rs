@@ -1,4 +1,8 @@
 //! The PPP links of one group, whatever carries them: their state machines, timers and sessions.
+//!
+//! A *link* is the PPP state machine of one subscriber, and exists only on the active node. Its *session* is the record
+//! in the Raft log, which the link *proposes* after authentication. The proposal's outcome and the committed changes
+//! arrive separately, in either order. The *carrier* is the link's PPPoE session or L2TP call.
 
 mod authentication;
 mod resumption;
@@ -316,12 +320,14 @@ impl PppLinks {
                     .get_mut(&id)
                     .filter(|l| l.carrier.attachment() == session.attachment);
                 let (Some(link), Some(networks)) = (ours, networks) else {
-                    // The peer disconnected while the session was being committed.
+                    // The peer disconnected while the session was being committed, or the session's pool is gone, so
+                    // IPCP has no gateway to offer. End the session, which would otherwise hold its address unused.
                     let session = session.id;
                     let op = SessionOp::Down { session, reason: DownReason::UserRequest };
                     return wire.propose(Pending::Down { session }, op);
                 };
-                // The end of the session was reported before this outcome.
+                // `on_down` has seen the session end before this outcome arrived. Without this check, the peer would
+                // get an address for which nothing is forwarded.
                 if link.ended == Some(session.id) {
                     return self.finish(wire, id, DownReason::Replaced);
                 }
@@ -330,6 +336,7 @@ impl PppLinks {
                 link.rechallenge_at = rechallenge_at(session, state, now);
                 log_ipv6_mismatch(link.login.wish.take().as_ref(), session);
                 self.notices.push(Notice::Established(id));
+                // A pool that was reported as exhausted may have room again.
                 self.exhausted.on_session(&session.pool, state);
                 let granted = Event::Session(SessionOutcome::GrantedNetworks(networks));
                 self.step(wire, id, granted, state, now);
@@ -342,7 +349,8 @@ impl PppLinks {
                 let refused = Event::Session(SessionOutcome::Refused { message });
                 self.step(wire, id, refused, state, now);
             }
-            // If the session is committed after all, `UnconfirmedLogins` ends it.
+            // No session is confirmed, so the link closes and the peer connects again. If the session is committed
+            // after all, `UnconfirmedLogins` ends it.
             OpOutcome::Committed(OpReply::Done) | OpOutcome::Unknown => {
                 self.count("session_refused", "no_answer");
                 self.step(wire, id, Event::Close(DownReason::NegotiationFailed), state, now);

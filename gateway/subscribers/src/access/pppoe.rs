@@ -1,4 +1,7 @@
 //! PPPoE as the transport of a group's PPP links: discovery, session IDs and PADTs.
+//!
+//! A *link* is the PPP state machine behind a session ID. It is *in setup* from the PADS until its session is committed
+//! to the Raft log. A PADO leaves no state here: its time comes back in the PADR's AC-Cookie.
 
 mod discovery;
 mod setup;
@@ -123,7 +126,8 @@ impl PppoeAccess {
         Timestamps { now, wall }: Timestamps,
     ) {
         let offer = (request.offered_at, request.host_uniq.clone());
-        // A retransmitted PADR gets the same session ID again.
+        // A host retransmits its PADR if the PADS is lost or late. It gets the same session ID again, because a new
+        // link could replace the one that the host has begun to use.
         let repeated = self
             .setups
             .of(from)
@@ -141,6 +145,7 @@ impl PppoeAccess {
         });
         let Some(sid) = free_sid else {
             self.count_drop("no_session_id");
+            // Warn once, and again only after an ID has been free.
             if !self.is_full {
                 self.is_full = true;
                 warn!(event = "TANDEM-SESSIONS-EXHAUSTED", group = %wire.group, "all PPPoE session IDs of the group are in use");
@@ -155,6 +160,8 @@ impl PppoeAccess {
 
         send(wire, from, s_tag, &pppoe::pads(&self.discovery.cfg, request, sid));
         self.offers.insert(sid, offer);
+        // New PADIs are deferred while many prompt links are in setup. Late PADRs do not count for that, or an attacker
+        // could hoard offers and use them all at once to keep others out.
         let is_prompt = wall.0.saturating_sub(request.offered_at.0) < PROMPT_MS;
         self.setups.begin(sid, from, is_prompt, now);
         let login = Login::for_service(&request.service);

@@ -1,5 +1,9 @@
 //! Attachment learning from ARP and data packets: locates static subscribers, follows relayed subscribers between
 //! routers, and lists unknown hosts for admission.
+//!
+//! An *attachment* is a port, VLANs and a MAC address. A session's *station* is the attachment that its frames come
+//! from: the subscriber's own, or its router's. A *static* subscriber is an address that an operator has admitted. Its
+//! *binding*, if any, limits where it may attach, so that another host cannot take the address by using it.
 
 use super::engine::{Pending, Wire};
 use super::events::EventCounters;
@@ -34,7 +38,8 @@ impl StaticAccess {
         Self { pending_hosts, counters, pending: BTreeMap::new(), moved: BTreeMap::new() }
     }
 
-    /// Handles a source address seen at `from`.
+    /// Handles a source address seen at `from`: in an ARP request for the gateway, or in a packet for which the kernel
+    /// found no session.
     pub(super) fn on_source(
         &mut self,
         wire: &mut Wire,
@@ -44,7 +49,7 @@ impl StaticAccess {
         now: Tick,
         wall: UnixMs,
     ) {
-        // Such an attachment cannot be that of a subscriber.
+        // A multicast or all-zero MAC address, or the group's virtual one, cannot be that of a subscriber.
         if from.mac.is_multicast() || !from.is_known() || from.mac == wire.vmac {
             return self.counters.add("source_refused", "not_a_station");
         }
@@ -76,6 +81,7 @@ impl StaticAccess {
                 return self.counters.add("source_refused", "held_by_another");
             }
         };
+        // A session fails over with its group, so it cannot move to another group's ports.
         if session.group != wire.group {
             return self.counters.add("source_refused", "other_group");
         }

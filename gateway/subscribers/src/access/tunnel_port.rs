@@ -1,4 +1,7 @@
 //! The UDP port of the L2TP endpoint, with its receive queue. It is open only on the active node.
+//!
+//! The *endpoint* is the cluster's one L2TP address, which one group has. The node's L2TP *fault* counts against its
+//! eligibility to take over a group.
 
 use super::events::EventCounters;
 use super::fair_queue::FairQueue;
@@ -162,6 +165,7 @@ impl TunnelPort {
 
     /// Opens, moves or closes the port as configured. A failure is reported, and the next call tries again.
     pub(super) fn follow(&mut self, state: &State) {
+        // A simulated node must not bind a port of the real host. It can use only a socket that the test provides.
         let can_open = self.context.has_kernel() || self.simulated.is_some();
         let address = if can_open { address_of(self.group, state) } else { None };
         let Some(address) = address else {
@@ -172,6 +176,7 @@ impl TunnelPort {
             return;
         }
 
+        // Any open port has a former address. Dropping it stops its reader and discards its queue.
         self.open = None;
         let socket = match &self.simulated {
             Some(socket) => Ok(socket.clone()),
@@ -185,6 +190,8 @@ impl TunnelPort {
             datagrams: Mutex::new(FairQueue::new(DATAGRAMS_MAX)),
             arrived: Notify::new(),
         });
+        // The reader drains the socket into a queue that senders share fairly, so a flood cannot displace a tunnel's
+        // control messages. A panic in a vital task stops the daemon.
         let reader = context::supervisor::spawn_vital(read(
             socket.clone(),
             queue.clone(),

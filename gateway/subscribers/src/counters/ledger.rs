@@ -7,6 +7,10 @@
 //! This works only for reports that exclude what the owner itself has sent since. Each node therefore remembers its
 //! values at the start of the owner's *run* (its consecutive epochs). A node that restarts during a run loses them, and
 //! the owner then accepts only those of its values that exceed the owner's total.
+//!
+//! The *owner* is a group's active node, and the *epoch* grows with each change of ownership. A node forwards only
+//! while its *fence*, a gate in the kernel, is open. After losing a group, a node *settles* its epoch: its own traffic
+//! joins the base, and the totals become its *final report* to the other nodes. A *frame* is one message of a report.
 
 use super::error::CounterError;
 use context::peer::counters::{Ack, Frame, RECORDS_MAX, Record};
@@ -187,6 +191,7 @@ impl Ledger {
         let mut entry = GroupState {
             current: next,
             ended: Vec::new(),
+            // If an earlier process saw this epoch, the base may already include the owner's own reports.
             run: if fresh { Some(next.epoch) } else { None },
             counting: None,
             final_report: None,
@@ -202,9 +207,12 @@ impl Ledger {
             // No other node counted between two consecutive epochs of this node, so counting goes on in the new epoch.
             entry.counting =
                 if is_own && old.counting.is_some() { Some(next.epoch) } else { old.counting };
+            // A final report that has not been sent yet stays due.
             entry.final_report.clone_from(&old.final_report);
         }
 
+        // Once this node forwards, the kernel's totals mix the base with its own traffic. This is the last chance to
+        // read the base from them.
         let begins = is_own && entry.counting.is_none();
         self.groups.insert(group, entry);
         if begins {
@@ -336,7 +344,8 @@ impl Ledger {
         self.groups.get_mut(&group)?.final_report.take()
     }
 
-    /// Merges a peer's report.
+    /// Merges a peer's report. The acknowledgement returns counters that the sender may lack: `before` has values from
+    /// the start of its run, and `above` has values of unknown age that exceed its report.
     ///
     /// # Errors
     /// The frame is too large or its group has no owner.
@@ -356,7 +365,9 @@ impl Ledger {
             return Err(CounterError::FrameWithoutOwner(frame.group));
         };
         let sent = Ownership { owner: from, epoch: frame.epoch };
-        // Only the current owner may report, except for a final report, which may arrive after the group has moved on.
+        // Only the current owner may report, except for a final report (`last`), which may arrive after the group has
+        // moved on. `Stale` tells a deposed owner that its values are not stored, so it does not return them to a
+        // reader.
         let is_late_final_report = frame.last && ended.contains(&sent);
         if sent != current && !is_late_final_report {
             return Ok(Ack::Stale { epoch: current.epoch });
@@ -377,7 +388,8 @@ impl Ledger {
                 continue;
             }
             if has_own_traffic {
-                // The kernel's total now includes this node's own traffic, so it must not seed the base.
+                // The kernel's total now includes this node's own traffic, so it must not seed the base. Create the
+                // entry with a base of zero before `entry` can do that.
                 self.totals.entry(id).or_default();
             }
             let Some(run) = run else {
@@ -403,7 +415,8 @@ impl Ledger {
             total.before_run = Some((run, before));
             self.add(id, reported, plane);
 
-            // The owner gets that value once, and again whenever its report is below the value.
+            // The owner may have missed its predecessor's last report, so it gets that value once, even if its own
+            // traffic has lifted its report above it. It gets the value again whenever its report is below it.
             let is_new = is_first && before != Counters::default();
             let is_sender_behind = before.above(reported) != Counters::default();
             if is_new || is_sender_behind {

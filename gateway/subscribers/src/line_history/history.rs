@@ -1,4 +1,6 @@
 //! Derives each session's current rate and each customer's 24-hour history from counter reports. No I/O and no clock.
+//!
+//! A group's *owner*, its active node, reports the totals of the sessions whose counters have changed.
 
 use context::peer::line_history::Day;
 use model::{DownAndUp, GroupId, SessionId, UnixMs};
@@ -51,7 +53,8 @@ pub(crate) struct History {
 }
 
 impl History {
-    /// Records a group's report, which may be empty.
+    /// Records a group's report. Even an empty report matters: it shows that the group's sessions were idle, and not
+    /// that reports were lost.
     pub(super) fn report<'a>(
         &mut self,
         group: GroupId,
@@ -65,6 +68,7 @@ impl History {
         coverage.last = now;
         let since = coverage.since;
         for Total { id, account, started_at, bytes } in totals {
+            // A session's first sample is zero bytes at its start, so that its first report already gives a rate.
             let first =
                 Count { group, bytes: DownAndUp::both(0), at: started_at, bps: DownAndUp::both(0) };
             let count = self.counts.entry(id).or_insert(first);
@@ -74,16 +78,19 @@ impl History {
                 continue;
             }
             let ms = now.0 - count.at.0;
+            // So short an interval gives no usable rate. The sample stays, so the next report includes these bytes.
             if ms < SAMPLE_SPACING_MS {
                 continue;
             }
             let delta = DownAndUp::from_fn(|direction| {
                 bytes[direction].saturating_sub(count.bytes[direction])
             });
-            // A new owner may start below the previous owner's last report.
+            // A new owner may start below the previous owner's last report. The sample never decreases, or those bytes
+            // would be added to the history twice.
             count.bytes = DownAndUp::from_fn(|direction| count.bytes[direction] + delta[direction]);
             count.at = now;
-            // Only changes are reported, so after an idle period the increment is recent.
+            // Only changes are reported, so after an idle period the increment is recent, and is not spread over the
+            // whole period. The factor 8000 converts bytes per millisecond to bit/s.
             count.bps = delta.map(|bytes| bytes.saturating_mul(8000) / ms.min(IDLE_MS));
             if delta != DownAndUp::both(0) {
                 self.change(account, |day| day.add_traffic(delta, now));

@@ -1,4 +1,11 @@
 //! Builds a login's Access-Request, and converts the Access-Accept to a grant. No I/O and no clock.
+//!
+//! A *grant* is what a login gives its session, and its *terms* are the part that a CoA can change. A *plan* is a
+//! tariff in the configuration. A *service* activates a plan with parameters, as in `internet(50M,10M)`; an *additive*
+//! service applies beside the session's plan instead of replacing it. `login.service` is something else: PPP or IPoE
+//! (`Dhcp`). A *filter* names a firewall alias or the walled garden, which reaches only a few destinations. A *shared
+//! limit* is a rate that several sessions share. `Bug::is_planted` is true only in tests that inject a fault to prove
+//! that they detect it.
 
 use super::attributes;
 use crate::access::{Grant, LoginOutcome, LoginRequest};
@@ -45,7 +52,7 @@ pub fn request(login: &LoginRequest, state: &State) -> Request {
     request.with_state(&names.rechallenge.unwrap_or_default().state)
 }
 
-/// Returns the outcome of an Access-Accept, and the attributes that have no effect.
+/// Returns the outcome of an Access-Accept, and the attributes that have no effect. `on_unusable` can make it a reject.
 #[must_use]
 pub fn outcome(
     mut accept: Accept,
@@ -62,7 +69,8 @@ pub fn outcome(
     };
     // Only a CoA can deactivate a service.
     accept.limits.deactivated.clear();
-    // The Filter-Id values that are no longer filters after resolving have named a plan or a rate.
+    // The Filter-Id values that are no longer filters after resolving have named a plan or a rate. They are stored,
+    // because any change of Filter-Id in a later Access-Accept ends the filters that a CoA has set.
     let mut rate_filters = accept.limits.filters.clone();
     problems.extend(resolve_names(&mut accept.limits, state));
     rate_filters.retain(|name| !accept.limits.filters.contains(name));
@@ -81,18 +89,23 @@ pub fn outcome(
     if login.service != GroupService::Dhcp {
         grant.authorisation.dhcp = None;
     } else if grant.authorisation.username != login.names.username {
-        // The server has replaced the User-Name of an IPoE host, so the session also keeps the original name.
+        // The server has replaced the User-Name of an IPoE host. The session also keeps the original name, so that a
+        // CoA can find it by either.
         grant.authorisation.login.clone_from(&login.names.username);
     }
     let terms = &mut grant.authorisation.terms;
+    // In the terms each direction is separate, so a direction that the server leaves out follows the plan or pool. Left
+    // in the grant, one rate would fix both directions.
     if !Bug::OneWayRate.is_planted() {
         terms.down_bps = grant.down_bps.take();
         terms.up_bps = grant.up_bps.take();
     }
+    // Stored to detect a later Access-Accept that names another pool.
     terms.pool.clone_from(&grant.pool);
     terms.rate_filters = rate_filters;
 
-    // `on_unusable` decides about a rate, plan or pool that cannot be honoured.
+    // `on_unusable` decides about a rate, plan or pool that cannot be honoured. If it is unset, the session does
+    // without the attribute, which may mean an unlimited rate.
     let config = &running(state).config.radius;
     if let Some(treatment) = config.on_unusable
         && let Some(first) = unusable.first()
@@ -109,7 +122,8 @@ pub fn outcome(
         }
         if treatment == OnUnusable::Restrict {
             terms.result = LoginResult::Unusable;
-            // The server is asked again after `retry_s` at the latest.
+            // The session is in the walled garden. The server is asked again after `retry_s` at the latest, so that a
+            // corrected reply takes effect.
             let timeout_s = terms.session_timeout_s.unwrap_or(u32::MAX);
             terms.session_timeout_s = Some(timeout_s.min(config.retry_s()));
         }
@@ -153,7 +167,7 @@ fn rechallenge(
     Ok(Some(Box::new(Rechallenge { is_ms_chap, state: next_state })))
 }
 
-/// Returns the attributes that do not fit the login's group or service.
+/// Returns the attributes that do not fit the login's group or service. They are only reported here, not removed.
 fn inapplicable(accept: &Accept, login: &LoginRequest, state: &State) -> Vec<Problem> {
     let is_dhcp = login.service == GroupService::Dhcp;
     let mut problems = Vec::new();
@@ -172,7 +186,8 @@ fn inapplicable(accept: &Accept, login: &LoginRequest, state: &State) -> Vec<Pro
             why: BadValue::NoEffect,
         });
     }
-    // Framed-MTU does not lower the MTU of an IPoE host.
+    // Framed-MTU does not lower the MTU of an IPoE host. A value of at least Ethernet's MTU requests no lowering, so it
+    // is not reported.
     if is_dhcp
         && let Some(mtu) = accept.mtu
         && mtu < ETHERNET_MTU
@@ -181,6 +196,7 @@ fn inapplicable(accept: &Accept, login: &LoginRequest, state: &State) -> Vec<Pro
         problems.push(Problem { attribute: attr::FRAMED_MTU, value, why: BadValue::NoEffect });
     }
     if let Some((attribute, name)) = ipv6_pool(accept) {
+        // A pool fails over with its group, so a session cannot use the pool of another group.
         let has_ipv6 =
             state.pool(name).is_some_and(|pool| pool.group == login.group && pool.ipv6.is_some());
         if !has_ipv6 {
@@ -255,6 +271,9 @@ fn meaning(parameter: &ServiceParameter) -> Meaning {
 
 /// Looks up the names of filters, plans and shared limits, and the parameters of services, in the configuration.
 /// Returns a problem for each name or parameter that means nothing.
+///
+/// Rewrites `limits`: a Filter-Id that names a plan or a rate moves there, and only the services that become active
+/// stay. The steps depend on each other, in this order.
 pub(super) fn resolve_names(limits: &mut Limits, state: &State) -> Vec<Problem> {
     let config = &running(state).config;
     let is_plan = |name: &str| state.plans().get(name).is_some();
@@ -268,7 +287,8 @@ pub(super) fn resolve_names(limits: &mut Limits, state: &State) -> Vec<Problem> 
     // A service without a plan does nothing, and must not be billed.
     limits.services.retain(|(_, service)| is_plan(service.name()));
 
-    // A plan that an attribute other than a service names is checked like a service without parameters.
+    // A plan may expect its rates as a service's parameters. If an attribute other than a service names it, there are
+    // none, so it is checked like a service without parameters. Otherwise the missing rate would go unnoticed.
     let mut bare_plan = None;
     if let Some((attribute, name)) = limits.plans.first()
         && !limits.services.iter().any(|(_, service)| service.name() == name)
@@ -282,11 +302,13 @@ pub(super) fn resolve_names(limits: &mut Limits, state: &State) -> Vec<Problem> 
             problems.push(Problem {
                 attribute: *attribute,
                 value: format!("{:?}", service.text),
+                // The message counts parameters from 1.
                 why: BadValue::MissingParameter(at + 1),
             });
         }
     }
 
+    // `NO_LIMIT` is not a name: it withdraws the session's shared limit.
     if let Some((attribute, name)) = &limits.shared_limit
         && name != Terms::NO_LIMIT
         && !config.limits.contains_key(name)
@@ -359,17 +381,21 @@ fn ipv6(accept: &Accept) -> Ipv6Request {
 fn grant(accept: Accept, names: Authorisation) -> Grant {
     let ipv6 = ipv6(&accept);
     let rate = accept.limits.rate;
+    // `None` if the server has sent no router, mask or lease time.
     let dhcp = Some(accept.limits.dhcp).filter(|dhcp| *dhcp != DhcpSettings::default());
     let mut terms = attributes::terms(accept.limits);
     // A timeout of 0 means that there is none.
     for timeout_s in [&mut terms.session_timeout_s, &mut terms.idle_timeout_s] {
         timeout_s.take_if(|seconds| *seconds == 0);
     }
+    // The next hop of a Framed-Route is always the session, so only its network is used.
     let routes: Vec<Ipv4Net> = accept.routes.iter().map(|route| route.network).collect();
+    // Only a User-Name from the server can show that a DHCP session now belongs to another customer.
     let is_named = accept.username.is_some();
     let username = accept.username.unwrap_or_else(|| names.username.clone());
 
     Grant {
+        // An MS-CHAPv2 peer verifies the server by the authenticator response in the Success message.
         message: accept.ms_chap2_success.unwrap_or(accept.message),
         authorisation: Authorisation {
             username,

@@ -7,6 +7,8 @@
 //! A Stop waits for its final counters. They come from the node that last forwarded the session or, if it does not
 //! respond, from the other nodes. A session that ends right after a planned failover may have higher counters
 //! on the former node.
+//!
+//! The *owner* of a group is its active node. A Stop is *uncounted* until its final counters are committed.
 
 use super::client::Outcome;
 use super::daily_usage::of_one_day;
@@ -131,28 +133,34 @@ impl Driver {
         self.dropped = dropped;
     }
 
-    /// Returns the final counters of ended sessions that this node forwarded.
+    /// Returns the final counters for the uncounted Stops of sessions that this node forwarded. Also prunes `last`, the
+    /// node's table of final counters.
     async fn own_final_counts(&mut self, state: &State) -> Vec<(AccountingKey, Usage)> {
         let last = &self.radius.last;
-        let open: BTreeSet<SessionId> = state.uncounted().map(|r| r.session.id).collect();
-        // The state may lag behind the recorded counters, so keep live sessions too.
-        last.retain(|id| open.contains(&id) || state.session(id).is_some());
+        let uncounted: BTreeSet<SessionId> = state.uncounted().map(|r| r.session.id).collect();
+        // Counters are needed only until their Stop has them. The state may lag behind the recorded counters, so keep
+        // those of sessions that still look live too.
+        last.retain(|id| uncounted.contains(&id) || state.session(id).is_some());
 
-        // Only counters that were read from the kernel when the session was removed are final.
+        // Only counters that were read from the kernel when the session was removed (`is_read`) are final. Until then
+        // the session may still forward. `RECORDS_MAX` bounds the request to the peers and the log entry, and the next
+        // poll takes the rest.
         let own = own_uncounted(state, self.radius.context.me);
         let own: Vec<_> = own
             .filter(|record| last.get(record.session.id).is_some_and(|count| count.is_read))
             .take(RECORDS_MAX)
             .collect();
-        let open = self.radius.context.lease.status().borrow().open.clone();
-        // A node that has restarted forwards nothing, and may have lost the counters that its peers still have.
+        let forwarded = self.radius.context.lease.status().borrow().open.clone();
+        // The peers may know higher counters in two cases. If this node no longer forwards for the group, it may have
+        // restarted and lost its own. Near a failover, the former node's last report may not have arrived.
         let moved = own.iter().filter(|record| {
-            !open.contains_key(&record.session.group) || is_near_failover(state, record)
+            !forwarded.contains_key(&record.session.group) || is_near_failover(state, record)
         });
         let moved: Vec<SessionId> = moved.map(|record| record.session.id).collect();
         if !moved.is_empty() {
             for record in self.radius.collect_final_counts(state, &moved).await {
                 let (id, total) = record.read();
+                // `record` keeps the maximum. `false` says that this value was not read from this node's kernel.
                 last.record(id, total, false);
             }
         }

@@ -1,4 +1,8 @@
 //! Maps sessions to RADIUS attributes.
+//!
+//! A session's *authorisation* holds its identifiers for RADIUS and its Access-Accept. Its *attachment* is its port,
+//! VLANs and MAC address, and `agent` describes its access line or L2TP tunnel. A *service* is a plan that RADIUS has
+//! activated by name, and can have accounting records of its own.
 
 use ::radius::{Addresses, Identity, Limits, Nas, PortType, Record, Status, TerminateCause};
 use dataplane::Counters;
@@ -14,7 +18,7 @@ const AGENT_ID_MAX: usize = 247;
 const LAST_LINE_RATE: u8 = 0x8a;
 
 /// Returns a subscriber's identifying attributes. They derive from replicated values that are constant during a
-/// session.
+/// session, because servers match records by them, also after a failover.
 pub(super) fn identity(
     authorisation: &Authorisation,
     attachment: Attachment,
@@ -27,6 +31,7 @@ pub(super) fn identity(
         id
     });
     let Vlans { outer, inner } = attachment.vlans;
+    // L2TP counts as the service `Pppoe`. A VLAN ID of 0 means that the tag is absent.
     let port_type = match (service, outer, inner) {
         (GroupService::Pppoe, _, _) if agent.tunnel.is_some() => PortType::Virtual,
         (GroupService::Dhcp, _, _) => PortType::Ethernet,
@@ -37,13 +42,15 @@ pub(super) fn identity(
     // NAS-Port of older sessions that have none assigned: 8 bits of port and 12 bits of each VLAN tag.
     let legacy_port =
         u32::from(attachment.port.0 & 0xff) << 24 | u32::from(outer) << 12 | u32::from(inner);
-    // A PPPoE username may be arbitrary octets. An IPoE username is always text.
+    // A PPPoE username may be arbitrary octets, which are stored escaped as text. `octets_of` restores what the peer
+    // sent. An IPoE username is always text.
     let username = match service {
         GroupService::Pppoe => octets_of(&authorisation.username),
         GroupService::Dhcp => authorisation.username.clone().into_bytes(),
     };
 
-    // The identifiers that the authorisation stores take precedence over those derived from the attachment.
+    // The authorisation stores the identifiers for which the operator has set a template. The others are empty, and
+    // derive from the attachment, or from the calling and called numbers of an L2TP call.
     let model::StationIds { port_id, calling, called } =
         authorisation.station_ids.as_deref().cloned().unwrap_or_default();
     let (own_calling, own_called) = match &agent.tunnel {
@@ -64,6 +71,7 @@ pub(super) fn identity(
         calling_station: if calling.is_empty() { own_calling } else { calling },
         called_station: if called.is_empty() { own_called } else { called },
         tunnel: agent.tunnel.clone(),
+        // Only an Access-Request may add accel-ppp's attributes for the line IDs, and its builder sets this.
         has_accel_ids: false,
         line: agent
             .characteristics()
@@ -105,8 +113,9 @@ pub(super) fn known_as(session: &Session, authorisation: &Authorisation) -> (Ide
     (identity, addresses)
 }
 
-/// Returns an accounting record for a session or one of its services, or `None` if it has no authorisation. `end` has the
-/// session's counters, and for a Stop the reason.
+/// Returns an accounting record for a session, or for its service `account`. Returns `None` if the session has no
+/// authorisation, and so no identity towards RADIUS. `end` is `None` for a Start. Otherwise it has the session's
+/// counters, with a reason for a Stop and without one for an Interim-Update.
 pub(super) fn record(
     session: &Session,
     account: Option<&ServiceAccount>,
@@ -133,6 +142,7 @@ pub(super) fn record(
         service = Some((account.service.clone(), parent_id));
     }
     let started_at = account.map_or(session.started_at, |account| account.started_at);
+    // Class is echoed to the server. `term` prefers the value from a CoA to that of the Access-Accept.
     let class = session
         .term(|terms| if terms.class.is_empty() { None } else { Some(terms.class.clone()) })
         .unwrap_or_default();
@@ -146,7 +156,9 @@ pub fn from_log(record: &AccountingRecord) -> Option<Record> {
     self::record(&record.session, record.service.as_ref(), record.at, end)
 }
 
-/// Converts a server's session attributes, except the rates, to their replicated form. The names must be resolved.
+/// Converts a server's session attributes to their replicated form. `accept::resolve_names` must have run, which
+/// selects the plan and sorts out the filters. The rates, the pool and the DHCP settings are left to the caller,
+/// because an Access-Accept and a CoA treat them differently.
 pub(super) fn terms(limits: Limits) -> Terms {
     let plan = limits.plan().map(str::to_owned);
     let Limits {

@@ -3,6 +3,8 @@
 //!
 //! A session's checkpoint is due every [`INTERVAL_S`], and before each interim update. Both use the same schedule, so an
 //! interim interval that is a multiple of it adds nothing to the log.
+//!
+//! A group's *epoch* grows with each change of its active node.
 
 use super::sessions::{Window, is_due};
 use super::{Radius, attributes};
@@ -32,8 +34,9 @@ pub(super) fn due(
 }
 
 impl Radius {
-    /// Commits the checkpoints that are due at `until`, and those of `interims`. Returns whether all are applied on this
-    /// node.
+    /// Commits the checkpoints that are due at `until`, and those of `interims`. `owned` has the groups that this node
+    /// forwards for. Returns whether all are applied on this node. The caller sends the interim updates only then, so
+    /// that a server never sees counters that a later failure could undo.
     ///
     /// The first call in an epoch, and the first after a failure, catch up with everything that was missed.
     pub(super) async fn checkpoint(
@@ -49,15 +52,20 @@ impl Radius {
             return false;
         }
         for (&group, &epoch) in owned {
+            // In a new epoch the window starts at time 0, since it is unknown how far the former node got.
             let after = checkpointed.get(&(group, epoch)).copied().unwrap_or_default();
             let state = self.context.store.state();
             let traffic = self.traffic.clone();
             let interims = interims.iter().map(|session| session.id).collect();
+            // This visits every session of the group, so it runs on a blocking thread. Sessions without new traffic are
+            // left out.
             let totals = platform::spawn_blocking(move || {
                 let sessions = due(&state, group, Window { after, until }, &interims);
                 traffic.advanced(group, epoch, &sessions)
             });
+            // `None` means that this node does not count traffic in this epoch: not yet, or no longer.
             let Ok(Some(totals)) = totals.await else { return false };
+            // The state machine limits the size of one update.
             for part in totals.chunks(AccountingUpdate::KEYS_MAX) {
                 let checkpoints = part.iter().map(|(id, t)| (*id, attributes::usage(*t))).collect();
                 if !self.commit(AccountingUpdate { checkpoints, ..Default::default() }).await {

@@ -1,4 +1,7 @@
 //! I/O driver of a RADIUS client: sockets and timers.
+//!
+//! The *engine* is the protocol's state machine, without I/O. It chooses servers, retransmits and verifies responses.
+//! The *NAS address* is one source address for the whole cluster, and responses to it reach only the node that has it.
 
 use super::nas::NasRoute;
 use crate::access::EventCounters;
@@ -178,9 +181,11 @@ impl Driver {
         mut jobs: mpsc::Receiver<Job>,
         mut datagrams: mpsc::Receiver<Datagram>,
     ) {
+        // Dropping this set stops the readers when the driver returns.
         let mut readers = JoinSet::new();
         let has_v4 = config.servers.iter().any(|server| server.address.is_ipv4());
         let has_v6 = config.servers.iter().any(|server| server.address.is_ipv6());
+        // A RADIUS identifier has 8 bits, so each source port allows only 256 outstanding requests to a server.
         for number in 0..config.sockets {
             let v4 = self.open(has_v4, (Ipv4Addr::UNSPECIFIED, 0).into()).await;
             let v6 = self.open(has_v6, (Ipv6Addr::UNSPECIFIED, 0).into()).await;
@@ -194,6 +199,7 @@ impl Driver {
                 job = jobs.recv() => match job {
                     Some(Job::Send { token, request, done }) => {
                         self.waiting.insert(token, done);
+                        // The engine has no source of randomness, which an Access-Request needs for its authenticator.
                         let random = rand::random();
                         self.step(Event::Submit { token, request: *request, random });
                     }
@@ -201,6 +207,7 @@ impl Driver {
                         self.waiting.remove(&token);
                         self.step(Event::Cancel(token));
                     }
+                    // The last `Client` has been dropped.
                     None => return,
                 },
                 Some((socket, from, bytes)) = datagrams.recv() => {
@@ -260,6 +267,7 @@ impl Driver {
             Action::Send { socket, to, payload } => {
                 self.counters.tracer.on_radius(Direction::Out, to, socket, &payload);
                 if let Some(response) = self.send_indirectly(to, &payload) {
+                    // The response is queued as if it had arrived on the socket, so the engine verifies it as usual.
                     let received = self.received.clone();
                     tokio::spawn(
                         async move { received.try_send((socket, to, response.await?)).ok() },
@@ -268,7 +276,7 @@ impl Driver {
                 }
                 let Some(pair) = self.sockets.get(usize::from(socket)) else { return };
                 let socket = if to.is_ipv4() { &pair.v4 } else { &pair.v6 };
-                // A failed send is retransmitted like a lost packet.
+                // If the socket could not be opened or the send fails, the engine retransmits as for a lost packet.
                 if let Some(socket) = socket
                     && let Err(error) = socket.try_send_to(&payload, to)
                 {
@@ -283,6 +291,7 @@ impl Driver {
             }
             Action::ServerUp(server) => {
                 self.health.down().remove(&server);
+                // If this server's responses fail authentication again, that is logged again.
                 self.untrusted.retain(|(logged, _)| *logged != server);
                 info!(event = "TANDEM-RADIUS-SERVER-UP", %server, purpose, "RADIUS server is responding again");
             }

@@ -63,12 +63,16 @@ impl Radius {
         let mut cfg = dynamic::server_config(config, &store.state());
         let mut server = Server::new();
         let mut buffer = vec![0; RECEIVE_BYTES_MAX];
+        // Each request is performed in a task of its own, since it waits for a commit. The channel has room for the
+        // results of all requests that the server lets run at once.
         let (done, mut outcomes) = mpsc::channel(::radius::coa::IN_PROGRESS_MAX);
         info!(port = config.coa.port, "listening for CoA requests");
         loop {
+            // The response must come from `local_ip`, the address that the request was sent to.
             let (local_ip, actions): (_, Vec<Action>) = tokio::select! {
                 meta = socket.recv(&mut buffer) => match meta {
                     Ok(meta) => {
+                        // A sender may address any node, so NAS-IP-Address may name a node instead of the cluster.
                         cfg.other_addresses = node_addresses(&store.state(), meta.dst_ip);
                         // One read may return several datagrams of the same sender, each `stride` bytes long.
                         let mut actions = Vec::new();
@@ -127,7 +131,8 @@ impl Radius {
     /// Applies a request through the Raft log.
     async fn perform(&self, command: Command) -> Result<(), ErrorCause> {
         let store = &self.context.store;
-        // This node may not have applied the session yet.
+        // This node may not have applied the session yet. Wait until it has caught up with the leader, or a request
+        // right after a login would fail with "session not found".
         store.read_index().await.map_err(|error| unavailable(&error))?;
         let state = store.state();
         let (label, change) = match command {
@@ -136,9 +141,11 @@ impl Radius {
             }
             Command::Change(selector, limits) => {
                 let session = select(state.clone(), selector, dynamic::find).await?;
+                // The counters are needed to check a new quota, and to account for services that start or stop.
                 let usage = super::usage(self.traffic.known(session.id));
                 let (change, unknown) =
                     dynamic::command(&session, *limits, (usage, store.now()), &state);
+                // Unusable attributes are logged even if the request is refused, since a NAK has only a code.
                 for problem in &unknown {
                     self.log_unusable(problem, &session.username);
                 }
@@ -151,6 +158,7 @@ impl Radius {
                 self.counters.add("radius_coa", label);
                 Ok(())
             }
+            // The session has ended since it was found.
             Err(Refusal::UnknownSession) => Err(ErrorCause::SessionContextNotFound),
             Err(refusal) => {
                 debug!(%refusal, "CoA request rejected");

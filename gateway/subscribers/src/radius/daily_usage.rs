@@ -1,4 +1,7 @@
 //! Daily usage: records the counters of ongoing sessions at midnight, so that traffic is attributed to the right day.
+//!
+//! To *book* is to add a session's traffic since its last booking to its customer's total for a day. A group's *epoch*
+//! grows with each change of its active node.
 
 use super::{Radius, attributes};
 use config::zone::local_day;
@@ -13,7 +16,9 @@ use tracing::debug;
 pub(super) type Counted = BTreeMap<(GroupId, Epoch), u32>;
 
 impl Radius {
-    /// Records the end-of-day counters of this node's sessions, once per day and epoch.
+    /// Records the end-of-day counters of this node's sessions, once per day and epoch. `owned` has the groups that
+    /// this node forwards for. It is called periodically, so the first call after local midnight does the work, and a
+    /// later call repeats what has failed. A new epoch checks again, since the former node may not have finished.
     pub(super) async fn close_day(
         self: &Arc<Self>,
         owned: &BTreeMap<GroupId, Epoch>,
@@ -30,10 +35,12 @@ impl Radius {
             let this = self.clone();
             let state = state.clone();
             let zone = zone.clone();
+            // This visits every session of the group, so it runs on a blocking thread.
             let totals = platform::spawn_blocking(move || {
                 let mut totals = Vec::new();
                 for session in state.sessions_of(group) {
-                    // A session is due if its usage was last booked before today.
+                    // A session is due if it started, or was last booked, before today. This keeps a repetition from
+                    // booking today's traffic to yesterday.
                     if local_day(&zone, state.usage_mark(session).at) < today {
                         totals
                             .push((session.id, attributes::usage(this.traffic.known(session.id))));
@@ -42,6 +49,7 @@ impl Radius {
                 totals
             });
             let Ok(totals) = totals.await else { return };
+            // The traffic up to now belongs to the day that has just ended.
             if self.commit_day(today.saturating_sub(1), &totals).await {
                 counted.insert((group, epoch), today);
             }

@@ -1,4 +1,10 @@
 //! Converts a CoA-Request to a command of the Raft log, and finds its session. No I/O and no clock.
+//!
+//! A *plan* is a tariff, and a *service* activates a plan with parameters. A *policy* is a Juniper or Cisco attribute
+//! that names a plan for one direction. A *filter* names a firewall alias or the walled garden, which is how billing
+//! systems block a subscriber. A session's *terms* are the attributes that a CoA can change; in a change, an absent or
+//! empty value keeps the current one. A CoA is applied whole or not at all. `Bug::is_planted` is true only in tests
+//! that inject a fault to prove that they detect it.
 
 use super::{accept, attributes};
 use ::radius::coa::{Config, ErrorCause, Selector, Sender};
@@ -45,11 +51,15 @@ pub fn command(
     let has_unknown_service =
         limits.services.iter().any(|(_, service)| state.plans().get(service.name()).is_none());
     let unknown = accept::resolve_names(&mut limits, state);
+    // Resolving drops a service that has no plan, and tolerates it beside another vendor's plan. An ACK would tell the
+    // server that the service is active.
     if has_unknown_service {
         return (Err(ErrorCause::InvalidAttributeValue), unknown);
     }
 
-    // A policy for one direction leaves the policy of the other direction alone.
+    // A policy for one direction leaves the policy of the other direction alone. An upload policy is also listed in
+    // `plans`, where it would replace the session's plan. A download policy is the new plan, and must carry the current
+    // upload policy along.
     if only_policy && limits.upload_plan.is_some() {
         limits.plans.clear();
     } else if only_policy && limits.plan().is_some() {
@@ -62,7 +72,9 @@ pub fn command(
 
     let rate = limits.rate;
     let mut terms = attributes::terms(limits);
-    // A Filter-Id replaces the session's filters, even if it names a plan or a rate.
+    // A Filter-Id replaces the session's filters, even if it names a plan or a rate. An empty list would keep them,
+    // hence the flag. A session without an authorisation has no filters from RADIUS, and `change` would refuse the
+    // flag.
     terms.clears_filters =
         has_filter_id && terms.filters.is_empty() && session.authorisation.is_some();
     // The accounting records of services that start or stop now need the session's counters.
@@ -87,9 +99,12 @@ fn check(
         return Err(ErrorCause::UnsupportedAttribute);
     }
 
-    // A volume counts from the session's start. If it is used up already, the server meant it to count from now.
+    // A volume counts from the session's start. If it is used up already, the server meant it to count from now, and
+    // applying it would cut the subscriber off at once.
     let is_used_up =
         limits.quota.is_some_and(|quota| quota.is_used_up(usage.octets_down, usage.octets_up));
+    // Three problems do not fail the request. An unknown filter is handled below. `OtherPlan` is an unknown name beside
+    // a known plan, as servers send several vendors' attributes. For a missing parameter, the pool's rate applies.
     let has_unusable = unknown.iter().any(|problem| {
         !matches!(
             problem.why,

@@ -4,6 +4,10 @@
 //! apply only where they are configured. By default, a VLAN with many leases is only refused the last free addresses.
 //!
 //! All leases of a group are proposed by its active node, which counts the committed ones and its own proposals.
+//!
+//! A *line* is a port with its VLAN tags. The *reserve* is the last free addresses of the group's pools: it is kept for
+//! lines with few leases, so that one VLAN cannot take them all. A *routed* pool serves subscribers behind a DHCP
+//! relay.
 
 use super::LeaseView;
 use crate::access::events::EventCounters;
@@ -66,7 +70,8 @@ impl LeaseLimiter {
         Self { group, limits, proposed, next_expiry: Tick::ZERO, circuits: None, counters }
     }
 
-    /// Returns whether to serve a DHCPv4 message from a host that has no lease. Reports a refusal.
+    /// Returns whether to serve a DHCPv4 message from a host that has no lease. Reports a refusal. The caller does not
+    /// check hosts with a session, so a limit never stops a renewal.
     pub(super) fn admits_message(
         &mut self,
         view: &LeaseView<'_>,
@@ -78,6 +83,7 @@ impl LeaseLimiter {
         self.expire(now);
         // The VLAN of a routed pool is that of the router, which all of its subscribers share.
         let of_vlan = if pool.is_routed() { None } else { self.vlan_limit(host, view.state) };
+        // No limit can apply, so the message need not be decoded.
         if of_vlan.is_none() && self.limits.per_circuit.is_none() {
             return true;
         }
@@ -88,7 +94,8 @@ impl LeaseLimiter {
         let relay_info = message.options.get(code::RELAY_INFO).unwrap_or_default();
         let client = DhcpClient { attachment: host, client_id, relay_info };
         let wants_lease = matches!(message.kind, MessageType::Discover | MessageType::Request);
-        // A client with an address of its own is exempt.
+        // Only DISCOVER and REQUEST can create a lease. A client for which an address is reserved is exempt, because it
+        // takes no address that another client could get.
         if !wants_lease || view.reserved(&client).is_some() {
             return true;
         }

@@ -1,4 +1,8 @@
 //! DHCP pool selection.
+//!
+//! A *grant* is the answer from RADIUS. A *kept lease* is a lease that is still valid although its session has ended. A
+//! *routed* pool serves subscribers behind a DHCP relay, and has no gateway address on the cluster. `Bug::is_planted`
+//! is true only in tests that inject a fault to prove that they detect it.
 
 use crate::access::login::Grant;
 use dhcp::Origin;
@@ -109,7 +113,9 @@ pub(super) fn is_moved_by_record(previous: &Session, grant: Option<&Grant>, stat
     names_pool && is_elsewhere && pools.iter().any(|pool| !pool.is_routed() && state.has_room(pool))
 }
 
-/// Returns the pool that handles a client's message, among those that `fits` accepts.
+/// Returns the pool that handles a client's message, or `None` if no pool fits. `fits` tells whether a pool's network
+/// matches the way on which the message came: directly, or through a relay agent. `known.user` is set only for a client
+/// without a session, so a changed customer record does not move a running session.
 pub(super) fn for_client<'a>(
     state: &'a State,
     group: GroupId,
@@ -133,8 +139,8 @@ pub(super) fn for_client<'a>(
         own = Some(kept);
     }
 
-    // RADIUS comes first, with an address or else with a pool. The client stays in its own pool if that is the named
-    // pool or continues it.
+    // RADIUS comes first, with an address or else with a pool. The client keeps its own pool, and so its address, if
+    // that is the named pool or one that takes the named pool's overflow. An unknown pool name is ignored.
     let mut preferred = grant.and_then(|grant| state.ipoe_pool_of(grant.address?));
     if preferred.is_none()
         && let Some(name) = grant.and_then(|grant| grant.pool.as_ref())
@@ -179,8 +185,8 @@ pub(super) fn former<'a>(
         .filter(|pool| pool.group == new.group && pool.own_gateway() == Some(to))
 }
 
-/// Chooses among `pools`: by server identifier, then by requested address, then the first with
-/// room for a session.
+/// Chooses among `pools`: by server identifier, then by requested address, then the first with room for a session. If
+/// all are full, returns the first, whose server reports the exhaustion.
 fn choose<'a>(state: &State, pools: &[&'a Pool], payload: &[u8]) -> Option<&'a Pool> {
     let first = *pools.first()?;
     if pools.len() == 1 {
@@ -191,9 +197,11 @@ fn choose<'a>(state: &State, pools: &[&'a Pool], payload: &[u8]) -> Option<&'a P
     let find =
         |predicate: &dyn Fn(&Pool) -> bool| pools.iter().copied().find(|pool| predicate(pool));
     let options = &message.options;
+    // A client that renews or releases its lease names its address in `ciaddr` instead of in option 50.
     let requested = options.ipv4(code::REQUESTED_ADDRESS).ok().flatten().unwrap_or(message.ciaddr);
 
-    // Two pools may share a network and gateway, so prefer the pool that has the requested address.
+    // Each pool has its own DHCP server, whose identifier is the pool's gateway address. Two pools may share a network
+    // and gateway, so prefer the pool that has the requested address.
     if let Ok(Some(server)) = options.ipv4(code::SERVER_ID) {
         let by_server_id =
             find(&|pool| pool.own_gateway() == Some(server) && has_address(pool, requested))

@@ -3,6 +3,10 @@
 //! The client would be offline until its next renewal. It is authorised again and keeps its leases: shortly after a
 //! disconnect, when its customer's record changes, and when it sends a packet. A client that is suspended, rejected or
 //! assigned another address stays offline.
+//!
+//! A *kept lease* is the replicated record of a lease that is still valid although its session has ended. To *propose*
+//! is to submit a change to the Raft log. `Bug::is_planted` is true only in tests that inject a fault to prove that
+//! they detect it.
 
 use super::pool_choice::{is_moved_by_record, needs_other_pool};
 use super::{Admission, DhcpAccess, Grant};
@@ -233,8 +237,11 @@ impl DhcpAccess {
         }
     }
 
-    /// Proposes the successor of an ended session, with the client's existing leases. If RADIUS has not answered, the
-    /// last Access-Accept holds until the next renewal, unless its volume is used up or the client was rejected since.
+    /// Proposes the successor of an ended session, with the client's existing leases.
+    ///
+    /// `grant` is the new answer from RADIUS. It is `None` if DHCP clients do not use RADIUS, or if no server has
+    /// answered. A client that has just been refused does not get here. Without an answer, the last Access-Accept holds
+    /// until the next renewal, unless its volume is used up or the client was rejected since.
     pub(super) fn propose_reconnect(
         &self,
         wire: &mut Wire,
@@ -265,13 +272,16 @@ impl DhcpAccess {
             return self.force_renew(wire, previous, state);
         }
 
+        // Without a new answer, the successor inherits the last Access-Accept, with the changes that CoA has made.
         let mut last = if grant.is_none() { previous.current_authorisation() } else { None };
-        // With a Session-Timeout, the next renewal asks RADIUS again.
+        // A renewal asks RADIUS only if the session has a Session-Timeout. Add one, or the unconfirmed authorisation
+        // would last for as long as the client renews.
         if uses_radius && let Some(last) = &mut last {
             last.terms.session_timeout_s.get_or_insert(running(state).config.radius.retry_s());
         }
 
         let Some(pool) = state.pool(&previous.pool) else { return };
+        // The client does not learn of the new session, so the lease must end when the client expects it to.
         let remaining_s = lease.expires_at.as_secs().saturating_sub(state.time().as_secs()).max(1);
         let op = SessionOp::LeaseGrant(LeaseGrant {
             attachment: previous.attachment,
@@ -283,10 +293,12 @@ impl DhcpAccess {
             pool: Some(previous.pool.clone()),
             rate: match grant {
                 Some(grant) => grant.rate(pool.group, pool.service, state),
+                // The session's own rate, which overrides that of its plan, is inherited with the authorisation.
                 None if last.is_some() => previous.policy.own_rate,
                 None => None,
             },
             authorisation: grant.map(|grant| Box::new(grant.authorisation.clone())).or(last),
+            // The client still uses its IPv6 prefixes, so it gets them again unless RADIUS assigns others.
             ipv6: grant.and_then(|grant| grant.ipv6.clone()).or(same_ipv6(previous)).map(Box::new),
             router: lease.router,
         });

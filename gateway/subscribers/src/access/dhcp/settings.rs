@@ -1,4 +1,6 @@
 //! The DHCP settings for one client: its pool's, overridden by RADIUS and by the walled garden.
+//!
+//! The *walled garden* is the few destinations, such as a payment portal, that a *restricted* subscriber can reach.
 
 use super::{DhcpAccess, LEASE_S_MIN};
 use crate::access::renewal_requests::waker;
@@ -44,11 +46,13 @@ impl DhcpAccess {
             gateway: pool.gateway,
             dns: dns.unwrap_or(&pool.dns).clone(),
             lease_s: lease_s(pool, client.authorisation),
+            // A shorter lease time for a new client, if configured.
             first_lease_s: self.first_lease_s,
             mtu: MTU_BYTES,
             domain: String::new(),
             custom_options: self.extras.get(&pool.name).cloned().unwrap_or_default(),
             relays: pool.relays.clone(),
+            // Derives the key that authenticates a FORCERENEW from a cluster-wide secret, so any node can send one.
             signer: Some(waker(state)),
         };
 
@@ -65,6 +69,7 @@ impl DhcpAccess {
                 gateway = gateway.or(default_gateway(network, address));
             }
             cfg.range = Ipv4Range { first: address, last: address };
+            // The server derives the subnet mask from this length. `take` keeps it from being set again below.
             cfg.prefix_len = prefix_len.take().unwrap_or(32);
             cfg.extra_ranges.clear();
             cfg.gateway = gateway.unwrap_or(pool.gateway);
@@ -80,6 +85,7 @@ impl DhcpAccess {
         }
         let running = running(state);
         let portal = &running.config.walled_garden.api_url;
+        // A restricted client is given the captive portal's URL, so that its device can show the portal.
         if client.is_restricted && !portal.is_empty() {
             set_option(&mut cfg, CAPTIVE_PORTAL, portal.as_bytes().to_vec());
         }

@@ -1,4 +1,7 @@
 //! The parameters of the L2TP network server, from the configuration.
+//!
+//! The *endpoint* is the cluster's one L2TP address. One group has it, so it moves with that group at a failover. A LAC
+//! is a peer that may open tunnels to it.
 
 use config::L2tpConfig;
 use context::settings::running;
@@ -43,10 +46,11 @@ impl Settings {
         let running = running(state);
         let config = &running.config.l2tp;
         let address = address_of(group.id, state);
-        // A group without the endpoint accepts no LAC.
+        // A group without the endpoint accepts no LAC. It still needs settings to close the tunnels that it has left.
         let mut lacs = Vec::new();
         if address.is_some() {
             for lac in config.lacs.values() {
+                // Validation of the configuration has already refused an address that does not parse.
                 let Some(network) = lac.network() else { continue };
                 lacs.push(l2tp::Lac {
                     network,
@@ -57,6 +61,7 @@ impl Settings {
             }
         }
 
+        // The default is the group's PPPoE AC-Name, which is the same on every node.
         let host_name = config.host_name.as_ref().unwrap_or(&group.ac_name).clone();
         let server = l2tp::Config {
             host_name,
@@ -66,6 +71,7 @@ impl Settings {
         Self {
             address: address.unwrap_or(Ipv4Addr::UNSPECIFIED),
             server,
+            // A subscriber's packet must fit the core port with its IPv4, UDP, L2TP and PPP headers.
             mtu: config.mtu.min(core_mtu.saturating_sub(OVERHEAD_BYTES)),
             config: config.clone(),
         }

@@ -1,5 +1,9 @@
 //! PPP authentication: passes a link's credentials to [`login`](crate::access::login) and applies the
 //! result.
+//!
+//! A *host* is a port, VLANs and a MAC address. A *line* is the subscriber's access line, known by its circuit ID or
+//! its own VLAN. A LAC is a wholesaler's L2TP peer. A *grant* holds the attributes of an Access-Accept. With
+//! Termination-Action, a peer is challenged again at its Session-Timeout, which is called a *rechallenge*.
 
 use super::PppLinks;
 use crate::access::carrier::LinkId;
@@ -172,8 +176,11 @@ impl PppLinks {
         self.step(wire, link_id, event, state, now);
     }
 
-    /// Ends a reconnecting user's stale sessions from the same host or the same line. RADIUS would otherwise reject the
-    /// user until their keepalives fail. Returns whether there were any.
+    /// Ends a reconnecting user's stale sessions from the same host or the same line. A server that limits simultaneous
+    /// use would otherwise reject the user until their keepalives fail. Returns whether there were any.
+    ///
+    /// The user has just been rejected, so its name is unproven. Sessions elsewhere must stay, or anybody could
+    /// disconnect a customer by claiming its name.
     fn end_stale_sessions(
         &self,
         wire: &mut Wire,
@@ -188,6 +195,7 @@ impl PppLinks {
             .sessions_by_attachment(wire.group, &host)
             .filter(|s| s.kind.ppp_transport().is_some() && !s.agent_ids().is_other_line(agent))
             .collect();
+        // The 1 is the new session.
         let excess = (of_host.len() + 1).saturating_sub(self.limits.per_host.max(1).into());
         let of_user = of_host.iter().filter(|s| s.username == username).map(|session| session.id);
 
@@ -219,7 +227,8 @@ fn lac_name<'a>(config: &'a L2tpConfig, agent: &AgentIds) -> Option<&'a String> 
     Some(name)
 }
 
-/// Stores the answer to a running session's authentication. Returns the event for its link.
+/// Stores the answer to a running session's authentication. `event` is what the answer would mean for a new link.
+/// Returns the event that this link gets instead.
 fn reauthorise(
     wire: &mut Wire,
     session: &Session,
@@ -230,8 +239,10 @@ fn reauthorise(
     // The session ends as if it had timed out, because some routers stop retrying after an authentication failure.
     let end = Event::Close(DownReason::SessionTimeout);
     let is_accepted = matches!(event, Event::Auth(AuthOutcome::Accepted { .. }));
+    // Only an existing authorisation can be replaced. A local login may have stored none.
     let grant = if is_accepted && session.authorisation.is_some() { grant } else { None };
     match grant {
+        // A running session cannot change its address, pool or customer, so the peer has to connect again.
         Some(grant) if needs_new_session(session, &grant, state) => end,
         Some(grant) => {
             let authorisation = Box::new(grant.authorisation);
@@ -239,8 +250,10 @@ fn reauthorise(
                 Pending::Reauthorised { session: session.id },
                 SessionOp::Reauthorise {
                     session: session.id,
+                    // The server's rates are in `authorisation`.
                     rate: None,
                     authorisation,
+                    // The session's last committed counters are used for services that start or stop.
                     usage: None,
                 },
             );

@@ -1,4 +1,7 @@
 //! Creates links for sessions that have none, as after a failover.
+//!
+//! A *session* is the record in the Raft log. Its *link* is the PPP state machine, which exists only in the *engine* of
+//! the group's active node, the *owner*. A failover or a change of the settings starts a new engine without links.
 
 use super::authentication::rechallenge_at;
 use super::{Link, PppLinks};
@@ -66,7 +69,8 @@ impl PppLinks {
         }
     }
 
-    /// Resumes a session that predates this engine.
+    /// Creates the link of a session that has none, in the opened state, so that the peer negotiates nothing again. The
+    /// caller has checked that there is no link.
     pub(super) fn resume(&mut self, session: &Session, carrier: Carrier, state: &State, now: Tick) {
         let SessionKind::Ppp(saved) = &session.kind else { return };
         let link = LinkParameters {
@@ -76,10 +80,12 @@ impl PppLinks {
             mtu: saved.mtu,
             mru: saved.mru,
         };
+        // The session's pool is gone, so there are no IPCP parameters.
         let Some(networks) = self.networks(session, state) else { return };
         let ppp = ppp::Server::resume(link, networks, now, &self.ppp_cfg);
         let mut link = Link {
             session: Some(session.id),
+            // The peer's upstream packet count in the kernel. Growth from here on makes an LCP echo unnecessary.
             packets_sent: (self.shared.packets_sent)(session.id).unwrap_or(0),
             interface_id: session.ipv6.as_ref().and_then(|ipv6| ipv6.interface_id),
             rechallenge_at: rechallenge_at(session, state, now),
@@ -87,10 +93,12 @@ impl PppLinks {
         };
 
         // The previous owner may have failed between the commit and its CHAP Success, for which the peer then waits.
+        // That is possible only for a young session that has sent no traffic. Its link repeats the Success a few times.
         if link.packets_sent == 0 && state.time() < session.started_at.plus_secs(NEGOTIATION_S) {
             link.ppp = link.ppp.with_success_in_doubt(now, &self.ppp_cfg);
         }
-        // After a change of the settings, the session's unanswered echoes keep counting.
+        // After a change of the settings, the session's unanswered echoes keep counting. Otherwise frequent changes
+        // would keep a dead peer's session up. The link ID may have passed to another session meanwhile.
         if let Some(former) = self.former.remove(&saved.transport)
             && former.session == link.session
         {
