@@ -1,4 +1,9 @@
 //! A cluster member: starts the store, the quorum lease and all tasks that follow the Raft log.
+//!
+//! A *group* is the unit of failover, and its *owner* is its active node. The *quorum lease* is a majority's
+//! short-lived promise that no other node becomes the owner. The *fence* is the gate in the kernel that lets the owner
+//! forward until that lease expires. A *witness* is a member that only votes. A *vital* task aborts the process if it
+//! panics, so that another node takes over.
 
 mod handlers;
 mod pending_hosts;
@@ -124,7 +129,7 @@ pub struct Member {
     pub tunnels: Tunnels,
     /// Multi-WAN uplinks and their health.
     pub uplinks: Uplinks,
-    /// Managed services: chrony, Unbound, FRR and strongSwan.
+    /// The daemons that this node configures and supervises, such as Unbound and FRR.
     pub services: ManagedServices,
 }
 
@@ -199,7 +204,7 @@ impl DataplaneStartup {
 }
 
 impl Member {
-    /// Starts all tasks on top of an open store.
+    /// Starts all tasks on top of an open store. `ca` is `None` if this node does not have the cluster CA yet.
     ///
     /// # Errors
     /// [`MemberError`].
@@ -211,9 +216,12 @@ impl Member {
         dataplane: DataplaneStartup,
         handler: ManagementHandler,
     ) -> Result<Arc<Self>, MemberError> {
+        // Both are `None` on a witness, and on a data node that may start although its data plane failed to open.
         let (plane, sockets) = dataplane.into_parts()?.unzip();
         let timing = config.profile.lease_timing();
         let lease = start_lease(config, &identity, timing, &store, plane.clone()).await?;
+        // The programmer, which writes the replicated state into the kernel, publishes the Raft log index that it has
+        // reached. A node takes over a group only when its kernel has caught up, and never if `programmed` is `None`.
         let (programmed_tx, programmed) = watch::channel(Revision(0));
         let (drift_tx, drift) = watch::channel(0);
         let ports = ports_by_group(config);
@@ -232,7 +240,10 @@ impl Member {
 
         let manager = Manager::new(context.clone(), timing);
         let counters = Arc::new(EventCounters::default());
+        // The programmer saves a session's final counters here before it removes the session, because accounting needs
+        // them.
         let last = LastCounts::default();
+        // The access side records the results of its echo requests in `counters`, and the line history collects them.
         let echo_source = counters.clone();
         let line_history = LineHistory::start(context.clone(), move || echo_source.take_echoes());
         let traffic = Traffic::start(context.clone(), last.clone(), line_history.clone());
@@ -504,14 +515,16 @@ fn open_sockets(cfg: &DataplaneConfig) -> Result<GroupSockets, MemberError> {
     Ok(groups)
 }
 
-/// Runs an access task for each group with a local port, for as long as the group exists.
+/// Runs an access task for each group with a local port, for as long as the group exists. The task handles the
+/// subscribers' control frames. It runs on standbys too, where it waits for the fence to open.
 async fn serve_groups(member: Arc<Member>, sockets: GroupSockets) {
     let mut applied = member.context.store.applied();
     let mut served: BTreeMap<GroupId, (String, AbortHandle)> = BTreeMap::new();
     loop {
+        // Mark the revision as seen before reading the state, so that a later change wakes this loop again.
         applied.borrow_and_update();
         let state = member.context.store.state();
-        // A deleted group's ID may be reused by another group.
+        // A deleted group's ID may be reused by another group, which has other ports. So the name must match too.
         served.retain(|id, (name, access)| {
             let exists = state.group(*id).is_some_and(|group| group.name == *name);
             if !exists {
@@ -523,6 +536,7 @@ async fn serve_groups(member: Arc<Member>, sockets: GroupSockets) {
             if served.contains_key(&group.id) {
                 continue;
             }
+            // This node's own configuration file assigns its ports to groups by name, and may have none for this group.
             let Some(ports) = sockets.get(&group.name) else { continue };
             let access = Access::new(
                 member.context.clone(),

@@ -1,6 +1,14 @@
 //! Port probes: runs a `port_probe::Prober` on each access port and on a shared core port, and publishes what they find.
 //!
 //! The task runs on the lease thread and polls its sockets, so that neither a login storm nor a stall makes it miss a reply.
+//!
+//! A *probe* is an authenticated Ethernet frame between data nodes. It shows that a port works, and reaches the other
+//! nodes even while the cluster's own connections are down. It carries the sender's *standing*: whether the node is
+//! active, and whether it may take over. The *lease thread* renews the quorum lease, which keeps open the *fence*, the
+//! kernel's gate for a group's traffic.
+//!
+//! *Continuation* is the optional forwarding without a quorum while all other data nodes are silent. A *forced
+//! recovery* is an operator's rebuilding of the cluster without its unreachable members.
 
 mod continuation;
 mod doubts;
@@ -38,7 +46,9 @@ pub(crate) fn start(
 ) {
     let core = open_core_port(context);
 
-    // The only voter needs nobody's consent, so nothing else would tell it of a takeover by forced recovery.
+    // The only voter needs nobody's consent, so nothing else would tell it of a takeover by forced recovery. So if it
+    // has another data node, it first listens for that node's replies. `Fault::Listening` keeps it from forwarding
+    // meanwhile.
     let is_only_voter = context.store.status().borrow().is_only_voter();
     let listens = is_only_voter && peers(&context.store.state(), context.me).next().is_some();
     let mut listens_until = None;
@@ -51,6 +61,7 @@ pub(crate) fn start(
     }
 
     let mut ports = Vec::new();
+    // An operator turns probes off where the switch isolates the nodes from each other.
     for access in context.access_ports().filter(|access| access.probes) {
         if let Some(sockets) = sockets.get(&access.group)
             && let Some(socket) = sockets.probes.get(&PortId(access.port))
@@ -75,6 +86,7 @@ pub(crate) fn start(
         listens_until,
     };
     context.lease.spawn(probes.run());
+    // A simulated node has no routes of its own to check.
     if context.has_kernel() {
         context.supervise("routes", routes::watch);
     }
@@ -165,13 +177,17 @@ impl Probes {
     fn poll(&mut self, is_round: bool, began_at: Tick) {
         let context = &self.context;
         let state = context.store.state();
-        // A node is active if it renews a lease, whether or not its fence is open.
+        // A node is active if it renews a lease, whether or not its fence is open. Its own voter has then promised the
+        // lease to it.
         let is_active =
             context.lease.status().borrow().promises.values().any(|(to, _)| *to == context.me);
         let standing = match &self.continuation {
             Some(continuation) => continuation.standing(context, is_active),
+            // Without continuation, this node does not announce itself before a takeover, so it may take over at any
+            // time.
             None => Standing { may_take_over: true, ..Standing::default() },
         };
+        // A node that is alone sends no probes, since none could be answered. It still responds.
         let is_probing = possible_peers(&state, context.me) > 0;
         // The standing that this node reports to another node.
         let towards = |node| Standing {
@@ -197,7 +213,8 @@ impl Probes {
             continuation.finish_round(context, &state, standing, &replies, began_at);
         }
 
-        // A node that was cut off during a forced recovery learns only from these replies that it was removed.
+        // A node that was cut off during a forced recovery learns only from these replies that it was removed. If each
+        // of two nodes has removed the other, `must_leave` lets only one of them stay.
         if let Some((by, _)) =
             replies.iter().find(|(by, reply)| towards(*by).must_leave(context.me, *reply, *by))
         {
@@ -207,11 +224,13 @@ impl Probes {
             if context.eligibility.has(Fault::Carrier) {
                 *until = began_at + LISTEN_TIME;
             } else if began_at >= *until || !replies.is_empty() {
+                // Nobody has replied in time, or a reply has come that does not make this node leave.
                 context.eligibility.set(Fault::Listening, None);
                 self.listens_until = None;
             }
         }
 
+        // Replies arrive between the rounds, so they are collected until a round publishes them.
         self.active_peers
             .extend(replies.iter().filter(|(_, reply)| reply.is_active).map(|(node, _)| *node));
         if is_round {

@@ -1,4 +1,8 @@
 //! Suricata, the intrusion detection. It reads copies of packets from an NFLOG group, and sends its alerts to a socket.
+//!
+//! The service manager calls `plan` for the files that Suricata should have. When they change, it reloads Suricata, or
+//! restarts it if `Plan::restart_settings` has changed. Before a new configuration is accepted, `check` gets its
+//! `Plan::checked`.
 
 mod events;
 
@@ -74,14 +78,18 @@ pub fn store_rules(node: &str, name: &str, rules: &str) -> io::Result<()> {
     Ok(file.persist(downloaded(&dirs, name)).map(drop)?)
 }
 
+/// Returns the files of Suricata, or `None` if it must not run.
 fn plan(config: &Configuration, site: &Site, dirs: &Dirs) -> Option<Plan> {
     let ids = &config.ids;
     if !ids.enabled {
         return None;
     }
+    // A rule set without a URL has no download. Its rules are in the configuration, and go into `OWN_RULES`.
     let sets = ids.rulesets.iter().filter(|(_, set)| set.enabled && !set.source_url.is_empty());
     let rule_files = sets.map(|(name, _)| downloaded(dirs, name));
     let mut settings = settings(ids, &dirs.current(), &dirs.state, rule_files.collect());
+    // The module `events` reads this socket. It needs the flow's packet counts to judge the source address, the raw
+    // rule for its action, and the statistics for the engine's status.
     settings["outputs"] = json!([{ "eve-log": {
         "enabled": "yes", "filetype": "unix_dgram", "filename": dirs.files.join(EVENT_SOCKET),
         "types": [
@@ -91,10 +99,12 @@ fn plan(config: &Configuration, site: &Site, dirs: &Dirs) -> Option<Plan> {
         ],
     } }]);
     settings["stats"] = json!({ "enabled": "yes", "interval": 2, "decoder-events": "no" });
+    // `suricatasc` requests a reload of the rules over this socket.
     settings["unix-command"] =
         json!({ "enabled": "yes", "filename": dirs.state.join(COMMAND_SOCKET) });
     let main = as_yaml(&settings);
-    // The comment changes with each download, which makes the manager reload the rules.
+    // `site.rulesets` has the time of each download. The downloaded files are not part of the plan, so this comment
+    // line is what changes with a download and makes the manager reload the rules.
     let own = format!("# {:?}\n{}", site.rulesets, own_rules(ids));
     Some(Plan {
         files: BTreeMap::from([
@@ -122,12 +132,13 @@ fn as_yaml(settings: &Value) -> String {
     ["%YAML 1.1\n---\n".to_owned(), nflog].into_iter().chain(others).collect()
 }
 
-/// Returns the settings that the service and its check have in common.
+/// Returns the settings that the service and its check have in common. `files` holds the generated files, Suricata
+/// writes to `state`, and `rule_files` are the downloaded rule sets.
 fn settings(ids: &IdsConfig, files: &Path, state: &Path, mut rule_files: Vec<PathBuf>) -> Value {
     rule_files.insert(0, files.join(OWN_RULES));
     let home: Vec<String> = ids.inspected().iter().map(ToString::to_string).collect();
     let mut addresses = json!({ "HOME_NET": format!("[{}]", home.join(",")), "EXTERNAL_NET": "!$HOME_NET", "AIM_SERVERS": "$EXTERNAL_NET" });
-    // Public rule sets use these variables.
+    // Public rule sets use these variables and the port variables below, so they must be defined.
     for kind in ["HTTP", "SMTP", "SQL", "DNS", "TELNET", "DC"] {
         addresses[format!("{kind}_SERVERS")] = json!("$HOME_NET");
     }
@@ -193,6 +204,7 @@ fn thresholds(ids: &IdsConfig) -> String {
 async fn check(program: &Path, text: &str, dir: &Path) -> Result<(), CheckError> {
     let ids: IdsConfig = serde_json::from_str(text)?;
     let rules = own_rules(&ids);
+    // Only the operator's own rules are tested, so without any Suricata need not be started.
     if rules.is_empty() {
         return Ok(());
     }

@@ -152,6 +152,7 @@ fn dynamic_settings(proxy: &ProxyConfig, site: &Site) -> Value {
             [protocol, "routers"],
             routers.map(|(name, one)| (name.clone(), router(proxy, protocol, one))).collect(),
         );
+        // Traefik expects the settings of a service or middleware under a key that names its type.
         let services = services.iter().filter(|(_, one)| one.enabled);
         let services =
             services.map(|(name, one)| (name.clone(), json!({ &one.service_type: one.config })));
@@ -174,7 +175,8 @@ fn dynamic_settings(proxy: &ProxyConfig, site: &Site) -> Value {
         ["tls", "options"],
         proxy.tls_options.iter().map(|(name, one)| (name.clone(), json!(one.config))).collect(),
     );
-    // Traefik takes PEM text in place of a path.
+    // A certificate is either one that the cluster obtains by ACME, or a pair of files. The former is left out until it
+    // has been issued, and is then given as PEM text, which Traefik takes in place of a path.
     let certificates = proxy.tls_certs.values().filter_map(|one| match &one.acme {
         Some(name) => site.certificates.get(name).map(
             |issued| json!({ "certFile": issued.chain_pem, "keyFile": issued.key_pem.expose() }),
@@ -182,6 +184,7 @@ fn dynamic_settings(proxy: &ProxyConfig, site: &Site) -> Value {
         None => Some(json!({ "certFile": one.cert_file, "keyFile": one.key_file })),
     });
     let certificates: Vec<_> = certificates.collect();
+    // Traefik refuses an empty section.
     if !certificates.is_empty() {
         all["tls"]["certificates"] = certificates.into();
     }

@@ -104,7 +104,8 @@ fn listen(dns: &DnsConfig, site: &Site) -> String {
     lines.join("\n") + "\n"
 }
 
-/// Generates the rest of unbound.conf(5).
+/// Generates the settings of unbound.conf(5) that a reload can change. The text continues the `server` clause of
+/// [`listen`]. `dynamic_zone` is the zone in which dynamic DNS registers subscribers' host names, or empty.
 fn text(dns: &DnsConfig, dynamic_zone: &str, site: &Site, dirs: &Dirs) -> String {
     let state = dirs.state.display();
     let mut lines = vec![
@@ -114,6 +115,7 @@ fn text(dns: &DnsConfig, dynamic_zone: &str, site: &Site, dirs: &Dirs) -> String
         "  log-time-ascii: yes".to_owned(),
         "  hide-identity: yes".to_owned(),
         "  hide-version: yes".to_owned(),
+        // `parse_statistics` needs the counts by response code, and totals since the start.
         "  extended-statistics: yes".to_owned(),
         "  statistics-cumulative: yes".to_owned(),
         "  serve-expired: yes".to_owned(),
@@ -138,24 +140,28 @@ fn text(dns: &DnsConfig, dynamic_zone: &str, site: &Site, dirs: &Dirs) -> String
     }
     if dns.rebind_protection {
         lines.extend(PRIVATE.iter().map(|net| format!("  private-address: {net}")));
-        // These domains may resolve to private addresses all the same.
+        // These domains may resolve to private addresses all the same: the operator's exceptions, the domains that are
+        // never to be blocked, and the zone of the subscribers, whose addresses may be private.
         let exempt = dns
             .rebind_exceptions
             .iter()
             .chain(dns.whitelist.keys())
             .map(String::as_str)
             .chain([dynamic_zone]);
+        // An empty name would become the root domain, and exempt every name.
         let exempt = exempt.map(|name| name.trim_end_matches('.')).filter(|name| !name.is_empty());
         lines.extend(exempt.map(|name| format!("  private-domain: \"{name}.\"")));
     }
     lines.extend(allowed(dns, site));
 
-    // Exempt local names from blocked parent domains.
+    // A blocklist blocks a domain with a local zone, and the most specific zone applies. So a zone of its own exempts a
+    // local name from a blocked parent domain. Aliases get their zones in `records`.
     let ours: BTreeSet<String> = hosts(dns).map(DnsHostConfig::full_name).collect();
     lines.extend(ours.iter().map(|name| format!("  local-zone: \"{name}.\" transparent")));
     lines
         .extend(dns.hosts.values().filter(|host| host.enabled).flat_map(|host| records(dns, host)));
 
+    // `unbound-control` reloads Unbound and reads its statistics. It uses a Unix socket, which needs no certificates.
     lines.extend([
         "remote-control:".to_owned(),
         "  control-enable: yes".to_owned(),
@@ -206,12 +212,14 @@ fn records(dns: &DnsConfig, host: &DnsHostConfig) -> Vec<String> {
                 let kind = match other.record_type {
                     DnsRecordType::A => "A",
                     DnsRecordType::Aaaa => "AAAA",
+                    // An alias of an alias is not followed here, and becomes a CNAME record below.
                     DnsRecordType::Mx | DnsRecordType::Cname => continue,
                 };
                 if other.enabled && other.full_name().eq_ignore_ascii_case(value) {
                     addresses.push(data(&format!("{kind} {}", other.value)));
                 }
             }
+            // The target is a local host. The zone exempts the alias from a blocked parent domain.
             if !addresses.is_empty() {
                 return [vec![format!("  local-zone: \"{name}.\" transparent")], addresses]
                     .concat();

@@ -182,13 +182,18 @@ pub(crate) async fn fill(firewall: &mut Firewall, file: &str) {
 }
 
 /// Requests a kernel resync when the database file changes. Runs until the store stops.
+///
+/// The kernel's firewall has a copy of each country's networks. A resync installs the rules again, and [`fill`] then
+/// takes the networks from the cache.
 pub(crate) async fn watch(store: Store, resync: Resync) {
+    // The result of the previous poll.
     let mut seen: Option<CacheEntry> = None;
     while store.status().has_changed().is_ok() {
         clock::until(Some(clock::now() + POLL_INTERVAL)).await;
         let running = running(&store.state());
         let file = running.config.firewall.countries_file();
-        // The cache has the file only if rules or a commit have needed it. Files that are not configured are dropped.
+        // The cache has the file only if rules or a commit of the configuration have needed it. Otherwise it is not
+        // loaded, since it is large and need not exist. Files that are no longer configured are dropped.
         let is_used = {
             let mut cache = cache();
             cache.retain(|path, _| path == file);
@@ -200,7 +205,8 @@ pub(crate) async fn watch(store: Store, resync: Resync) {
 
         let now = refresh(file).await;
         let before = seen.take().unwrap_or_default();
-        // A commit may have loaded the file although no running rule names a country.
+        // A commit may have loaded the file although no running rule names a country. The kernel then has nothing to
+        // update, and an unreadable file does no harm.
         let is_referenced =
             running.config.firewall.plan().is_ok_and(|all| !all.countries().is_empty());
         if is_referenced {
@@ -217,6 +223,7 @@ pub(crate) async fn watch(store: Store, resync: Resync) {
                         file, why, "GeoIP rules {fallback} on this node"
                     );
                 }
+                // A file can become readable without a new version, for example when its permissions change.
                 None if now.version != before.version || before.error.is_some() => {
                     info!(file, "GeoIP database reloaded");
                     resync.request(RESYNC_TIMEOUT).await;

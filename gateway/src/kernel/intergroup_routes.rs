@@ -3,6 +3,10 @@
 //! Every data node has routes to all subscribers so that it can take over immediately, but the fence blocks them on a
 //! standby. Packets from access ports therefore first consult a table that routes through the core: to the other group's
 //! virtual address on a shared segment, and to a router on a routed core.
+//!
+//! A *group* is the unit of failover, and its *owner* is its active node. The *fence* is the gate in a node's kernel
+//! that lets only the owner forward for the group. The *core* is the network towards the Internet: either one Ethernet
+//! segment that the nodes share, or routed links.
 
 use context::announced::Announced;
 use context::settings::{RUNNING, settings};
@@ -24,9 +28,11 @@ const SETTLE_DELAY: Duration = Duration::from_millis(50);
 
 /// Runs until the store stops.
 pub async fn run(context: NodeContext) {
+    // A node that only votes, or is simulated, has no routes to keep.
     let Some(plane) = context.config.dataplane.as_ref().filter(|plane| !plane.simulated) else {
         return;
     };
+    // Several access ports may share an interface, which needs its policy rule only once.
     let access: BTreeSet<String> = plane.access.iter().map(|port| port.interface.clone()).collect();
     let access = Vec::from_iter(access);
     let routes = match StaticRoutes::open_intergroup() {
@@ -36,12 +42,15 @@ pub async fn run(context: NodeContext) {
             return;
         }
     };
+    // The previous round's problem, so that a lasting one is logged once.
     let mut logged = None;
+    // Without the monitor or the link events, the periodic round still repairs the routes.
     let mut monitor = Monitor::open().ok();
     let is_routed = plane.core.is_routed();
     // On a routed core the next hops depend on which links are up.
     let mut links = if is_routed { LinkEvents::open().ok() } else { None };
-    // The groups that the kernel's routes may lead away.
+    // The groups whose networks the kernel may be routing to another node. After a failed round, it keeps the old
+    // groups as well as the new.
     let mut routed_away = BTreeSet::new();
     while context.store.status().has_changed().is_ok() {
         let state = context.store.state();
@@ -54,8 +63,10 @@ pub async fn run(context: NodeContext) {
             groups.filter(|group| is_remote(&state, context.me, *group)).collect();
 
         let installed = async {
-            // The fence of a group that is leaving may still be open. So the data plane learns of the group before the
-            // routes change, and forgets a group that has come back only afterwards.
+            // While a group in `routed_away` is active here, the data plane drops its subscribers' packets for each
+            // other, because those would leave through the core and be translated by CGNAT. The fence of a group that
+            // is leaving may still be open. So the data plane learns of the group before the routes change, and forgets
+            // a group that has come back only afterwards.
             routed_away.extend(&remote_groups);
             set_remote_groups(&context, &routed_away)?;
             let desired = desired(&state, context.me, remote);
@@ -71,7 +82,8 @@ pub async fn run(context: NodeContext) {
         }
         logged = why;
 
-        // Wait for a change of the replicated state, or for a reason to suspect the kernel's routes.
+        // Wait for a change of the replicated state, or for a reason to suspect the kernel's routes. If the changes
+        // since `state` are no longer available, start again with the current state.
         let Ok(mut feed) = context.store.changes(state.applied()) else { continue };
         let changed =
             async { while feed.next().await.is_ok_and(|batch| !affects_routes(&batch)) {} };
@@ -177,8 +189,9 @@ fn on_shared_segment(state: &State, me: NodeId, core: &str) -> NextHops {
         .collect()
 }
 
-/// Routes the networks of remotely owned groups to the router that leads to their active node, or for IPv6 to the
-/// default router. A node that is active for no group needs none.
+/// Routes the networks of remotely owned groups to the router that leads to their active node. For IPv6 it is the
+/// default router, because the nodes of a routed core need only an IPv4 address to reach each other. A node that is
+/// active for no group has no subscribers' packets to route.
 async fn on_routed_core(state: &State, context: &NodeContext) -> NextHops {
     /// An address of the documentation range, which only a default route reaches.
     const ANYWHERE6: IpAddr = IpAddr::V6(std::net::Ipv6Addr::new(0x3fff, 0, 0, 0, 0, 0, 0, 1));
@@ -188,7 +201,10 @@ async fn on_routed_core(state: &State, context: &NodeContext) -> NextHops {
     }
 
     let announced = Announced::of(state, context);
+    // The members' addresses besides their cluster addresses. On a routed core, these are their loopback addresses.
     let addresses = context.lease.paths().addresses.borrow().clone();
+    // A group's networks are those announced to the routers, those behind its subscribers, and the addresses of its
+    // sessions outside the pools.
     let networks = announced
         .networks(&settings(state))
         .into_iter()
@@ -199,15 +215,18 @@ async fn on_routed_core(state: &State, context: &NodeContext) -> NextHops {
         let state = state.clone();
         match context::settings::scan(move || outside_pools(&state)).await {
             Ok(outside) => networks.extend(outside),
+            // The other networks still get their routes, and the next round scans again.
             Err(error) => warn!(%error, "cannot list the sessions' networks outside the pools"),
         }
     }
 
     for group in state.groups().filter(|group| is_remote(state, context.me, group.id)) {
+        // `peer` is the owner's IPv4 address, or else that of another data node. It is `None` while this node has
+        // learned no such address, or if none is configured. The group then gets no IPv4 routes in this round.
         let peer = super::routed_core::peer(group, state, context.me, &addresses).map(IpAddr::V4);
         for to in peer.into_iter().chain([ANYWHERE6]) {
             let Some(route) = host::route_to(to).await else { continue };
-            // A route without a gateway means that the other node is on a link of this node.
+            // A route to `peer` without a gateway means that the other node is on a link of this node.
             let next_hop = (route.gateway.unwrap_or(to), route.interface);
             let own = networks.iter().filter(|(network, of)| {
                 *of == group.id && network.addr().is_ipv4() == to.is_ipv4()

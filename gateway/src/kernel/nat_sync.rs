@@ -4,6 +4,9 @@
 //! The eBPF programs report new and changed entries. These bypass the Raft log, are sent within milliseconds and are
 //! installed in the peers' kernels on arrival. A peer that missed updates or has just started gets a full sync, page by
 //! page.
+//!
+//! A *group* is the unit of failover. A node forwards for a group only while the group's *fence*, a gate in its kernel,
+//! is open. An *incarnation* identifies one run of a peer's daemon.
 
 pub mod exhaustion;
 pub mod flow_limit;
@@ -146,7 +149,9 @@ impl NatSync {
         to: NodeId,
         peer: Arc<Peer>,
     ) {
+        // The incarnation of the peer that has had a complete full sync.
         let mut synced_incarnation = None;
+        // If the node was removed and added again, it has a new `Peer` with a sender of its own, and this one ends.
         while self.is_current(to, &peer) {
             let pending = lock(&peer.queue).take();
             let part = match &pending {
@@ -166,6 +171,7 @@ impl NatSync {
                         clock::until(Some(clock::now() + RETRY_DELAY)).await;
                     }
                 }
+                // Only an empty queue waits. After a batch, more may be queued.
                 Ok(_) if pending == Pending::Nothing => {
                     let _ = tokio::time::timeout(KEEPALIVE_INTERVAL, peer.wakeup.notified()).await;
                 }
@@ -180,7 +186,7 @@ impl NatSync {
     }
 
     /// Sends all mappings of this node's active groups, interleaved with new updates. Returns whether all were
-    /// delivered.
+    /// delivered. If not, the caller schedules another full sync, which also replaces any update that was lost here.
     async fn full_sync(
         &self,
         context: &NodeContext,
@@ -188,9 +194,12 @@ impl NatSync {
         to: NodeId,
         peer: &Arc<Peer>,
     ) -> bool {
+        // `open` has the groups whose fence is open here. For any other group, this node has only copies of the active
+        // node's entries.
         let groups: Vec<GroupId> = context.lease.status().borrow().open.keys().copied().collect();
         let mut count = 0;
         for group in groups {
+            // The start of the next page, or `None` after the last.
             let mut at = Some(SyncCursor::default());
             while let Some(from) = at {
                 let mut page = match plane.sync_entries(group, from) {
@@ -203,6 +212,7 @@ impl NatSync {
                         return false;
                     }
                 };
+                // Short-lived entries, such as half-open connections and DNS queries, are not worth replicating.
                 page.retain(SyncEntry::needs_replication);
                 if !page.is_empty() && send(context, to, &page).await.is_err() {
                     return false;

@@ -1,4 +1,12 @@
 //! Programs the replicated state into the kernel, on the active node and on every standby.
+//!
+//! The *programmer* is the task that does so. A *resync* installs the whole state, and an *audit* compares the kernel's
+//! sessions and bans with the state and repairs the differences. A *revision* is the index of a Raft log entry. A
+//! *fault* makes this node ineligible to take over a *group*, the unit of failover.
+//!
+//! An *alias* is a named set of addresses in the firewall rules, and may have subscribers as members. The *walled
+//! garden* is the few destinations that a restricted subscriber can reach. A *shared limit* is a rate limit for several
+//! sessions together.
 
 mod alias_members;
 mod plane;
@@ -88,7 +96,7 @@ pub struct Programmer<P = Dataplane> {
 }
 
 impl<P: Plane> Programmer<P> {
-    /// Runs until the store stops.
+    /// Runs until the store stops. Each pass of the loop is one resync, followed by the changes after it.
     pub async fn run(self) {
         let raft = self.store.status();
         let mut refusals = 0;
@@ -97,6 +105,7 @@ impl<P: Plane> Programmer<P> {
         // The firewall's state outlives a resync, which must still find the sessions whose filters have changed.
         let mut firewall = InstalledFirewall::default();
         while raft.has_changed().is_ok() {
+            // The sequence number of the newest request for a resync.
             let requested = self.resync.requested();
             // After a request or an error the kernel may differ from what was installed, so the groups are rewritten.
             if requested != last_request {
@@ -112,7 +121,8 @@ impl<P: Plane> Programmer<P> {
             let pause = match followed {
                 Ok(()) => RESYNC_DELAY,
                 Err(error) if is_interface_error(&error) => {
-                    // The link monitor raises the fault, and requests a resync when the interface is back.
+                    // This is no refusal by the kernel, so it is not counted. The link monitor raises the fault, and
+                    // requests a resync when the interface is back.
                     warn!(%error, "the kernel is not programmed");
                     INTERFACE_RETRY_DELAY
                 }
@@ -151,7 +161,9 @@ impl<P: Plane> Programmer<P> {
         }
     }
 
-    /// Runs a full resync, then follows the change feed until an error or a gap.
+    /// Runs a full resync, then follows the change feed. Returns `Ok` when another resync is needed: after a request, a
+    /// gap in the feed, or when an audit cannot be done in place. `requested` is the request that this resync
+    /// satisfies.
     async fn follow(
         &self,
         requested: u64,
@@ -160,14 +172,18 @@ impl<P: Plane> Programmer<P> {
         installed: &mut InstalledGroups,
     ) -> Result<(), DataplaneError> {
         let state = self.store.state();
+        // The limits, rules and groups come first, so that they apply to a session's first packet. The audit then
+        // installs the sessions.
         let mut limits = InstalledLimits::install(&*self.dataplane, &state)?;
         self.update_firewall(&state, firewall, &limits).await?;
         self.set_groups(&state, installed).await?;
         let mut audit_by = self.audit(&state, &limits).await?;
         self.resync.complete(requested);
+        // Takeovers and the replies to new subscribers wait for `programmed` to reach their revision.
         self.programmed.send_replace(state.applied());
         self.on_success(refusals);
 
+        // The changes since `state` may have been compacted during the resync.
         let Ok(mut feed) = self.store.changes(state.applied()) else { return Ok(()) };
         // Holding the snapshot would keep old versions of all sessions in memory.
         drop(state);
@@ -176,6 +192,7 @@ impl<P: Plane> Programmer<P> {
         loop {
             let first = tokio::select! {
                 batch = feed.next() => batch,
+                // A schedule switches a rule on or off. `None` waits forever.
                 () = clock::until(firewall.until) => {
                     self.update_firewall(&self.store.state(), firewall, &limits).await?;
                     continue;
@@ -203,12 +220,14 @@ impl<P: Plane> Programmer<P> {
             while batches.len() < BATCHES_MAX {
                 match feed.next().now_or_never() {
                     Some(Ok(batch)) => batches.push(batch),
+                    // The feed has a gap. The resync covers the batches collected so far.
                     Some(Err(_)) => return Ok(()),
                     None => break,
                 }
             }
             self.apply_with_rules(&batches, firewall, installed, &mut limits).await?;
 
+            // After a takeover this kernel carries the group's traffic, so any difference should be found soon.
             let me = self.store.status().borrow().node;
             let has_taken_over = batches
                 .iter()
@@ -286,10 +305,12 @@ impl<P: Plane> Programmer<P> {
         Ok(())
     }
 
-    /// Installs the currently active firewall rules and opens the node's service ports to subscribers.
+    /// Installs the currently active firewall rules and opens the node's service ports to subscribers. Unreadable rules
+    /// are no error, because a retry would not help. They raise a fault instead.
     async fn set_firewall(&self, state: &State) -> Result<InstalledFirewall, DataplaneError> {
         let config = &running(state).config;
         let [allowed, dns_servers] = config.walled_garden.networks();
+        // The NAS address, which RADIUS requests can be sent from, is IPv4, so only IPv4 servers matter.
         let servers = config
             .radius
             .hosts()
@@ -321,7 +342,8 @@ impl<P: Plane> Programmer<P> {
         let mut firewall = match wanted_firewall(state) {
             Ok(firewall) => firewall,
             Err(error) => {
-                // The kernel's rules are outdated, or absent after a reboot.
+                // A newer build may have written the rules. The kernel's rules stay outdated, or absent after a reboot,
+                // so this node would forward traffic that should be blocked. The fault keeps it from forwarding.
                 let why = "this build cannot read the firewall rules: upgrade this node";
                 if self.eligibility.set(Fault::Firewall, Some(why.to_owned())) {
                     error!(
@@ -340,6 +362,7 @@ impl<P: Plane> Programmer<P> {
         let now = self.store.now();
         let timezone = &config.system.timezone;
         let local_time = zone::local(timezone, now);
+        // `cluster_access` has the members' addresses and ports, which no rule may block.
         self.dataplane.set_firewall(&firewall, &cluster_access(state), local_time).await?;
         self.eligibility.set(Fault::Firewall, None);
 
@@ -347,7 +370,8 @@ impl<P: Plane> Programmer<P> {
         let next = schedules.filter_map(|schedule| schedule.next_change(local_time)).min();
         let Some(next) = next else { return Ok(InstalledFirewall { until: None, members }) };
         let mut wait_ms = next.0.saturating_sub(local_time.0);
-        // Local time jumps when daylight saving time begins or ends, which happens on a quarter hour.
+        // Local time jumps when daylight saving time begins or ends, which would make the wait wrong. That happens on a
+        // quarter hour, so the wait ends at the next one. An empty time zone is UTC, which never jumps.
         if !timezone.is_empty() {
             wait_ms = wait_ms.min(QUARTER_MS - now.0 % QUARTER_MS);
         }
@@ -374,7 +398,8 @@ impl<P: Plane> Programmer<P> {
                     sessions.push(limits.change(s));
                 }
                 Change::SessionDown { session, .. } => {
-                    // The counters disappear with the kernel's entry, and accounting needs their final values.
+                    // The counters disappear with the kernel's entry, and accounting needs their final values. `true`
+                    // marks them as read from this kernel at the removal.
                     let total = self.dataplane.counters(session.id).unwrap_or_default();
                     self.last.record(session.id, total, true);
                     sessions.push(SessionChange::Remove(SessionEntry::from(session.as_ref())));
@@ -383,6 +408,8 @@ impl<P: Plane> Programmer<P> {
                     settings = true
                 }
                 Change::BanChanged(_) => bans = true,
+                // A standby is programmed like the active node, so a new owner changes nothing here. The caller handles
+                // the changes that affect the firewall.
                 Change::OwnerChanged { .. }
                 | Change::NodeChanged(_)
                 | Change::SubscriberChanged(_)
@@ -399,12 +426,14 @@ impl<P: Plane> Programmer<P> {
         if !sessions.is_empty() {
             self.dataplane.apply(&sessions).await?;
         }
+        // The shared limits are part of the configuration.
         if batches.iter().flat_map(|b| &b.changes).any(is_commit) {
             limits.update(&*self.dataplane, &self.store.state(), last.revision).await?;
         }
         if bans {
             self.set_bans(&self.store.state())?;
         }
+        // This comes last, because takeovers and the replies to new subscribers wait for it.
         self.programmed.send_replace(last.revision);
         Ok(())
     }

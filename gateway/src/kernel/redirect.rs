@@ -1,5 +1,7 @@
 //! The walled garden's HTTP server. The kernel sends it restricted subscribers' connections to port 80, and it answers
 //! every request with a redirect to `walled_garden.url`.
+//!
+//! A *restricted* subscriber can reach only a few destinations, which are called the walled garden.
 
 use context::settings::running;
 use raft_store::Store;
@@ -53,12 +55,16 @@ impl RedirectServer {
     }
 }
 
-/// Accepts connections, within the limits in total and for each host.
+/// Accepts connections, within the limits in total and for each host. The total bounds the descriptors that subscribers
+/// can take from the daemon, and the limit for each host keeps one subscriber from taking them all.
 async fn serve(listener: TcpListener, store: Store) {
     let mut tasks = JoinSet::new();
+    // The number of open connections by IPv4 address or IPv6 /64. A host without any has no entry, so the map is
+    // bounded.
     let mut open = BTreeMap::<u128, usize>::new();
     loop {
         tokio::select! {
+            // At the limit, new connections wait in the listener's backlog.
             accepted = listener.accept(), if tasks.len() < CONNECTIONS_MAX => {
                 let Ok((stream, from)) = accepted else {
                     tokio::time::sleep(ACCEPT_RETRY_DELAY).await;

@@ -39,7 +39,9 @@ pub async fn run(plane: Arc<Dataplane>, drift: watch::Sender<u64>) {
     }
 }
 
-/// Restores the deleted objects. Returns the backoff to apply, if any.
+/// Restores the deleted objects, and retries until the kernel accepts them. Returns how long to pause before the next
+/// repair, if at all. Without that pause, this daemon and a program that keeps deleting would undo each other's work in
+/// a tight loop.
 async fn repair(
     plane: &Dataplane,
     deleted: &ExternalChanges,
@@ -62,7 +64,8 @@ async fn repair(
     };
 
     let total = count(&repaired.total());
-    // A deletion after which nothing had to be restored does not count towards the backoff.
+    // If nothing had to be restored, the data plane did not need the deleted object, or has it again already. That does
+    // not count towards the backoff.
     if total == 0 {
         return None;
     }
@@ -70,6 +73,7 @@ async fn repair(
     let routes = count(&repaired.routes);
     let rules = count(&repaired.rules);
     let queues = count(&repaired.queues);
+    // The program that deleted the objects, if it could be identified.
     let by = deleted.by.as_deref().unwrap_or("unknown");
     warn!(
         event = "TANDEM-TAKEN",

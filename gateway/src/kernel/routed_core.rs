@@ -1,5 +1,10 @@
 //! Keeps the data plane's view of a routed core current: which networks belong to which group, and where to relay
 //! their packets while this node is not active.
+//!
+//! On a *routed core*, the nodes reach the Internet over routed links instead of a shared segment. A *group* is the
+//! unit of failover. The routers need time to follow a failover, so a node that is not active *relays* the group's
+//! packets to the active node in a tunnel. The *programmer* is the task that writes groups and sessions into the
+//! kernel.
 
 use context::announced::Announced;
 use context::settings::{replaced, running, version};
@@ -86,13 +91,16 @@ pub(crate) async fn run(context: NodeContext) {
     if !is_routed {
         return;
     }
+    // Both are absent on a node that only votes, or whose data plane failed to open.
     let Some(plane) = context.dataplane.clone() else { return };
     let Some(mut programmed) = context.programmed.clone() else { return };
 
     let mut lease = context.lease.status();
     let mut links = LinkEvents::open().ok();
+    // What the kernel is known to have. `None` makes the next round program it.
     let mut installed = None;
     let mut repair_at = clock::now();
+    // The previous attempt's problem, so that a lasting one is logged once.
     let mut logged = None;
     loop {
         let state = context.store.state();
@@ -102,7 +110,9 @@ pub(crate) async fn run(context: NodeContext) {
         drop(state);
 
         if installed.as_ref() != Some(&wanted) || clock::now() >= repair_at {
-            // A new group needs its slot in the data plane first, which the programmer gives it.
+            // A new group needs its slot, its index in the data plane's maps, which the programmer gives it.
+            // `programmed` is the Raft log index that the programmer has reached. The wait is bounded, so that a stuck
+            // programmer does not hold up the other groups.
             let caught_up = async { programmed.wait_for(|at| *at >= applied).await.is_ok() };
             let is_current = tokio::time::timeout(CHECK_INTERVAL, caught_up).await == Ok(true);
             let problem =
@@ -123,6 +133,7 @@ pub(crate) async fn run(context: NodeContext) {
         }
         tokio::select! {
             committed = replaced(&context.store, seen) => if committed.is_err() { return },
+            // The lease status changes at a failover, when the relay may need another peer.
             changed = lease.changed() => if changed.is_err() { return },
             // The kernel deletes the routes of an interface that goes down.
             () = services::routing::interfaces::link_changed(&mut links) => installed = None,

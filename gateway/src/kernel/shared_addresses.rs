@@ -1,4 +1,8 @@
 //! The addresses that a group or CGNAT shares with the host, as on a single server with one public address.
+//!
+//! A *group* is the unit of failover, and its *core address* is its virtual address on the network towards the
+//! Internet. A pool's `nat.public` are the addresses to which CGNAT translates its subscribers, each with a block of
+//! ports up to `nat.last_port`.
 
 use config::firewall::NatType;
 use config::{Configuration, FieldError, RadiusConfig, RadiusSource, path};
@@ -130,12 +134,15 @@ impl<'a> Host<'a> {
             .collect()
     }
 
+    /// Returns the health problems of the running settings on this host. Settings that fitted when they were made can
+    /// stop fitting, because the host's addresses and ports change independently.
     fn problems(&self, state: &State) -> Vec<Problem> {
         let name = &self.config.name;
         let mut problems = Vec::new();
         for error in self.errors(state, &running(state).config) {
             let cause = format!("{} does not fit the addresses of {name}", error.path);
-            // CGNAT leaves the host its ports, so subscribers whose blocks are among them have no Internet.
+            // The host keeps its ephemeral ports even if `last_port` reaches into them. Subscribers whose port blocks
+            // are among them have no Internet, so this error is critical.
             let loses_ports = error.path.ends_with("last_port");
             let problem = HealthCheck::Forwarding.warning(cause, format!("It {}.", error.message));
             problems.push(problem.critical_if(loses_ports));
@@ -148,7 +155,8 @@ impl<'a> Host<'a> {
         }
         for pool in state.pools() {
             let (Some(nat), Some(group)) = (&pool.nat, state.group(pool.group)) else { continue };
-            // The group's core address is left to `immovable_groups`.
+            // If the shared address is the group's core address, the whole group cannot fail over, which
+            // `immovable_groups` reports.
             let mut addresses = self.ipv4().map(|(address, _)| address);
             if let Some(own) =
                 addresses.find(|own| nat.public.contains(*own) && *own != group.core_address)

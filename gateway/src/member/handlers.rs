@@ -55,6 +55,11 @@ impl Member {
         Ok(self.context.store.state())
     }
 
+    /// Handles a request from the node `from`, and returns the encoded response. The transport has authenticated the
+    /// sender, and [`register`] has refused all but `Rejoin` from a node that has lost its membership.
+    ///
+    /// Any node serves the API, so many requests ask for what only this node has, such as its counters, logs and kernel
+    /// state. Each request's type documents it.
     async fn handle(
         self: Arc<Self>,
         from: NodeId,
@@ -64,6 +69,7 @@ impl Member {
         let context = &self.context;
         let history = &self.line_history;
         match request {
+            // These need code of the management layer, which this crate cannot depend on, so a callback handles them.
             Request::DryRun(_)
             | Request::TryChanges(_)
             | Request::Interfaces
@@ -76,12 +82,15 @@ impl Member {
             | Request::AssignmentFiles
             | Request::AssignmentBytes(_)
             | Request::Assignments(_) => management(self, from, request).await.map_err(Management),
+            // Failover. A candidate is a node that could take over a group. A hold is a majority's advance consent that
+            // the active node may forward without a quorum.
             Request::Candidate(r) => respond(&r, &context.candidate(r.group, r.revision).await),
             Request::Failover(r) => respond(&r, &self.switch_for(from, &r).await?),
             Request::ReleaseHold(r) => respond(&r, &hold::give_up(context, &r).await?),
             Request::ExtendHold(r) => respond(&r, &self.extend_hold(&r).await?),
             Request::Hears(r) => respond(&r, &hold::unheard::hears(context, &r).await),
             Request::Digest(r) => respond(&r, &digest::respond(context, &r).await),
+            // A request without fields is passed as its marker type, from which `respond` takes the response type.
             Request::Status => respond(&request::Status, &context.status()),
             Request::Resync => respond(&request::Resync, &self.resync_kernel().await?),
             Request::ClusterCa => respond(&request::ClusterCa, &self.cluster_ca()?),
@@ -127,6 +136,7 @@ impl Member {
             Request::FlowExport => respond(&request::FlowExport, &self.flow_export.borrow()),
             Request::Routing => respond(&request::Routing, &self.services.routing()),
             Request::RestartService(r) => respond(&r, &self.services.restart(&r.name)),
+            // The response type depends on the query, so `handle_uplinks` encodes it.
             Request::Uplinks { about } => self.handle_uplinks(about).await,
         }
     }

@@ -1,4 +1,11 @@
 //! Tells the lease thread whether the other data nodes are silent, for `cluster.without_quorum = "continue"`.
+//!
+//! With that setting, an active node that has lost its quorum goes on forwarding while no other data node could take
+//! over. In turn, a node *announces* itself before a takeover: it says in its replies to port probes that it may take
+//! over, for long enough that the active node stops. A *standing* is what a node says of itself in a probe, and a
+//! *lease* as a unit of time is the duration of the quorum lease.
+//!
+//! A *planted* bug is one that tests switch on, to prove that they find it.
 
 use super::{POLL_INTERVAL, peers};
 use context::eligibility::Fault;
@@ -64,7 +71,8 @@ impl Continuation {
         began_at: Tick,
     ) {
         let now = clock::now();
-        // A node's silence counts only if it announces itself before a takeover, with the same lease duration.
+        // A node's silence counts only if it announces itself before a takeover, with the same lease duration. A node
+        // that does not announce itself reports a duration of 0.
         for (node, standing) in replies {
             if standing.lease_ms == own.lease_ms {
                 self.replied_at.insert(*node, now);
@@ -77,13 +85,17 @@ impl Continuation {
         let has_no_carrier = context.eligibility.has(Fault::Carrier);
         self.replied_at.retain(|node, at| {
             let is_recent = now < *at + UNHEARD_LEASES * self.timing.lease;
-            // If this node lost its links at the same time, the others are more likely running than not.
+            // If this node lost its carrier just when the replies stopped, the other node is more likely running than
+            // not. Forgetting that node keeps its silence from counting.
             let is_cut_off = has_no_carrier && now < *at + 2 * self.timing.lease;
             // A node that still votes but has stopped replying is running unheard, so its silence proves nothing.
+            // `silent` has the voters that no longer answer lease renewals either. Those are kept, however long ago
+            // they replied.
             !is_cut_off && (is_recent || lease.borrow().silent.contains_key(node))
         });
 
         // The others count as silent only if each of them could be heard, and none that may take over has replied.
+        // Otherwise two nodes could forward for the same group.
         let mut peers = peers(state, context.me).peekable();
         let is_complete =
             peers.peek().is_some() && peers.all(|node| self.replied_at.contains_key(&node.id));
@@ -94,6 +106,7 @@ impl Continuation {
         let is_present =
             !is_complete || (has_replied && !Bug::ContinuesWhileOthersReply.is_planted());
         let others = if is_present { Others::Present } else { Others::Silent };
+        // The lease thread opens a closed fence only after this node has announced itself for long enough.
         let is_announced = own.may_take_over;
         context.lease.on_probe_round(ProbeRound { began_at, ended_at: now, is_announced, others });
     }

@@ -1,4 +1,9 @@
 //! One probed port: its socket, its prober and the hosts that it asks.
+//!
+//! A *probe* is an authenticated Ethernet frame between data nodes, and carries the sender's *standing*, its takeover
+//! state. Lost probes do not show which end is at fault, so the port then sends *questions*: ARP or LCP echo requests
+//! to subscribers or to the core router. The `Prober` turns replies and answers into *evidence* about the port, once in
+//! each *round*. That evidence can move a *group*, the unit of failover, to another node.
 
 use super::doubts::Doubts;
 use super::questions::{self, Rotation};
@@ -171,7 +176,8 @@ impl Port {
         prober.was_confirmed().then_some(access.port)
     }
 
-    /// Starts or stops probing, as the cluster and the interface now are.
+    /// Starts or stops probing, as the cluster and the interface now are. Without `is_probing`, no other data node
+    /// exists, and the port only answers requests.
     pub(super) fn prepare(&mut self, context: &NodeContext, state: &State, is_probing: bool) {
         let access = self.group(state).zip(self.access.as_ref()).map(|(g, a)| (g.id, a.port));
         let endpoint = Endpoint { node: context.me, access };
@@ -186,9 +192,11 @@ impl Port {
             return;
         }
 
+        // Evidence from another group, or from before the other nodes came or went, no longer applies.
         let has_new_endpoint = self.prober.as_ref().is_none_or(|(known, _)| *known != endpoint);
         if has_new_endpoint || is_probing != self.is_probing {
-            // The key includes the cluster's ID, because a cluster that is restored from a backup has the same secret.
+            // The key includes the cluster's ID, because a cluster that is restored from a backup has the same secret,
+            // and its probes must not pass for this cluster's.
             let key = [&key[..], state.cluster_id().map_or(&[][..], |id| id.0.as_bytes())].concat();
             self.is_probing = is_probing;
             let config = Config { endpoint, key, nonce: rand::random() };
@@ -198,11 +206,14 @@ impl Port {
 
         self.mac = mac;
         let lease = context.lease.status();
+        // The groups for which this node forwards now.
         let open = &lease.borrow().open;
         self.is_active = match access {
             Some((group, _)) => open.contains_key(&group),
             None => !open.is_empty(),
         };
+        // An access link whose state is not known yet counts as up. The core port uses the node's carrier fault, which
+        // is also raised when no access interface has carrier.
         self.has_carrier = match self.access {
             Some(_) => context
                 .eligibility
@@ -214,7 +225,8 @@ impl Port {
         };
     }
 
-    /// Reads the frames that have arrived, and answers the requests. Returns the senders of the replies.
+    /// Reads the frames that have arrived, and answers the requests. `own` returns the standing to report to a node.
+    /// Returns the sender and standing of each reply.
     pub(super) fn receive(
         &mut self,
         own: impl Fn(NodeId) -> Standing,
@@ -238,6 +250,7 @@ impl Port {
             {
                 continue;
             }
+            // Without a prober the frames are still read, and discarded.
             let Some((_, prober)) = &mut self.prober else { continue };
 
             let now = clock::now();
@@ -254,6 +267,7 @@ impl Port {
             match prober.on_frame(&frame, self.mac, &own, now) {
                 Ok(Received::Request(reply)) => self.socket.send(&reply),
                 Ok(Received::Reply(node, standing)) => replies.push((node, standing)),
+                // A probe of this node itself says nothing about another node.
                 Ok(Received::Own) => {}
                 Err(error) => counters.add("access_drop", error.label()),
             }
@@ -282,9 +296,11 @@ impl Port {
 
     /// Judges the port, and sends the next probes and questions.
     pub(super) fn round(&mut self, context: &NodeContext, state: &State, standing: Standing) {
+        // There is no evidence while the port sends no probes.
         let Some(before) = self.evidence() else { return };
         let peer_count = possible_peers(state, context.me);
         let mut round = Round { mac: self.mac, standing, peers: peer_count, ..Round::default() };
+        // `prepare` leaves an access port without a group no prober, so `None` means the core port here.
         let questions = match self.group(state) {
             Some(group) => self.access_round(context, state, group, &mut round),
             None => self.core_round(context, &mut round),
@@ -310,6 +326,7 @@ impl Port {
         for frame in &actions.frames {
             self.socket.send(frame);
         }
+        // The prober decides when missing replies are a reason to ask the hosts.
         if actions.asks {
             for frame in &questions {
                 self.socket.send(frame);
@@ -328,6 +345,7 @@ impl Port {
                 interface, "the link is up, but nothing answers on it"
             );
         } else if before == Evidence::Silent && before != after && self.has_carrier {
+            // Losing the carrier also ends `Silent`, but is no recovery.
             info!(event = "TANDEM-PORT-ANSWERS", interface, "the port carries frames again");
         }
     }
@@ -355,8 +373,12 @@ impl Port {
             round.required.retain(|node| group.owner == Some(*node));
         }
 
+        // Whether the outer VLAN tag is an S-tag (802.1ad), as subscribers' frames or else a probe reply have shown,
+        // and as the operator has configured it. `None` means not known.
         let learned = sockets.learned_tpids.of(port).or(prober.s_tag());
         let configured = sockets.service_tags.get(&port).copied();
+        // A port may have thousands of VLANs, so each round takes the next few. `firsts` has one session of each, and
+        // `further` a few more sessions to ask.
         let (firsts, further) = access.rotation.next(state, group.id);
         round.vlans = firsts.iter().map(|session| session.attachment.vlans).collect();
         // A port without sessions is probed in its first configured VLAN, or untagged.
@@ -365,10 +387,12 @@ impl Port {
             round.vlans.push(Vlans { outer: outer.unwrap_or(0), inner: 0 });
         }
         round.s_tag = configured;
+        // When the kernel last heard a subscriber in an outer VLAN, or with `None` anywhere on the port.
         let heard_at = |outer| context.dataplane.as_ref()?.heard_at(port, outer);
         round.heard_at = heard_at(None);
 
-        // A standby must not send from the group's virtual MAC address.
+        // A standby must not send from the group's virtual MAC address, or the switches would send it the group's
+        // traffic. `None` selects that address.
         let own_mac = if self.is_active { None } else { Some(self.mac) };
         let ask = |session: &&Arc<model::Session>| {
             let is_qinq = session.attachment.vlans.has_service_tag();
@@ -377,10 +401,12 @@ impl Port {
             questions::to_subscriber(state, group, session, own_mac, s_tag)
         };
         let questions: Vec<_> = firsts.iter().chain(&further).filter_map(ask).collect();
-        // Not every host answers a stranger, which a standby is.
+        // A standby asks from its own MAC address, which not every host answers. So only the active node can conclude
+        // anything from missing answers.
         round.expects_answer = self.is_active && !questions.is_empty();
 
         // If no node replies in a VLAN, either end may lack it. An answer from a subscriber shows that this end has it.
+        // `vlans_to_ask` also counts the rounds without one, for the health check.
         let missing = prober.missing_vlans().map(|vlan| (vlan, heard_at(Some(vlan))));
         for vlan in access.doubts.vlans_to_ask(missing, clock::now()) {
             let sessions = questions::in_vlan(state, group.id, port, vlan).take(QUESTIONS_PER_VLAN);
@@ -389,7 +415,9 @@ impl Port {
             }
         }
 
-        // The nodes may hear each other although the access network behind their switch has failed.
+        // The nodes may hear each other although the access network behind their switch has failed. So the active node
+        // asks its subscribers if they have all been quiet. `asks_port` counts such rounds, and a count of 0
+        // subscribers resets it.
         let is_confirmed = self.is_active && prober.evidence() == Evidence::Confirmed;
         let subscribers = if is_confirmed { questions.len() } else { 0 };
         if access.doubts.asks_port(subscribers, round.heard_at, clock::now()) {

@@ -1,4 +1,7 @@
 //! The health problems that follow from the probes.
+//!
+//! Data nodes send each other probes on their access and core ports. These are independent of the *cluster paths*, the
+//! connections that carry Raft and the quorum lease. A node counts as *running* if it responds on a cluster path.
 
 use super::port::Port;
 use super::running_peers;
@@ -32,8 +35,11 @@ pub(super) fn of(context: &NodeContext, state: &State, ports: &[Port]) -> Vec<Pr
         }
     }
 
+    // `active_peers` are the nodes that said in their replies that they are active. If no cluster path reaches such a
+    // node, it would look dead although it may be forwarding.
     let heard = context.eligibility.findings().borrow().active_peers.clone();
     for id in heard.iter().filter(|node| !running.contains(node)) {
+        // A node that is no longer a member has no paths to repair.
         let Some(node) = state.node(*id) else { continue };
         let cause = format!(
             "{name} hears {} only on its ports: that node runs, and may be forwarding",

@@ -2,6 +2,9 @@
 //!
 //! The node hands the router packets between the network's first and last address, which must come back. Nothing leaves
 //! the site unless the route is missing.
+//!
+//! A *group* is the unit of failover. On a *shared* core, the router must send the group's networks to its virtual
+//! *core address*, whose virtual MAC address follows a failover. On a *routed* core, it learns them by BGP or OSPF.
 
 use config::Configuration;
 use config::firewall::{NatRuleConfig, NatType, RuleProtocol};
@@ -56,11 +59,12 @@ fn is_hidden(network: &IpNet, state: &State, config: &Configuration) -> bool {
         && state.pools().any(|pool| network.contains(&IpAddr::V4(pool.range.first)))
 }
 
-/// Returns the routes that the core router needs. Those of the groups that are active here are tested.
+/// Returns the routes that the core router needs for the groups that are active here, each with the result of its test.
 pub async fn check(context: &NodeContext) -> Vec<CoreRoute> {
     let state = context.store.state();
     let announced = Announced::of(&state, context);
     let settings = running(&state);
+    // The groups for which this node forwards. The probes of any other group would come back to another node.
     let open = context.lease.status().borrow().open.clone();
     let mut networks = announced.networks(&settings.config);
     let findings = context.eligibility.findings().borrow().clone();
@@ -69,6 +73,7 @@ pub async fn check(context: &NodeContext) -> Vec<CoreRoute> {
     });
     networks.retain(|network, _| !is_hidden(network, &state, &settings.config));
 
+    // The operator can forbid test packets. The routes are then listed as not tested.
     let is_enabled = context.config.dataplane.as_ref().is_some_and(|plane| plane.test_routes);
     // The port probes already report a router that does not answer.
     let has_router = findings.silent_core.is_none() && findings.has_router != Some(false);
@@ -86,6 +91,8 @@ pub async fn check(context: &NodeContext) -> Vec<CoreRoute> {
             IpNet::V4(_) => IpAddr::V4(group.core_address),
             IpNet::V6(_) => IpAddr::V6(group.link_local),
         };
+        // An entry means that the network was tested, and has the MAC address to which its probes came back, if they
+        // did.
         let return_path = match arrivals.get(network) {
             None => ReturnPath::NotTested,
             Some(None) => ReturnPath::Missing,
@@ -99,6 +106,7 @@ pub async fn check(context: &NodeContext) -> Vec<CoreRoute> {
             {
                 ReturnPath::Works
             }
+            // The route names this node instead of the group, so it works now but would not after a failover.
             Some(Some(_)) => ReturnPath::ToOneNode,
         };
         // On a routed core the next hop depends on which node is active, so none is named.
@@ -190,17 +198,20 @@ fn arrival(bytes: &[u8], token: &[u8]) -> Option<(IpAddr, MacAddr)> {
     (payload == token).then_some((to, frame.dst))
 }
 
-/// Probes the first and last address of each network, and returns the MAC address at which each probe came back. Networks
-/// without a known router are left out.
+/// Probes the first and last address of each network, and returns the MAC address at which each probe came back.
+/// Networks without a known router are left out. `None` means that a probe was lost in every attempt.
 async fn exchange(context: &NodeContext, networks: &[IpNet]) -> BTreeMap<IpAddr, Option<MacAddr>> {
     let mut sockets: BTreeMap<String, PacketSocket> = BTreeMap::new();
     for name in context.config.core().interfaces() {
+        // If an interface cannot be opened, the networks whose router is behind it are left out.
         if let Ok(socket) = PacketSocket::open_return_probes(name) {
             sockets.insert(name.to_owned(), socket);
         }
     }
+    // The interface and MAC address of the default router: first for IPv4, then for IPv6.
     let routers = join_all(super::routes::INTERNET.map(host::router_to)).await;
-    // The random part tells this exchange's probes from those of any other.
+    // By the magic, the data plane keeps the probes from the subscribers that have these addresses. The random part
+    // tells this exchange's probes from those of any other.
     let token = &[&RETURN_PROBE_MAGIC[..], &rand::random::<[u8; 12]>()].concat();
     let host_addresses = host::addresses();
 
@@ -231,7 +242,8 @@ async fn exchange(context: &NodeContext, networks: &[IpNet]) -> BTreeMap<IpAddr,
                 let _ = socket.send(frame);
             }
         }
-        // A probe may come back on another core interface than it left by.
+        // A probe may come back on another core interface than it left by. `select_all` needs at least one socket, and
+        // there is one whenever a probe is awaited.
         let receive = async {
             while arrivals.values().any(Option::is_none) {
                 let reads = sockets.values().map(|socket| {

@@ -1,5 +1,11 @@
 //! The access task of one group. While this node is active, it turns subscribers' control frames into replies and Raft
 //! proposals.
+//!
+//! A *group* is the unit of failover, and its *owner* is its active node. The *fence* is the gate in the kernel that
+//! lets the owner forward, and is open while a quorum confirms the owner. The *epoch* rises with each change of
+//! ownership. A proposal carries its epoch, so the Raft log refuses those of a former owner. The *engine* holds the
+//! PPP, L2TP, DHCP and IPv6 state machines and does no I/O. To *announce* the group is to send frames from its virtual
+//! MAC address, so that switches and routers learn where it is.
 
 mod arp;
 mod carrier;
@@ -250,7 +256,7 @@ async fn retire(engine: Engine) {
 }
 
 impl Access {
-    /// Starts the readers of all ports.
+    /// Starts the readers of all ports, and the group's tasks that also run on a standby.
     #[must_use]
     pub fn new(
         context: NodeContext,
@@ -261,18 +267,24 @@ impl Access {
         radius: Arc<Radius>,
     ) -> Self {
         let tags = &ports.learned_tpids;
+        // The readers mark each frame with the epoch in which it arrived. Otherwise a node that had stalled could act
+        // on an old frame, and end a session that the subscriber has since opened with another owner.
         let fence = Fence { lease: context.lease.status(), group };
         let intake =
             Intake::start(&ports.access, &ports.vlans, fence.clone(), tags, counters.clone());
 
-        // The core port has receive queues of its own, in which it is the only port.
+        // The core port has receive queues of its own, in which it is the only port, so its number is arbitrary. It has
+        // no VLANs to filter or tags to learn.
         let core = ports.core.iter().map(|core| (PortId(0), core.clone())).collect();
         let no_tags = LearnedTpids::default();
         let core_intake = Intake::start(&core, &BTreeMap::new(), fence, &no_tags, counters.clone());
 
         let proposer = Proposer::start(context.store.clone(), context.me, group);
+        // The first announcement after a takeover runs on the lease thread, so that it waits for no other work.
         let announcing =
             context.lease.spawn(announce_on_takeover(context.clone(), group, ports.clone()));
+        // This task passes the rate limits for control frames to the kernel. A vital task aborts the process if it
+        // panics.
         let policing = context::supervisor::spawn_vital(policing::run(
             context.clone(),
             group,
@@ -349,12 +361,16 @@ impl Access {
         }
     }
 
-    /// Runs one engine until the fence closes, the change feed fails, or new settings need another engine.
+    /// Runs one engine until the fence closes, the change feed fails, or new settings need another engine. The caller
+    /// starts another for as long as the fence is open.
     async fn serve(&mut self, mut epoch: Epoch) {
         let state = self.context.store.state();
         let Some(group) = state.group(self.group).cloned() else { return };
+        // The feed fails if the changes since `state` have been compacted. The next call starts from a newer state.
         let Ok(mut feed) = self.context.store.changes(state.applied()) else { return };
 
+        // If the group's address on the core is also this node's own, the kernel answers ARP for it and it is not
+        // announced. The announcer must be recreated when that changes.
         let owned_core_address = self.context.has_core_address(group.core_address);
         let mut announcer =
             Announcer::new(&group, &state, &core_addresses(&self.context, &group, &state));
@@ -367,7 +383,7 @@ impl Access {
         let mut engine = self.engine(&group, &state);
         // Holding the snapshot would keep old versions of all sessions in memory.
         drop(state);
-        // Discard sources recorded during an earlier epoch.
+        // The kernel records the senders of packets that belong to no session. Discard those of an earlier epoch.
         let _ = self.take_unknown();
         let mut poll_at = clock::now() + UNKNOWN_POLL;
         self.begin(epoch, &group.name, engine.pppoe_sessions());
@@ -380,7 +396,8 @@ impl Access {
         // handle its outcome, so no further frames of subscribers are read meanwhile.
         let mut restart_at = None;
         loop {
-            // New subscribers wait in their queues while the Raft log cannot keep up.
+            // New subscribers wait in their queues while the Raft log cannot keep up. New PPPoE subscribers also wait
+            // while the engine has too many links in setup.
             let log_has_room = self.proposer.load_percent() < BUSY_PERCENT;
             let accepted = AcceptedQueues {
                 dhcp: log_has_room,
@@ -398,6 +415,7 @@ impl Access {
                     }
                     let open = lease.borrow_and_update().open.get(&self.group).copied();
                     let Some(open_epoch) = open else { break };
+                    // The same node can get a new epoch. The engine continues, and its proposals carry that epoch.
                     epoch = open_epoch;
                 }
                 Some(outcome) = in_flight.next(), if !in_flight.is_empty() => self.settle(&mut engine, outcome, &mut in_flight),
@@ -406,6 +424,7 @@ impl Access {
                     Err(_) => break,
                 },
                 Ok(()) = moved.changed() => self.reannounce(&mut announcer, epoch, &group),
+                // The core has no new subscribers, so no queue of theirs is read.
                 () = self.core_intake.next(AcceptedQueues::default(), epoch, &mut received_from_core) => {
                     for ReceivedFrame { frame, .. } in received_from_core.drain(..) {
                         self.on_core_frame(&group, &frame);
@@ -437,6 +456,8 @@ impl Access {
             self.ports.announce(&announcer.step(now));
             self.execute(engine.take_output(), epoch, &mut in_flight);
 
+            // The next engine will not know the links that are still in setup. They are terminated, so that their hosts
+            // reconnect immediately.
             if let Some(at) = restart_at
                 && (in_flight.is_empty() || now >= at)
             {
@@ -602,7 +623,8 @@ impl Access {
                     self.tunnel_port.send(&datagram, to)
                 }
                 Output::Tunnel(TunnelOutput::Inject(frame)) => {
-                    // Any access port will do, so stop at the first that takes the frame.
+                    // This is an L2TP subscriber's IP packet that has reached the daemon, and is handed back to the
+                    // kernel to be forwarded. Any access port will do, so stop at the first that takes the frame.
                     let is_sent = self
                         .ports
                         .access
@@ -613,7 +635,11 @@ impl Access {
                     }
                 }
                 Output::Propose { pending, mut op } => {
+                    // A new answer from RADIUS may end a service, whose accounting needs the session's counters. The
+                    // engine does not have those.
                     self.radius.add_usage(&mut op);
+                    // `kernel_wait` holds back the outcome until the session is in the kernel, because the subscriber's
+                    // traffic follows the reply immediately.
                     in_flight.change(
                         pending,
                         self.proposer.propose(epoch, op),

@@ -63,24 +63,32 @@ fn short(text: &str) -> String {
 }
 
 impl AlertEvent {
+    /// Returns the alert to store. `at` is the cluster time in seconds.
     fn into_alert(self, state: &State, node: &str, at: u64) -> IdsAlert {
+        // Suricata sees a subscriber behind CGNAT with its private address, which is that of its session.
         let [sender, receiver] = [self.src_ip, self.dest_ip].map(|address| match address {
             IpAddr::V4(address) => state.session_by_address(address),
             IpAddr::V6(address) => state.session_by_ipv6(address),
         });
         let Signature { signature_id, signature, severity, rule } = self.alert;
         let own_action = RuleHeader::parse(&rule).map(|header| header.action).unwrap_or_default();
-        // A source outside may be spoofed, unless it has completed a TCP handshake.
+        // An alert with a verified source can get that address banned, so a forged source must not count as verified.
+        // The data plane checks a subscriber's source address. For any other source, the packet counts stand for a
+        // completed TCP handshake: SYN, ACK and one more packet to the server, and a reply.
         let is_established =
             self.proto == "TCP" && self.flow.pkts_toserver > 2 && self.flow.pkts_toclient > 0;
 
         IdsAlert {
+            // The ID is the key that the store generates. Readers fill it in.
             id: String::new(),
             at,
             node: node.to_owned(),
             signature_id,
             signature_msg: short(&signature),
+            // The API's severities run from 1 (critical) to 4 (information).
             severity: severity.clamp(1, 4),
+            // Suricata only sees copies of packets and drops nothing. The action decides whether the source is banned,
+            // and the operator's override comes before the rule's own.
             action: running(state)
                 .config
                 .ids
@@ -142,7 +150,7 @@ fn engine(stats: &Value, alerts_skipped: u64) -> IdsEngine {
     }
 }
 
-/// Receives events until the intrusion detection is disabled.
+/// Receives events until the intrusion detection is disabled or the store stops.
 async fn receive(context: &NodeContext, status: &watch::Sender<IdsEngine>) -> io::Result<()> {
     let store = &context.store;
     let node = &context.config.name;
@@ -152,11 +160,12 @@ async fn receive(context: &NodeContext, status: &watch::Sender<IdsEngine>) -> io
     // If an old socket cannot be removed, binding fails.
     let _ = std::fs::remove_file(&path);
     let socket = UnixDatagram::bind(&path)?;
-    // The directory admits only Suricata's group.
+    // Suricata runs as another user and must write to the socket. The directory admits only Suricata's group.
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o666))?;
 
     let mut batch = Batch::default();
     let mut buffer = vec![0; EVENT_BYTES_MAX];
+    // `has_changed` fails once the store has stopped.
     while store.status().has_changed().is_ok() && running(&store.state()).config.ids.enabled {
         let due = clock::now() + BATCH_INTERVAL;
         while clock::now() < due {
@@ -185,6 +194,7 @@ async fn receive(context: &NodeContext, status: &watch::Sender<IdsEngine>) -> io
             })
             .collect();
         let count = ops.len() as u64;
+        // A failed proposal is not retried. Its alerts count as skipped in the engine's status.
         if count > 0 && store.propose(Command::Documents(ops.into())).await.is_err() {
             batch.skipped += count;
         }

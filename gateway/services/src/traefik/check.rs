@@ -30,11 +30,14 @@ fn isolate(value: &mut Value) {
 
 /// Writes a variant of the settings that binds no configured port, contacts no other host, and responds at `probe`.
 fn write_files(mut proxy: ProxyConfig, dir: &Path, probe: SocketAddr) -> io::Result<()> {
+    // The real proxy may be running on the configured ports. With port 0, the kernel chooses free ones.
     for entry_point in proxy.entrypoints.values_mut() {
         entry_point.port = 0;
     }
     proxy.metrics_address = format!("{}:0", Ipv4Addr::LOCALHOST);
     proxy.access_log_enabled = false;
+    // These settings still have their health checks, for the unused copies below. The empty `Site` leaves out the
+    // certificates from ACME.
     let original = dynamic_settings(&proxy, &Site::default());
 
     // A failover service requires health checks, which `isolate` removes. A weighted service stands in for it.
@@ -49,6 +52,7 @@ fn write_files(mut proxy: ProxyConfig, dir: &Path, probe: SocketAddr) -> io::Res
 
     let mut main = static_settings(&proxy, Ipv4Addr::LOCALHOST, &dir.join(DYNAMIC), dir);
     let mut dynamic = dynamic_settings(&proxy, &Site::default());
+    // `first_error` parses this format.
     main["log"] = json!({ "level": "ERROR", "format": "json" });
     main["entryPoints"][PROBE]["address"] = json!(probe);
     dynamic["http"]["routers"][PROBE] =
@@ -56,7 +60,9 @@ fn write_files(mut proxy: ProxyConfig, dir: &Path, probe: SocketAddr) -> io::Res
     isolate(&mut main);
     isolate(&mut dynamic);
 
-    // Traefik parses an unused service, and so notices an unknown key in its health check, but does not start it.
+    // The health checks must be validated too, so each original service is added under a name that no router uses: no
+    // configured name starts with an underscore. Traefik parses an unused service, and so notices an unknown key in its
+    // health check, but does not start it.
     for protocol in ["http", "tcp"] {
         for (name, service) in original[protocol]["services"].as_object().into_iter().flatten() {
             dynamic[protocol]["services"][format!("_{name}")] = service.clone();

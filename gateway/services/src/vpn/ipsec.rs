@@ -2,6 +2,8 @@
 //!
 //! After a failover the new owner renegotiates with INITIAL_CONTACT, which makes each peer drop its old SAs (RFC 7296
 //! §2.4).
+//!
+//! The *owner* is the node that is active for the tunnels' redundancy group. On any other node, no tunnel is desired.
 
 use crate::charon_socket;
 use config::IpsecTunnelConfig;
@@ -224,13 +226,18 @@ async fn with_timeout<T>(
 }
 
 impl Ipsec {
-    /// Reconciles strongSwan with `desired`, including tunnels left by an earlier process.
+    /// Reconciles strongSwan with `desired`, including tunnels left by an earlier process. The caller repeats this
+    /// every few seconds, which retries whatever has failed.
     pub(crate) async fn set(&self, node: &str, desired: &TunnelMap) {
         let loaded = &mut *self.0.lock().await;
+        // A node without tunnels need not ask strongSwan in every round. `is_empty` starts as false, so the first round
+        // still unloads what an earlier process has left.
         if desired.is_empty() && loaded.is_empty {
             return;
         }
 
+        // All tunnels have the same local address, the VPN endpoint. strongSwan needs it on an interface, so it is put
+        // on loopback. `None` removes it from a node that has no tunnels.
         let own = desired.values().next().map(|(own, _)| *own);
         let result = with_timeout(async {
             dataplane::wireguard::set_endpoint_address(own).await?;
@@ -241,12 +248,13 @@ impl Ipsec {
                 charon => charon?,
             };
             charon.set(desired, &mut loaded.tunnels).await?;
-            // A tunnel that was just loaded starts by itself.
+            // A tunnel that was just loaded starts by itself, so missing tunnels are initiated only in a round without
+            // changes.
             if is_unchanged { charon.initiate_missing(desired).await } else { Ok(()) }
         });
         let problem = result.await.err().map(|error| error.to_string());
 
-        // Log a problem only when it differs from the previous result of a tunnel.
+        // Log a problem only if it is new for a tunnel of the previous round, since every round would repeat it.
         if let Some(why) = &problem
             && loaded.desired.values().any(|before| *before != problem)
         {

@@ -3,6 +3,9 @@
 //!
 //! Session keys are not replicated. After a failover, a WireGuard peer starts a new handshake after 15 s without a
 //! response.
+//!
+//! A *group* is the unit of failover, and its *owner* is its active node. The group's *fence* is the gate in a node's
+//! kernel that lets it forward. It is open only while a quorum confirms that the node is the owner.
 
 use crate::vpn::ipsec::{Ipsec, TunnelMap};
 use config::{TunnelConfig, VpnConfig};
@@ -152,6 +155,7 @@ impl Tunnels {
         let mut before = self.lock().clone();
         let names: Vec<_> = desired.iter().map(|device| device.name.as_str()).collect();
         let has_stale = before.keys().any(|name| !names.contains(&name.as_str()));
+        // `keep_only` runs `ip` to list the devices, so it is called only if there may be one to delete.
         if (is_first || has_stale)
             && let Err(error) = wireguard::keep_only(&names).await
         {
@@ -190,10 +194,12 @@ impl Tunnels {
 
     /// Follows configuration and ownership until the store stops.
     pub async fn run(self, context: NodeContext) {
+        // A simulated node must not configure the host.
         if !context.has_kernel() {
             return;
         }
         let mut lease = context.lease.status();
+        // The last round in which the fence was open.
         let mut open_at = None;
         let mut is_first = true;
         loop {
@@ -208,9 +214,12 @@ impl Tunnels {
             if was_open {
                 open_at = Some(clock::now());
             }
-            // The owner keeps its tunnels while its fence is closed only briefly.
+            // The owner keeps its tunnels while its fence is closed only briefly, because deleting them loses the
+            // session keys. `open_at` may be one interval older than the closing of the fence, so two intervals leave
+            // at least one. Once another node is the owner, the tunnels go at once.
             let is_in_grace = owner == Some(context.me)
                 && open_at.is_some_and(|at| clock::now() < at + RECONCILE_INTERVAL * 2);
+            // Without an address nothing is desired, so the two calls of `set` remove all tunnels.
             let endpoint_address = if was_open || is_in_grace { vpn.address } else { None };
 
             let mut sites = TunnelMap::new();
@@ -230,6 +239,8 @@ impl Tunnels {
             self.set(devices, is_first).await;
             is_first = false;
 
+            // Wait for a new configuration, for the fence to open or close, or for the next round. An error means that
+            // the store or the lease thread has stopped.
             tokio::select! {
                 committed = replaced(&context.store, seen) => if committed.is_err() { return },
                 is_alive = async { lease.wait_for(|now| is_fence_open(now, group) != was_open).await.is_ok() } => {

@@ -1,4 +1,13 @@
 //! DHCPv4 for IPoE subscribers: pool selection, RADIUS authorisation and committing leases to the Raft log.
+//!
+//! An IPoE client's lease is part of its *session*. A *kept lease* is a DHCP lease whose session has ended without the
+//! client knowing, so the client still uses its address. A *grant* holds the attributes of a RADIUS accept, and is
+//! `None` if RADIUS was not asked or did not answer. An *attachment* is a port, VLANs and a MAC address. A *routed*
+//! pool serves clients behind relay agents. `s_tag` says whether the client's outer VLAN tag is an S-tag, as the
+//! reply's must then be.
+//!
+//! `Wire` collects the frames to send and the proposals for the Raft log. With `Pending::Nothing`, no reply waits for a
+//! proposal's outcome.
 
 mod forcerenew;
 mod grants;
@@ -175,21 +184,24 @@ impl DhcpAccess {
         state: &State,
         now: Tick,
     ) {
+        // The operator has set `dhcp.stopped`. Existing leases run until they expire.
         if self.is_stopped {
             return self.counters.add("dhcp_drop", "stopped");
         }
 
         // Behind a relay agent the frame comes from the router, so `chaddr` identifies the client.
         let host = Attachment { mac: Origin::of(udp.payload).chaddr, ..from };
-        // A new lease could not be committed without a quorum.
+        // A new lease could not be committed without a quorum. A client that has a lease goes on, because its renewal
+        // can be answered without a commit.
         if wire.quorum.is_lost() && lease_of(state, wire.group, &host).is_none() {
             return self.counters.add("dhcp_drop", NO_QUORUM);
         }
-        // A pool's server does not know the leases that have outlived their sessions.
+        // A pool's server does not know kept leases, so the DHCPRELEASE of one is handled here.
         if let Some(op) = reconnect::release(state, wire.group, host, udp.payload) {
             return wire.propose(Pending::Nothing, op);
         }
 
+        // An IPoE customer's login name is its MAC address. `check_suspended` also lists the refusal for the operator.
         let from_host = HostLine { host: &host, agent: &AgentIds::default() };
         if self.host_logins.checker.check_suspended(&host.mac.to_string(), from_host, state) {
             return self.counters.add("dhcp_drop", SUSPENDED);
@@ -198,6 +210,7 @@ impl DhcpAccess {
             Admission::Admit(grant) => {
                 self.serve(wire, Ingress { from, s_tag }, udp, grant.as_deref(), state, now);
             }
+            // The message waits for RADIUS, and `on_login` continues with it.
             Admission::Deny(None) => {}
             Admission::Deny(Some(reason)) => self.counters.add("dhcp_drop", reason),
         }
@@ -215,9 +228,10 @@ impl DhcpAccess {
     ) {
         let origin = Origin::of(udp.payload);
         let host = Attachment { mac: origin.chaddr, ..from };
+        // `ending` is a session whose end has just been proposed. It is still in `state`, so the view must hide it.
         let (session, ending) = continuing_session(wire, &host, grant, udp.payload, state);
 
-        // The customer record applies only to clients without an existing session.
+        // The customer record's pool and fixed address apply only to clients without an existing session.
         let user =
             if session.is_none() { state.subscriber_by_login(&host.mac.to_string()) } else { None };
         let known = pool_choice::ClientContext { host, grant, session, user };
@@ -239,6 +253,7 @@ impl DhcpAccess {
                 self.counters.add("session_refused", label);
                 return self.log_refusal(&grant.authorisation.username, &host, &reason, state);
             }
+            // If RADIUS has changed its answer for a running session, the session gets the new attributes.
             if let Some(session) = session
                 && let Some(op) = reauthorisation(session, grant, state)
             {
@@ -256,7 +271,7 @@ impl DhcpAccess {
         };
         let view =
             LeaseView { state, group: wire.group, pool: &pool.name, assigned, fixed, ending };
-        // The lease limits apply only to new leases.
+        // The limits on the leases of one VLAN or circuit ID apply only to new leases. The limiter reports its refusal.
         if session.is_none() && !self.limiter.admits_message(&view, pool, host, udp.payload, now) {
             return;
         }
@@ -266,17 +281,23 @@ impl DhcpAccess {
         client.authorisation = grant.map(|grant| &grant.authorisation).or(client.authorisation);
         client.address = assigned.or(client.address);
         let cfg = self.config(pool, client, state);
+        // Without a quorum no extension can be committed, so an ACK may promise only the rest of the committed lease.
+        // `None` means that too little of it is left.
         let Some(cfg) = no_quorum::limit_lease(cfg, session, wire.quorum.time_while_lost(now))
         else {
             return self.counters.add("dhcp_drop", NO_QUORUM);
         };
 
+        // A later FORCERENEW needs the transaction ID of the client's last REQUEST.
         self.renewals.on_message(host, udp.payload);
         let server = self.servers.entry(pool.name.clone()).or_default();
         let mut actions = server.on_message(&view, udp.payload, from, udp.dst, now, &cfg);
         if wire.quorum.is_lost() {
+            // Renewals are acknowledged without a commit. NAKs are withheld, because the client would give up its
+            // address and could not get another.
             actions = no_quorum::answer(server, actions, session, now, &cfg);
         }
+        // Leases count towards the limits from their proposal on, before they appear in `state`.
         self.limiter.on_actions(&actions, now);
         // The server finds no free address in a full cluster either, so tell the two causes apart.
         if actions.iter().any(|action| matches!(action, Action::Drop(DropReason::PoolExhausted))) {
@@ -313,6 +334,8 @@ impl DhcpAccess {
         state: &State,
         now: Tick,
     ) {
+        // `answer` caches the outcome, so `grant` below returns it if it admits the client. `None` means that no login
+        // waits for this request any more.
         let Some((pending_login, label)) = self.host_logins.answer(wire, id, outcome, state, now)
         else {
             return;
@@ -333,6 +356,7 @@ impl DhcpAccess {
                     payload: &payload,
                 };
                 let host = Attachment { mac: Origin::of(&payload).chaddr, ..from };
+                // The message is handled again, and now finds the cached grant. A rejected client gets no reply.
                 if self.host_logins.grant(&host).is_some() {
                     self.on_message(wire, from, s_tag, &udp, state, now);
                 } else if timed_out && has_authorised_lease(state, wire.group, &host) {
@@ -343,13 +367,15 @@ impl DhcpAccess {
                 }
             }
             Trigger::Ipv6(address) => {
-                // The host gets its session when it answers the probe.
+                // An IPv6-only host may be spoofed, so it gets its session only when it answers a neighbour
+                // solicitation.
                 if self.host_logins.grant(&from).is_some() {
                     probe_host(wire, from, s_tag, address);
                 }
             }
             Trigger::Ended(previous) => {
-                // After a timeout, `propose_reconnect` decides whether the last Access-Accept still holds.
+                // The session was disconnected, and its client still holds the lease. After a timeout,
+                // `propose_reconnect` decides whether the last Access-Accept still holds.
                 let grant = self.host_logins.grant(&previous.attachment);
                 if timed_out || grant.is_some() {
                     self.propose_reconnect(wire, &previous, grant.as_deref(), state);
@@ -358,13 +384,14 @@ impl DhcpAccess {
             Trigger::Renewal(id) => {
                 let grant = self.host_logins.grant(&from);
                 let Some(session) = state.session(id) else { return };
-                // A RADIUS outage must not end an authorised session.
+                // An IPv6-only session is due for renewal. A RADIUS outage must not end it, unless the server's last
+                // answer was a reject.
                 let stays_authorised = timed_out && !session.policy.is_rejected;
                 if grant.is_some() || stays_authorised {
                     ipv6_only::extend(wire, session, grant.as_deref(), state);
                 }
             }
-            // The client repeats its message, which then finds the cached answer.
+            // The client repeats its relayed DHCPv6 message, which then finds the cached answer.
             Trigger::Relayed => {}
         }
     }
@@ -384,7 +411,9 @@ impl DhcpAccess {
         state: &State,
         now: Tick,
     ) {
+        // The pool may have been deleted while the proposal was in flight.
         let Some(pool) = state.pool(pool) else { return };
+        // The ACK's options depend on the committed session. Without a session, the pool's settings suffice.
         let client = match outcome {
             OpOutcome::Committed(OpReply::Session(session)) => settings::Client::from(&**session),
             OpOutcome::Committed(_) | OpOutcome::Unknown => settings::Client::default(),
@@ -395,12 +424,14 @@ impl DhcpAccess {
         let outcome = match outcome {
             OpOutcome::Committed(OpReply::Session(s)) => {
                 let grant = self.host_logins.grant(&s.attachment);
+                // The session may have started without the IPv6 addresses that RADIUS asked for.
                 log_ipv6_mismatch(grant.as_ref().and_then(|grant| grant.ipv6.as_ref()), s);
                 self.exhausted.on_session(&pool.name, state);
                 Outcome::Granted { session: s.id, address: s.address }
             }
             OpOutcome::Committed(OpReply::Done) => Outcome::Done,
-            // This node is not the owner, or the outcome is unknown. Send no reply.
+            // A stale epoch means that the group has failed over since the proposal. In that case, or if the outcome is
+            // unknown, no reply is sent, and the client repeats its request.
             OpOutcome::Committed(OpReply::Refused(Refusal::StaleEpoch { .. }))
             | OpOutcome::Unknown => Outcome::Unknown,
             OpOutcome::Committed(OpReply::Refused(refusal)) => {
@@ -413,7 +444,7 @@ impl DhcpAccess {
 
         let Some(server) = self.servers.get_mut(&pool.name) else { return };
         let actions = server.on_committed(token, outcome, now, &cfg);
-        // The reply to a refused request identifies the client.
+        // A refusal does not name the client, so the log takes it from the server's reply to the refused request.
         if let Some(reason) = reason
             && let Some(Action::Reply { to, payload }) = actions.first()
         {
@@ -438,6 +469,8 @@ impl DhcpAccess {
                 Action::Reply { to, payload } => reply(wire, s_tag, &to, &payload),
                 Action::Commit { token, request } => {
                     let pending = Pending::Dhcp { pool: pool.name.clone(), token, s_tag };
+                    // Only a new lease stores the attributes from RADIUS. For a renewal, `serve` has proposed any
+                    // change.
                     let grant = match &request {
                         Commit::Grant { key, .. } => self.host_logins.grant(&key.attachment),
                         Commit::Renew { .. } | Commit::Release { .. } | Commit::Decline { .. } => {

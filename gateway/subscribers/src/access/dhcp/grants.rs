@@ -1,4 +1,11 @@
 //! Turns a DHCP server's commits and RADIUS grants into operations of the Raft log.
+//!
+//! A *commit* is a change of a lease that must be in the Raft log before the server replies. A `Grant` holds the
+//! attributes of a RADIUS accept, whereas `Commit::Grant` gives a client a lease. A *kept lease* is a DHCP lease whose
+//! session has ended without the client knowing, so the client still uses its address. A *routed* pool serves clients
+//! behind relay agents.
+//!
+//! A *planted* bug is one that tests switch on, to prove that they find it.
 
 use super::LEASE_S_MIN;
 use crate::access::host_logins::lease_of;
@@ -16,7 +23,8 @@ use std::net::Ipv4Addr;
 /// A smaller change of a line's rate is not worth an entry in the Raft log.
 const LINE_CHANGE_PERCENT: u64 = 2;
 
-/// Returns the operations for a commit that a pool's server requests.
+/// Returns the operations for a commit that a pool's server requests. `grant` is `None` if RADIUS was not asked or did
+/// not answer.
 pub(super) fn ops(
     request: Commit,
     pool: &Pool,
@@ -25,7 +33,8 @@ pub(super) fn ops(
 ) -> Vec<SessionOp> {
     match request {
         Commit::Grant { key, router, address, hostname, mut relay_info, lease_s } => {
-            // The unicast renewal of a kept lease has no option 82.
+            // The unicast renewal of a kept lease has no option 82, so the new session takes its access line from the
+            // old one.
             if relay_info.is_empty()
                 && let Some(kept) = state.kept_lease_of(pool.group, key.attachment)
                 && let SessionKind::Dhcp(lease) = &kept.session.kind
@@ -33,21 +42,24 @@ pub(super) fn ops(
                 relay_info.clone_from(&lease.relay_info);
             }
 
+            // With `None`, the rate comes from the customer or the pool, and the IPv6 prefixes from the pool.
             let mut rate = None;
             let mut authorisation = None;
             let mut ipv6 = None;
             if let Some(grant) = grant {
                 rate = grant.rate(pool.group, pool.service, state);
                 authorisation = Some(Box::new(grant.authorisation.clone()));
-                // A router in front of the client is known to forward IPv6 only if its pool has IPv6.
+                // `router` is the relay agent in front of the client, if any. It is known to forward IPv6 only if the
+                // pool has IPv6, so otherwise the prefixes from RADIUS are left out.
                 if router.is_none() || pool.ipv6.is_some() {
                     ipv6 = grant.ipv6.clone().map(Box::new);
                 }
             } else if let Some(session) = lease_of(state, pool.group, &key.attachment)
                 && session.authorisation.is_some()
             {
-                // A host that only changes its address is not reauthorised and keeps its RADIUS attributes. A rate that
-                // is not the session's own is derived again.
+                // A host that only changes its address is not reauthorised, so its new session keeps the RADIUS
+                // attributes of the old one, with any changes by CoA. Only a rate that was set for the session itself
+                // is copied. Any other rate is derived again.
                 rate = session.policy.own_rate;
                 authorisation = session.current_authorisation();
             }
@@ -75,7 +87,7 @@ pub(super) fn ops(
         Commit::Release { session } => {
             vec![SessionOp::Down { session, reason: DownReason::UserRequest }]
         }
-        // The state machine ends any session on the address.
+        // When the Raft log applies this, it also ends any session on the address.
         Commit::Decline { address, .. } => {
             vec![SessionOp::Decline { address, pool: pool.name.clone() }]
         }
@@ -139,6 +151,8 @@ pub(super) fn address_problem(
     state: &State,
 ) -> Option<(&'static str, String)> {
     let address = grant.address?;
+    // The address must be one for IPoE, and so no gateway or PPPoE address. It may belong to another pool if it lies in
+    // a network of the client's pool, which the nodes route to subscribers.
     let is_in_pool = state
         .ipoe_pool_of(address)
         .is_some_and(|own| own.name == pool.name || pool.leads_to(address.into()));
@@ -153,7 +167,8 @@ pub(super) fn address_problem(
         ));
     }
 
-    // A holder with the same username is the subscriber's previous device, whose session the new lease replaces.
+    // A holder with the same username is the subscriber's previous device, whose session the new lease replaces. A
+    // holder that RADIUS has not authorised counts as another subscriber.
     let holder = state.session_by_address(address).filter(|holder| holder.attachment != *host)?;
     let is_other = holder
         .authorisation

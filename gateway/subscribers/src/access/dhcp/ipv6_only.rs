@@ -2,6 +2,12 @@
 //!
 //! The host is probed with a neighbour solicitation and gets a session when it replies. No state is kept until then, so
 //! spoofed hosts exhaust neither the pool nor memory, and the next owner can handle the reply.
+//!
+//! An IPv6-only session also holds an IPv4 address, in case the host asks for it by DHCPv4 later; `waits_for_dhcp` is
+//! true until then. The *owner* is the active node of a *group*, the unit of failover. A *kept lease* is a DHCP lease
+//! whose session has ended without the client knowing, so the client still uses its address. A *grant* holds the
+//! attributes of a RADIUS accept, and is `None` if RADIUS is not asked. A *routed* pool serves hosts behind relay
+//! agents.
 
 use super::grants::{needs_new_session, reauthorisation};
 use super::{DhcpAccess, lease_s, pool_choice, reconnect};
@@ -102,19 +108,23 @@ fn host_up(
     state: &State,
 ) -> HostUp {
     let previous = previous(pool.group, attachment, state).filter(|old| old.pool == pool.name);
+    // The host has sent no DHCPv4, so it has neither a client ID nor option 82 to match a reservation by.
     let client = DhcpClient { attachment, client_id: &[], relay_info: &[] };
-    // The host gets its previous address again, unless the pool's ranges or a reservation now prevent that.
+    // The host gets its previous address again, unless the pool's ranges or a reservation now prevent that. The Raft
+    // log would refuse a request for another address than the host's reservation.
     let kept_address = previous.map(|old| old.address).filter(|address| {
         pool.contains(*address)
             && state.reserved_address(pool.group, None, &client).is_none()
             && !state.is_reserved_for_other(*address, Some(&client))
     });
+    // The host still uses the prefixes of its ended session, so it gets them again unless RADIUS assigns others.
     let ipv6 =
         grant.and_then(|grant| grant.ipv6.clone()).or_else(|| reconnect::same_ipv6(previous?));
 
     HostUp {
         attachment,
         interface_id: interface_id(address),
+        // With `None`, the address and the prefixes are allocated when the Raft log applies the request.
         address: grant.and_then(|grant| grant.address).or(kept_address),
         lease_s: lease_s(pool, grant.map(|grant| &grant.authorisation)),
         pool: Some(pool.name.clone()),
@@ -292,15 +302,17 @@ impl DhcpAccess {
         state: &State,
         now: Tick,
     ) {
-        // A host that still holds an IPv4 lease is reconnected with that lease. An IPv6-only session would leave its
-        // IPv4 address unserved.
+        // A host that still holds an IPv4 lease is reconnected with that lease, because an IPv6-only session would
+        // leave its IPv4 address unserved. `on_source` starts the reconnect, and returns false if the kept lease is
+        // that of an IPv6-only host.
         if let Some(lease) = state.kept_lease_of(wire.group, from)
             && self.on_source(wire, (lease.session.address, from), state, now)
         {
             return;
         }
 
-        // A host gets no second session.
+        // A host gets no second session. And unless a directly attached pool has IPv6, the group serves no IPv6-only
+        // hosts, so neither RADIUS nor the host is asked.
         let has_session = state.sessions_by_attachment(wire.group, &from).next().is_some();
         let mut pools = state.pools_of(wire.group, GroupService::Dhcp);
         let has_ipv6 = pools.any(|pool| pool.ipv6.is_some() && !pool.is_routed());
@@ -315,6 +327,7 @@ impl DhcpAccess {
                 self.propose_host(wire, from, address, grant.as_deref(), state, now);
             }
             Admission::Admit(_) => probe_host(wire, from, s_tag, address),
+            // The host waits for RADIUS. `on_login` probes it after an accept.
             Admission::Deny(None) => {}
             Admission::Deny(Some(reason)) => self.counters.add("ipv6_drop", reason),
         }
@@ -339,7 +352,8 @@ impl DhcpAccess {
         let offered =
             if reserved.is_none() { self.offered_address(pool, from, state) } else { None };
 
-        // The session needs both an IPv4 address and something for IPv6, from the pool or from RADIUS.
+        // The session needs both an IPv4 address and something for IPv6, from the pool or from RADIUS. The address of
+        // the host's ended session is kept for it, and so does not count as free.
         let has_ipv4 = grant.is_some_and(|grant| grant.address.is_some())
             || was_in_pool(wire.group, from, pool, state)
             || state.free_address(&pool.name, None, &|_| false).is_some()
@@ -348,12 +362,14 @@ impl DhcpAccess {
         if !has_ipv4 || !has_ipv6 {
             return self.counters.add("ipv6_drop", "no_address");
         }
-        // A host with an address of its own is exempt from the lease limits.
+        // The session takes an IPv4 address from the pool, so the limit on the leases of one VLAN applies. A host with
+        // an address of its own is exempt.
         let has_own_address = reserved.or(grant.and_then(|grant| grant.address)).is_some();
         if !has_own_address && !self.limiter.admits_ipv6_host(from, state, now) {
             return;
         }
 
+        // The reply to the probe names no access line, so use the line for which the host was authorised.
         let agent = self.host_logins.line(&from).cloned().unwrap_or_default();
         let host = host_up((from, address), pool, grant, &agent, state);
         self.propose(wire, HostUp { address: host.address.or(offered), ..host }, state, now);
@@ -368,7 +384,8 @@ impl DhcpAccess {
         reserved: Option<Ipv4Addr>,
         state: &'a State,
     ) -> Option<&'a Pool> {
-        // An address from RADIUS or from a reservation decides the pool.
+        // An address from RADIUS or from a reservation decides the pool. If it is in no pool of this group, the choice
+        // goes on as for any host.
         if let Some(address) = grant.and_then(|grant| grant.address)
             && let Some(pool) = state.ipoe_pool_of(address)
             && pool.group == group
@@ -386,7 +403,9 @@ impl DhcpAccess {
         let known = pool_choice::ClientContext { host, grant, session: None, user: None };
         let mut pools = pool_choice::candidates(state, group, known);
         pools.retain(|pool| !pool.is_routed());
-        // Prefer a pool in which the host has had or been offered an address, and then a pool with room.
+        // Prefer a pool in which the host has had or been offered an address, so that it keeps that address, and then a
+        // pool with room. A full pool is still returned, because the host may bring an address from RADIUS. The caller
+        // checks that there is one.
         pools
             .iter()
             .find(|pool| {
