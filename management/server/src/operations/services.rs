@@ -149,10 +149,13 @@ pub(super) async fn restart(
             warnings.push(format!("{} is not installed on {node}", daemon.program()));
         }
     }
-    journal.end(pending, "done", json!({ "warnings": warnings })).await;
+    let after = json!({ "warnings": warnings });
     if missing > 0 && missing == responses.len() {
-        return Err(not_installed(daemon));
+        let error = not_installed(daemon);
+        journal.end(pending, &format!("refused: {error}"), after).await;
+        return Err(error);
     }
+    journal.end(pending, "done", after).await;
     tokio::spawn(management::cluster::restart::restart_in_turn(api.member()?.clone(), daemon));
     let meta = Meta::at(api.member()?.context.store.state().applied());
     let text = with_warnings("Restarting on one data node after the other", &warnings);
