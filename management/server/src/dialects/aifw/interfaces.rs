@@ -181,9 +181,14 @@ struct RoleForm {
     role: String,
 }
 
+/// Returns whether an interface is the loopback. Linux has only one, whereas FreeBSD has `lo0`, `lo1` and so on.
+fn is_loopback(name: &str) -> bool {
+    name == "lo"
+}
+
 async fn list(api: State<Arc<Api>>) -> Result<Data<Vec<Summary>>, MessageError> {
     let Enveloped(list, _) = network::list_interfaces(api, read(NoQuery {})).await?;
-    let others = list.interfaces.into_iter().filter(|interface| !interface.name.starts_with("lo"));
+    let others = list.interfaces.into_iter().filter(|interface| !is_loopback(&interface.name));
     Ok(Data(others.map(Into::into).collect()))
 }
 
@@ -303,4 +308,16 @@ pub(super) fn routes() -> Router<App> {
         .route("/api/v1/interfaces/{name}/stats", get(count))
         .route("/api/v1/interfaces/{name}/role", put(set_role).merge(delete(drop_role)))
         .route("/api/v1/interfaces/config/{name}", put(configure))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_that_only_begins_with_lo_is_not_the_loopback() {
+        assert!(is_loopback("lo"));
+        assert!(!is_loopback("lom1"));
+        assert!(!is_loopback("local"));
+    }
 }
