@@ -24,6 +24,7 @@ async fn bodies_and_queries(node: &Fixture) {
         ("POST", "roles", r#"{"name":"x","permissions":"all"}"#, 422, "permissions: "),
         ("POST", "roles", &deep, 422, "permissions[0]"),
         ("POST", "api-keys", r#"{"name":"x","expires_at":"soon"}"#, 422, "expires_at: "),
+        ("POST", "api-keys", r#"{"name":"a\tb"}"#, 422, "name: must not contain control"),
         ("POST", "api-keys", r#"{"permissions":[]}"#, 422, "missing field `name`"),
         ("PUT", "settings", r#"{"max_login_attempts":0}"#, 422, "max_login_attempts: "),
         ("PUT", "settings", r#"{"lock":1}"#, 422, "unknown field"),

@@ -109,8 +109,11 @@ pub async fn create_api_key(
     let ApiKeyRequest { name, permissions, expires_at } = request;
     let permissions = permissions.as_deref().map(roles::permissions).transpose()?;
     let has_valid_length = (1..=NAME_CHARS_MAX).contains(&name.chars().count());
-    if !has_valid_length || name.chars().any(char::is_control) {
+    if !has_valid_length {
         return Err(ApiError::invalid("name", format!("must be 1 to {NAME_CHARS_MAX} characters")));
+    }
+    if name.chars().any(char::is_control) {
+        return Err(ApiError::invalid("name", "must not contain control characters"));
     }
     let now_s = api.now().as_secs();
     if expires_at.is_some_and(|expires| expires <= now_s) {
