@@ -105,6 +105,15 @@ fn of_web_log(text: &str) -> Option<Timestamp> {
     parsed.ok()?.to_timestamp().ok()
 }
 
+/// Returns the time at which a date, such as `2026-12-24`, ends in `zone`. Returns `None` for an invalid date or zone.
+#[must_use]
+pub fn end_of_day(zone: &str, date: &str) -> Option<UnixMs> {
+    let date = TimeZone::UTC.to_datetime(to_timestamp(parse_timestamp(date)?)?).date();
+    // A day on which the clocks change does not have 24 hours. If they skip midnight, this gives the time of the change.
+    let next_day = date.tomorrow().ok()?.to_zoned_datetime(find(zone)?).ok()?;
+    to_unix(next_day.timestamp())
+}
+
 /// Returns the local day number, counted from 1970-01-01.
 #[must_use]
 pub fn local_day(zone: &str, at: UnixMs) -> u32 {

@@ -5,7 +5,7 @@ use crate::client::{Console, RequestError, User};
 use crate::form::{FormData, invalid};
 use crate::layout::{Layout, html, with_error_status};
 use crate::text::{duration, plural, url_encode};
-use api::types::zone::parse_time;
+use api::types::zone::end_of_day;
 use api::types::{ApiKeyCreated, ApiKeyInfo, ApiKeyRequest, Deleted};
 use api::{Permission, PermissionSet};
 use askama::Template;
@@ -92,9 +92,9 @@ async fn show_new(user: User) -> Result<Response, RequestError> {
 
 /// Builds the API request. A key expires at the end of its last day, in the site's time zone.
 fn request(form: &FormData, zone: &str) -> Result<ApiKeyRequest, RequestError> {
-    let day = form.given("until").map(|day| parse_time(&format!("{day} {zone}")));
-    let expires_at = match day {
-        Some(Some(day)) => Some(day.as_secs() + DAY_S),
+    let end = form.given("until").map(|day| end_of_day(zone, &day));
+    let expires_at = match end {
+        Some(Some(end)) => Some(end.as_secs()),
         Some(None) => return Err(invalid("until", "must be a date such as 2027-12-31")),
         None => None,
     };
@@ -162,6 +162,21 @@ mod tests {
         let nothing = parse("some", "", "").unwrap_err();
         assert_eq!(nothing.body.errors[0].path, "scope");
         assert_eq!(parse("all", "soon", "").unwrap_err().body.errors[0].path, "until");
+    }
+
+    #[test]
+    fn a_key_expires_with_its_last_day_when_the_clocks_change() {
+        for (zone, day, end) in [
+            ("Europe/Berlin", "2026-03-29", "2026-03-29T22:00:00Z"),
+            ("Europe/Berlin", "2026-10-25", "2026-10-25T23:00:00Z"),
+            // Chile skips the midnight between these two days.
+            ("America/Santiago", "2026-09-05", "2026-09-06T04:00:00Z"),
+            ("America/Santiago", "2026-09-06", "2026-09-07T03:00:00Z"),
+        ] {
+            let expires_at = request(&form("all", day, ""), zone).unwrap().expires_at;
+            let end = api::types::parse_timestamp(end).unwrap();
+            assert_eq!(expires_at, Some(end.as_secs()), "{day} in {zone}");
+        }
     }
 
     #[test]
