@@ -87,14 +87,15 @@ impl SetArgs {
             let mut listed = BTreeSet::from_iter(list.iter().map(|member| key(member)));
             if self.remove {
                 for member in &given {
-                    if !listed.remove(&key(member)) {
+                    if !listed.contains(&key(member)) {
                         let at = path(&["limits", &self.name]);
                         return Err(CliError::Refused(format!(
                             "the limit does not list {member:?}; see `bngctl config show {at}`"
                         )));
                     }
                 }
-                list.retain(|member| listed.contains(&key(member)));
+                let removed = BTreeSet::from_iter(given.iter().map(|member| key(member)));
+                list.retain(|member| !removed.contains(&key(member)));
             } else {
                 for member in given {
                     if listed.insert(key(&member)) {

@@ -34,6 +34,15 @@ async fn limits_are_set_shown_and_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_is_named_twice_is_removed() {
+    let site = Site::start().await;
+    site.ok(&["limit", "set", "tower", "--down", "1G", "--user", "ann", "--user", "bob"]);
+    site.ok(&["limit", "set", "tower", "--remove", "--user", "ann", "--user", "ANN"]);
+    let stored: Value = serde_json::from_str(&site.ok(&["config", "show", "--json"])).unwrap();
+    assert_eq!(stored["data"]["config"]["limits"]["tower"]["usernames"], json!(["bob"]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_list_is_a_tree_with_load_share_and_congestion() {
     let idle = LimitTraffic { share_permille: 1000, ..LimitTraffic::default() };
     let (rate_bps, load_bps) = (200_000_000, 198_700_000);
