@@ -83,7 +83,10 @@ struct Cluster {
 
 #[derive(Deserialize)]
 struct Api {
-    listen: Option<SocketAddr>,
+    /// An address, with or without a port.
+    listen: Option<String>,
+    /// The port, if `listen` has none.
+    port: Option<u16>,
 }
 
 #[derive(Deserialize)]
@@ -113,6 +116,10 @@ pub(super) fn with_address(text: &str, old: IpAddr, new: IpAddr) -> String {
         && listen.ip() == old
     {
         text.replace_range(span, &SocketAddr::new(new, listen.port()).to_string());
+    } else if let Some((span, listen)) = find_value::<IpAddr>(&text, "api", "listen")
+        && listen == old
+    {
+        text.replace_range(span, &new.to_string());
     }
     text
 }
@@ -157,7 +164,13 @@ impl NodeFile {
     }
 
     pub(super) fn api_port(&self) -> u16 {
-        self.api.as_ref().and_then(|api| api.listen).map_or(API_PORT, |listen| listen.port())
+        let Some(api) = &self.api else { return API_PORT };
+        if let Some(listen) = &api.listen
+            && let Ok(address) = listen.parse::<SocketAddr>()
+        {
+            return address.port();
+        }
+        api.port.unwrap_or(API_PORT)
     }
 
     fn data(&self, name: &str) -> PathBuf {

@@ -185,6 +185,26 @@ fn a_new_address_changes_only_its_two_keys() {
 }
 
 #[test]
+fn the_api_port_is_in_listen_or_in_its_own_key() {
+    for (keys, want) in [
+        ("listen = '10.0.0.1:443'", 443),
+        ("listen = '10.0.0.1'\nport = 9443", 9443),
+        ("port = 9443", 9443),
+        ("listen = '::'", 8443),
+    ] {
+        let file = format!("node.name = 'bng1'\ncluster.address = '10.0.0.1'\n[api]\n{keys}");
+        assert_eq!(NodeFile::parse(&file).unwrap().api_port(), want, "{keys}");
+    }
+}
+
+#[test]
+fn a_listen_address_without_a_port_follows_the_cluster_address() {
+    let file = "cluster.address = '10.0.0.1'\napi = { listen = '10.0.0.1', port = 443 }\n";
+    let want = file.replace("10.0.0.1", "10.0.0.2");
+    assert_eq!(with_address(file, [10, 0, 0, 1].into(), [10, 0, 0, 2].into()), want);
+}
+
+#[test]
 fn no_pool_has_the_address_of_the_operator() {
     let network = "100.65.0.0/16".parse().unwrap();
     assert!(!host().uses(network));
