@@ -378,16 +378,17 @@ impl DnsConfig {
     /// `is_name` accepts only the syntax of a host or domain name.
     pub(super) fn errors(&self) -> Vec<FieldError> {
         let mut problems = Problems::new("dns");
-        let mut tls_servers = 0;
+        let mut has_tls = false;
+        let mut has_plain = false;
         for (i, text) in self.forwarding_servers.iter().enumerate() {
             match text.parse::<Upstream>() {
-                Ok(server) if server.tls_name.is_some() => tls_servers += 1,
-                Ok(_) => {}
+                Ok(server) if server.tls_name.is_some() => has_tls = true,
+                Ok(_) => has_plain = true,
                 Err(why) => problems.reject(&[&format!("forwarding_servers[{i}]")], why),
             }
         }
         // unbound sets TLS for a forward zone as a whole, not for each of its servers.
-        if tls_servers > 0 && tls_servers < self.forwarding_servers.len() {
+        if has_tls && has_plain {
             problems.reject(&["forwarding_servers"], "must either all use TLS or all be plain DNS");
         }
         if !self.rebind_exceptions.iter().all(|domain| is_name(domain)) {
@@ -512,5 +513,11 @@ mod tests {
         ];
         assert_eq!(errors(&bad), want);
         assert_eq!(errors(&json!({ "msg_cache_size": "8m\n" })), ["dns.msg_cache_size"]);
+    }
+
+    #[test]
+    fn an_invalid_upstream_does_not_count_as_plain_dns() {
+        let dns = json!({ "forwarding_servers": ["192.0.2.53@853#dns.example", "here"] });
+        assert_eq!(errors(&dns), ["dns.forwarding_servers[1]"]);
     }
 }
