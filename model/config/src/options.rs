@@ -8,8 +8,11 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use utoipa::ToSchema;
 
-pub(crate) const SECTIONS: &[Section] =
-    &[Section { errors: |config, pools| config.dhcp.errors(pools), ..Section::new("dhcp") }];
+pub(crate) const SECTIONS: &[Section] = &[Section {
+    errors: |config, pools| config.dhcp.errors(pools),
+    warnings: |config| config.dhcp.warnings(),
+    ..Section::new("dhcp")
+}];
 
 /// Option values as text, by option name or code: `ntp_servers` = `192.0.2.1, 192.0.2.2`, or `224` = `hex:0102`.
 type Options = BTreeMap<String, String>;
@@ -361,6 +364,22 @@ fn scope_errors(scope: &[&str], options: &Options) -> Vec<FieldError> {
     errors
 }
 
+/// Names the timers of one scope that do not have four octets (RFC 2132 §9.11, §9.12). The server sends its default
+/// instead. This is not an error, because stored configurations may have such a value.
+fn scope_warnings(scope: &[&str], options: &Options) -> Vec<FieldError> {
+    let mut warnings = Vec::new();
+    for (key, value) in options {
+        let Ok(encoded) = encode(key, value, Ipv4Addr::UNSPECIFIED) else { continue };
+        for code in [RENEWAL, REBINDING] {
+            if encoded.contains_key(&code) && timer(&encoded, code).is_none() {
+                let why = "is ignored, because it is not 4 bytes long; give the seconds without a type prefix";
+                warnings.push(FieldError::new(option_path(scope, key), why));
+            }
+        }
+    }
+    warnings
+}
+
 /// Returns the path of an option. Empty keys are left out, so an empty `key` gives the path of the scope.
 fn option_path(scope: &[&str], key: &str) -> String {
     let mut keys = vec!["dhcp"];
@@ -414,6 +433,18 @@ impl DhcpConfig {
             errors.push(FieldError::new(at, "is not an IPv4 address"));
         }
         errors
+    }
+
+    /// Returns the options that are valid, but have no effect.
+    fn warnings(&self) -> Vec<FieldError> {
+        let mut warnings = scope_warnings(&["options"], &self.options);
+        for (name, options) in &self.pools {
+            warnings.extend(scope_warnings(&["pools", name], options));
+        }
+        for (address, options) in &self.addresses {
+            warnings.extend(scope_warnings(&["addresses", address], options));
+        }
+        warnings
     }
 
     /// Checks that T1 < T2 < lease time. RFC 2131 §4.4.5.
@@ -547,5 +578,14 @@ mod tests {
             paths,
             ["dhcp.addresses.\"100.65.0.9\".51", "dhcp.options.mtu", "dhcp.pools.no"]
         );
+    }
+
+    #[test]
+    fn a_timer_without_four_octets_is_accepted_with_a_warning() {
+        let options =
+            json!({ "renewal_time": "u16:9000", "rebinding_time": "3000", "mtu": "1480" });
+        let config = Configuration::check(&json!({ "dhcp": { "options": options } })).unwrap();
+        let paths: Vec<_> = config.warnings().into_iter().map(|warning| warning.path).collect();
+        assert_eq!(paths, ["dhcp.options.renewal_time"]);
     }
 }
