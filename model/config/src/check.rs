@@ -267,7 +267,8 @@ fn replace_index<T>(path: &str, list: &str, entries: &BTreeMap<String, T>) -> Op
     let rest = path.strip_prefix(list)?.strip_prefix('[')?;
     let (index, rest) = rest.split_once(']')?;
     let name = entries.keys().nth(index.parse::<usize>().ok()?)?;
-    Some(format!("{list}.{name}{rest}"))
+    let entry = super::path(&[list, name.as_str()]);
+    Some(format!("{entry}{rest}"))
 }
 
 /// Prefixes an error with the path of a pool's reservation or relay agent.
@@ -302,7 +303,7 @@ fn relay_errors(pools: &[Pool]) -> impl Iterator<Item = FieldError> + '_ {
         } else {
             return None;
         };
-        Some(FieldError::new(format!("pools.{}.relays", pool.name), problem))
+        Some(FieldError::new(super::path(&["pools", &pool.name, "relays"]), problem))
     })
 }
 
@@ -422,6 +423,22 @@ mod tests {
                 "pools.home.rate_up"
             ]
         );
+    }
+
+    #[test]
+    fn a_pool_name_with_a_dot_is_quoted_in_error_paths() {
+        let router = json!({"interface": "port1.200", "mac": "02:00:00:00:00:01"});
+        for (key, value) in [
+            ("group", json!("north")),
+            ("rate_up", json!("fast")),
+            ("relays", json!({"100.64.0.1": router})),
+        ] {
+            let mut tree = good();
+            let mut pool = tree["pools"]["home"].take();
+            pool[key] = value;
+            tree["pools"] = json!({"home.1": pool});
+            assert_eq!(paths(&tree), [format!("pools.\"home.1\".{key}")]);
+        }
     }
 
     #[test]

@@ -233,7 +233,8 @@ fn rate_errors(config: &Configuration) -> Vec<FieldError> {
     for (name, pool) in &config.pools {
         for (field, rate) in [("rate_down", &pool.rate_down), ("rate_up", &pool.rate_up)] {
             if let Some(error) = rate.as_ref().and_then(BitRate::error) {
-                errors.push(FieldError::new(format!("pools.{name}.{field}"), error.to_string()));
+                let at = super::path(&["pools", name, field]);
+                errors.push(FieldError::new(at, error.to_string()));
             }
         }
     }
