@@ -27,7 +27,8 @@ const BATCH_SIZE: usize = 1024;
 /// Options of `bngd dev`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct DevArgs {
-    /// Listen address of the API.
+    /// Listen address of the API. The node also binds the next two ports on 127.0.0.1: TCP for Raft, then UDP for the
+    /// quorum lease.
     #[arg(long, default_value = "127.0.0.1:8443")]
     pub listen: SocketAddr,
     /// Data directory. By default a temporary directory, which is removed on exit.
