@@ -23,6 +23,8 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 const LAG_MS_MAX: u64 = 10_000;
 /// How far the clock of whoever asks may be ahead.
 const FUTURE_S_MAX: u64 = 60;
+/// From this value on, a time is probably in milliseconds. It is in 2001 if so, and beyond the year 9999 in seconds.
+const LIKELY_MILLISECONDS: u64 = 1_000_000_000_000;
 /// The most inside addresses of NAT rules whose holders one lookup finds.
 const INSIDE_MAX: usize = 16;
 
@@ -283,6 +285,15 @@ fn search_state(state: &State, query: Query) -> Vec<NatHolder> {
     found
 }
 
+/// Explains the refusal of a time in the future.
+fn future_message(at: u64) -> &'static str {
+    if at >= LIKELY_MILLISECONDS {
+        "is in the future; give a time in seconds since 1970, not milliseconds"
+    } else {
+        "is in the future"
+    }
+}
+
 /// Finds the holders by the members' clocks, and behind NAT rules.
 ///
 /// # Errors
@@ -297,11 +308,10 @@ pub async fn search(
         |at: u64| Offsets::of(&state).at_wall_time(UnixMs(at.saturating_mul(1000)), end);
     let offset_s = query.at.map_or(0, |at| offset_ms(at).saturating_add(500).div_euclid(1000));
     query.at = query.at.map(|at| at.saturating_add_signed(-offset_s));
-    if query.at.is_some_and(|at| at > end.as_secs()) {
-        return Err(ApiError::invalid(
-            "at",
-            "is in the future; give a time in seconds since 1970, not milliseconds",
-        ));
+    if let Some(at) = query.at
+        && at > end.as_secs()
+    {
+        return Err(ApiError::invalid("at", future_message(at)));
     }
     let mut found = search_address(context, state.clone(), query).await?;
     let mut inside: Vec<_> = found.nat_rules.iter().filter_map(|rule| rule.inside).collect();
@@ -421,4 +431,16 @@ fn keep_longest_prefix(holders: &mut Vec<NatHolder>, second: u64) {
     };
     let longest = holders.iter().filter(lasts).filter_map(length).max();
     holders.retain(|holder| length(holder).is_none() || length(holder) >= longest);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_time_in_milliseconds_gets_advice_about_its_unit() {
+        // 2099-01-01 in seconds, and 2026-01-01 in milliseconds.
+        assert_eq!(future_message(4_070_908_800), "is in the future");
+        assert!(future_message(1_767_225_600_000).ends_with("not milliseconds"));
+    }
 }
