@@ -56,6 +56,8 @@ const SUFFIX: &str = ".tandem";
 /// Suffix added to a corrupt file, which is kept for diagnosis.
 const DAMAGED_SUFFIX: &str = ".damaged";
 const PARTIAL_PREFIX: &str = "partial-";
+/// Linux's `EIO`, `EBADMSG` and `EUCLEAN`, which report a bad sector, a failed checksum and a corrupt inode.
+const DAMAGE_ERRNOS: [i32; 3] = [5, 74, 117];
 
 /// Error reading a snapshot.
 #[derive(Debug, thiserror::Error)]
@@ -251,6 +253,11 @@ impl SnapshotDir {
                 Err(SnapshotError::Version(v)) => {
                     return Err(SnapshotError::Version(v).into());
                 }
+                // A lack of memory, file descriptors or permissions says nothing about the file. It would affect the
+                // older snapshot too, and renaming both would leave a store that cannot start again.
+                Err(SnapshotError::Io(e)) if !is_damage(&e) => {
+                    return Err(io::Error::new(e.kind(), format!("{}: {e}", path.display())));
+                }
                 Err(e) => {
                     tracing::error!(
                         event = "TANDEM-SNAPSHOT-DAMAGED", path = %path.display(), error = %e,
@@ -412,6 +419,12 @@ impl SnapshotDir {
         paths.retain(|path| is_wanted(&path.file_name().unwrap_or_default().to_string_lossy()));
         Ok(paths)
     }
+}
+
+/// Returns whether a read error means that the stored data is lost.
+fn is_damage(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::UnexpectedEof
+        || error.raw_os_error().is_some_and(|errno| DAMAGE_ERRNOS.contains(&errno))
 }
 
 /// Returns the index of a snapshot's last entry from its file name.

@@ -150,6 +150,23 @@ fn two_snapshots_are_kept_and_the_older_replaces_a_corrupt_newest() {
 }
 
 #[test]
+fn a_snapshot_that_cannot_be_opened_for_a_while_keeps_its_name() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open_dir(dir.path().to_owned());
+    let path = store.save(&meta_at(10), &State::new()).unwrap().path;
+    // A dangling link fails to open even for root, who ignores permissions.
+    let moved = dir.path().join("moved");
+    let target = dir.path().join("target");
+    std::fs::rename(&path, &moved).unwrap();
+    std::os::unix::fs::symlink(&target, &path).unwrap();
+    let error = SnapshotDir::open(dir.path().to_owned(), cluster(), vault()).unwrap_err();
+    assert_eq!(error.kind(), io::ErrorKind::NotFound, "{error}");
+
+    std::fs::rename(&moved, &target).unwrap();
+    assert_eq!(open_dir(dir.path().to_owned()).current().unwrap().meta, meta_at(10));
+}
+
+#[test]
 fn an_installed_file_of_another_directory_is_copied() {
     let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let sender = open_dir(from.path().to_owned());
