@@ -298,6 +298,7 @@ impl RaftApi for Service {
         &self,
         request: Request<proto::SnapshotProbe>,
     ) -> Result<Response<proto::SnapshotProbeReply>, Status> {
+        self.peer(&request)?;
         let have = probe(&self.inner.snapshots, request.get_ref())?;
         Ok(Response::new(proto::SnapshotProbeReply { have }))
     }

@@ -1,9 +1,11 @@
 //! Tests of peer authentication.
 
 use super::peers::Peers;
-use super::{KEY_FROM, KEY_VERSION, Lane, PROTOCOL_VERSION};
+use super::{KEY_FROM, KEY_REMOVED, KEY_VERSION, Lane, PROTOCOL_VERSION};
 use crate::raft::wire::proto;
-use crate::{ClusterCa, Engine, Identity, RaftTiming, Store, StoreConfig};
+use crate::{
+    Bootstrap, ClusterCa, Command, Engine, Identity, RaftTiming, Reply, Store, StoreConfig,
+};
 use model::{ClusterId, NodeId, UnixMs};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -110,5 +112,44 @@ async fn requests_must_match_the_senders_certificate() {
 
     assert_eq!(store.status().borrow().term, term);
     assert!(store.metrics().peers_refused >= 3, "{:?}", store.metrics());
+    store.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_removed_member_cannot_probe_for_a_snapshot() {
+    let cluster = ClusterId("lab".to_owned());
+    let ca = ClusterCa::generate(&cluster).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let store = single(&ca, &cluster, dir.path()).await;
+    let address = store.local_addr();
+    let nodes = [1, 2].map(|id| model::Node {
+        id: NodeId(id),
+        name: format!("n{id}"),
+        role: model::NodeRole::Data,
+        raft_addr: address,
+        lease_addr: address,
+        api_addr: address,
+    });
+    let bootstrap = Bootstrap {
+        level: crate::LEVEL_SUPPORTED,
+        cluster_id: cluster.clone(),
+        nodes: nodes.to_vec(),
+        groups: vec![],
+        pools: vec![],
+        subscribers: vec![],
+        api_users: vec![],
+        jwt_secret: model::Secret::new("secret"),
+        cookie_key: [7; 32],
+    };
+    for command in [Command::Bootstrap(Box::new(bootstrap)), Command::RemoveNode(NodeId(2))] {
+        assert_eq!(store.propose(command).await.unwrap().reply, Reply::Done);
+    }
+    store.applied().wait_for(|_| store.is_removed(NodeId(2))).await.unwrap();
+
+    let removed = Peers::new(identity(&ca, 2, &cluster), &TIMING).unwrap();
+    let mut client = removed.client(1, &address.to_string(), Lane::Bulk).unwrap();
+    let file = proto::SnapshotProbe { last: None, length: 9, digest: vec![0; 32] };
+    let refusal = client.probe_snapshot(file).await.unwrap_err();
+    assert!(refusal.metadata().contains_key(KEY_REMOVED), "{refusal}");
     store.shutdown().await;
 }
