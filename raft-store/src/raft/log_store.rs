@@ -194,12 +194,13 @@ impl LogStore {
     /// Reads `start..end`, stopping early once the payload exceeds `bytes_max`, which bounds the size of an append
     /// request.
     async fn read(&self, start: u64, end: u64, bytes_max: usize) -> io::Result<Vec<LogEntry>> {
-        let (cache_first, mut cached) = {
+        let (start, cache_first, mut cached) = {
             let shared = self.lock();
+            // The writer removes purged entries lazily, so the engine may still have some.
             let start = start.max(shared.purged.map_or(0, |p| p.index + 1));
             // Only written entries are evicted, so with an empty cache the engine has everything.
             let first = shared.cache.first().unwrap_or(u64::MAX);
-            (first, shared.cache.range(start, end).cloned().collect::<Vec<_>>())
+            (start, first, shared.cache.range(start, end).cloned().collect::<Vec<_>>())
         };
 
         // The cache holds the end of the log. Anything older comes from the engine.
@@ -442,5 +443,28 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         }
         // Do not wait for the flush: openraft blocks until this returns, and the queue keeps later writes in order.
         self.writer.send(Op::Purge { upto: position(upto), done: Box::new(drop) }).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::raft::suite_tests::Fresh;
+    use openraft::storage::RaftLogStorageExt as _;
+    use openraft::testing::log::StoreBuilder as _;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn purged_entries_that_the_engine_still_has_are_not_read() {
+        let (_dir, mut log, _machine) = Fresh.build().await.unwrap();
+        let entries = [0, 1, 2, 3]
+            .map(|index| LogEntry { log_id: log_id(1, index), payload: LogPayload::Blank });
+        log.blocking_append(entries).await.unwrap();
+        // The entries have left the cache, and the writer has not yet carried out the purge.
+        log.lock().cache = Cache::default();
+        log.lock().purged = Some(log_id(1, 1));
+
+        let read = log.read(0, 4, usize::MAX).await.unwrap();
+        let indexes: Vec<u64> = read.iter().map(|entry| entry.log_id.index).collect();
+        assert_eq!(indexes, [2, 3]);
     }
 }

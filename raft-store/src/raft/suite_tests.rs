@@ -14,7 +14,7 @@ use openraft::storage::RaftStateMachine as _;
 use openraft::testing::log::{StoreBuilder, Suite};
 use std::sync::Arc;
 
-struct Fresh;
+pub(super) struct Fresh;
 
 fn opening() -> tokio::sync::watch::Sender<crate::OpenProgress> {
     tokio::sync::watch::Sender::default()
