@@ -374,10 +374,10 @@ impl Server {
 
     /// Evicts cache entries older than the window, and the oldest if the cache is full.
     fn evict(&mut self, now: Tick, cfg: &Config) {
-        while let Some(oldest) = self.cache.first_entry()
-            && (now.since(oldest.get().seen_at) > cfg.window || self.by_request.len() >= CACHE_MAX)
+        while let Some((_, oldest)) = self.cache.first_key_value()
+            && (now.since(oldest.seen_at) > cfg.window || self.cache.len() >= CACHE_MAX)
+            && let Some((token, entry)) = self.cache.pop_first()
         {
-            let (token, entry) = oldest.remove_entry();
             // The index may already point to a newer, identical request.
             if self.by_request.get(&entry.key) == Some(&token) {
                 self.by_request.remove(&entry.key);

@@ -162,6 +162,23 @@ fn cache_is_bounded_and_evicts_the_oldest() {
 }
 
 #[test]
+fn requests_repeated_after_the_duplicate_window_do_not_overfill_the_cache() {
+    let cfg = config();
+    let mut server = Server::new();
+    let distinct = u32::try_from(CACHE_MAX / 2 + 1).unwrap();
+    for now in [Tick::ZERO, Tick::from_ms(30_001)] {
+        for n in 0..distinct {
+            let octets =
+                request(Code::DisconnectRequest, &[(attr::NAS_PORT, &n.to_be_bytes())], "first");
+            let action = server.on_datagram(from(10), &octets, now, WALL, &cfg);
+            let Action::Perform { token, .. } = action else { panic!("request {n}") };
+            assert!(server.on_outcome(token, Ok(())).is_some());
+        }
+    }
+    assert_eq!(server.cache.len(), CACHE_MAX);
+}
+
+#[test]
 fn oversized_response_is_counted_as_a_drop() {
     let (cfg, mut server) = (config(), Server::new());
     let state = [7; 253];
