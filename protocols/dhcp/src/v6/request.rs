@@ -69,11 +69,13 @@ impl Request {
 
         // A relay agent's link address must be in the prefix that we serve, or the client would get an address of
         // another link. The trusted agents of a routed link may have any address. Without a link address or an on-link
-        // prefix there is nothing to compare.
+        // prefix there is nothing to compare. The address pool counts too, because for a CONFIRM the caller may narrow
+        // `on_link` to the client's own address.
         if !cfg.is_routed
             && let Some(link) = relayed.link()
             && let Some(on_link) = cfg.on_link
             && !on_link.contains(link)
+            && cfg.addresses.is_none_or(|pool| !pool.net.contains(link))
         {
             return Err(DropReason::ForeignRelay(link));
         }

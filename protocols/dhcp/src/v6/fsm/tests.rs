@@ -275,3 +275,24 @@ fn a_relayed_client_is_answered_through_its_relay_agents() {
     let got = datagram(&relayed.encode_forward(), &mut fixture);
     assert_eq!(text(&got), "drop foreign_relay");
 }
+
+#[test]
+fn relayed_confirm_is_answered_when_only_the_clients_address_is_on_link() {
+    let mut fixture = Fixture::new();
+    let own = net("2001:db8:70::102/128");
+    fixture.cfg.on_link = Some(own);
+    let rows = [
+        ("2001:db8:70::101", own, "Reply Success"),
+        ("2001:db8:70::101", net("2001:db8:70::103/128"), "Reply NotOnLink"),
+        ("2001:db8:99::1", own, "drop foreign_relay"),
+    ];
+    for (link, address, want) in rows {
+        let link = link.parse().unwrap();
+        let peer = "fe80::1".parse().unwrap();
+        let relays = vec![Relay { hop_count: 0, link, peer, options: Options::default() }];
+        let message = message(MessageType::Confirm, 1, &[(ADDRESS, &[address])]);
+        let payload = Relayed { relays, message }.encode_forward();
+        let datagram = Datagram { from: at(1), src: peer, dst: ALL_SERVERS, payload: &payload };
+        assert_eq!(text(&fixture.receive_octets(&datagram)), want, "{address} through {link}");
+    }
+}
