@@ -8,9 +8,10 @@ use super::rules::{PolicyRule, RuleTarget, compile};
 use super::{Uplinks, access, exempt_networks};
 use config::DEFAULT_INSTANCE;
 use context::NodeContext;
+use context::node_config::AccessConfig;
 use context::settings::running;
 use dataplane::{DataplaneError, Flow};
-use model::StaticRoute;
+use model::{PortId, StaticRoute};
 use raft_store::State;
 use status::firewall::protocol_name;
 use status::uplinks::{FlowWay, PreviewRequest, UplinkFlow, UplinkFlowList};
@@ -155,26 +156,20 @@ fn describer<'a>(
     let instances = config.uplinks.instances.iter();
     let instances = instances.map(|(id, instance)| (id.clone(), instance.fib_number)).collect();
     let tables = Tables { instances, routes: config.static_routes(), gateways };
-    let ports = context.config.dataplane.iter().flat_map(|plane| &plane.access);
-    let ports: BTreeMap<_, _> = ports.map(|port| (port.port, &port.interface)).collect();
+    let ports: Vec<&AccessConfig> = context.access_ports().collect();
 
     move |flow| {
         // An endpoint is an IPv4 address and a port. Only flows with IPv4 addresses are described.
         let (from, to) = flow.source.0.zip(flow.destination.0)?;
         let session = state.session_by_address(from)?;
-        if state.group(session.group)?.owner != Some(context.me) {
+        let group = state.group(session.group)?;
+        if group.owner != Some(context.me) {
             return None;
         }
         // The rules match on the incoming interface, which a `Flow` does not record.
-        let interface = match ports.get(&session.attachment.port.0) {
-            Some(interface) => interface,
-            // An L2TP session has no access port. XDP decapsulates its packets and presents them to the IP stack on the
-            // first access port of its group (ADR 0018). This takes the node's first port, which gives the same result
-            // unless a policy or instance names an access interface.
-            None if session.attachment.l2tp_call().is_some() => ports.values().next()?,
-            // This node lacks the session's port, so it does not forward the flow.
-            None => return None,
-        };
+        let is_l2tp = session.attachment.l2tp_call().is_some();
+        let port = if is_l2tp { None } else { Some(session.attachment.port) };
+        let interface = incoming_interface(&ports, &group.name, port)?;
         let ends = [(from, flow.source.1), (to, flow.destination.1)];
         let ends @ [src, dst] =
             ends.map(|(address, port)| SocketAddr::new(IpAddr::V4(address), port));
@@ -209,5 +204,42 @@ fn describer<'a>(
             way,
             future_way,
         })
+    }
+}
+
+/// Returns the interface on which the IP stack receives a session's packets, or `None` if this node lacks the port.
+///
+/// An L2TP session has no `port`. XDP decapsulates its packets and presents them on the first access port of its group
+/// (ADR 0018).
+fn incoming_interface<'a>(
+    ports: &[&'a AccessConfig],
+    group: &str,
+    port: Option<PortId>,
+) -> Option<&'a str> {
+    let access: &'a AccessConfig = match port {
+        Some(PortId(number)) => ports.iter().copied().find(|access| access.port == number)?,
+        None => ports.iter().copied().find(|access| access.group == group)?,
+    };
+    Some(&access.interface)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_l2tp_flow_arrives_on_the_first_port_of_its_own_group() {
+        let ports = [(1, "east"), (3, "west"), (2, "west")].map(|(port, group)| AccessConfig {
+            interface: format!("eth{port}"),
+            group: group.to_owned(),
+            port,
+            outer_tpid: None,
+            vlans: model::VlanSet::default(),
+            probes: true,
+        });
+        let ports = ports.each_ref();
+        assert_eq!(incoming_interface(&ports, "west", None), Some("eth3"));
+        assert_eq!(incoming_interface(&ports, "west", Some(PortId(2))), Some("eth2"));
+        assert_eq!(incoming_interface(&ports, "north", None), None);
     }
 }
