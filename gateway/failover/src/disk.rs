@@ -152,11 +152,10 @@ pub async fn watch(store: Store, eligibility: Eligibility, threshold: Duration) 
             None => {}
         }
 
-        // Both conditions share one fault, which clears only when both are gone. `set` keeps the description with which
-        // the fault was raised.
+        // Both conditions share one fault, which clears only when both are gone.
         let why = slow.clone().or_else(|| space.lack.map(|(lack, _)| lack.to_string()));
         if why != reported {
-            eligibility.set(Fault::Disk, why.clone());
+            report(&eligibility, Fault::Disk, why.clone());
             reported = why;
         }
 
@@ -173,14 +172,20 @@ pub async fn watch_store(store: Store, eligibility: Eligibility) {
     let mut failure = store.fatal();
     loop {
         let reason = failure.borrow_and_update().clone();
-        match reason {
-            Some(why) => eligibility.explain(Fault::Store, format!("its store has failed: {why}")),
-            None => eligibility.set(Fault::Store, None),
-        };
+        let description = reason.map(|why| format!("its store has failed: {why}"));
+        report(&eligibility, Fault::Store, description);
         if failure.changed().await.is_err() {
             return;
         }
     }
+}
+
+/// Raises a fault or replaces its description. `None` clears the fault.
+fn report(eligibility: &Eligibility, fault: Fault, description: Option<String>) {
+    match description {
+        Some(description) => eligibility.explain(fault, description),
+        None => eligibility.set(fault, None),
+    };
 }
 
 fn log_space(space: &SpaceMonitor) {

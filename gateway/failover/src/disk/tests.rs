@@ -154,3 +154,12 @@ fn full_disk_fault_clears_after_hold_down() {
         assert_eq!(space.lack.is_some(), lacks, "{row:?}");
     }
 }
+
+#[test]
+fn the_description_of_the_fault_follows_the_disks_current_problem() {
+    let eligibility = Eligibility::default();
+    for description in [Some("full"), Some("slow"), Some("full"), None] {
+        report(&eligibility, Fault::Disk, description.map(str::to_owned));
+        assert_eq!(eligibility.refusal().as_deref(), description);
+    }
+}
