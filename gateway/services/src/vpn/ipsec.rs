@@ -7,7 +7,9 @@
 
 use crate::charon_socket;
 use config::IpsecTunnelConfig;
+use context::clock;
 use futures::TryStreamExt as _;
+use model::Tick;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -20,6 +22,8 @@ use tracing::{info, warn};
 
 /// Timeout for one round of VICI requests.
 const VICI_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long strongSwan may take to start. A failure from the first attempt on is logged only after this time.
+const STARTUP_GRACE: Duration = Duration::from_secs(30);
 
 /// ESP proposals with Diffie-Hellman groups, for peers that require PFS at a rekey, and strongSwan's own without.
 const ESP_PROPOSALS: [&str; 3] = [
@@ -40,6 +44,31 @@ struct LoadedState {
     desired: BTreeMap<String, Option<String>>,
     /// Whether strongSwan is known to have no tunnels.
     is_empty: bool,
+    failures: FailureLog,
+}
+
+/// Decides which failures are logged, since every round repeats them.
+#[derive(Debug, Default)]
+struct FailureLog {
+    /// When the first of the consecutive failures happened.
+    since: Option<Tick>,
+    /// The last of those failures that was logged.
+    logged: Option<String>,
+}
+
+impl FailureLog {
+    /// Records a failure and returns whether to log it. `was_working` says that the previous round had tunnels and
+    /// succeeded.
+    fn record(&mut self, problem: &str, was_working: bool, now: Tick) -> bool {
+        let since = *self.since.get_or_insert(now);
+        let may_be_starting =
+            !was_working && self.logged.is_none() && now.since(since) < STARTUP_GRACE;
+        if may_be_starting || self.logged.as_deref() == Some(problem) {
+            return false;
+        }
+        self.logged = Some(problem.to_owned());
+        true
+    }
 }
 
 /// The IPsec tunnels of this node.
@@ -254,16 +283,22 @@ impl Ipsec {
         });
         let problem = result.await.err().map(|error| error.to_string());
 
-        // Log a problem only if it is new for a tunnel of the previous round, since every round would repeat it.
+        // A node that neither has nor had a tunnel has no failed tunnel to report.
+        let has_tunnels = !desired.is_empty() || !loaded.desired.is_empty();
         if let Some(why) = &problem
-            && loaded.desired.values().any(|before| *before != problem)
+            && has_tunnels
         {
-            warn!(
-                event = "TANDEM-TUNNEL-FAILED",
-                device = "ipsec",
-                why,
-                "cannot configure a tunnel; retrying"
-            );
+            let was_working = loaded.desired.values().any(Option::is_none);
+            if loaded.failures.record(why, was_working, clock::now()) {
+                warn!(
+                    event = "TANDEM-TUNNEL-FAILED",
+                    device = "ipsec",
+                    why,
+                    "cannot configure a tunnel; retrying"
+                );
+            }
+        } else {
+            loaded.failures = FailureLog::default();
         }
         loaded.is_empty = desired.is_empty() && problem.is_none();
         loaded.desired = desired.keys().map(|id| (id.clone(), problem.clone())).collect();
@@ -308,5 +343,26 @@ mod tests {
             (state.is_up, state.bytes_in, state.bytes_out, state.spi),
             (true, 84, 168, Some(0x0b))
         );
+    }
+
+    #[test]
+    fn a_failure_from_the_first_attempt_is_logged_once_after_the_startup_grace() {
+        let mut failures = FailureLog::default();
+        let rows = [
+            (0, "no socket", false),
+            (3_000, "refused", false),
+            (29_999, "refused", false),
+            (30_000, "refused", true),
+            (33_000, "refused", false),
+            (36_000, "rejected", true),
+        ];
+        for (ms, problem, is_logged) in rows {
+            assert_eq!(failures.record(problem, false, Tick::from_ms(ms)), is_logged, "at {ms} ms");
+        }
+    }
+
+    #[test]
+    fn a_failure_of_working_tunnels_is_logged_at_once() {
+        assert!(FailureLog::default().record("refused", true, Tick::ZERO));
     }
 }
