@@ -22,7 +22,8 @@ use std::collections::BTreeSet;
 /// Forwarding status of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Forwarding {
-    /// `fast` if eligible packets take the fast path in both directions, otherwise `stack`.
+    /// `fast` if eligible packets take the fast path, otherwise `stack`. Downloads take it only if every core port
+    /// qualifies.
     pub path: &'static str,
     /// Packets dropped because the session's port block was full.
     pub refused: u64,
@@ -100,6 +101,7 @@ impl Kernel {
         for (device, index) in devices.iter_mut().zip(&found) {
             *device = *index;
         }
+        // `CORE_XDP` tells `core_ingress` to follow the handoffs of the XDP program. One port with XDP already makes some.
         let has_xdp = found.iter().any(|device| lock(&self.programs).attached.has(*device));
 
         let firewall = self.firewall_settings();

@@ -152,11 +152,11 @@ impl StaticRoutes {
 
     /// Replaces this handle's routes. A rejected route does not block the others, and the next call retries it.
     ///
-    /// Only the first call lists the kernel's routes, which is slow with a full BGP table. Later ones find a missing
-    /// route by adding it.
+    /// Listing the kernel's routes is slow with a full BGP table, so only the first call does it, and one that follows a
+    /// failed or cancelled call. Other calls find a missing route by adding it.
     ///
     /// # Errors
-    /// [`DataplaneError::Netlink`] if the routes cannot be listed.
+    /// [`DataplaneError::Netlink`] if the routes cannot be listed, or one cannot be deleted.
     pub async fn set(
         &self,
         wanted: &BTreeSet<StaticRoute>,

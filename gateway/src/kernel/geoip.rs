@@ -192,7 +192,7 @@ pub(crate) async fn watch(store: Store, resync: Resync) {
         clock::until(Some(clock::now() + POLL_INTERVAL)).await;
         let running = running(&store.state());
         let file = running.config.firewall.countries_file();
-        // The cache has the file only if rules or a commit of the configuration have needed it. Otherwise it is not
+        // The cache has the file only if rules, a commit or a lookup through the API have needed it. Otherwise it is not
         // loaded, since it is large and need not exist. Files that are no longer configured are dropped.
         let is_used = {
             let mut cache = cache();

@@ -271,7 +271,8 @@ impl Advertisement {
             }
         }
 
-        // `encode` writes no more than this, so a longer list would be cut off silently if it were encoded again.
+        // No router announces this many, so the limit only bounds what a malformed message can make us store. `encode`
+        // keeps to it too.
         if advertisement.prefixes.len().max(advertisement.dns.len()) > ENTRIES_MAX {
             return Err(WireError::TooMany);
         }
