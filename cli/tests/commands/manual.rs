@@ -16,11 +16,13 @@ const CONTINUES: [(&str, &str); 3] = [
     ("subscribers/ipv6.md", "subscribers/dhcp.md"),
     ("subscribers/static-ipoe.md", "subscribers/radius.md"),
 ];
-/// Runs a script with only the commands that edit the candidate.
+/// The commands that make a block an example of configuration.
+const SETTERS: [&str; 2] = ["bngctl config set", "bngctl plan set"];
+/// Runs a script with only the commands that edit the configuration.
 const PRELUDE: &str = r#"set -e
 bngctl() {
     case "$1 $2" in
-        "config set" | "config delete") command bngctl "$@" ;;
+        "config set" | "config delete" | "plan set") command bngctl "$@" ;;
         "s3 key") command bngctl s3 key "$HOME/backup.key" ;;
     esac
 }
@@ -34,7 +36,9 @@ fn typed(block: &str) -> String {
         let command = line.strip_prefix("# ").or_else(|| line.strip_prefix("$ "));
         let Some(text) = (if is_open { Some(line) } else { command }) else { continue };
         if is_open
-            || ["bngctl config ", "bngctl s3 key"].iter().any(|start| text.starts_with(start))
+            || ["bngctl config ", "bngctl plan set", "bngctl s3 key"]
+                .iter()
+                .any(|start| text.starts_with(start))
         {
             let uncommented = text.split(" # ").next().unwrap_or_default();
             is_open ^= uncommented.matches('\'').count() % 2 == 1;
@@ -44,6 +48,10 @@ fn typed(block: &str) -> String {
     script
 }
 
+fn sets_configuration(text: &str) -> bool {
+    SETTERS.iter().any(|setter| text.contains(setter))
+}
+
 /// Returns a script for each example of a page that changes the configuration.
 fn examples(page: &Path) -> Vec<String> {
     let text =
@@ -51,7 +59,7 @@ fn examples(page: &Path) -> Vec<String> {
     let blocks = text.split("```").skip(1).step_by(2);
     let script =
         |block: &str| block.strip_prefix("sh\n").map_or_else(|| typed(block), str::to_owned);
-    blocks.filter(|block| block.contains("bngctl config set")).map(script).collect()
+    blocks.filter(|block| sets_configuration(block)).map(script).collect()
 }
 
 /// Returns the pages, without the generated reference.
@@ -88,8 +96,12 @@ async fn commit_examples() {
         let earlier = CONTINUES.iter().filter(|(later, _)| page.ends_with(later));
         let earlier = earlier.flat_map(|(_, earlier)| examples(&docs.join(earlier)));
         for example in earlier.chain(examples(&page)) {
-            assert!(example.contains("bngctl config set"), "{}: {example}", page.display());
+            assert!(sets_configuration(&example), "{}: {example}", page.display());
             site.bash(&format!("{PRELUDE}{example}"), &[]);
+            // `plan set` commits by itself, and the script fails if it is refused.
+            if !example.contains("bngctl config set") {
+                continue;
+            }
             let (code, _, error) = site.run(&["config", "commit"]);
             invalid.extend((code != 0).then(|| format!("{}: {error}", page.display())));
             count += 1;
