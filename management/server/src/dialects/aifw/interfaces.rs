@@ -182,7 +182,7 @@ struct RoleForm {
 }
 
 /// Returns whether an interface is the loopback. Linux has only one, whereas FreeBSD has `lo0`, `lo1` and so on.
-fn is_loopback(name: &str) -> bool {
+pub(super) fn is_loopback(name: &str) -> bool {
     name == "lo"
 }
 

@@ -2,7 +2,7 @@
 
 use super::AifwResult;
 use super::blocked::newest as newest_blocked;
-use super::interfaces::role;
+use super::interfaces::{is_loopback, role};
 use super::status::{ConntrackEntry, Status, own_rules};
 use super::vpn::live as tunnels;
 use crate::http::router::App;
@@ -219,7 +219,8 @@ struct Update {
 
 impl Update {
     fn of(current: StatusUpdate, disk_io: DiskIo, slow: SlowData) -> Self {
-        let interfaces = current.interfaces.into_iter().filter(|interface| interface.name != "lo");
+        let interfaces =
+            current.interfaces.into_iter().filter(|interface| !is_loopback(&interface.name));
         Self {
             status: Status::of(&current.status, slow.own_rules),
             system: System::of(current.system, disk_io, slow),
