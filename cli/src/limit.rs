@@ -88,7 +88,9 @@ pub(crate) async fn run(global: &Global, command: LimitCommand) -> Result<(), Cl
         }
     };
     if !json {
-        remarks.into_iter().for_each(output::notice);
+        for remark in remarks {
+            output::notice(remark);
+        }
     }
     Ok(())
 }
