@@ -111,6 +111,12 @@ async fn handle_request(
         Request::AssignmentBytes(request) => {
             request::AssignmentBytes::encode_response(&assignments::serve(context, request).await?)
         }
+        Request::SubscriberEvents(request) => {
+            member.state_at(request.until).await?;
+            serde_json::to_vec(
+                &subscribers::webhook::backfill::serve(&context.store, &request).await?,
+            )
+        }
         Request::AcmeChallenges(request) => {
             // Wait until this node has the order, or the listener would take it for ended.
             member.state_at(request.revision).await?;

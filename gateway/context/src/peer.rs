@@ -162,6 +162,8 @@ pub enum Request {
     AssignmentFiles,
     /// See [`request::AssignmentBytes`].
     AssignmentBytes(request::AssignmentBytes),
+    /// See [`request::SubscriberEvents`].
+    SubscriberEvents(request::SubscriberEvents),
     /// See [`request::RuleHits`].
     #[serde(rename = "hits")]
     RuleHits,

@@ -79,6 +79,7 @@ impl Member {
             | Request::IdsRules(_)
             | Request::IdsReload
             | Request::AcmeChallenges(_)
+            | Request::SubscriberEvents(_)
             | Request::AssignmentFiles
             | Request::AssignmentBytes(_)
             | Request::Assignments(_) => management(self, from, request).await.map_err(Management),

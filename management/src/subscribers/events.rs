@@ -167,7 +167,7 @@ fn lacks_counters(state: &State, batch: &ChangeBatch, change: &Change) -> bool {
 }
 
 /// Waits up to [`FINAL_COUNTERS_WAIT_MS`] for the final counters of the sessions that ended in `batch`.
-async fn wait_for_final_counters(store: &Store, batch: &ChangeBatch) {
+pub(crate) async fn wait_for_final_counters(store: &Store, batch: &ChangeBatch) {
     let mut applied = store.applied();
     loop {
         applied.borrow_and_update();

@@ -3,6 +3,7 @@
 //!
 //! The cursor is written after delivery, at most once per second, so a crash may repeat deliveries but loses none.
 
+pub(crate) mod backfill;
 mod deliver;
 mod post;
 mod store;

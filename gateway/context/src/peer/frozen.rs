@@ -389,6 +389,11 @@ fn billing_requests_are_frozen() {
         &format!(r#"{{"kind":"assignment_bytes","file":{file},"offset":4}}"#),
         &[r#""AAEC""#],
     );
+    check(
+        &request::SubscriberEvents { after: "7.2".into(), until: Revision(9) },
+        r#"{"kind":"subscriber_events","after":"7.2","until":9}"#,
+        &["[]"],
+    );
 }
 
 #[test]

@@ -226,6 +226,16 @@ pub struct AssignmentBytes {
     pub offset: u64,
 }
 
+/// Reads subscriber events that the sender does not have. The response has the next ones in the form of the API, and
+/// is empty after the last.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct SubscriberEvents {
+    /// The ID of the last event that the sender has.
+    pub after: String,
+    /// The revision of the last event that it needs.
+    pub until: Revision,
+}
+
 /// Queries a customer's 24-hour line history.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Line {
@@ -398,6 +408,7 @@ responses! {
     Assignments => status::assignments::NatHolders,
     AssignmentFiles => Vec<AssignmentFile>,
     AssignmentBytes => String,
+    SubscriberEvents => serde_json::Value,
     Candidate => super::Candidate,
     Failover => super::Failover,
     ReleaseHold => Revision,
@@ -468,6 +479,7 @@ wire_forms! {
     Assignments => |request| Request::Assignments(request),
     AssignmentFiles => |_| Request::AssignmentFiles,
     AssignmentBytes => |request| Request::AssignmentBytes(request),
+    SubscriberEvents => |request| Request::SubscriberEvents(request),
     Candidate => |request| Request::Candidate(request),
     Failover => |request| Request::Failover(request),
     ReleaseHold => |request| Request::ReleaseHold(request),

@@ -72,13 +72,14 @@ async fn lead(context: &NodeContext, poster: &Poster) {
 
         for (id, (hook, cursor)) in wanted {
             workers.entry(id.clone()).or_insert_with(|| {
-                let source = SubscriberEvents::new(
-                    &context.store,
-                    poster.clone(),
-                    (id.clone(), hook),
-                    cursor.at,
-                );
-                tasks.spawn(Worker::new(context, source, id, cursor).run())
+                let context = context.clone();
+                let poster = poster.clone();
+                tasks.spawn(async move {
+                    let source =
+                        SubscriberEvents::new(&context, poster, (id.clone(), hook), cursor.at)
+                            .await;
+                    Worker::new(&context, source, id, cursor).run().await;
+                })
             });
         }
         while tasks.try_join_next().is_some() {}

@@ -1,10 +1,12 @@
 //! Posts each subscriber event as a signed request.
 
+use super::backfill;
 use super::deliver::{Delivery, Source};
 use super::store::Hook;
 use crate::outbound::web_client;
 use crate::subscribers::events::Reader;
 use api::types::event::{EventId, Resync, SubscriberEvent};
+use context::NodeContext;
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha2::Sha256;
 use std::time::Duration;
@@ -33,34 +35,39 @@ pub(super) struct SubscriberEvents {
     id: String,
     hook: Hook,
     reader: Reader,
-    /// The gap before the first event.
-    missing: Option<Resync>,
+    /// The events from before the reader's first, or the gap if no member has them.
+    earlier: Option<Result<Vec<SubscriberEvent>, Resync>>,
 }
 
 impl SubscriberEvents {
-    pub(super) fn new(
-        store: &raft_store::Store,
+    pub(super) async fn new(
+        context: &NodeContext,
         poster: Poster,
         (id, hook): (String, Hook),
         seen: EventId,
     ) -> Self {
-        let (reader, missing) = Reader::new(store, seen);
-        Self { poster, id, hook, reader, missing }
+        let (reader, gap) = Reader::new(&context.store, seen);
+        let earlier = match gap {
+            Some(gap) => Some(backfill::fetch(context, seen, gap.from.revision).await.ok_or(gap)),
+            None => None,
+        };
+        Self { poster, id, hook, reader, earlier }
     }
 }
 
 impl Source for SubscriberEvents {
     async fn next(&mut self) -> Result<Vec<Delivery>, Resync> {
-        if let Some(gap) = self.missing.take() {
-            return Err(gap);
-        }
-        let events = self.reader.next().await?.into_iter();
+        let events = match self.earlier.take() {
+            Some(earlier) => earlier?,
+            None => self.reader.next().await?,
+        };
         let delivery = |event: SubscriberEvent| Delivery {
             id: event.id,
             body: serde_json::to_vec(&event).unwrap_or_default(),
             event: Some(event),
         };
-        Ok(events.filter(|event| self.hook.events.contains(&event.event)).map(delivery).collect())
+        let wanted = events.into_iter().filter(|event| self.hook.events.contains(&event.event));
+        Ok(wanted.map(delivery).collect())
     }
 
     fn position(&self) -> EventId {

@@ -153,6 +153,46 @@ async fn a_webhook_gets_every_event_despite_failures_and_a_leader_change() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_leader_delivers_the_events_from_before_its_snapshot() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut trio = Trio::start(dir.path()).await;
+    let receiver = Receiver::start().await;
+    receiver.respond_with(500);
+    let request = WebhookRequest {
+        url: receiver.url.clone(),
+        events: vec![EventKind::SessionUp],
+        secret: Some(Secret::new(SECRET)),
+    };
+    trio.client(1).webhook_add(&request).await.unwrap();
+    let start = trio.any().context.store.state().applied();
+    connect_pppoe(&trio, 1..6).await;
+
+    // The next leader restarts from a snapshot that is newer than the undelivered events.
+    let owner = trio.wait_for_active("the group is served", |_| true).await;
+    let leader = eventually("another node leads", || trio.leader().filter(|l| *l != owner)).await;
+    let at = trio.members().position(|m| ![leader, owner].contains(&m.context.me)).unwrap();
+    let store = trio.members().nth(at).unwrap().context.store.clone();
+    let next = store.node();
+    store.read_index().await.unwrap();
+    store.snapshot_and_purge().await.unwrap();
+    drop(store);
+    let config = trio.crash(at).await;
+    trio.restart(config).await;
+    let daemon = trio.machine(2).daemon.clone();
+    let member = eventually("it has started", || daemon.member.get().cloned()).await;
+    let store = &member.context.store;
+    eventually("it follows the leader", || store.has_leader().then_some(())).await;
+    store.read_index().await.unwrap();
+    assert!(store.changes(start).is_err(), "it lacks the events");
+
+    store.transfer_leader(next).await.unwrap();
+    eventually("it leads", || trio.leader().filter(|l| *l == next)).await;
+    receiver.respond_with(204);
+    eventually("all five", || (users(&receiver) == names(1..6)).then_some(())).await;
+    assert_eq!(store.state().document_count(model::Collection::WebhookDeadLetter), 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_crash_loses_no_event_and_no_write() {
     let dir = tempfile::tempdir().unwrap();
     let mut trio = Trio::start(dir.path()).await;
