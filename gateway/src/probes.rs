@@ -244,15 +244,15 @@ impl Probes {
         let ports = &self.ports;
         let silent_core =
             ports.iter().find(|port| port.is_core() && port.evidence() == Some(Evidence::Silent));
-        context.eligibility.update_findings(|findings| {
-            findings.silent_core = silent_core.map(|port| port.interface.clone());
-            findings.ports = ports.iter().filter_map(Port::finding).collect();
-            findings.active_peers.clone_from(&self.active_peers);
-            findings.once_confirmed = ports.iter().filter_map(Port::once_confirmed).collect();
+        context.eligibility.update_probe_results(|results| {
+            results.silent_core = silent_core.map(|port| port.interface.clone());
+            results.ports = ports.iter().filter_map(Port::finding).collect();
+            results.active_peers.clone_from(&self.active_peers);
+            results.once_confirmed = ports.iter().filter_map(Port::once_confirmed).collect();
             let access = ports.iter().filter_map(|port| port.access.as_ref());
             let lacking = access.filter(|access| access.doubts.lacking_vlans().next().is_some());
-            findings.lacking_vlans = lacking.map(|access| access.port).collect();
-            findings.has_router = ports.iter().find_map(Port::has_router);
+            results.lacking_vlans = lacking.map(|access| access.port).collect();
+            results.has_router = ports.iter().find_map(Port::has_router);
         });
         let unheard = self.continuation.as_ref().and_then(|own| own.problem(context, state));
         context

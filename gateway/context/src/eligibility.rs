@@ -1,7 +1,7 @@
 //! Node eligibility: the faults that prevent this node from owning groups, and the state of its ports.
 
 use crate::clock;
-use crate::findings::Findings;
+use crate::probe_results::ProbeResults;
 use model::Tick;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -120,7 +120,7 @@ pub type Faults = BTreeMap<Fault, String>;
 pub struct Eligibility {
     faults: watch::Sender<Faults>,
     links: watch::Sender<Links>,
-    findings: watch::Sender<Findings>,
+    results: watch::Sender<ProbeResults>,
     /// When a fault or link last changed; initially the process start.
     since: Arc<Mutex<Tick>>,
     is_stopping: Arc<AtomicBool>,
@@ -131,7 +131,7 @@ impl Default for Eligibility {
         Self {
             faults: watch::Sender::default(),
             links: watch::Sender::default(),
-            findings: watch::Sender::default(),
+            results: watch::Sender::default(),
             since: Arc::new(Mutex::new(clock::now())),
             is_stopping: Arc::default(),
         }
@@ -209,19 +209,19 @@ impl Eligibility {
         self.links.subscribe()
     }
 
-    /// Changes the findings, and notifies their subscribers if they differ.
-    pub fn update_findings(&self, update: impl FnOnce(&mut Findings)) {
-        self.findings.send_if_modified(|findings| {
-            let before = findings.clone();
-            update(findings);
-            *findings != before
+    /// Changes the probe results, and notifies their subscribers if they differ.
+    pub fn update_probe_results(&self, update: impl FnOnce(&mut ProbeResults)) {
+        self.results.send_if_modified(|results| {
+            let before = results.clone();
+            update(results);
+            *results != before
         });
     }
 
     /// Subscribes to what the probes have found.
     #[must_use]
-    pub fn findings(&self) -> watch::Receiver<Findings> {
-        self.findings.subscribe()
+    pub fn probe_results(&self) -> watch::Receiver<ProbeResults> {
+        self.results.subscribe()
     }
 
     /// Returns whether a fault [impairs forwarding](Fault::impairs_forwarding).

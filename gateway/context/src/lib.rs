@@ -6,7 +6,6 @@
 pub mod announced;
 pub mod clock;
 pub mod eligibility;
-pub mod findings;
 #[doc(hidden)]
 pub mod fixtures;
 pub mod health;
@@ -14,6 +13,7 @@ pub mod lease;
 pub mod node_config;
 mod node_context;
 pub mod peer;
+pub mod probe_results;
 pub mod probe_socket;
 pub mod reach;
 pub mod resync;

@@ -129,8 +129,8 @@ impl NodeContext {
     pub fn reach(&self, group: &Group) -> Reach {
         let ports = self.access_ports().filter(|port| port.group == group.name);
         let links = self.eligibility.links();
-        let findings = self.eligibility.findings();
-        let mut reach = Reach::of(ports, &links.borrow(), &findings.borrow(), clock::now());
+        let results = self.eligibility.probe_results();
+        let mut reach = Reach::of(ports, &links.borrow(), &results.borrow(), clock::now());
         // A standby whose takeover would have to wait ranks below a standby that could forward at once.
         if group.owner != Some(self.me) && self.lease.status().borrow().is_announcing {
             let why = "it has just started or stalled, and would forward only in a few seconds";
@@ -166,7 +166,7 @@ impl NodeContext {
     /// Returns whether an address is this node's own on a shared core. The kernel then answers for it.
     #[must_use]
     pub fn has_core_address(&self, address: Ipv4Addr) -> bool {
-        self.eligibility.findings().borrow().core_addresses.contains(&address)
+        self.eligibility.probe_results().borrow().core_addresses.contains(&address)
     }
 
     /// Returns the member whose own address this is.

@@ -2,12 +2,12 @@
 //!
 //! A group is the set of subscribers that fails over together, and one data node is active for it. The Raft leader
 //! compares the nodes' reaches to choose that node. The nodes probe each other and the hosts on every port, and
-//! `Findings` holds the results. A planted `Bug` is a deliberate fault with which the simulation tests its own checks;
+//! `ProbeResults` holds the results. A planted `Bug` is a deliberate fault with which the simulation tests its own checks;
 //! `bngd` never has one.
 
 use crate::eligibility::Links;
-use crate::findings::Findings;
 use crate::node_config::AccessConfig;
+use crate::probe_results::ProbeResults;
 use model::{Group, GroupId, PortId, Tick};
 use platform::Bug;
 use port_probe::Evidence;
@@ -75,19 +75,19 @@ impl Reach {
     pub fn of<'a>(
         ports: impl Iterator<Item = &'a AccessConfig>,
         links: &Links,
-        findings: &Findings,
+        results: &ProbeResults,
         now: Tick,
     ) -> Self {
         // Comparisons ask only whether there is a suspected fault, so one description is enough.
-        let mut suspected_fault = findings.forwarding_fault.clone();
-        if suspected_fault.is_none() && findings.lacks_radius {
+        let mut suspected_fault = results.forwarding_fault.clone();
+        if suspected_fault.is_none() && results.lacks_radius {
             suspected_fault = Some("no RADIUS server answers it".to_owned());
         }
         let mut reach = Self {
-            lacks_ipv4: findings.routes.lacks_ipv4,
-            lacks_ipv6: findings.routes.lacks_ipv6,
-            has_router: findings.has_router,
-            is_core_silent: findings.silent_core.is_some(),
+            lacks_ipv4: results.routes.lacks_ipv4,
+            lacks_ipv6: results.routes.lacks_ipv6,
+            has_router: results.has_router,
+            is_core_silent: results.silent_core.is_some(),
             suspected_fault,
             ..Self::default()
         };
@@ -98,14 +98,14 @@ impl Reach {
             let link = links.get(interface);
             let port = PortId(*port);
             // A port that is not probed has no evidence, and is judged by its carrier.
-            let evidence = findings.ports.get(&port).copied();
+            let evidence = results.ports.get(&port).copied();
 
             if link.is_some_and(|link| !link.is_up) {
                 reach.down.insert(port, interface.clone());
                 continue;
             }
             // Without the core, the subscribers of every access port have no service.
-            if let Some(core) = &findings.silent_core {
+            if let Some(core) = &results.silent_core {
                 reach.silent.insert(port, core.clone());
                 continue;
             }
@@ -115,11 +115,11 @@ impl Reach {
             }
 
             reach.working.insert(port);
-            reach.lacks_vlans |= findings.lacking_vlans.contains(&port);
+            reach.lacks_vlans |= results.lacking_vlans.contains(&port);
             if link.is_some_and(|link| now < link.since + STABLE_AFTER) {
                 reach.unstable.insert(port);
             }
-            if findings.once_confirmed.contains(&port) {
+            if results.once_confirmed.contains(&port) {
                 reach.once_confirmed.insert(port);
             }
             if evidence == Some(Evidence::Confirmed) {

@@ -339,7 +339,7 @@ pub async fn extend(context: &NodeContext, request: &ExtendHold) -> Result<(), H
     // An active node that replies to port probes may still be forwarding, and two nodes must not. A forced hold that
     // this node already has may still be changed or ended.
     if let Some(owner) = record.owner
-        && context.eligibility.findings().borrow().active_peers.contains(&owner)
+        && context.eligibility.probe_results().borrow().active_peers.contains(&owner)
         && let Some(node) = state.node(owner)
         && !lease.forced.contains_key(group)
     {

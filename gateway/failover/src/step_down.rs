@@ -5,7 +5,7 @@
 //! the firewall rules.
 //!
 //! A group is the set of subscribers that fails over together. Its owner forwards while the fence, a deadline in the
-//! kernel, is open. That needs a majority of the voters to keep promising it a short lease. The findings are the
+//! kernel, is open. That needs a majority of the voters to keep promising it a short lease. The probe results are the
 //! results of the port probes and route checks. A planted `Bug` is a deliberate fault with which the simulation tests
 //! its own checks; `bngd` never has one.
 
@@ -152,7 +152,7 @@ async fn request_moves(context: &NodeContext, manager: &Manager) {
     let mut faults = context.eligibility.subscribe();
     let mut links = context.eligibility.links();
     let mut lease = context.lease.status();
-    let mut findings = context.eligibility.findings();
+    let mut results = context.eligibility.probe_results();
     let mut delay = RETRY_MIN;
     loop {
         let all = shortfalls(context);
@@ -181,7 +181,7 @@ async fn request_moves(context: &NodeContext, manager: &Manager) {
         delay = tokio::select! {
             Ok(()) = faults.changed() => RETRY_MIN,
             Ok(()) = links.changed() => RETRY_MIN,
-            Ok(()) = findings.changed() => RETRY_MIN,
+            Ok(()) = results.changed() => RETRY_MIN,
             r = lease.changed() => if r.is_ok() { delay } else { return },
             () = clock::until(Some(wake)) => RETRY_MAX.min(delay * 2),
         };

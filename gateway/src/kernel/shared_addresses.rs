@@ -194,7 +194,7 @@ fn immovable_groups(context: &NodeContext, state: &State) -> Vec<Problem> {
 fn check(context: &NodeContext) {
     let Some(host) = Host::read(&context.config) else { return };
     let on_core = host.ipv4().filter(|(_, is_on_core)| *is_on_core).map(|(address, _)| address);
-    context.eligibility.update_findings(|findings| findings.core_addresses = on_core.collect());
+    context.eligibility.update_probe_results(|results| results.core_addresses = on_core.collect());
     let state = context.store.state();
     let problems = [host.problems(&state), immovable_groups(context, &state)].concat();
     context.health.report("shared addresses", problems);

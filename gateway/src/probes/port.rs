@@ -285,7 +285,7 @@ impl Port {
 
     /// Sends an ARP request for the router, if this is the core port.
     pub(super) fn ask_router(&self, context: &NodeContext) {
-        let hop = context.eligibility.findings().borrow().routes.next_hop;
+        let hop = context.eligibility.probe_results().borrow().routes.next_hop;
         if let Some(mac) = self.socket.mac()
             && let Some(hop) = hop
             && self.is_core()
@@ -430,7 +430,7 @@ impl Port {
 
     /// Completes the round of the core port, and returns the question to the router.
     fn core_round(&mut self, context: &NodeContext, round: &mut Round) -> Vec<Vec<u8>> {
-        let hop = context.eligibility.findings().borrow().routes.next_hop;
+        let hop = context.eligibility.probe_results().borrow().routes.next_hop;
         self.router = match (hop, self.router) {
             (None, _) => None,
             (Some(hop), Some(known)) if self.has_carrier && known.address == hop.router => {

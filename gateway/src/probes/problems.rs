@@ -37,7 +37,7 @@ pub(super) fn of(context: &NodeContext, state: &State, ports: &[Port]) -> Vec<Pr
 
     // `active_peers` are the nodes that said in their replies that they are active. If no cluster path reaches such a
     // node, it would look dead although it may be forwarding.
-    let heard = context.eligibility.findings().borrow().active_peers.clone();
+    let heard = context.eligibility.probe_results().borrow().active_peers.clone();
     for id in heard.iter().filter(|node| !running.contains(node)) {
         // A node that is no longer a member has no paths to repair.
         let Some(node) = state.node(*id) else { continue };

@@ -1,6 +1,6 @@
 //! The frames that make subscribers and the core router answer, and the choice of the subscribers.
 
-use context::findings::NextHop;
+use context::probe_results::NextHop;
 use ether::{Arp, ArpOperation, Frame, ethertype};
 use model::{Attachment, Group, GroupId, MacAddr, PortId, Session, SessionKind, Vlans};
 use ppp::wire::{self, code, protocol};

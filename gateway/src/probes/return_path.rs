@@ -10,7 +10,7 @@ use config::Configuration;
 use config::firewall::{NatRuleConfig, NatType, RuleProtocol};
 use context::NodeContext;
 use context::announced::{Announced, AnnouncedGroup};
-use context::findings::Findings;
+use context::probe_results::ProbeResults;
 use context::settings::running;
 use dataplane::{PacketSocket, RETURN_PROBE_MAGIC, RETURN_PROBE_PROTOCOL, host};
 use ether::{Frame, Ipv4, Ipv6, ethertype};
@@ -40,15 +40,15 @@ fn translates_all(rule: &NatRuleConfig, network: &IpNet) -> bool {
 }
 
 /// Returns whether `network` is a single address on the core router's link, to which the router needs no route.
-fn is_on_link(network: &IpNet, group: &AnnouncedGroup, findings: &Findings) -> bool {
+fn is_on_link(network: &IpNet, group: &AnnouncedGroup, results: &ProbeResults) -> bool {
     let IpNet::V4(host) = network else { return false };
     if host.prefix_len() != 32 {
         return false;
     }
-    if findings.core_addresses.contains(&host.addr()) {
+    if results.core_addresses.contains(&host.addr()) {
         return true;
     }
-    let Some(hop) = findings.routes.next_hop else { return false };
+    let Some(hop) = results.routes.next_hop else { return false };
     let core = model::Ipv4Net::around(group.core_address, group.core_prefix_len);
     host.addr() == group.core_address && core.is_some_and(|core| core.contains(hop.router))
 }
@@ -67,16 +67,16 @@ pub async fn check(context: &NodeContext) -> Vec<CoreRoute> {
     // The groups for which this node forwards. The probes of any other group would come back to another node.
     let open = context.lease.status().borrow().open.clone();
     let mut networks = announced.networks(&settings.config);
-    let findings = context.eligibility.findings().borrow().clone();
+    let results = context.eligibility.probe_results().borrow().clone();
     networks.retain(|network, group| {
-        open.contains_key(&group.id) && !is_on_link(network, group, &findings)
+        open.contains_key(&group.id) && !is_on_link(network, group, &results)
     });
     networks.retain(|network, _| !is_hidden(network, &state, &settings.config));
 
     // The operator can forbid test packets. The routes are then listed as not tested.
     let is_enabled = context.config.dataplane.as_ref().is_some_and(|plane| plane.test_routes);
     // The port probes already report a router that does not answer.
-    let has_router = findings.silent_core.is_none() && findings.has_router != Some(false);
+    let has_router = results.silent_core.is_none() && results.has_router != Some(false);
     // The test uses the router of the default route, which multi-WAN replaces with routing tables of its own.
     let can_send = is_enabled
         && has_router
@@ -128,12 +128,12 @@ async fn test(context: &NodeContext, networks: &[IpNet]) -> BTreeMap<IpNet, Opti
     }
     let arrivals = exchange(context, networks).await;
     let has_any = arrivals.values().any(Option::is_some);
-    let is_known = context.eligibility.findings().borrow().router_returns_probes;
+    let is_known = context.eligibility.probe_results().borrow().router_returns_probes;
     // If no probe comes back, the router may filter all of them, and then that says nothing about its routes.
     if !has_any && !is_known && !forwards_probes(context).await {
         return BTreeMap::new();
     }
-    context.eligibility.update_findings(|findings| findings.router_returns_probes = true);
+    context.eligibility.update_probe_results(|results| results.router_returns_probes = true);
 
     let mut by_network = BTreeMap::new();
     for network in networks {

@@ -1,6 +1,6 @@
 //! Checks that a data node has a route to the Internet for each IP version that the pools use, and may forward there.
 
-use context::findings::{NextHop, Routes};
+use context::probe_results::{NextHop, Routes};
 use context::settings::running;
 use context::{NodeContext, clock};
 use dataplane::host::{self, HostRoute};
@@ -62,7 +62,7 @@ async fn check_routes(context: &NodeContext) {
         next_hop: ipv4
             .and_then(|route| next_hop(&route, &addresses, context.config.core().shared()?)),
     };
-    context.eligibility.update_findings(|findings| findings.routes = routes);
+    context.eligibility.update_probe_results(|results| results.routes = routes);
     let missing = [("IPv4", routes.lacks_ipv4), ("IPv6", routes.lacks_ipv6)];
     let missing = missing.into_iter().filter(|(_, is_missing)| *is_missing);
     context.health.report("routes", missing.map(|(version, _)| problem(context, version)));
@@ -102,7 +102,7 @@ async fn check_forwarding(context: &NodeContext) {
         problems.push(HealthCheck::Routing.warning(cause, next_step));
     }
     let fault = problems.first().map(|problem| problem.cause.clone());
-    context.eligibility.update_findings(|findings| findings.forwarding_fault = fault);
+    context.eligibility.update_probe_results(|results| results.forwarding_fault = fault);
     context.health.report("forwarding", problems);
 }
 

@@ -38,7 +38,7 @@ pub(super) fn core_address_error(
     if config.address == running(state).config.l2tp.address {
         return None;
     }
-    let next_hop = context.eligibility.findings().borrow().routes.next_hop;
+    let next_hop = context.eligibility.probe_results().borrow().routes.next_hop;
     let holder = match context.holder(address, state) {
         Some(node) => node.name.as_str(),
         None if next_hop.is_some_and(|hop| hop.router == address) => "the core router",

@@ -39,10 +39,10 @@ pub(super) fn unproven_port(
     let Some((node, member)) = active.and_then(|node| Some((node, cluster.member(node)?))) else {
         return false;
     };
-    let findings = member.context.eligibility.findings();
+    let results = member.context.eligibility.probe_results();
     Switch::ALL.into_iter().any(|switch| {
         view.faults.silent.contains(&(node, Link::Access(switch)))
-            && !findings.borrow().once_confirmed.contains(&switch.port(group))
+            && !results.borrow().once_confirmed.contains(&switch.port(group))
     })
 }
 

@@ -299,7 +299,7 @@ async fn radius(member: &Member) -> Vec<Outcome> {
     let lacks_radius = settings.config.radius.login != LoginOrder::Local
         && !outcomes.is_empty()
         && outcomes.iter().all(Result::is_err);
-    member.context.eligibility.update_findings(|findings| findings.lacks_radius = lacks_radius);
+    member.context.eligibility.update_probe_results(|results| results.lacks_radius = lacks_radius);
     // A server may ignore only the test user, so the failure is not critical while real logins get responses.
     let is_critical = lacks_radius
         && node::is_active(&member.context)

@@ -7,7 +7,7 @@ use std::net::Ipv4Addr;
 
 /// The latest results of the port probes and the route check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Findings {
+pub struct ProbeResults {
     /// The evidence of each access port that is probed.
     pub ports: BTreeMap<PortId, Evidence>,
     /// The access ports on which another data node has ever replied.
