@@ -3,11 +3,15 @@
 //! Each node checks itself in the background ([`node`]). The rest is derived on request, from the members' statuses
 //! ([`cluster`]) and from the replicated state ([`stored`]). A task can also report to `NodeContext::health` directly.
 
+mod api_access;
 mod cluster;
 pub mod doctor;
+mod forwarding;
+mod host;
 mod l2tp;
 mod node;
 mod operator_login;
+mod radius;
 mod snmp;
 mod stored;
 

@@ -93,6 +93,8 @@ impl HealthCheck {
             node: None,
             cause: cause.into(),
             next_step: next_step.into(),
+            affects: Affected::Nobody,
+            runs_out_at: None,
         }
     }
 }
@@ -133,17 +135,79 @@ pub struct Problem {
     pub cause: String,
     /// Details, and what to do.
     pub next_step: String,
+    /// The subscribers who lack service because of it.
+    #[serde(default)]
+    pub affects: Affected,
+    /// When the resource is expected to run out, in Unix seconds. Only for something that runs out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub runs_out_at: Option<u64>,
 }
 
 impl Problem {
-    /// Makes the problem critical if `is_critical` holds.
+    /// Makes the problem critical if `is_critical` holds. It then affects everybody, unless [`Self::affecting`] says
+    /// otherwise.
     #[must_use]
-    pub fn critical_if(self, is_critical: bool) -> Self {
-        Self {
-            severity: if is_critical { ProblemSeverity::Critical } else { self.severity },
-            ..self
+    pub fn critical_if(mut self, is_critical: bool) -> Self {
+        if is_critical {
+            self.severity = ProblemSeverity::Critical;
+            if self.affects == Affected::Nobody {
+                self.affects = Affected::Everybody;
+            }
         }
+        self
     }
+
+    /// Names the subscribers who lack service.
+    #[must_use]
+    pub fn affecting(self, affects: Affected) -> Self {
+        Self { affects, ..self }
+    }
+}
+
+/// The subscribers whom a problem leaves without service, or keeps from logging in.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub enum Affected {
+    /// No subscriber, for now.
+    Nobody,
+    /// Any subscriber.
+    Everybody,
+    /// The subscribers of a group.
+    Group {
+        /// Its name.
+        group: String,
+    },
+    /// The subscribers on an access port.
+    Port {
+        /// The name of the port's group.
+        group: String,
+        /// The port's number.
+        port: u16,
+    },
+    /// The subscribers of a pool.
+    Pool {
+        /// Its name.
+        pool: String,
+    },
+    /// The subscribers who log in by RADIUS.
+    RadiusLogins,
+    /// The subscribers who come through L2TP tunnels.
+    Tunnels,
+    /// The node that found the problem runs another release.
+    #[default]
+    #[serde(other)]
+    Unknown,
+}
+
+/// What a check has found out about one service.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CheckResult {
+    /// The service works. The text says what was tested.
+    Good(String),
+    /// The service does not work, or soon will not.
+    Bad(Problem),
+    /// There is no evidence either way, which is no fault. The text says what is not known, and why.
+    Unknown(String),
 }
 
 /// The results of all health checks, and of the active ones.
@@ -151,8 +215,11 @@ impl Problem {
 pub struct Diagnosis {
     /// The problems, the most urgent first.
     pub problems: Vec<Problem>,
-    /// The active checks that passed, and those that were skipped.
+    /// The active checks that passed.
     pub notes: Vec<String>,
+    /// What could not be judged, for lack of evidence.
+    #[serde(default)]
+    pub unknown: Vec<String>,
     /// The routes that the core router needs for the groups that have an active node.
     pub routes: Vec<CoreRoute>,
 }

@@ -1,21 +1,18 @@
 //! The active checks, which send packets, and `doctor`, which runs all checks at once.
 
-use super::{l2tp, node, operator_login, snmp};
+use super::{api_access, forwarding, host, l2tp, node, operator_login, radius, snmp};
 use crate::cluster::switchover::STATUS_TIMEOUT;
 use crate::{monitoring::mail, monitoring::view};
 use api::ApiError;
-use api::types::config::{LoginOrder, MailConfig, OperatorLoginConfig, RadiusConfig};
-use api::types::problem::{CoreRoute, Diagnosis, HealthCheck, Problem, ReturnPath};
-use api::types::radius::RadiusServerStatus;
-use api::types::trace::{RadiusTestOutcome, RadiusTestRequest};
-use context::clock;
+use api::types::config::{MailConfig, OperatorLoginConfig, RadiusConfig};
+use api::types::problem::{CheckResult, CoreRoute, Diagnosis, HealthCheck, Problem};
 use context::peer::{RequestError, request};
 use context::settings::running;
 use failover::ownership;
 use futures::future::{join, join_all, join3};
 use gateway::member::Member;
-use gateway::probes::{return_path, routes};
-use model::{Group, NodeId, NodeRole, Secret};
+use gateway::probes::routes;
+use model::{Group, NodeId, NodeRole};
 use std::time::Duration;
 
 /// Timeout for a node's checks. The mail server gets less.
@@ -24,10 +21,6 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(15);
 const PASSIVE_TIMEOUT: Duration = Duration::from_secs(4);
 /// The part of that time in which failed checks are repeated.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(3);
-/// Time for the routers to follow a failover, before a missing route is reported.
-const CONVERGENCE: Duration = Duration::from_secs(2);
-/// The user whose login tests a RADIUS server. It must not exist there.
-const RADIUS_USER: &str = "tandem-doctor";
 /// The checks whose failure would cost subscribers something once the node is active.
 const FAILOVER_CHECKS: [HealthCheck; 4] =
     [HealthCheck::Ports, HealthCheck::Routing, HealthCheck::Radius, HealthCheck::Services];
@@ -47,11 +40,12 @@ pub async fn diagnose(member: &Member) -> Diagnosis {
         match response {
             Ok(own) => {
                 all.notes.extend(own.notes);
+                all.unknown.extend(own.unknown);
                 all.routes.extend(own.routes);
             }
-            Err(RequestError::Unsupported) => {
-                all.notes.push(format!("{}: not tested, since it runs an older release", node.name))
-            }
+            Err(RequestError::Unsupported) => all
+                .unknown
+                .push(format!("{}: not tested, since it runs an older release", node.name)),
             Err(error) if statuses.contains_key(&node.id) => {
                 let cause = format!("The checks of {} did not finish", node.name);
                 all.problems.push(
@@ -69,35 +63,56 @@ pub async fn diagnose(member: &Member) -> Diagnosis {
 /// A check that sends packets, that looks at all sessions, or that nothing but an operator would change.
 #[derive(Clone, Copy)]
 enum ActiveCheck {
-    ReturnPaths,
+    Forwarding,
     Radius,
     OperatorLogin,
     Mail,
     Nics,
     Snmp,
     Limits,
+    Host,
+    ApiAccess,
 }
 
 impl ActiveCheck {
-    const ALL: [Self; 7] = [
-        Self::ReturnPaths,
+    const ALL: [Self; 9] = [
+        Self::Forwarding,
         Self::Radius,
         Self::OperatorLogin,
         Self::Mail,
         Self::Nics,
         Self::Snmp,
         Self::Limits,
+        Self::Host,
+        Self::ApiAccess,
     ];
 
     fn source(self) -> &'static str {
         match self {
-            Self::ReturnPaths => "return paths",
+            Self::Forwarding => "forwarding test",
             Self::Radius => "RADIUS test",
             Self::OperatorLogin => "operator login test",
             Self::Mail => "mail test",
             Self::Nics => "NICs",
             Self::Snmp => "SNMP test",
             Self::Limits => "shared limits",
+            Self::Host => "host",
+            Self::ApiAccess => "API access",
+        }
+    }
+
+    /// Returns for how long the check must fail in the background before that is a problem.
+    fn hold_down(self) -> Duration {
+        match self {
+            // A server may be restarting. Logins that fail meanwhile are reported at once, by another check.
+            Self::Radius | Self::OperatorLogin | Self::Mail => Duration::from_secs(25),
+            // These repeat their own probes, or only read settings.
+            Self::Forwarding
+            | Self::Nics
+            | Self::Snmp
+            | Self::Limits
+            | Self::Host
+            | Self::ApiAccess => Duration::ZERO,
         }
     }
 
@@ -107,38 +122,29 @@ impl ActiveCheck {
         problems.iter().any(|problem| FAILOVER_CHECKS.contains(&problem.check))
     }
 
-    /// Runs the check, and reports its problems to the node's health. Returns the rest, which only `doctor` shows.
-    async fn run(self, member: &Member, is_doctor: bool) -> Diagnosis {
+    /// Runs the check, and records its results in the node's health. Returns the routes that it has tested.
+    async fn run(self, member: &Member, is_doctor: bool) -> Vec<CoreRoute> {
         let context = &member.context;
-        let mut found = Diagnosis::default();
-        let outcomes: Vec<Outcome> = match self {
-            Self::ReturnPaths => {
-                found.routes = return_path::check(context).await;
-                if found.routes.iter().any(|route| route_problem(route).is_some()) {
-                    clock::until(Some(clock::now() + CONVERGENCE)).await;
-                    found.routes = return_path::check(context).await;
-                }
-                found.routes.iter().filter_map(route_problem).map(Err).collect()
+        let mut routes = Vec::new();
+        let results = match self {
+            Self::Forwarding => {
+                let (results, tested) = forwarding::check(context).await;
+                routes = tested;
+                results
             }
-            Self::Radius => {
-                let (logins, records) = join(radius(member), accounting(member, is_doctor)).await;
-                [logins, records].concat()
-            }
+            Self::Radius => radius::check(member, is_doctor).await,
             Self::OperatorLogin => operator_login::servers(context).await,
             Self::Mail => Vec::from_iter(mail(member).await),
             Self::Nics => nics(member).await,
             Self::Snmp => snmp::check(context).await,
             Self::Limits => limits(member).await,
+            Self::Host => host::check(context).await,
+            Self::ApiAccess => api_access::check(context).await,
         };
-        let mut problems = Vec::new();
-        for outcome in outcomes {
-            match outcome {
-                Ok(note) => found.notes.push(format!("{}: {note}", context.config.name)),
-                Err(problem) => problems.push(problem),
-            }
-        }
-        context.health.report(self.source(), problems);
-        found
+        // An operator who runs `doctor` asks about this moment.
+        let hold_down = if is_doctor { Duration::ZERO } else { self.hold_down() };
+        context.health.record(self.source(), hold_down, results);
+        routes
     }
 }
 
@@ -173,23 +179,17 @@ impl Schedule {
             return true;
         }
         match check {
-            ActiveCheck::ReturnPaths | ActiveCheck::Limits | ActiveCheck::Snmp => true,
-            ActiveCheck::Radius => current.radius != self.radius || is_radius_in_doubt(member),
+            ActiveCheck::Forwarding
+            | ActiveCheck::Limits
+            | ActiveCheck::Snmp
+            | ActiveCheck::Host
+            | ActiveCheck::ApiAccess => true,
+            ActiveCheck::Radius => current.radius != self.radius || radius::needs_test(member),
             ActiveCheck::OperatorLogin => current.operator_login != self.operator_login,
             ActiveCheck::Mail => current.mail != self.mail,
             ActiveCheck::Nics => false,
         }
     }
-}
-
-/// Returns whether a server has stopped answering this node's logins, or another node has a problem with one.
-fn is_radius_in_doubt(member: &Member) -> bool {
-    let is_down = |server: &RadiusServerStatus| node::is_authentication(server) && !server.up;
-    let problems = member.context.health.cluster_problems().unwrap_or_default();
-    member.radius.status().iter().any(is_down)
-        || problems
-            .iter()
-            .any(|problem| problem.check == HealthCheck::Radius && problem.node.is_some())
 }
 
 /// Handles a [`request::Checks`].
@@ -202,9 +202,14 @@ pub(crate) async fn check_here(member: &Member, checks: request::Checks) -> Diag
     context.health.report("node", node::problems(member));
     context.health.report("l2tp", l2tp::core_problems(context).await);
     if checks.is_active {
-        for found in join_all(ActiveCheck::ALL.map(|check| check.run(member, true))).await {
-            all.notes.extend(found.notes);
-            all.routes.extend(found.routes);
+        all.routes = join_all(ActiveCheck::ALL.map(|check| check.run(member, true))).await.concat();
+        let name = &context.config.name;
+        for result in context.health.results() {
+            match result {
+                CheckResult::Good(note) => all.notes.push(format!("{name}: {note}")),
+                CheckResult::Unknown(why) => all.unknown.push(format!("{name}: {why}")),
+                CheckResult::Bad(_) => {}
+            }
         }
     }
     Diagnosis { problems: context.problems(), ..all }
@@ -225,115 +230,8 @@ async fn refresh_failed_checks(member: &Member, checks: &request::Checks) {
     join3(neighbors, announced, repeated).await;
 }
 
-/// The result of an active check: a note if it passed, else the problem.
-pub(super) type Outcome = Result<String, Problem>;
-
-fn route_problem(route: &CoreRoute) -> Option<Problem> {
-    let network = &route.network;
-    let check = match route.via {
-        Some(via) => format!("Route it to {via} on the core router"),
-        None => "Check the core router's import filters and `bngctl routing status`".to_owned(),
-    };
-    let next_step = format!(
-        "{check}, and let its ACLs and uRPF accept it as a source. If they must drop the test packets, set dataplane.test_routes = false in bngd.toml."
-    );
-    let (cause, is_critical) = match route.return_path {
-        ReturnPath::Works | ReturnPath::NotTested => return None,
-        ReturnPath::Missing => {
-            (format!("The core router does not send {network} to the gateway"), true)
-        }
-        ReturnPath::ToOneNode => (
-            format!(
-                "The core router sends {network} to a node's own address or to another group, so it does not fail over"
-            ),
-            false,
-        ),
-    };
-    Some(HealthCheck::Forwarding.warning(cause, next_step).critical_if(is_critical))
-}
-
-pub(super) fn test_login(server: &str) -> RadiusTestRequest {
-    let password = Secret::new(hex::encode(rand::random::<[u8; 16]>()));
-    RadiusTestRequest {
-        server: Some(server.to_owned()),
-        username: RADIUS_USER.to_owned(),
-        password,
-    }
-}
-
-/// Sends a test login to one authentication server.
-async fn radius_server(member: &Member, server: &str) -> Outcome {
-    let why = match member.radius.check_login(&test_login(server)).await {
-        Ok(test) => match test.outcome {
-            RadiusTestOutcome::Accepted => {
-                return Ok(format!(
-                    "the RADIUS server {server} accepts a user that does not exist; check that this is intended"
-                ));
-            }
-            RadiusTestOutcome::Rejected => {
-                return Ok(format!("the RADIUS server {server} answers"));
-            }
-            RadiusTestOutcome::NoResponse => test.remarks.join(" "),
-        },
-        Err(why) => why,
-    };
-    let name = &member.context.config.name;
-    let cause = format!("The RADIUS server {server} does not answer a test login from {name}");
-    Err(HealthCheck::Radius.warning(cause, why))
-}
-
-/// Returns whether an authentication server responds to this node's real logins.
-fn has_answered(server: &RadiusServerStatus) -> bool {
-    node::is_authentication(server) && server.up && !server.untested
-}
-
-/// Tests the authentication servers on a data node, and records for its eligibility whether all of them fail.
-async fn radius(member: &Member) -> Vec<Outcome> {
-    let settings = running(&member.context.store.state());
-    let outcomes = if member.context.config.role == NodeRole::Data {
-        let servers = settings.config.radius.authentication.servers.keys();
-        join_all(servers.map(|server| radius_server(member, server))).await
-    } else {
-        Vec::new()
-    };
-    let lacks_radius = settings.config.radius.login != LoginOrder::Local
-        && !outcomes.is_empty()
-        && outcomes.iter().all(Result::is_err);
-    member.context.eligibility.update_probe_results(|results| results.lacks_radius = lacks_radius);
-    // A server may ignore only the test user, so the failure is not critical while real logins get responses.
-    let is_critical = lacks_radius
-        && node::is_active(&member.context)
-        && !member.radius.status().iter().any(has_answered);
-    outcomes.into_iter().map(|outcome| outcome.map_err(|p| p.critical_if(is_critical))).collect()
-}
-
-/// Tests the accounting servers on a data node, with Status-Server.
-async fn accounting(member: &Member, is_doctor: bool) -> Vec<Outcome> {
-    let name = &member.context.config.name;
-    let settings = running(&member.context.store.state());
-    let config = &settings.config.radius.accounting;
-    // A server that is not known to support Status-Server gets one only on an operator's command.
-    let may_send = is_doctor || config.status_server;
-    if member.context.config.role != NodeRole::Data || !may_send {
-        return Vec::new();
-    }
-    let tests = config.servers.keys().map(|server| async move {
-        let what = format!("RADIUS accounting server {server}");
-        match member.radius.test_accounting(server).await {
-            Ok(()) => Ok(format!("the {what} answers")),
-            Err(why) if config.status_server => {
-                Err(HealthCheck::Radius.warning(format!("The {what} does not answer {name}"), why))
-            }
-            Err(_) => Ok(format!(
-                "the {what} is down or ignores Status-Server; with radius.accounting.status_server this is a problem"
-            )),
-        }
-    });
-    join_all(tests).await
-}
-
 /// Any member may be the leader, which sends the mail.
-async fn mail(member: &Member) -> Option<Outcome> {
+async fn mail(member: &Member) -> Option<CheckResult> {
     let name = &member.context.config.name;
     let settings = running(&member.context.store.state());
     let config = &settings.config.mail;
@@ -341,38 +239,45 @@ async fn mail(member: &Member) -> Option<Outcome> {
         return None;
     }
     let Err(error) = mail::connect(config, TIMEOUT / 2).await else {
-        return Some(Ok("the mail server accepts its connection".to_owned()));
+        return Some(CheckResult::Good("the mail server accepts its connection".to_owned()));
     };
     let next_step = format!(
         "{error}. The Raft leader sends the notices, so every member must reach the server."
     );
-    Some(Err(HealthCheck::Services.warning(format!("{name} cannot send email"), next_step)))
+    Some(CheckResult::Bad(
+        HealthCheck::Services.warning(format!("{name} cannot send email"), next_step),
+    ))
 }
 
 /// Each data node checks the ports. The rest is the same on every member, so only the leader checks it.
-async fn limits(member: &Member) -> Vec<Outcome> {
+async fn limits(member: &Member) -> Vec<CheckResult> {
     let state = member.context.store.state();
     let settings = running(&state);
     let ports = crate::config::limits::unknown_ports(&member.context, &settings.config);
     let ports = ports.into_iter().take(1).map(|port| {
         let next_step = format!("{}: {}. Correct or remove it.", port.path, port.message);
-        Err(HealthCheck::Limits.warning("A shared limit names an unknown access port", next_step))
+        CheckResult::Bad(
+            HealthCheck::Limits.warning("A shared limit names an unknown access port", next_step),
+        )
     });
     if settings.config.limits.is_empty() || !crate::cluster::job::leads(&member.context) {
         return ports.collect();
     }
     match crate::scan(move || crate::subscribers::limits::survey::check(&state)).await {
-        Ok((note, problems)) => {
-            problems.into_iter().map(Err).chain(ports).chain([Ok(note)]).collect()
-        }
-        Err(error) => vec![Err(HealthCheck::Limits.warning(
+        Ok((note, problems)) => problems
+            .into_iter()
+            .map(CheckResult::Bad)
+            .chain(ports)
+            .chain([CheckResult::Good(note)])
+            .collect(),
+        Err(error) => vec![CheckResult::Bad(HealthCheck::Limits.warning(
             "The check of the shared limits did not finish",
             format!("Cause: {error}. Report a bug."),
         ))],
     }
 }
 
-async fn nics(member: &Member) -> Vec<Outcome> {
+async fn nics(member: &Member) -> Vec<CheckResult> {
     let context = &member.context;
     if !context.has_kernel() || context.dataplane.is_none() {
         return Vec::new();
@@ -381,10 +286,12 @@ async fn nics(member: &Member) -> Vec<Outcome> {
     let release = dataplane::host::kernel_release();
     let mut outcomes = Vec::new();
     if dataplane::host::is_tested_kernel(&release) {
-        outcomes.push(Ok(format!("Linux {release}")));
+        outcomes.push(CheckResult::Good(format!("Linux {release}")));
     } else {
         let cause = format!("{name} runs Linux {release}, which is not tested");
-        outcomes.push(Err(HealthCheck::Dataplane.warning(cause, "Boot Linux 6.1 or newer.")));
+        outcomes.push(CheckResult::Bad(
+            HealthCheck::Dataplane.warning(cause, "Boot Linux 6.1 or newer."),
+        ));
     }
     let access = context.access_ports().map(|port| port.interface.as_str());
     let interfaces: std::collections::BTreeSet<_> =
@@ -395,10 +302,12 @@ async fn nics(member: &Member) -> Vec<Outcome> {
             let driver = nic.driver.as_deref().unwrap_or("virtual");
             if nic.remarks.is_empty() {
                 let note = format!("{} ({driver}, MTU {}) has {} XDP", nic.name, nic.mtu, nic.mode);
-                outcomes.push(Ok(note));
+                outcomes.push(CheckResult::Good(note));
             } else {
                 let cause = format!("The NIC {} of {name} limits forwarding", nic.name);
-                outcomes.push(Err(HealthCheck::Dataplane.warning(cause, nic.remarks.join(" "))));
+                outcomes.push(CheckResult::Bad(
+                    HealthCheck::Dataplane.warning(cause, nic.remarks.join(" ")),
+                ));
             }
         }
     }

@@ -1,7 +1,7 @@
 //! The checks that each node makes of itself.
 
+use super::radius;
 use api::types::problem::{HealthCheck, Problem};
-use api::types::radius::RadiusServerStatus;
 use api::types::uplinks::GatewayState;
 use api::types::zone;
 use context::eligibility::Fault;
@@ -126,36 +126,6 @@ fn reverted_members(context: &NodeContext) -> Vec<Problem> {
     problems.collect()
 }
 
-pub(super) fn is_authentication(server: &RadiusServerStatus) -> bool {
-    server.purpose == "authentication"
-}
-
-/// Reports the RADIUS servers that do not respond to this node's real requests.
-fn radius(member: &Member, has_failed_logins: bool) -> Vec<Problem> {
-    // Only an active node sends requests, so only its view is current.
-    if !is_active(&member.context) {
-        return Vec::new();
-    }
-    let name = &member.context.config.name;
-    let servers = member.radius.status();
-    let can_log_in = servers.iter().any(|server| server.up && is_authentication(server));
-    let mut all = Vec::new();
-    for server in servers.iter().filter(|server| !server.up) {
-        // An authentication server counts as down until the next login. Without recent failures, the test login decides.
-        if is_authentication(server) && !has_failed_logins {
-            continue;
-        }
-        let cause = format!(
-            "The RADIUS {} server {} does not answer {name}",
-            server.purpose, server.address
-        );
-        let next_step = "`bngctl radius test USER` names the cause. Check the server, its list of clients and the secret.";
-        let is_critical = is_authentication(server) && !can_log_in;
-        all.push(HealthCheck::Radius.warning(cause, next_step).critical_if(is_critical));
-    }
-    all
-}
-
 fn neighbors(member: &Member) -> Vec<Problem> {
     let name = &member.context.config.name;
     let routing = member.services.routing();
@@ -221,8 +191,10 @@ pub(super) struct Logins {
 
 impl Logins {
     pub(super) fn problems(&mut self, member: &Member) -> Vec<Problem> {
-        let mut all =
-            radius(member, self.timeouts.has_risen(member, &["radius_silent"], TIMEOUT_LASTS));
+        let mut all = radius::real_requests(
+            member,
+            self.timeouts.has_risen(member, &["radius_silent"], TIMEOUT_LASTS),
+        );
         if self.shortages.has_risen(member, &SHORTAGES, SHORTAGE_LASTS) {
             let name = &member.context.config.name;
             let cause = format!(

@@ -1,29 +1,34 @@
 //! The active check of the RADIUS servers for operators.
 
-use super::doctor::{Outcome, TIMEOUT, test_login};
+use super::doctor::TIMEOUT;
+use super::radius::test_login;
 use crate::auth::external::{is_local_admin, role_exists};
 use crate::auth::radius;
-use api::types::problem::HealthCheck;
+use api::types::problem::{CheckResult, HealthCheck};
 use api::types::trace::RadiusTestOutcome;
 use context::NodeContext;
 use context::settings::running;
 use futures::future::join_all;
 
-async fn check_server(context: &NodeContext, server: &str) -> Option<Outcome> {
+async fn check_server(context: &NodeContext, server: &str) -> Option<CheckResult> {
     let test = radius::test(context, &test_login(server), TIMEOUT / 2).await.ok()?;
     let what = format!("operators' RADIUS server {server}");
     let remarks = test.remarks.join(" ");
     let fault = match test.outcome {
-        RadiusTestOutcome::Rejected => return Some(Ok(format!("the {what} answers"))),
+        RadiusTestOutcome::Rejected => {
+            return Some(CheckResult::Good(format!("the {what} answers")));
+        }
         RadiusTestOutcome::Accepted => "gives a role to a user that does not exist, when asked by",
         RadiusTestOutcome::NoResponse => "gives no valid response to",
     };
-    Some(Err(HealthCheck::OperatorLogin
-        .warning(format!("The {what} {fault} {}", context.config.name), remarks)))
+    Some(CheckResult::Bad(
+        HealthCheck::OperatorLogin
+            .warning(format!("The {what} {fault} {}", context.config.name), remarks),
+    ))
 }
 
 /// Any member may handle a login, so each runs this.
-pub(super) async fn servers(context: &NodeContext) -> Vec<Outcome> {
+pub(super) async fn servers(context: &NodeContext) -> Vec<CheckResult> {
     let settings = running(&context.store.state());
     let checks =
         settings.config.operator_login.servers.keys().map(|server| check_server(context, server));

@@ -1,7 +1,6 @@
 //! The active check of the SNMP settings against this node's addresses and routes.
 
-use super::doctor::Outcome;
-use api::types::problem::HealthCheck;
+use api::types::problem::{CheckResult, HealthCheck};
 use context::NodeContext;
 use context::settings::running;
 use services::has_managed_services;
@@ -16,7 +15,7 @@ async fn route(own: IpAddr, receiver: SocketAddr) -> std::io::Result<()> {
     UdpSocket::bind((own, 0)).await?.connect(receiver).await
 }
 
-pub(super) async fn check(context: &NodeContext) -> Vec<Outcome> {
+pub(super) async fn check(context: &NodeContext) -> Vec<CheckResult> {
     let settings = running(&context.store.state());
     let snmp = &settings.config.snmp;
     let node = &context.config.name;
@@ -30,7 +29,7 @@ pub(super) async fn check(context: &NodeContext) -> Vec<Outcome> {
     let is_polled =
         !allowed.is_empty() || snmp.community.is_some() || !snmp.users.keys().all(only_sends_traps);
     if is_polled && allowed.iter().all(|net| net.addr().is_ipv4() != own.is_ipv4()) {
-        all.push(Err(HealthCheck::Snmp.warning(
+        all.push(CheckResult::Bad(HealthCheck::Snmp.warning(
             format!("No host can poll {node} by SNMP"),
             format!(
                 "Its agent listens on {own}. Add a network of that IP version to snmp.allowed."
@@ -40,8 +39,8 @@ pub(super) async fn check(context: &NodeContext) -> Vec<Outcome> {
     for (name, receiver) in &snmp.receivers {
         let Some(address) = receiver.socket() else { continue };
         all.push(match route(own, address).await {
-            Ok(()) => Ok(format!("there is a route to the trap receiver {name}")),
-            Err(error) => Err(HealthCheck::Snmp.warning(
+            Ok(()) => CheckResult::Good(format!("there is a route to the trap receiver {name}")),
+            Err(error) => CheckResult::Bad(HealthCheck::Snmp.warning(
                 format!("{node} cannot send traps to {name}"),
                 format!("Cause: {error}. Check the route to {}.", address.ip()),
             )),
