@@ -16,6 +16,8 @@ pub struct ProbeResults {
     pub active_peers: BTreeSet<NodeId>,
     /// The core interface, if neither another data node nor the core router answers on it.
     pub silent_core: Option<String>,
+    /// Whether the core port is congested, or was a moment ago. A test packet that is lost there proves nothing.
+    pub is_core_congested: bool,
     /// The access ports that lack a VLAN with sessions.
     pub lacking_vlans: BTreeSet<PortId>,
     /// Whether the core router has answered for a while, or has not for a while. `None` in between.
