@@ -212,12 +212,6 @@ impl Terms {
     /// The name with which a CoA withdraws a shared limit. No limit can have it.
     pub const NO_LIMIT: &str = "-";
 
-    /// Whether they name a shared limit, or a guarantee within one.
-    #[must_use]
-    pub fn has_shared_limit(&self) -> bool {
-        self.limit.is_some() || self.guaranteed.is_some()
-    }
-
     /// Whether they have a rate for either direction.
     #[must_use]
     pub fn has_rate(&self) -> bool {

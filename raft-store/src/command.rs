@@ -29,9 +29,8 @@ mod session_start;
 pub(crate) mod tests;
 
 use model::{
-    ApiUser, BanScope, ClusterId, Collection, DownReason, Epoch, Group, GroupId, Ipv4Net,
-    MoveReason, Node, NodeId, NodeRole, PlanSet, Pool, Rate, Revision, Secret, SessionId,
-    Subscriber, UnixMs,
+    ApiUser, BanScope, ClusterId, DownReason, Epoch, Group, GroupId, Ipv4Net, MoveReason, Node,
+    NodeId, NodeRole, PlanSet, Pool, Rate, Revision, Secret, SessionId, Subscriber, UnixMs,
 };
 use prost::Message as _;
 use std::fmt;
@@ -186,6 +185,13 @@ pub enum Command {
         role: NodeRole,
         /// When the token expires.
         expires_at: UnixMs,
+        /// The API user who created the token, and with whom it ends. Since level 14.
+        issuer: Option<String>,
+    },
+    /// Revokes a join token. Since level 14.
+    RevokeJoinToken {
+        /// Digest of the token.
+        hash: Vec<u8>,
     },
     /// Redeems a join token. The id in `node` is ignored: the new id is this entry's index and is returned in the
     /// reply.
@@ -298,6 +304,7 @@ impl Command {
             Self::Disconnect { .. } => "disconnect",
             Self::Expire => "expire",
             Self::PutJoinToken { .. } => "put_join_token",
+            Self::RevokeJoinToken { .. } => "revoke_join_token",
             Self::UseJoinToken { .. } => "use_join_token",
             Self::RaiseLevel { .. } => "raise_level",
             Self::Documents(_) => "documents",
@@ -321,22 +328,10 @@ impl Command {
     ///
     /// Only the newest level matters, since this build proposes nothing below [`LEVEL_OLDEST`].
     fn is_of_newest_level(&self) -> bool {
-        if let Self::PutPlans(set) = self {
-            return set.has_guarantees();
-        }
-        if let Self::ChangeTerms(change) = self {
-            return change.terms.has_shared_limit();
-        }
-        if let Self::Sessions(batch) = self {
-            let mut given = batch.ops.iter().filter_map(SessionOp::authorisation);
-            return given.any(|given| given.terms.has_shared_limit());
-        }
         if let Self::Documents(batch) = self {
-            let has_congestion =
-                batch.ops.iter().any(|op| op.collection() == Collection::Congestion);
-            return has_congestion || batch.also.iter().any(Self::is_of_newest_level);
+            return batch.also.iter().any(Self::is_of_newest_level);
         }
-        false
+        matches!(self, Self::PutJoinToken { issuer: Some(_), .. } | Self::RevokeJoinToken { .. })
     }
 
     /// Returns whether every member of a cluster at `level` can apply this command.

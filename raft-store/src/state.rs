@@ -93,12 +93,14 @@ pub use usage::{DayUsage, UsageMark};
 pub const SID_MAX: u16 = 0xfffe;
 
 /// A single-use token that allows a node to join.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JoinToken {
     /// The role of the joining node.
     pub role: NodeRole,
     /// When the token expires.
     pub expires_at: UnixMs,
+    /// The API user who created the token. `None` for a node's own rejoin, and for tokens from before level 14.
+    pub issuer: Option<String>,
 }
 
 /// Cluster id and secrets, set at bootstrap.

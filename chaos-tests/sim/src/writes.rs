@@ -4,7 +4,7 @@ use crate::cluster::Cluster;
 use crate::lock;
 use crate::site::Node;
 use anyhow::{Result, bail, ensure};
-use model::{Plan, PlanSet, Rate, Revision, Secret, Subscriber};
+use model::{NodeRole, Revision, Secret, Subscriber, UnixMs};
 use raft_store::{Command, RequestId, State, Store};
 use rand::Rng as _;
 use rand_pcg::Pcg64;
@@ -14,6 +14,9 @@ use std::time::Duration;
 
 pub(crate) const INTERVAL_MS: u128 = 50;
 const TIMEOUT: Duration = Duration::from_secs(2);
+const TOKEN_DIGEST: [u8; 32] = [1; 32];
+/// The year 2100, which no run reaches.
+const TOKEN_EXPIRY: UnixMs = UnixMs(4_102_444_800_000);
 
 #[derive(Default)]
 struct Ledger {
@@ -35,26 +38,29 @@ pub(crate) struct Writes {
 #[derive(Clone, Debug)]
 enum Written {
     Customer(Box<Subscriber>),
-    /// A plan with a guarantee, which the previous cluster level cannot store.
-    Guarantee,
+    /// A join token with its issuer, which the previous cluster level cannot store.
+    IssuedToken,
 }
 
 impl Written {
     fn command(&self) -> Command {
         match self {
             Self::Customer(customer) => Command::PutSubscriber(Subscriber::clone(customer)),
-            Self::Guarantee => {
-                let guaranteed = Some(Rate { down_bps: 1_000_000, up_bps: 0 });
-                let plan = Plan { name: "written".to_owned(), guaranteed, ..Plan::default() };
-                Command::PutPlans(PlanSet { plans: vec![plan], ..PlanSet::default() })
-            }
+            Self::IssuedToken => Command::PutJoinToken {
+                hash: TOKEN_DIGEST.to_vec(),
+                role: NodeRole::Data,
+                expires_at: TOKEN_EXPIRY,
+                issuer: Some("written".to_owned()),
+            },
         }
     }
 
     fn is_in(&self, state: &State) -> bool {
         match self {
             Self::Customer(customer) => state.subscriber(&customer.username) == Some(customer),
-            Self::Guarantee => state.plans().has_guarantees(),
+            Self::IssuedToken => {
+                state.join_token(&TOKEN_DIGEST).is_some_and(|token| token.issuer.is_some())
+            }
         }
     }
 }
@@ -74,11 +80,11 @@ impl Writes {
         self.count += 1;
         let (count, sent) = (self.count, cluster.now);
         let node = Node(rng.random_range(0..cluster.site.witnesses + cluster.site.data_nodes));
-        // The API of an older release would refuse a guarantee itself.
+        // An older release would not send the issuer itself.
         let tests_the_level =
             cluster.site.has_older_witness && !cluster.machine(node).state().is_older_release;
         let written = if rng.random::<bool>() && tests_the_level {
-            Written::Guarantee
+            Written::IssuedToken
         } else {
             Written::Customer(Box::new(Subscriber {
                 username: format!("written{count}"),

@@ -60,7 +60,8 @@ pub async fn make_token(
 ) -> Result<(JoinToken, Revision), WriteError> {
     let store = &member.context.store;
     let expires_at = store.now().plus_secs(ttl_s);
-    let command = Command::PutJoinToken { hash: digest(&secret, scope), role, expires_at };
+    let command =
+        Command::PutJoinToken { hash: digest(&secret, scope), role, expires_at, issuer: None };
     let (name, replace) = match scope {
         TokenScope::Any => (None, false),
         TokenScope::Named(name) => (Some(name), false),

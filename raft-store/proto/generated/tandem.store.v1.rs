@@ -1095,7 +1095,7 @@ pub struct Client {
 pub struct Command {
     #[prost(
         oneof = "command::Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 30, 31, 32, 33, 34, 40, 50, 51, 80, 110, 130, 150, 151, 152, 153, 154, 190, 191, 192, 193, 200"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 30, 31, 32, 33, 34, 40, 50, 51, 80, 110, 130, 150, 151, 152, 153, 154, 190, 191, 192, 193, 200, 210"
     )]
     pub kind: ::core::option::Option<command::Kind>,
 }
@@ -1191,6 +1191,9 @@ pub mod command {
         /// Since level 12.
         #[prost(message, tag = "200")]
         EndTunnel(super::EndTunnel),
+        /// Since level 14.
+        #[prost(bytes, tag = "210")]
+        RevokeJoinToken(::prost::alloc::vec::Vec<u8>),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1811,6 +1814,9 @@ pub struct JoinToken {
     pub role: i32,
     #[prost(uint64, tag = "3")]
     pub expires_at_ms: u64,
+    /// Since level 14.
+    #[prost(string, optional, tag = "4")]
+    pub issuer: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UseJoinToken {

@@ -134,13 +134,15 @@ impl From<&Command> for proto::Command {
                 Kind::Disconnect(proto::Disconnect { session: session.0, reason: reason.to_wire() })
             }
             Command::Expire => Kind::Expire(proto::Expire {}),
-            Command::PutJoinToken { hash, role, expires_at } => {
+            Command::PutJoinToken { hash, role, expires_at, issuer } => {
                 Kind::PutJoinToken(proto::JoinToken {
                     hash: hash.clone(),
                     role: role.to_wire(),
                     expires_at_ms: expires_at.0,
+                    issuer: issuer.clone(),
                 })
             }
+            Command::RevokeJoinToken { hash } => Kind::RevokeJoinToken(hash.clone()),
             Command::UseJoinToken { hash, node } => Kind::UseJoinToken(proto::UseJoinToken {
                 hash: hash.clone(),
                 node: Some(node.into()),
@@ -233,7 +235,9 @@ impl TryFrom<proto::Command> for Command {
                 hash: token.hash,
                 role: Field::read(token.role, "join_token.role")?,
                 expires_at: UnixMs(token.expires_at_ms),
+                issuer: token.issuer,
             },
+            Kind::RevokeJoinToken(hash) => Self::RevokeJoinToken { hash },
             Kind::UseJoinToken(proto::UseJoinToken { hash, node }) => {
                 Self::UseJoinToken { hash, node: Field::read(node, "use_join_token.node")? }
             }

@@ -6,8 +6,8 @@ use crate::state::{JoinToken, NatRecord};
 use model::l2tp::CallId;
 use model::{
     ApiRole, ApiUser, Attachment, DhcpSession, ExtraBlock, Group, Ipv4Range, NatBlock, NatPool,
-    Node, NodeRole, Placement, Pool, PppSession, PppTransport, Rate, Session, SessionKind,
-    Subscriber, Totp, UnixMs, Vlans,
+    Node, Placement, Pool, PppSession, PppTransport, Rate, Session, SessionKind, Subscriber, Totp,
+    UnixMs, Vlans,
 };
 
 message!(Node = Node, "node" { id, name, role, raft_addr, lease_addr, api_addr, });
@@ -207,16 +207,23 @@ impl Field<Option<proto::session::Kind>> for SessionKind {
 
 impl proto::JoinToken {
     pub(crate) fn new(hash: &[u8], token: &JoinToken) -> Self {
-        let JoinToken { role, expires_at } = token;
-        Self { hash: hash.to_vec(), role: role.to_wire(), expires_at_ms: expires_at.to_wire() }
+        let JoinToken { role, expires_at, issuer } = token;
+        Self {
+            hash: hash.to_vec(),
+            role: role.to_wire(),
+            expires_at_ms: expires_at.to_wire(),
+            issuer: issuer.clone(),
+        }
     }
 }
 
-impl TryFrom<proto::JoinToken> for (Vec<u8>, NodeRole, UnixMs) {
+impl TryFrom<proto::JoinToken> for (Vec<u8>, JoinToken) {
     type Error = CommandError;
 
     fn try_from(token: proto::JoinToken) -> Result<Self, CommandError> {
-        Ok((token.hash, Field::read(token.role, "join_token.role")?, UnixMs(token.expires_at_ms)))
+        let role = Field::read(token.role, "join_token.role")?;
+        let expires_at = UnixMs(token.expires_at_ms);
+        Ok((token.hash, JoinToken { role, expires_at, issuer: token.issuer }))
     }
 }
 

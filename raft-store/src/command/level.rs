@@ -7,7 +7,7 @@
 //! then. No code outside [`crate::State`] may depend on them.
 
 /// The highest level that this build supports. A node stops if the cluster level exceeds it.
-pub const LEVEL_SUPPORTED: u32 = 13;
+pub const LEVEL_SUPPORTED: u32 = 14;
 
 /// The lowest level at which this build proposes commands. An older store is raised first.
 pub const LEVEL_OLDEST: u32 = LEVEL_SUPPORTED - 1;

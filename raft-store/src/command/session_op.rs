@@ -119,29 +119,6 @@ pub enum SessionOp {
 }
 
 impl SessionOp {
-    /// Returns what a RADIUS server has granted, if the operation carries it.
-    pub(super) fn authorisation(&self) -> Option<&Authorisation> {
-        match self {
-            Self::PppoeUp(PppoeUp { authorisation, .. })
-            | Self::LeaseGrant(LeaseGrant { authorisation, .. })
-            | Self::HostUp(HostUp { authorisation, .. }) => authorisation.as_deref(),
-            Self::Reauthorise { authorisation, .. } | Self::SourceUp { authorisation, .. } => {
-                Some(authorisation)
-            }
-            Self::LeaseRenew { .. }
-            | Self::Down { .. }
-            | Self::Decline { .. }
-            | Self::StaticSeen { .. }
-            | Self::Ipv6Link { .. }
-            | Self::Ipv6Lease(_)
-            | Self::Ipv6Decline { .. }
-            | Self::MarkQuota { .. }
-            | Self::MarkRejected { .. }
-            | Self::SetRelayInfo { .. }
-            | Self::Tunnel(_) => None,
-        }
-    }
-
     /// Returns the stable name used in metrics and traces.
     #[must_use]
     pub fn label(&self) -> &'static str {

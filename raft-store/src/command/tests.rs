@@ -224,7 +224,9 @@ fn commands() -> Vec<Command> {
             hash: vec![0xaa; 32],
             role: NodeRole::Witness,
             expires_at: UnixMs(1_700_000_000_000),
+            issuer: None,
         },
+        Command::RevokeJoinToken { hash: vec![0xaa; 4] },
         Command::UseJoinToken { hash: vec![0xaa; 32], node: Node { id: NodeId(0), ..node() } },
         Command::RaiseLevel { level: 2 },
         Command::PutStatic(put_static()),
@@ -372,6 +374,7 @@ fn variant_index(command: &Command) -> usize {
         Command::AddPortBlock(_) => 50,
         Command::PutPlans(_) => 51,
         Command::EndTunnel(_) => 58,
+        Command::RevokeJoinToken { .. } => 59,
     }
 }
 
@@ -497,10 +500,26 @@ fn assert_frozen<T: PartialEq + fmt::Debug>(
 }
 
 #[test]
+fn the_issuer_and_the_revocation_of_a_join_token_wait_for_their_level() {
+    let issued = Command::PutJoinToken {
+        hash: vec![0xaa; 4],
+        role: NodeRole::Witness,
+        expires_at: UnixMs(1),
+        issuer: Some("ann".to_owned()),
+    };
+    let audited = Command::Documents(DocumentBatch { ops: vec![], also: vec![issued.clone()] });
+    for command in [&issued, &audited, &Command::RevokeJoinToken { hash: vec![0xaa; 4] }] {
+        assert!(command.fits_level(LEVEL_SUPPORTED) && !command.fits_level(LEVEL_OLDEST));
+    }
+    let samples = vec![("with_issuer.put_join_token".to_owned(), issued)];
+    assert_frozen(samples, Command::encode, Command::decode);
+}
+
+#[test]
 fn the_bytes_of_every_command_are_frozen() {
     let mut indexes: Vec<_> = commands().iter().map(variant_index).collect();
     indexes.sort_unstable();
-    assert_eq!(indexes, (0..59).collect::<Vec<_>>(), "every variant has a sample");
+    assert_eq!(indexes, (0..60).collect::<Vec<_>>(), "every variant has a sample");
     let name = |command: &Command| {
         let op = if let Command::Sessions(batch) = command {
             batch.ops[0].label()

@@ -4,9 +4,9 @@
 //! A *revision* is the index of a log entry. A *group* is a set of sessions that fail over together. The *cluster
 //! level* is the version of the replicated format that every member supports.
 
-use super::State;
 use super::clients::Lookup;
 use super::plans::Outdated;
+use super::{JoinToken, State};
 use crate::change::Change;
 use crate::command::{Command, Entry, Refusal, Reply, RequestId};
 use model::{GroupId, Revision};
@@ -165,9 +165,12 @@ impl State {
                 self.disconnect(*session, *reason, effects)?;
             }
             Command::Expire => self.expire(effects),
-            Command::PutJoinToken { hash, role, expires_at } => {
-                self.put_join_token(hash, *role, *expires_at, effects)?;
+            Command::PutJoinToken { hash, role, expires_at, issuer } => {
+                let token =
+                    JoinToken { role: *role, expires_at: *expires_at, issuer: issuer.clone() };
+                self.put_join_token(hash, token, effects)?;
             }
+            Command::RevokeJoinToken { hash } => self.revoke_join_token(hash, effects)?,
             Command::UseJoinToken { hash, node } => {
                 return self.use_join_token(hash, node, effects);
             }

@@ -13,7 +13,7 @@ use crate::command::{
     Bootstrap, Expect, LEVEL_HISTORY, LEVEL_LOST_OWNERS, LEVEL_OPERATIONS, LEVEL_PREFERRED,
     Refusal, Reply,
 };
-use model::{ApiUser, Arrival, Epoch, GroupId, MoveReason, Node, NodeId, NodeRole, UnixMs};
+use model::{ApiUser, Arrival, Epoch, GroupId, MoveReason, Node, NodeId, NodeRole};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -245,23 +245,49 @@ impl State {
     pub(super) fn put_join_token(
         &mut self,
         hash: &[u8],
-        role: NodeRole,
-        expires_at: UnixMs,
+        token: JoinToken,
         effects: &mut Effects,
     ) -> Result<(), Refusal> {
         if hash.is_empty() || hash.len() > TOKEN_HASH_MAX {
             let why = format!("a token digest has 1 to {TOKEN_HASH_MAX} octets");
             return Err(Refusal::Invalid(why));
         }
-        if expires_at <= self.time {
+        if token.expires_at <= self.time {
             return Err(Refusal::Invalid("the token has expired already".to_owned()));
         }
         let live = self.join_tokens.values().filter(|token| token.expires_at > self.time).count();
         limit(live, self.join_tokens.contains_key(hash), JOIN_TOKENS_MAX, "join tokens")?;
         self.remove_expired_tokens();
-        self.join_tokens.insert(hash.to_vec(), JoinToken { role, expires_at });
+        self.join_tokens.insert(hash.to_vec(), token);
         effects.push(Change::ClusterChanged);
         Ok(())
+    }
+
+    pub(super) fn revoke_join_token(
+        &mut self,
+        hash: &[u8],
+        effects: &mut Effects,
+    ) -> Result<(), Refusal> {
+        if self.join_tokens.remove(hash).is_none() {
+            return Err(Refusal::InvalidToken);
+        }
+        effects.push(Change::ClusterChanged);
+        Ok(())
+    }
+
+    /// Revokes the join tokens that an API user has created.
+    fn revoke_join_tokens_of(&mut self, username: &str, effects: &mut Effects) {
+        let issued: Vec<Vec<u8>> = self
+            .join_tokens()
+            .filter(|(_, token)| token.issuer.as_deref() == Some(username))
+            .map(|(hash, _)| hash.to_vec())
+            .collect();
+        for hash in &issued {
+            self.join_tokens.remove(hash);
+        }
+        if !issued.is_empty() {
+            effects.push(Change::ClusterChanged);
+        }
     }
 
     /// Removes expired tokens and returns whether there were any.
@@ -339,6 +365,14 @@ impl State {
         if !is_enabled_admin(user) {
             self.check_not_last_admin(&user.username)?;
         }
+        // A join token gives access to every secret, so it must not outlast the rights or the password with which it was
+        // created. A new generation is what ends the user's logins.
+        let keeps_tokens = self.api_user(&user.username).is_some_and(|old| {
+            user.enabled && user.role == old.role && user.generation == old.generation
+        });
+        if !keeps_tokens {
+            self.revoke_join_tokens_of(&user.username, effects);
+        }
         self.api_users.insert(user.username.clone(), Arc::new(user.clone()));
         effects.push(Change::ApiUserChanged(user.username.clone()));
         Ok(())
@@ -385,6 +419,7 @@ impl State {
         }
         self.check_not_last_admin(username)?;
         self.api_users.remove(username);
+        self.revoke_join_tokens_of(username, effects);
         effects.push(Change::ApiUserChanged(username.to_owned()));
         Ok(())
     }

@@ -391,8 +391,13 @@ impl State {
 
     /// Returns the join token with this digest, even if it has expired.
     #[must_use]
-    pub fn join_token(&self, hash: &[u8]) -> Option<JoinToken> {
-        self.join_tokens.get(hash).copied()
+    pub fn join_token(&self, hash: &[u8]) -> Option<&JoinToken> {
+        self.join_tokens.get(hash)
+    }
+
+    /// Returns the join tokens with their digests, including expired ones that are not removed yet.
+    pub fn join_tokens(&self) -> impl Iterator<Item = (&[u8], &JoinToken)> + '_ {
+        self.join_tokens.iter().map(|(hash, token)| (hash.as_slice(), token))
     }
 
     /// Returns when the next session, lease, address quarantine or join token expires. An earlier `Expire` has no

@@ -512,8 +512,8 @@ impl Loader {
                 state.retired.insert(NodeId(read_message::<proto::RetiredNode>(kind, bytes)?.id));
             }
             JOIN_TOKENS => {
-                let (hash, role, expires_at) = read::<proto::JoinToken, _>(kind, bytes)?;
-                state.join_tokens.insert(hash, JoinToken { role, expires_at });
+                let (hash, token) = read::<proto::JoinToken, _>(kind, bytes)?;
+                state.join_tokens.insert(hash, token);
             }
             GROUPS => state.load_group(read::<proto::Group, _>(kind, bytes)?)?,
             REMOVED_GROUPS => {

@@ -50,10 +50,8 @@ pub(super) fn decode_exactly(bytes: &[u8]) -> Result<Option<Command>, CommandErr
 
 /// Does what the decoder of the previous release would do. Only the simulation has such a node.
 fn forget_newest_fields(command: &mut Command) {
-    if let Command::PutPlans(set) = command {
-        for plan in &mut set.plans {
-            plan.guaranteed = None;
-        }
+    if let Command::PutJoinToken { issuer, .. } = command {
+        *issuer = None;
     }
 }
 

@@ -1,7 +1,7 @@
 //! Encryption at rest, documents, size limits and cluster level upgrades.
 
 use crate::support::{Cluster, TIMEOUT, has, put, until};
-use model::{Collection, NodeId, Plan, PlanSet, Rate, Revision, Secret, Subscriber};
+use model::{Collection, NodeId, NodeRole, Revision, Secret, Subscriber, UnixMs};
 use raft_store::{
     Bootstrap, Change, Command, DocKey, DocumentBatch, DocumentOp, Expect, LEVEL_OLDEST,
     LEVEL_SUPPORTED, OpenError, Refusal, Reply,
@@ -250,7 +250,7 @@ async fn an_old_store_is_raised_before_its_first_write_although_a_member_is_lost
 
 /// Returns a command that the level before [`LEVEL_SUPPORTED`] does not have.
 fn of_newest_level() -> Command {
-    let guaranteed = Some(Rate { down_bps: 1_000_000, up_bps: 0 });
-    let plan = Plan { name: "gold".to_owned(), guaranteed, ..Plan::default() };
-    Command::PutPlans(PlanSet { plans: vec![plan], ..PlanSet::default() })
+    const YEAR_2100: UnixMs = UnixMs(4_102_444_800_000);
+    let issuer = Some("admin".to_owned());
+    Command::PutJoinToken { hash: vec![1; 32], role: NodeRole::Data, expires_at: YEAR_2100, issuer }
 }

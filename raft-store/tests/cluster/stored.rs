@@ -1,13 +1,16 @@
 //! Opens stores written by earlier releases; see `tests/stored/README.md`.
 
-use crate::support::{Cluster, copy, has, put};
+use crate::support::{Cluster, TIMEOUT, copy, has, put};
 use model::{ClusterId, Collection, DownReason, Epoch, GroupId, NodeId, Rate, SessionKind};
-use raft_store::{ClusterCa, DayUsage, OpenError, Reply, RequestId, State};
+use raft_store::{
+    ClusterCa, DayUsage, LEVEL_OLDEST, LEVEL_SUPPORTED, OpenError, Reply, RequestId, State,
+};
 use sha2::{Digest as _, Sha256};
 use std::fs::Permissions;
 use std::net::Ipv4Addr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
+use tokio::time::timeout;
 
 fn fixture(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stored").join(name)
@@ -125,7 +128,11 @@ async fn assert_opens(name: &str, id: &str, node: NodeId, assert_contents: fn(&S
         assert_contents(&state);
         assert_eq!(has(store, "new"), is_restart);
         if is_restart {
-            assert_eq!(state.level(), raft_store::LEVEL_SUPPORTED, "raised before the write");
+            assert!(state.level() >= LEVEL_OLDEST, "raised before the write");
+            // The store of the latest release accepts writes at its own level, and is raised in the background.
+            let mut applied = store.applied();
+            let raised = applied.wait_for(|_| store.state().level() == LEVEL_SUPPORTED);
+            timeout(TIMEOUT, raised).await.expect("the level is raised").unwrap();
         } else {
             assert_eq!(
                 records_sha256(&state),

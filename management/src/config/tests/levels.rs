@@ -70,24 +70,18 @@ fn every_key_has_the_level_that_introduced_it() {
 }
 
 #[test]
-fn a_new_key_is_refused_until_the_cluster_has_its_level() {
+fn the_keys_of_the_latest_release_are_accepted_during_an_upgrade() {
     let rows = [
-        // An older build does not know these keys, whatever their value.
-        (13, "limits", json!({"pon": {}})),
-        (13, "plans.gold.guaranteed_up", json!("1M")),
-        (13, "rate_exempt", json!({"networks": ["192.0.2.0/24"]})),
-        (13, "flow_export", json!({"sampling": 1000})),
-        (13, "operator_login", json!({"timeout_s": 4})),
-        (13, "snmp", json!({"enabled": false})),
+        ("limits", json!({"pon": {}})),
+        ("plans.gold.guaranteed_up", json!("1M")),
+        ("rate_exempt", json!({"networks": ["192.0.2.0/24"]})),
+        ("flow_export", json!({"sampling": 1000})),
+        ("operator_login", json!({"timeout_s": 4})),
+        ("snmp", json!({"enabled": false})),
     ];
-    for (level, path, value) in rows {
-        let (tree, before) = (with(tree().into(), path, value), level - 1);
-        let errors = commit::dry_run(&tree, &cluster_at(before)).unwrap_err();
-        let want = format!(
-            "needs cluster level {level}, and the cluster is at level {before}: finish the upgrade of all nodes first"
-        );
-        assert_eq!(errors, [FieldError::new(path, want)]);
-        assert_eq!(commit::dry_run(&tree, &cluster_at(level)), Ok(()), "{path}");
+    for (path, value) in rows {
+        let tree = with(tree().into(), path, value);
+        assert_eq!(commit::dry_run(&tree, &cluster_at(LEVEL_OLDEST)), Ok(()), "{path}");
     }
 }
 

@@ -148,7 +148,7 @@ fn the_new_fields_of_pools_subscribers_and_sessions_are_frozen() {
 }
 
 #[test]
-fn the_fields_of_shared_limits_are_frozen_and_wait_for_their_level() {
+fn the_fields_of_shared_limits_are_frozen() {
     let (limit, guaranteed) = (Some("pon".to_owned()), Some(RATE));
     let plans = vec![Plan { name: "gold".into(), guaranteed, ..Plan::default() }];
     let terms = Terms { guaranteed, ..Terms::default() };
@@ -175,9 +175,6 @@ fn the_fields_of_shared_limits_are_frozen_and_wait_for_their_level() {
             vec![DocumentOp::Delete { collection, key, expect: Expect::Any }].into(),
         ),
     ];
-    for command in &commands {
-        assert!(command.fits_level(LEVEL_SUPPORTED) && !command.fits_level(LEVEL_OLDEST));
-    }
     assert_frozen(
         commands.map(|command| (format!("with_limits.{}", command.label()), command)).into(),
         Command::encode,

@@ -258,6 +258,7 @@ fn command(state: &State, step: &Step) -> Command {
             hash: vec![n % 3],
             role: NodeRole::Data,
             expires_at: UnixMs(u64::from(m) * 100_000),
+            issuer: None,
         },
         51 => Command::DrainNode { node: NodeId(u64::from(n % 4)), drained: m.is_multiple_of(2) },
         39 => Command::UseJoinToken { hash: vec![n % 3], node: node(0, NodeRole::Data) },

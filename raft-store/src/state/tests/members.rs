@@ -10,7 +10,12 @@ fn acquire(node: NodeId, epoch: u64) -> Command {
 }
 
 fn token(hash: u8, role: NodeRole, expires_s: u64) -> Command {
-    Command::PutJoinToken { hash: vec![hash; 32], role, expires_at: UnixMs(expires_s * 1000) }
+    Command::PutJoinToken {
+        hash: vec![hash; 32],
+        role,
+        expires_at: UnixMs(expires_s * 1000),
+        issuer: None,
+    }
 }
 
 fn use_token(hash: u8, role: NodeRole) -> Command {
@@ -149,6 +154,37 @@ fn a_join_token_admits_one_node_before_it_expires() {
     assert_eq!(cluster.state.next_expiry(), Some(UnixMs(1_060_000)));
     cluster.done(Command::Expire);
     assert_eq!(cluster.state.join_token(&[2; 32]), None);
+}
+
+#[test]
+fn a_join_token_ends_when_it_is_revoked_or_its_issuer_changes() {
+    let eve = || api_user("eve", ApiRole::admin());
+    let issued_by = |hash: u8, issuer: &str| Command::PutJoinToken {
+        hash: vec![hash; 32],
+        role: NodeRole::Data,
+        expires_at: UnixMs(2_000_000),
+        issuer: Some(issuer.to_owned()),
+    };
+    for end in [
+        Command::RevokeJoinToken { hash: vec![1; 32] },
+        Command::RemoveApiUser("eve".to_owned()),
+        Command::PutApiUser(ApiUser { enabled: false, ..eve() }),
+        Command::PutApiUser(ApiUser { role: ApiRole::operator(), ..eve() }),
+        Command::PutApiUser(ApiUser { generation: eve().generation + 1, ..eve() }),
+    ] {
+        let mut cluster = Cluster::new();
+        cluster.done(Command::RaiseLevel { level: LEVEL_SUPPORTED });
+        cluster.done(Command::PutApiUser(eve()));
+        cluster.done(issued_by(1, "eve"));
+        cluster.done(issued_by(2, "admin"));
+        // A login rewrites the user, for example to record a used 2FA code.
+        cluster.done(Command::PutApiUser(eve()));
+        assert!(cluster.state.join_token(&[1; 32]).is_some());
+
+        cluster.done(end.clone());
+        assert_eq!(cluster.refused(use_token(1, NodeRole::Data)), Refusal::InvalidToken, "{end:?}");
+        assert!(cluster.state.join_token(&[2; 32]).is_some(), "{end:?}");
+    }
 }
 
 #[test]

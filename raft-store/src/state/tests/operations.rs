@@ -51,7 +51,12 @@ fn a_member_is_replaced_in_one_entry_with_its_record_or_not_at_all() {
     };
     let mut cluster = cluster();
     let expires_at = UnixMs(9_000_000);
-    cluster.done(Command::PutJoinToken { hash: vec![1; 32], role: NodeRole::Data, expires_at });
+    cluster.done(Command::PutJoinToken {
+        hash: vec![1; 32],
+        role: NodeRole::Data,
+        expires_at,
+        issuer: None,
+    });
     assert_eq!(cluster.refused(replace(2)), Refusal::InvalidToken, "and node 2 stays");
     cluster.done(drain(B, true));
     let Reply::Documents { .. } = cluster.run(replace(1)) else { panic!("it is replaced") };
@@ -60,7 +65,12 @@ fn a_member_is_replaced_in_one_entry_with_its_record_or_not_at_all() {
     assert!(cluster.state.is_retired(B) && !cluster.state.is_drained(successor.id));
 
     // Member names must be unique.
-    cluster.done(Command::PutJoinToken { hash: vec![3; 32], role: NodeRole::Data, expires_at });
+    cluster.done(Command::PutJoinToken {
+        hash: vec![3; 32],
+        role: NodeRole::Data,
+        expires_at,
+        issuer: None,
+    });
     let same = model::Node { name: "node-2".to_owned(), ..node(0, NodeRole::Data) };
     let refused = cluster.refused(Command::UseJoinToken { hash: vec![3; 32], node: same });
     assert!(matches!(refused, Refusal::InUse(_)), "{refused}");

@@ -22,6 +22,7 @@ fn full() -> Cluster {
         hash: vec![1; 32],
         role: NodeRole::Data,
         expires_at: UnixMs(9_000_000),
+        issuer: None,
     });
     cluster.done(Command::RemoveNode(WITNESS));
     cluster.done(Command::PutGroup(group(2)));
