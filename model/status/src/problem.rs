@@ -88,6 +88,7 @@ impl HealthCheck {
     #[must_use]
     pub fn warning(self, cause: impl Into<String>, next_step: impl Into<String>) -> Problem {
         Problem {
+            id: String::new(),
             severity: ProblemSeverity::Warning,
             check: self,
             node: None,
@@ -95,6 +96,7 @@ impl HealthCheck {
             next_step: next_step.into(),
             affects: Affected::Nobody,
             runs_out_at: None,
+            acknowledgement: None,
         }
     }
 }
@@ -123,6 +125,11 @@ impl ProblemSeverity {
 /// A condition that needs an operator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Problem {
+    /// Identifies the problem for an acknowledgement. The same cause always has the same ID, on every node.
+    // The node that collects the cluster's problems fills it in, so that those of an older node have one too.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[schema(example = "3fa85f64")]
+    pub id: String,
     /// How urgent it is.
     pub severity: ProblemSeverity,
     /// The check that found it.
@@ -136,11 +143,14 @@ pub struct Problem {
     /// Details, and what to do.
     pub next_step: String,
     /// The subscribers who lack service because of it.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Affected::is_unknown")]
     pub affects: Affected,
     /// When the resource is expected to run out, in Unix seconds. Only for something that runs out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub runs_out_at: Option<u64>,
+    /// Only for a warning that an operator has acknowledged.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub acknowledgement: Option<Acknowledgement>,
 }
 
 impl Problem {
@@ -162,6 +172,51 @@ impl Problem {
     pub fn affecting(self, affects: Affected) -> Self {
         Self { affects, ..self }
     }
+
+    /// Returns whether this is a warning that an operator has acknowledged.
+    #[must_use]
+    pub fn is_acknowledged(&self) -> bool {
+        self.acknowledgement.is_some()
+    }
+}
+
+/// An operator's note that a warning is known. Until it ends, the warning raises no alert.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Acknowledgement {
+    /// The ID of the warning.
+    #[schema(example = "3fa85f64")]
+    pub id: String,
+    /// The cause of the warning.
+    pub cause: String,
+    /// Why the warning needs no action for now.
+    pub reason: String,
+    /// The user who acknowledged it.
+    pub by: String,
+    /// When that was, in Unix seconds.
+    pub at: u64,
+    /// When the acknowledgement ends, in Unix seconds.
+    pub until: u64,
+}
+
+/// Request to acknowledge a warning.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct AcknowledgeRequest {
+    /// Why the warning needs no action for now: one line of at most 200 characters.
+    #[schema(example = "New NIC ordered, ticket 4711")]
+    pub reason: String,
+    /// Seconds until the acknowledgement ends; at most 90 days.
+    #[schema(example = 604_800)]
+    pub duration_s: u64,
+}
+
+/// The acknowledgements that have not ended.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct AcknowledgementList {
+    /// The acknowledgements, sorted by ID. The warning of one may have gone meanwhile.
+    pub acknowledgements: Vec<Acknowledgement>,
+    /// Number of entries.
+    pub count: usize,
 }
 
 /// The subscribers whom a problem leaves without service, or keeps from logging in.
@@ -199,6 +254,28 @@ pub enum Affected {
     Unknown,
 }
 
+impl Affected {
+    fn is_unknown(&self) -> bool {
+        *self == Self::Unknown
+    }
+
+    /// Names the subscribers, as in "the subscribers of pool home"; `None` if there are none, or they are not known.
+    #[must_use]
+    pub fn describe(&self) -> Option<String> {
+        match self {
+            Self::Nobody | Self::Unknown => None,
+            Self::Everybody => Some("any subscriber".to_owned()),
+            Self::Group { group } => Some(format!("the subscribers of group {group}")),
+            Self::Port { group, port } => {
+                Some(format!("the subscribers on port{port} of group {group}"))
+            }
+            Self::Pool { pool } => Some(format!("the subscribers of pool {pool}")),
+            Self::RadiusLogins => Some("the subscribers who log in by RADIUS".to_owned()),
+            Self::Tunnels => Some("the subscribers in L2TP tunnels".to_owned()),
+        }
+    }
+}
+
 /// What a check has found out about one service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CheckResult {
@@ -213,12 +290,15 @@ pub enum CheckResult {
 /// The results of all health checks, and of the active ones.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Diagnosis {
-    /// The problems, the most urgent first.
+    /// The problems, the most urgent first, without the acknowledged warnings.
     pub problems: Vec<Problem>,
+    /// The warnings that an operator has acknowledged.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub acknowledged: Vec<Problem>,
     /// The active checks that passed.
     pub notes: Vec<String>,
     /// What could not be judged, for lack of evidence.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unknown: Vec<String>,
     /// The routes that the core router needs for the groups that have an active node.
     pub routes: Vec<CoreRoute>,
