@@ -65,21 +65,18 @@ impl Fault {
         }
     }
 
-    /// Returns whether the fault prevents all forwarding, which rules the node out even as a last resort.
+    /// Returns whether the node can still serve if no node is eligible.
     ///
     /// Existing sessions survive a slow disk, a rejected kernel update or a configuration from a newer build. Such
     /// faults can hit all data nodes at once (shared storage, an entry that every kernel rejects), and then one node
-    /// must still serve.
+    /// must still serve. With a failed store it would not learn of its assignment.
     #[must_use]
-    pub fn prevents_forwarding(self) -> bool {
+    pub fn allows_last_resort(self) -> bool {
         match self {
-            Self::Carrier | Self::Interface | Self::Firewall | Self::Listening => true,
-            Self::Disk
-            | Self::Store
-            | Self::Kernel
-            | Self::Configuration
-            | Self::Routing
-            | Self::L2tp => false,
+            Self::Carrier | Self::Interface | Self::Firewall | Self::Listening | Self::Store => {
+                false
+            }
+            Self::Disk | Self::Kernel | Self::Configuration | Self::Routing | Self::L2tp => true,
         }
     }
 
@@ -224,29 +221,17 @@ impl Eligibility {
         self.results.subscribe()
     }
 
-    /// Returns whether a fault [impairs forwarding](Fault::impairs_forwarding).
-    #[must_use]
-    pub fn is_impaired(&self) -> bool {
-        self.faults.borrow().keys().any(|fault| fault.impairs_forwarding())
-    }
-
     /// Returns whether the fault is active.
     #[must_use]
     pub fn has(&self, fault: Fault) -> bool {
         self.faults.borrow().contains_key(&fault)
     }
 
-    /// Returns why this node is ineligible, or `None` if it is eligible.
+    /// Describes the active faults, if there are any.
     #[must_use]
     pub fn refusal(&self) -> Option<String> {
         let faults = self.faults.borrow();
         if faults.is_empty() { None } else { Some(describe(&faults)) }
-    }
-
-    /// Returns whether this node can serve as a last resort. With a failed store it would not learn of its assignment.
-    #[must_use]
-    pub fn last_resort(&self) -> bool {
-        !self.faults.borrow().keys().any(|f| f.prevents_forwarding() || *f == Fault::Store)
     }
 
     /// Subscribes to the active faults.
@@ -257,7 +242,7 @@ impl Eligibility {
 }
 
 /// Joins the descriptions of all faults.
-fn describe(faults: &Faults) -> String {
+pub(crate) fn describe(faults: &Faults) -> String {
     faults.values().map(String::as_str).collect::<Vec<_>>().join("; ")
 }
 
@@ -271,16 +256,13 @@ mod tests {
         assert_eq!(eligibility.refusal(), None);
         assert!(eligibility.set(Fault::Disk, Some("the disk is slow".into())));
         assert!(!eligibility.set(Fault::Disk, Some("still".into())), "no change");
-        assert!(eligibility.last_resort());
         assert!(eligibility.set(Fault::Carrier, Some("no carrier".into())));
-        assert!(!eligibility.last_resort());
         assert_eq!(eligibility.refusal().as_deref(), Some("no carrier; the disk is slow"));
         assert!(eligibility.set(Fault::Carrier, None));
         assert!(!eligibility.explain(Fault::Disk, "the disk is gone".into()), "no change");
         assert_eq!(eligibility.refusal().as_deref(), Some("the disk is gone"));
         assert!(eligibility.set(Fault::Disk, None));
         assert!(eligibility.set(Fault::Store, Some("its store has failed".into())));
-        assert!(!eligibility.last_resort());
         assert!(eligibility.set(Fault::Store, None));
         assert_eq!(eligibility.refusal(), None);
     }

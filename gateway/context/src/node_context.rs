@@ -2,21 +2,19 @@
 //!
 //! A *group* is a set of subscribers that fails over as a unit. Its *owner*, or active node, forwards for it while a
 //! majority of the voters renews its *quorum lease*, which keeps the *fence* in its kernel open. The Raft leader
-//! chooses owners by the nodes' verdicts. A node without a *refusal* is eligible. A refusing node may still be a *last
-//! resort*, which gets the group if no node is eligible. An *impaired* node may leave subscribers without service, so
-//! that any eligible node is better. A *revision* is an index in the Raft log. A *planted* `Bug` is a deliberate fault
-//! with which the simulation tests its own checks.
+//! chooses owners by the [verdict](crate::verdict), for which this context collects the facts. A *revision* is an index
+//! in the Raft log.
 
+use crate::connectivity::Connectivity;
 use crate::eligibility::{Eligibility, Fault};
 use crate::health::Health;
 use crate::node_config::{AccessConfig, Config};
-use crate::peer::{Candidate, PeerRequest, RequestError, Status, request};
-use crate::reach::Reach;
+use crate::peer::{PeerRequest, RequestError, Status, request};
 use crate::supervisor::Tasks;
+use crate::verdict::{Candidate, FAILOVER_CHECKS, GroupFacts, Kernel, NodeFacts, Obstacle};
 use crate::{clock, lease};
 use dataplane::Dataplane;
 use model::{Group, GroupId, Node, NodeId, Revision, UnixMs};
-use platform::Bug;
 use raft_store::{State, Store};
 use status::problem::Problem;
 use std::collections::BTreeMap;
@@ -27,22 +25,8 @@ use tokio::sync::watch;
 
 /// How long a candidate waits for its kernel to catch up before it reports itself ineligible.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(300);
-/// Maximum kernel lag of a last-resort candidate, in Raft log entries: a few seconds on a busy cluster.
-const LAG_MAX: u64 = 5_000;
 /// A voter that answers no renewal for this long counts as cut off, although its connection has not timed out yet.
 const SILENCE_MAX: Duration = Duration::from_secs(1);
-
-/// Ineligibility reason of a data node whose data plane failed to open.
-const NO_DATAPLANE: &str =
-    "its data plane did not open; its log says why (TANDEM-DATAPLANE-FAILED)";
-/// Ineligibility reason of a node that cannot open its fence yet.
-const UNSETTLED: &str = "it learned the members less than a lease ago";
-/// Ineligibility reason of a node whose kernel did not catch up in time.
-const KERNEL_BEHIND: &str = "the kernel is not programmed up to the group's revision";
-/// Ineligibility reason of a node that too few voters answer.
-const NO_MAJORITY: &str = "it reaches no majority of the voters; see `bngctl cluster paths`";
-/// Ineligibility reason of a drained node, which remains a last resort.
-const DRAINED: &str = "it is drained (`bngctl node undrain` ends that)";
 
 /// The handles that all tasks of a cluster member share. Cheap to clone.
 #[derive(Clone)]
@@ -124,43 +108,41 @@ impl NodeContext {
         self.config.dataplane.iter().flat_map(|plane| &plane.access)
     }
 
-    /// Returns the state of this node's access ports for a group.
-    #[must_use]
-    pub fn reach(&self, group: &Group) -> Reach {
+    /// Returns this node's ports and routes for a group.
+    fn connectivity(&self, group: &Group) -> Connectivity {
         let ports = self.access_ports().filter(|port| port.group == group.name);
         let links = self.eligibility.links();
         let results = self.eligibility.probe_results();
-        let mut reach = Reach::of(ports, &links.borrow(), &results.borrow(), clock::now());
+        let mut own = Connectivity::of(ports, &links.borrow(), &results.borrow(), clock::now());
         // A standby whose takeover would have to wait ranks below a standby that could forward at once.
         if group.owner != Some(self.me) && self.lease.status().borrow().is_announcing {
             let why = "it has just started or stalled, and would forward only in a few seconds";
-            reach.suspected_fault.get_or_insert_with(|| why.to_owned());
+            own.possible_fault.get_or_insert_with(|| why.to_owned());
         }
-        reach
+        own
     }
 
-    /// Returns the reason if the cluster has a leader, but this node could not get a quorum lease. With four or more voters the
-    /// leader may go on hearing such a node, and would not replace it.
-    pub fn missing_votes(&self) -> Option<String> {
+    /// Returns whether the cluster has a leader, but this node could not get a quorum lease. With four or more voters
+    /// the leader may go on hearing such a node, and would not replace it.
+    fn lacks_majority(&self) -> bool {
         let silent = {
             let lease = self.lease.status();
             let lease = lease.borrow();
             // A node with an open fence is forwarding, so it lacks no votes for now.
             if !lease.open.is_empty() {
-                return None;
+                return false;
             }
             lease.silent.clone()
         };
         let voters = lease::membership(&self.store.status().borrow().membership);
         if !self.store.has_leader() {
-            return None;
+            return false;
         }
-        let has_quorum = voters.has_quorum(|node| {
+        !voters.has_quorum(|node| {
             let is_silent =
                 silent.get(&node).is_some_and(|since| clock::now() >= *since + SILENCE_MAX);
             node == self.me || (self.lease.paths().is_connected(node) && !is_silent)
-        });
-        if has_quorum { None } else { Some(NO_MAJORITY.to_owned()) }
+        })
     }
 
     /// Returns whether an address is this node's own on a shared core. The kernel then answers for it.
@@ -185,107 +167,80 @@ impl NodeContext {
     /// Returns why `node` cannot serve a group, if its core address is another member's own.
     #[must_use]
     pub fn tie(&self, group: &Group, node: NodeId, state: &State) -> Option<String> {
-        let address = group.core_address;
-        let holder = self.holder(address, state).filter(|holder| holder.id != node)?;
-        Some(format!("the core address {address} is the own address of {}", holder.name))
+        let holder = self.holder(group.core_address, state).filter(|holder| holder.id != node)?;
+        Some(Obstacle::CoreAddressTaken(group.core_address, holder.name.clone()).to_string())
     }
 
-    /// Returns this node's eligibility for a group, provided that its kernel catches up.
-    pub(crate) fn local_verdict(&self, group: GroupId, programmed: Revision) -> Candidate {
-        let state = self.store.state();
-        let reach = state.group(group).map(|group| self.reach(group)).unwrap_or_default();
-        let has_no_port =
-            reach.working.is_empty() || (Bug::PortStopsNode.is_planted() && !reach.down.is_empty());
-        let missing_votes = self.missing_votes();
-
-        // This node cannot use a core address that is another member's own, not even as a last resort: that member's
-        // kernel answers for the address too. A simulated node has no such addresses.
-        if self.has_kernel()
-            && let Some(group) = state.group(group)
-            && let Some(why) = self.tie(group, self.me, &state)
-        {
-            return Candidate {
-                programmed,
-                refusal: Some(why),
-                reach: Some(reach),
-                impaired: true,
-                ..Candidate::default()
-            };
-        }
-
-        // A node with some working ports stays eligible. The leader compares the nodes' ports.
-        let carrier_loss = if has_no_port { reach.carrier_loss() } else { None };
-        let mut refusal = self
-            .eligibility
-            .refusal()
-            .or_else(|| reach.refusal())
-            .or(carrier_loss)
-            .or_else(|| missing_votes.clone());
-        // An operator drains a node for maintenance. A fault, if there is one, is reported instead.
-        if refusal.is_none() && state.is_drained(self.me) {
-            refusal = Some(DRAINED.to_owned());
-        }
-        // A silent port has carrier, but seems not to reach its subscribers. It may have been repaired unnoticed, so it
-        // is worth a try as a last resort.
-        let may_have_port = !has_no_port || !reach.silent.is_empty();
-        Candidate {
-            programmed,
-            last_resort: refusal.is_some() && may_have_port && self.eligibility.last_resort(),
-            // The leader moves a group back to a node only after that node has been eligible for a while.
-            eligible_ms: if refusal.is_none() { self.eligibility.fault_free_ms() } else { 0 },
-            impaired: has_no_port || missing_votes.is_some() || self.eligibility.is_impaired(),
-            refusal,
-            reach: Some(reach),
-        }
-    }
-
-    /// Returns whether this node can take over a group, after briefly waiting for its kernel to catch up to `revision`.
-    pub async fn candidate(&self, group: GroupId, revision: Revision) -> Candidate {
-        let Some(mut programmed) = self.programmed.clone() else {
-            let is_witness = self.config.dataplane.is_none();
-            let why = if is_witness { "a witness owns no group" } else { NO_DATAPLANE };
-            return Candidate {
-                refusal: Some(why.to_owned()),
-                impaired: true,
-                ..Candidate::default()
-            };
-        };
-        if self.eligibility.is_stopping() {
-            return Candidate {
-                refusal: Some("it is stopping".to_owned()),
-                ..Candidate::default()
-            };
-        }
-
-        // A node that is ineligible anyway responds at once, so that it does not delay a takeover.
-        let at = *programmed.borrow();
-        let verdict = self.local_verdict(group, at);
-        if verdict.refusal.is_some() {
-            return verdict;
-        }
-
-        // The kernel must have all of the group's sessions, and the lease must have *settled*: after a node has learned
-        // the members, its fence stays closed for a while, since another owner may still act on a different membership.
-        let mut lease = self.lease.status();
-        let ready = async {
-            lease.wait_for(|l| l.settled).await.ok()?;
-            programmed.wait_for(|p| *p >= revision).await.ok().map(|p| *p)
-        };
-        let ready = tokio::time::timeout(CATCH_UP_TIMEOUT, ready).await;
-        let ready = ready.ok().flatten();
-        // Programming the kernel may have raised a fault.
-        let verdict = self.local_verdict(group, ready.unwrap_or(at));
-        if ready.is_some() || verdict.refusal.is_some() {
-            return verdict;
-        }
-
+    /// Collects the facts about this node that are the same for all groups.
+    #[must_use]
+    pub fn node_facts(&self) -> NodeFacts {
+        let faults = self.eligibility.subscribe().borrow().clone();
         let is_settled = self.lease.status().borrow().settled;
-        let why = if is_settled { KERNEL_BEHIND } else { UNSETTLED };
-        // A slightly lagging kernel may just be in a full resync and still forwards its sessions. A kernel far behind
-        // may map addresses to the wrong subscribers. At revision 0 this process has not programmed the kernel yet.
-        let last_resort =
-            is_settled && at > Revision(0) && revision.0.saturating_sub(at.0) <= LAG_MAX;
-        Candidate { refusal: Some(why.to_owned()), last_resort, eligible_ms: 0, ..verdict }
+        NodeFacts {
+            faults,
+            is_stopping: self.eligibility.is_stopping(),
+            is_drained: self.is_drained(),
+            lacks_majority: self.lacks_majority(),
+            is_unsettled: !is_settled,
+        }
+    }
+
+    /// Collects the facts about this node and a group, for which its kernel needs the revision `needed`.
+    #[must_use]
+    pub fn group_facts(&self, group: GroupId, needed: Revision) -> GroupFacts {
+        let kernel = match (&self.programmed, &self.config.dataplane) {
+            (Some(programmed), _) => Kernel::Programmed(*programmed.borrow()),
+            (None, Some(_)) => Kernel::Failed,
+            (None, None) => Kernel::Absent,
+        };
+        let mut facts = GroupFacts {
+            kernel,
+            needed,
+            connectivity: Connectivity::default(),
+            core_address_holder: None,
+        };
+        let state = self.store.state();
+        let Some(group) = state.group(group) else { return facts };
+        facts.connectivity = self.connectivity(group);
+        // A simulated node has no addresses of its own.
+        if self.has_kernel()
+            && let Some(holder) = self.holder(group.core_address, &state)
+            && holder.id != self.me
+        {
+            facts.core_address_holder = Some((group.core_address, holder.name.clone()));
+        }
+        facts
+    }
+
+    /// Returns this node's report on itself for a group, at this moment.
+    #[must_use]
+    pub fn candidate_now(&self, group: GroupId, needed: Revision) -> Candidate {
+        let mut candidate = Candidate::of(&self.node_facts(), self.group_facts(group, needed));
+        // The leader moves a group back to a node only after that node has been eligible for a while.
+        if candidate.obstacle.is_none() {
+            candidate.eligible_ms = self.eligibility.fault_free_ms();
+        }
+        candidate.problems = self.health.problems();
+        candidate.problems.retain(|problem| FAILOVER_CHECKS.contains(&problem.check));
+        candidate
+    }
+
+    /// Like [`Self::candidate_now`], after briefly waiting for transient obstacles to end.
+    pub async fn candidate(&self, group: GroupId, needed: Revision) -> Candidate {
+        let obstacles = self.node_facts().obstacles_for(&self.group_facts(group, needed));
+        // A node that is ineligible anyway responds at once, so that it does not delay a takeover.
+        if obstacles.iter().all(Obstacle::is_transient)
+            && let Some(mut programmed) = self.programmed.clone()
+        {
+            let mut lease = self.lease.status();
+            let ready = async {
+                lease.wait_for(|lease| lease.settled).await.ok()?;
+                programmed.wait_for(|programmed| *programmed >= needed).await.ok().map(drop)
+            };
+            // After a timeout, the report names the obstacle.
+            let _ = tokio::time::timeout(CATCH_UP_TIMEOUT, ready).await;
+        }
+        self.candidate_now(group, needed)
     }
 
     /// Returns what this node's checks have found.
@@ -297,19 +252,6 @@ impl NodeContext {
             .collect()
     }
 
-    /// Returns why this node is ineligible for all groups. `is_settled` is that of the lease status.
-    fn ineligibility(&self, is_settled: bool) -> Option<String> {
-        if let Some(why) = self.eligibility.refusal() {
-            Some(why)
-        } else if self.is_drained() {
-            Some(DRAINED.to_owned())
-        } else if !is_settled {
-            Some(UNSETTLED.to_owned())
-        } else {
-            self.missing_votes()
-        }
-    }
-
     /// Returns this node's status.
     #[must_use]
     pub fn status(&self) -> Status {
@@ -319,10 +261,15 @@ impl NodeContext {
         let state = self.store.state();
 
         // A witness has no ports.
-        let mut reach = BTreeMap::new();
+        let mut candidates = BTreeMap::new();
+        let mut connectivity = BTreeMap::new();
         let mut bytes = None;
         if let Some(plane) = &self.config.dataplane {
-            reach = state.groups().map(|group| (group.id, self.reach(group))).collect();
+            for group in state.groups() {
+                // Only the reader can judge the kernel's lag, since this node may not know the latest revision.
+                candidates.insert(group.id, self.candidate_now(group.id, Revision(0)));
+                connectivity.insert(group.id, self.connectivity(group));
+            }
             // In the simulation, the host's interface counters have nothing to do with this node.
             if !plane.access.is_empty() && platform::simulated().is_none() {
                 bytes = port_bytes(&plane.access);
@@ -330,7 +277,8 @@ impl NodeContext {
         }
 
         Status {
-            reach,
+            candidates,
+            connectivity,
             profile: Some(self.config.profile.to_string()),
             problems: self.problems(),
             applied: state.applied(),
@@ -343,7 +291,7 @@ impl NodeContext {
             extended: lease.forced.keys().copied().collect(),
             holds: lease.holds.iter().map(|(g, end)| (*g, end.since(now).as_secs())).collect(),
             no_quorum_since: *self.no_quorum_since.borrow(),
-            ineligible: self.ineligibility(lease.settled),
+            ineligible: self.node_facts().obstacles().first().map(ToString::to_string),
             bytes,
             store_failure: self.store.failure().map(|failure| failure.reason),
             disk_fault: self.eligibility.has(Fault::Disk),

@@ -14,7 +14,8 @@ pub mod refusals;
 pub mod request;
 pub mod up_then_down;
 
-use crate::reach::Reach;
+use crate::connectivity::Connectivity;
+use crate::verdict::{Candidate, GroupFacts, Kernel, NodeFacts};
 use model::{Epoch, GroupId, NodeId, Revision, UnixMs};
 use raft_store::CallError;
 use serde::de::DeserializeOwned;
@@ -213,34 +214,6 @@ pub enum UplinkQuery {
     Migrate(String),
 }
 
-/// A node's eligibility for a group.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Candidate {
-    /// The revision up to which its kernel is programmed.
-    pub programmed: Revision,
-    /// Why it is ineligible; `None` if it is eligible.
-    pub refusal: Option<String>,
-    /// Whether it can serve if no node is eligible.
-    #[serde(default)]
-    pub last_resort: bool,
-    /// How long it has been free of faults, in ms. Older builds omit this.
-    #[serde(default, rename = "fit_ms")]
-    pub eligible_ms: u64,
-    /// Its access ports for the group. Older builds omit this, and are eligible only if all their ports work.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub reach: Option<Reach>,
-    /// Whether it has a fault that impairs forwarding. Older builds omit this.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub impaired: bool,
-}
-
-impl Candidate {
-    /// Returns whether it has access ports for the group, and none of them works.
-    pub fn reaches_nobody(&self) -> bool {
-        self.reach.as_ref().is_some_and(|reach| reach.working.is_empty())
-    }
-}
-
 /// A completed switchover.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Failover {
@@ -297,15 +270,40 @@ pub struct Status {
     /// Its paths to the other members. Older builds omit this.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub paths: Vec<status::cluster_path::PathStatus>,
-    /// A data node's access ports for each group. Older builds omit this.
+    /// A data node's ports and routes for each group. Only release 0.4.0 needs this beside `candidates`.
+    #[serde(default, rename = "reach", skip_serializing_if = "BTreeMap::is_empty")]
+    pub connectivity: BTreeMap<GroupId, Connectivity>,
+    /// A data node's report on itself for each group, whatever the lag of its kernel. Release 0.4.0 omits this.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub reach: BTreeMap<GroupId, Reach>,
+    pub candidates: BTreeMap<GroupId, Candidate>,
     /// Its timer profile. Older builds omit this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub profile: Option<String>,
     /// The results of its own health checks. Older builds omit this.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<status::problem::Problem>,
+}
+
+impl Status {
+    /// Returns the node's report on itself for a group.
+    #[must_use]
+    pub fn candidate(&self, group: GroupId) -> Candidate {
+        if let Some(candidate) = self.candidates.get(&group) {
+            return candidate.clone();
+        }
+        // The node runs release 0.4.0, or does not know the group yet. Its other fields have most of the facts.
+        let facts = GroupFacts {
+            kernel: self.programmed.map_or(Kernel::Failed, Kernel::Programmed),
+            needed: Revision(0),
+            connectivity: self.connectivity.get(&group).cloned().unwrap_or_default(),
+            core_address_holder: None,
+        };
+        let mut candidate = Candidate::of(&NodeFacts::default(), facts);
+        if self.ineligible.is_some() {
+            candidate.obstacle.clone_from(&self.ineligible);
+        }
+        candidate
+    }
 }
 
 #[cfg(test)]

@@ -347,14 +347,14 @@ pub async fn extend(context: &NodeContext, request: &ExtendHold) -> Result<(), H
     }
 
     // `refusal` says why this node is not eligible, and `last_resort` that it could forward all the same.
-    let verdict = context.candidate(*group, record.revision).await;
+    let own = context.candidate(*group, record.revision).await;
     // A node that was serving is not refused for a passing fault, such as a link that is down.
     let was_serving = lease.holds.contains_key(group) || record.owner == Some(context.me);
     // With `Fault::Firewall` the node cannot read the firewall rules, and would forward traffic that they block.
     let is_safe = context.dataplane.is_some() && !context.eligibility.has(Fault::Firewall);
-    let may_serve = verdict.last_resort || (was_serving && is_safe);
+    let may_serve = own.last_resort || (was_serving && is_safe);
     // A duration of 0 ends the forwarding, which needs no eligibility.
-    if let Some(why) = verdict.refusal
+    if let Some(why) = own.obstacle
         && !may_serve
         && *duration_s > 0
     {

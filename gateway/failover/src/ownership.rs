@@ -7,7 +7,7 @@
 //! renewing. The epoch counts a group's owners. In a takeover the owner is presumed dead, so the leader first seals the
 //! group: a quorum refuses the old epoch from then on, and the leader waits until its promises have expired. In a
 //! planned switchover the owner releases the lease itself. A quarantine is the longest time that a promise can last. A
-//! hold is an owner's committed right to forward for a while without renewals. A verdict is a node's own report of
+//! hold is an owner's committed right to forward for a while without renewals. A candidate is a node's own report of
 //! whether it can serve a group, and on which ports.
 
 mod candidates;
@@ -20,12 +20,10 @@ mod replication;
 use super::timers::raft_timing;
 use crate::hold;
 use crate::voters::VoterWatch;
-use candidates::{
-    Owner, Verdicts, collect_verdicts, last_resort, no_candidate, no_successor, pick, refusals,
-    successor, verdict_of,
-};
+use candidates::{Candidates, collect_candidates, no_candidate, no_successor, pick, refusals};
 use context::node_config::Profile;
 use context::peer::{self, request};
+use context::verdict::{Candidate, Grade, Move, Purpose};
 use context::{NodeContext, clock};
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt as _};
@@ -293,18 +291,14 @@ impl Manager {
             return Err(SwitchError::Propose("the voters changed during the seal".into()));
         }
 
-        let target = match pick(&state, record, &candidates) {
-            Some(target) => target,
-            None => {
-                // A fault such as a slow disk can hit all nodes at once. The sessions in such a node's kernel still
-                // work, whereas without an owner they would all drop.
-                let target = last_resort(&state, record, &candidates)
-                    .ok_or_else(|| no_candidate(&state, &refusals(&candidates)))?;
-                let why = no_candidate(&state, &refusals(&candidates)).to_string();
-                warn!(event = "TANDEM-OWNER-LAST-RESORT", %group, to = %target, why, "no node is eligible; using the best last-resort candidate");
-                target
-            }
+        let takeover = Move { state: &state, group, purpose: Purpose::Takeover, active: None };
+        let Some((target, grade)) = pick(&takeover, record, &candidates) else {
+            return Err(no_candidate(&state, &refusals(&takeover, &candidates)));
         };
+        if grade == Grade::LastResort {
+            let why = no_candidate(&state, &refusals(&takeover, &candidates)).to_string();
+            warn!(event = "TANDEM-OWNER-LAST-RESORT", %group, to = %target, why, "no node is eligible; using the best last-resort candidate");
+        }
         self.commit(Command::Place { group, node: target, epoch, reason }).await?;
         Ok((target, epoch))
     }
@@ -397,49 +391,38 @@ impl Manager {
             let owner = record.owner?;
             // The timeout is short, because the takeover from an owner that has just failed must not wait for it.
             // With revision 0, the owner responds without waiting for its kernel to catch up with the log.
-            let verdict = self.context.query_candidate(owner, group, Revision(0));
-            tokio::time::timeout(self.timing.lease / 2, verdict).await.ok()?.ok()
+            let report = self.context.query_candidate(owner, group, Revision(0));
+            tokio::time::timeout(self.timing.lease / 2, report).await.ok()?.ok()
         };
         let is_target = |node: &Node| match to {
             Some(to) => node.id == to,
             None => node.role == NodeRole::Data && Some(node.id) != record.owner,
         };
         let (owner, others) = tokio::join!(owner, self.candidates(&state, &record, is_target));
-        let owner = match owner {
-            Some(verdict) => Owner::Verdict(Box::new(verdict)),
-            None if force => Owner::Overruled,
-            None => Owner::Unknown,
-        };
+        let purpose = Purpose::of(reason, force);
+        let is_repair = purpose == Purpose::Repair;
+        let planned = Move { state: &state, group, purpose, active: owner.as_ref() };
 
-        // This reason marks a move that was requested because the owner has a fault or has lost ports.
-        let wants_better = reason == MoveReason::BetterFound;
-        // A node that did not respond has a verdict without ports.
-        let unheard =
-            others.iter().find(|(_, verdict)| verdict.reach.is_none()).map(|(node, _)| *node);
-        let target = match successor(&state, &record, &owner, others, reason) {
-            Ok(target) => target,
-            Err(refusals) => {
-                drop(guard);
-                // A better node may be cut off only from this leader. A leader that reaches it tries again.
-                if wants_better
-                    && asks_owner
-                    && let Some(node) = unheard
-                    && self.transfer_towards(node).await
-                {
-                    let request = request::Failover { group, to, reason, force };
-                    return self.request_switch(&request).await;
-                }
-                return Err(no_successor(&state, to, &refusals));
+        let Some((target, _)) = pick(&planned, &record, &others) else {
+            drop(guard);
+            // A better node may be cut off only from this leader. A leader that reaches it tries again.
+            let unheard = others.iter().find(|(_, candidate)| candidate.connectivity.is_none());
+            if is_repair
+                && asks_owner
+                && let Some((node, _)) = unheard
+                && self.transfer_towards(*node).await
+            {
+                let request = request::Failover { group, to, reason, force };
+                return self.request_switch(&request).await;
             }
+            return Err(no_successor(&state, to, &refusals(&planned, &others)));
         };
 
-        // `impaired` means that subscribers may lack service. Such an owner still forwards if it could be a last resort
-        // and has a working port. Otherwise the group is down, and the move is recorded as `GivenUp`.
-        let is_down =
-            owner.verdict().is_some_and(|o| o.impaired && (!o.last_resort || o.reaches_nobody()));
-        // Without a verdict, the faulty owner may be down as well.
-        let is_urgent = wants_better && (is_down || owner.verdict().is_none());
-        let reason = if is_down && wants_better { MoveReason::GivenUp } else { reason };
+        // A move from an owner whose subscribers have no service is recorded as `GivenUp`.
+        let is_down = owner.as_ref().is_some_and(|owner| owner.impaired && owner.is_down());
+        // A faulty owner that does not respond may be down as well.
+        let is_urgent = is_repair && (is_down || owner.is_none());
+        let reason = if is_down && is_repair { MoveReason::GivenUp } else { reason };
         // The failure of an owner that is also the leader adds an election to the failover. But transferring the
         // leadership first would prolong the outage of a group that is not served, so then it follows afterwards.
         if target == self.context.me
@@ -483,13 +466,14 @@ impl Manager {
         state: &State,
         group: &Group,
         is_included: impl Fn(&Node) -> bool,
-    ) -> Verdicts {
+    ) -> Candidates {
         let nodes: Vec<NodeId> =
             state.nodes().filter(|node| is_included(node)).map(|node| node.id).collect();
         let ask = |node| async move {
-            verdict_of(self.context.query_candidate(node, group.id, group.revision).await)
+            let response = self.context.query_candidate(node, group.id, group.revision).await;
+            response.unwrap_or_else(|error| Candidate::unreachable(error.to_string()))
         };
-        collect_verdicts(state, group, &nodes, ask).await
+        collect_candidates(state, group, &nodes, ask).await
     }
 
     /// Requests that the leader move one of this node's groups to a better node.

@@ -5,15 +5,15 @@
 //! the firewall rules.
 //!
 //! A group is the set of subscribers that fails over together. Its owner forwards while the fence, a deadline in the
-//! kernel, is open. That needs a majority of the voters to keep promising it a short lease. The probe results are the
-//! results of the port probes and route checks. A planted `Bug` is a deliberate fault with which the simulation tests
+//! kernel, is open. That needs a majority of the voters to keep promising it a short lease. A planted `Bug` is a deliberate fault with which the simulation tests
 //! its own checks; `bngd` never has one.
 
 use crate::ownership::Manager;
 use context::eligibility::Fault;
+use context::verdict::{Move, Obstacle, Purpose, Verdict};
 use context::{NodeContext, clock};
 use futures::future::join_all;
-use model::{Group, GroupId, MoveReason, NodeRole, Revision, Tick};
+use model::{GroupId, MoveReason, NodeRole, Revision, Tick};
 use platform::Bug;
 use raft_store::State;
 use std::time::Duration;
@@ -55,8 +55,8 @@ async fn release_groups(context: &NodeContext) {
     }
 }
 
-/// A reason to move a group.
-struct Shortfall {
+/// A reason to move a group away from this node.
+struct Defect {
     why: String,
     /// Whether this node serves none of its subscribers.
     is_total: bool,
@@ -66,48 +66,66 @@ struct Shortfall {
     may_be_normal: bool,
 }
 
+/// Returns whether an active node with this obstacle requests a move.
+fn calls_for_move(obstacle: &Obstacle) -> bool {
+    match obstacle {
+        Obstacle::Faults(_)
+        | Obstacle::SilentPorts(_)
+        | Obstacle::NoPort(_)
+        | Obstacle::NoMajority => true,
+        // A drain and a shutdown move the groups themselves. The rest only keeps a node from taking a group.
+        Obstacle::Drained
+        | Obstacle::Stopping
+        | Obstacle::Witness
+        | Obstacle::NoDataplane
+        | Obstacle::CoreAddressTaken(..)
+        | Obstacle::Unsettled
+        | Obstacle::KernelBehind
+        | Obstacle::KernelFarBehind => false,
+    }
+}
+
 /// Returns the most serious reason for which this node should hand a group over, if there is one.
-fn shortfall(context: &NodeContext, state: &State, group: &Group) -> Option<Shortfall> {
-    let reach = context.reach(group);
-    let is_total = reach.working.is_empty() || context.eligibility.has(Fault::Carrier);
-    if let Some(why) = context.eligibility.refusal().or_else(|| reach.refusal()) {
-        return Some(Shortfall { why, is_total, due: Tick::ZERO, may_be_normal: false });
-    }
-    if let Some(why) = context.missing_votes() {
-        return Some(Shortfall { why, is_total: true, due: Tick::ZERO, may_be_normal: false });
-    }
-    if let Some(why) = reach.silence() {
-        return Some(Shortfall { why, is_total, due: Tick::ZERO, may_be_normal: false });
+fn defect(context: &NodeContext, state: &State, group: GroupId) -> Option<Defect> {
+    let node = context.node_facts();
+    let facts = context.group_facts(group, Revision(0));
+    let connectivity = &facts.connectivity;
+    let is_total = connectivity.working().is_empty()
+        || node.faults.contains_key(&Fault::Carrier)
+        || node.lacks_majority;
+    let obstacle = node.obstacles_for(&facts).into_iter().find(calls_for_move);
+    if let Some(why) = obstacle.map(|obstacle| obstacle.to_string()).or(connectivity.silence()) {
+        return Some(Defect { why, is_total, due: Tick::ZERO, may_be_normal: false });
     }
 
     // If a switch has failed, the other nodes lose these ports too. The delay lets them notice that first.
     let links = context.eligibility.links();
-    let lost_at =
-        reach.down.values().filter_map(|name| Some(links.borrow().get(name)?.since)).min();
+    let down = connectivity.down_interfaces().into_iter();
+    let lost_at = down.filter_map(|name| Some(links.borrow().get(name)?.since)).min();
     let due = lost_at.map_or(Tick::ZERO, |at| at + PORT_LOSS_DELAY);
-    if let Some(why) = reach.shortfall(state, group) {
-        return Some(Shortfall { why, is_total, due, may_be_normal: false });
+    if let Some(why) = connectivity.missing_ports(state, group) {
+        return Some(Defect { why, is_total, due, may_be_normal: false });
     }
-    if reach.lacks_ipv4 || reach.lacks_ipv6 || reach.has_router == Some(false) {
+    if connectivity.lacks_route() {
         let why = "a default route or its router is missing".to_owned();
-        return Some(Shortfall { why, is_total, due, may_be_normal: true });
+        return Some(Defect { why, is_total, due, may_be_normal: true });
     }
     None
 }
 
-/// Returns whether another node says that it serves more. Asking the leader instead would make other moves wait.
+/// Returns whether the leader would find a better node. Asking the leader itself would make other moves wait.
 async fn has_better_node(context: &NodeContext, group: GroupId) -> bool {
     let state = context.store.state();
-    let Some(own) = state.group(group).map(|group| context.reach(group)) else { return false };
+    let own = context.candidate_now(group, Revision(0));
+    let repair = Move { state: &state, group, purpose: Purpose::Repair, active: Some(&own) };
     let others = state.nodes().filter(|node| node.role == NodeRole::Data && node.id != context.me);
-    let verdicts =
+    let responses =
         join_all(others.map(|node| context.query_candidate(node.id, group, Revision(0)))).await;
-    let mut reaches = verdicts.into_iter().filter_map(|verdict| verdict.ok()?.reach);
-    reaches.any(|reach| reach.serves_more(&own, &state, group))
+    responses.iter().flatten().any(|candidate| repair.verdict(candidate) == Verdict::Eligible)
 }
 
 /// Returns the groups that this node owns and should hand over.
-fn shortfalls(context: &NodeContext) -> Vec<(GroupId, Shortfall)> {
+fn defects(context: &NodeContext) -> Vec<(GroupId, Defect)> {
     let state = context.store.state();
     let lease = context.lease.status().borrow().clone();
     // Not only the open fences: after a change of members, a node with a failed store still collects promises, which
@@ -116,10 +134,10 @@ fn shortfalls(context: &NodeContext) -> Vec<(GroupId, Shortfall)> {
         let is_promised = lease.promises.get(&group.id).is_some_and(|(to, _)| *to == context.me);
         group.owner == Some(context.me) && (is_promised || lease.open.contains_key(&group.id))
     });
-    held.filter_map(|group| Some((group.id, shortfall(context, &state, group)?))).collect()
+    held.filter_map(|group| Some((group.id, defect(context, &state, group.id)?))).collect()
 }
 
-/// Returns whether this node renews a lease that does not open its fence, which becomes a shortfall if it lasts.
+/// Returns whether this node renews a lease that does not open its fence, which becomes a defect if it lasts.
 fn is_fenced(context: &NodeContext) -> bool {
     let lease = context.lease.status();
     let lease = lease.borrow();
@@ -130,24 +148,19 @@ fn is_fenced(context: &NodeContext) -> bool {
 }
 
 /// Requests that the leader move a group. This node keeps the group if there is no better owner.
-async fn request_move(
-    context: &NodeContext,
-    manager: &Manager,
-    group: GroupId,
-    shortfall: &Shortfall,
-) {
-    if shortfall.may_be_normal && !has_better_node(context, group).await {
+async fn request_move(context: &NodeContext, manager: &Manager, group: GroupId, defect: &Defect) {
+    if defect.may_be_normal && !has_better_node(context, group).await {
         return;
     }
     match manager.move_away(group, MoveReason::BetterFound).await {
         Ok(moved) => {
-            warn!(event = "TANDEM-GROUP-GIVEN-UP", %group, why = shortfall.why, to = %moved.to, "handed the group over");
+            warn!(event = "TANDEM-GROUP-GIVEN-UP", %group, why = defect.why, to = %moved.to, "handed the group over");
         }
         Err(error) => debug!(%group, %error, "no better owner"),
     }
 }
 
-/// Keeps requesting a move of each group that has a shortfall.
+/// Keeps requesting a move of each group that has a defect.
 async fn request_moves(context: &NodeContext, manager: &Manager) {
     let mut faults = context.eligibility.subscribe();
     let mut links = context.eligibility.links();
@@ -155,26 +168,26 @@ async fn request_moves(context: &NodeContext, manager: &Manager) {
     let mut results = context.eligibility.probe_results();
     let mut delay = RETRY_MIN;
     loop {
-        let all = shortfalls(context);
+        let all = defects(context);
         let now = clock::now();
         let mut requests = Vec::new();
-        for (group, shortfall) in &all {
+        for (group, defect) in &all {
             // A move for lost ports is due only after `PORT_LOSS_DELAY`.
-            if shortfall.due <= now {
-                requests.push(request_move(context, manager, *group, shortfall));
+            if defect.due <= now {
+                requests.push(request_move(context, manager, *group, defect));
             }
         }
         join_all(requests).await;
 
         // There is no backoff while the subscribers of a group have no service at all. A fenced node may have no
-        // shortfall yet: missing votes become one through the passing of time, which none of the channels below
+        // defect yet: missing votes become one through the passing of time, which none of the channels below
         // reports.
-        let is_urgent = all.iter().any(|(_, shortfall)| shortfall.is_total) || is_fenced(context);
+        let is_urgent = all.iter().any(|(_, defect)| defect.is_total) || is_fenced(context);
         let retry_at = clock::now() + if is_urgent { RETRY_MIN } else { delay };
         // Wake up before the retry if a delayed move becomes due.
         let wake = all
             .iter()
-            .map(|(_, shortfall)| shortfall.due)
+            .map(|(_, defect)| defect.due)
             .filter(|due| *due > now)
             .fold(retry_at, Tick::min);
         // A change of this node's faults or ports may change the leader's decision, so it resets the backoff.

@@ -26,14 +26,16 @@ pub async fn switch(
         .await
 }
 
-/// Like [`switch`], at an operator's request: unless it is forced, the target must also pass its health checks.
+/// Like [`switch`], at an operator's request, who may have just repaired the target or may force the move.
 pub async fn fail_over(
     member: &Member,
     group: &Group,
     to: Option<NodeId>,
     force: bool,
 ) -> Result<peer::Failover, ApiError> {
-    let to = if force { to } else { doctor::fit_target(member, group, to).await? };
+    if !force {
+        doctor::refresh(member).await;
+    }
     perform(member, request::Failover { group: group.id, to, reason: MoveReason::Operator, force })
         .await
 }

@@ -13,19 +13,23 @@ use api::types::{
     SubscriberOrder, SubscriberQuery, SubscriberSummary, SubscriberTotals, TypeFilter,
 };
 use context::peer::Status;
+use context::verdict::{Candidate, Move, Obstacle, Purpose};
 use dataplane::Counters;
+use futures::FutureExt as _;
 use gateway::member::Member;
 use model::{
-    AgentIds, Authorisation, DownAndUp, Fence, Group, Line, NodeId, NodeRole, Session, SessionIpv6,
-    SessionKind, UnixMs,
+    AgentIds, Authorisation, DownAndUp, Fence, Group, Line, NodeId, NodeRole, Revision, Session,
+    SessionIpv6, SessionKind, UnixMs,
 };
-use raft_store::{Role, State};
+use raft_store::{Role, State, Store};
 use search::SearchTerm;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use subscribers::forwarding_status::ForwardingStatus;
 
+/// The time that a failover waits for a kernel, plus the age of a node's status.
+const KERNEL_LAG_MAX_MS: u64 = 1_000;
 /// Longer than the heartbeat interval of every timer profile.
 const CONFIRMED_WITHIN: std::time::Duration = std::time::Duration::from_secs(1);
 
@@ -383,39 +387,32 @@ fn fence(status: &Status, g: &Group) -> Fence {
     if status.open.contains_key(&g.id) { Fence::Open } else { Fence::Shut }
 }
 
-/// Returns the first reason why a node could not take over a group; `None` if it is eligible.
-fn ineligibility(
-    member: &Member,
-    state: &State,
-    g: &Group,
-    node: NodeId,
-    statuses: &Statuses,
-) -> Option<String> {
-    let Some(status) = statuses.get(&node) else { return Some("it does not respond".to_owned()) };
-    if let Some(why) = &status.ineligible {
-        return Some(why.clone());
+/// Returns whether a kernel has lacked a change for longer than a failover would wait for it.
+fn is_kernel_behind(store: &Store, group: &Group, programmed: Revision) -> bool {
+    if programmed >= group.revision {
+        return false;
     }
-    if let Some(reach) = status.reach.get(&g.id) {
-        if let Some(why) = reach.refusal() {
-            return Some(why);
-        }
-        // A standby is also compared with the active node, whose place it would take.
-        let active = g.owner.and_then(|owner| statuses.get(&owner)?.reach.get(&g.id));
-        if let Some(active) = active
-            && g.owner != Some(node)
-            && reach.cannot_replace(active)
-        {
-            return Some(reach.deficit(active));
-        }
+    // On a busy cluster every kernel is a few entries behind, so the age of the first missing entry decides.
+    let Ok(mut feed) = store.changes(programmed) else { return true };
+    match feed.next().now_or_never() {
+        Some(Ok(first)) => store.now().0.saturating_sub(first.at.0) > KERNEL_LAG_MAX_MS,
+        Some(Err(_compacted)) => true,
+        None => false,
     }
-    if let Some(why) = member.context.tie(g, node, state) {
-        return Some(why);
+}
+
+/// Returns a data node's report on itself for a group.
+fn candidate(member: &Member, g: &Group, status: Option<&Status>) -> Candidate {
+    let Some(status) = status else {
+        return Candidate::unreachable("it does not respond".to_owned());
+    };
+    let mut candidate = status.candidate(g.id);
+    if candidate.obstacle.is_none()
+        && is_kernel_behind(&member.context.store, g, candidate.programmed)
+    {
+        candidate.obstacle = Some(Obstacle::KernelBehind.to_string());
     }
-    if status.programmed.is_some_and(|programmed| programmed >= g.revision) {
-        None
-    } else {
-        Some(format!("its kernel has not reached revision {}", g.revision))
-    }
+    candidate
 }
 
 /// Returns a data node's status for a group.
@@ -427,21 +424,33 @@ fn group_node(
     statuses: &Statuses,
 ) -> GroupNodeStatus {
     let status = statuses.get(&node.id);
-    let reach = status.and_then(|status| status.reach.get(&g.id));
-    let reason = ineligibility(member, state, g, node.id, statuses);
-    // A node without any working port serves no part of the group, and is not eligible.
-    let shortfall = match reach {
-        Some(reach) if !reach.working.is_empty() => reach.shortfall(state, g),
+    let own = candidate(member, g, status);
+    // A standby is compared with the active node, whose place it would take.
+    let active = match g.owner {
+        Some(owner) if owner != node.id => {
+            statuses.get(&owner).map(|status| status.candidate(g.id))
+        }
         Some(_) | None => None,
     };
+    let failover = Move { state, group: g.id, purpose: Purpose::Failover, active: active.as_ref() };
+    let reason = failover.verdict(&own).reason().map(|reason| reason.to_string());
+
+    let mut shortfall = None;
+    let mut unserved_sessions = false;
+    if let Some(connectivity) = &own.connectivity {
+        let working = connectivity.working();
+        unserved_sessions = state.ports_in_use(g.id).any(|port| !working.contains(&port));
+        // A node without any working port serves no part of the group, and is not eligible.
+        if !working.is_empty() {
+            shortfall = connectivity.missing_ports(state, g.id);
+        }
+    }
     GroupNodeStatus {
         name: node.name.clone(),
         programmed_revision: status.and_then(|status| status.programmed),
         eligible: reason.is_none(),
         shortfall,
-        unserved_sessions: reach.is_some_and(|reach| {
-            state.ports_in_use(g.id).any(|port| !reach.working.contains(&port))
-        }),
+        unserved_sessions,
         reason,
         fence: status.map(|status| fence(status, g)),
     }

@@ -4,7 +4,8 @@
 use super::counters::{Echo, Frame, Record};
 use super::mappings::MappingBatch;
 use super::pending_hosts::{PendingHost, PendingHostsReport};
-use super::{Candidate, PeerRequest, Request, RequestError, Status, request};
+use super::{PeerRequest, Request, RequestError, Status, request};
+use crate::verdict::Candidate;
 use dataplane::Counters;
 use model::{
     Attachment, Epoch, GroupId, MacAddr, MoveReason, NodeId, PortId, Revision, SessionId, UnixMs,
@@ -66,6 +67,8 @@ fn ownership_requests_are_frozen() {
             r#"{"programmed":9,"refusal":null,"last_resort":false,"fit_ms":500}"#,
             r#"{"programmed":8,"refusal":"slow","last_resort":true,"fit_ms":0}"#,
             r#"{"programmed":8,"refusal":"x","last_resort":true,"fit_ms":0,"reach":{"working":[1,2],"unstable":[2],"down":{"3":"eth3"}},"impaired":true}"#,
+            r#"{"programmed":8,"refusal":null,"last_resort":false,"fit_ms":0,"reach":{"working":[1,2,3],"lost":[1],"unverified":[2],"confirmed":[3],"once_confirmed":[1,3],"silent":{"4":"eth4"},"lacks_ipv4":true,"lacks_ipv6":true,"lacks_vlans":true,"suspected_fault":"x","has_router":false}}"#,
+            r#"{"programmed":8,"refusal":"x","last_resort":true,"fit_ms":0,"reach":{"working":[],"silent":{"1":"core"},"is_core_silent":true}}"#,
         ],
     );
     check(

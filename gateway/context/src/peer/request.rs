@@ -409,7 +409,7 @@ responses! {
     AssignmentFiles => Vec<AssignmentFile>,
     AssignmentBytes => String,
     SubscriberEvents => serde_json::Value,
-    Candidate => super::Candidate,
+    Candidate => crate::verdict::Candidate,
     Failover => super::Failover,
     ReleaseHold => Revision,
     ExtendHold => (),

@@ -68,7 +68,7 @@ impl Manager {
         let answers = join_all(requests).await;
         let mut found = None;
         for (node, answer) in answers {
-            let eligible = answer.ok().filter(|answer| answer.refusal.is_none());
+            let eligible = answer.ok().filter(|answer| answer.obstacle.is_none());
             let eligible_for = eligible.map(|answer| Duration::from_millis(answer.eligible_ms));
             // The loop goes on after a match, because every node's timer needs this observation.
             let stable_for = timers.observe((group.id, node), eligible_for, clock::now());

@@ -154,7 +154,7 @@ async fn repeated_kernel_errors_make_node_ineligible_until_success() {
     assert!(kernel.reconciles.load(Ordering::Acquire) >= REFUSALS_MAX, "one refusal is not enough");
     let reason = eligibility.refusal().unwrap();
     assert!(reason.contains("planted"), "{reason}");
-    assert!(eligibility.last_resort(), "programmed sessions keep working");
+    assert!(allows_last_resort(&eligibility), "programmed sessions keep working");
     kernel.refuses.store(false, Ordering::Release);
     let accepted = faults.wait_for(|f| !f.contains_key(&Fault::Kernel));
     tokio::time::timeout(TIMEOUT, accepted).await.expect("eligible again").unwrap();
@@ -233,7 +233,7 @@ async fn a_node_forwards_only_with_all_of_its_firewall_rules() {
         let reached = programmed.wait_for(|at| *at >= revision);
         tokio::time::timeout(TIMEOUT, reached).await.expect("programmed").unwrap();
         assert_eq!(*kernel.firewall_time.borrow() > UnixMs(0), has_rules, "{config}");
-        assert_eq!(eligibility.last_resort(), has_rules, "{config}");
+        assert_eq!(allows_last_resort(&eligibility), has_rules, "{config}");
     }
     running.abort();
     store.shutdown().await;
@@ -258,4 +258,8 @@ fn bootstrap() -> Bootstrap {
         jwt_secret: Secret::new("s"),
         cookie_key: [0; 32],
     }
+}
+
+fn allows_last_resort(eligibility: &Eligibility) -> bool {
+    eligibility.subscribe().borrow().keys().copied().all(Fault::allows_last_resort)
 }

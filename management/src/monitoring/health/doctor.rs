@@ -3,16 +3,16 @@
 use super::{api_access, forwarding, host, l2tp, node, operator_login, radius, snmp};
 use crate::cluster::switchover::STATUS_TIMEOUT;
 use crate::{monitoring::mail, monitoring::view};
-use api::ApiError;
 use api::types::config::{MailConfig, OperatorLoginConfig, RadiusConfig};
-use api::types::problem::{CheckResult, CoreRoute, Diagnosis, HealthCheck, Problem};
+use api::types::problem::{CheckResult, CoreRoute, Diagnosis, HealthCheck};
 use context::peer::{RequestError, request};
 use context::settings::running;
+use context::verdict::FAILOVER_CHECKS;
 use failover::ownership;
 use futures::future::{join, join_all, join3};
 use gateway::member::Member;
 use gateway::probes::routes;
-use model::{Group, NodeId, NodeRole};
+use model::{NodeId, NodeRole};
 use std::time::Duration;
 
 /// Timeout for a node's checks. The mail server gets less.
@@ -21,9 +21,6 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(15);
 const PASSIVE_TIMEOUT: Duration = Duration::from_secs(4);
 /// The part of that time in which failed checks are repeated.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(3);
-/// The checks whose failure would cost subscribers something once the node is active.
-const FAILOVER_CHECKS: [HealthCheck; 4] =
-    [HealthCheck::Ports, HealthCheck::Routing, HealthCheck::Radius, HealthCheck::Services];
 
 /// Runs all checks on all members.
 pub async fn diagnose(member: &Member) -> Diagnosis {
@@ -314,49 +311,14 @@ async fn nics(member: &Member) -> Vec<CheckResult> {
     outcomes
 }
 
-/// Returns the problems that a node finds without its active checks; none if it does not respond.
-async fn passive_problems(member: &Member, node: NodeId) -> Vec<Problem> {
-    let checks = request::Checks { is_active: false };
-    let found = member.context.request(node, &checks, PASSIVE_TIMEOUT).await;
-    found.map(|found| found.problems).unwrap_or_default()
-}
-
-/// Returns the target for an operator's failover: `to`, or a node that passes its checks if others do not.
-///
-/// # Errors
-/// [`ApiError::NotEligible`] if each candidate fails a check that the active node passes.
-pub async fn fit_target(
-    member: &Member,
-    group: &Group,
-    to: Option<NodeId>,
-) -> Result<Option<NodeId>, ApiError> {
-    let state = member.context.store.state();
-    let Some(owner) = group.owner else { return Ok(to) };
-    let is_candidate = |node: &&model::Node| {
-        node.role == NodeRole::Data && node.id != owner && to.is_none_or(|to| to == node.id)
-    };
-    let candidates: Vec<NodeId> = state.nodes().filter(is_candidate).map(|node| node.id).collect();
-    let mut found = join_all(candidates.iter().map(|node| passive_problems(member, *node))).await;
-    for problems in &mut found {
-        problems.retain(|problem| FAILOVER_CHECKS.contains(&problem.check));
-    }
-    if found.iter().all(Vec::is_empty) {
-        return Ok(to);
-    }
-    // A failover makes nothing worse if the active node fails the same check.
-    let of_owner = passive_problems(member, owner).await;
-    for problems in &mut found {
-        problems.retain(|problem| of_owner.iter().all(|other| other.check != problem.check));
-    }
-    if found.iter().all(Vec::is_empty) {
-        return Ok(to);
-    }
-    let passing = candidates.iter().zip(&found).find(|(_, problems)| problems.is_empty());
-    if let Some((node, _)) = passing {
-        return Ok(Some(*node));
-    }
-    let causes: Vec<&str> = found.iter().flatten().map(|problem| problem.cause.as_str()).collect();
-    let message =
-        format!("{}. See `bngctl doctor`, or use --force (`force` in the API)", causes.join("; "));
-    Err(ApiError::NotEligible { message })
+/// Has the data nodes repeat their quick checks, so that a failover is judged by current results.
+pub async fn refresh(member: &Member) {
+    let context = &member.context;
+    let state = context.store.state();
+    let checks = &request::Checks { is_active: false };
+    let mut nodes: Vec<NodeId> =
+        state.nodes().filter(|node| node.role == NodeRole::Data).map(|node| node.id).collect();
+    // The timeout of a dead node would only delay the failover.
+    nodes.retain(|node| *node == context.me || context.lease.paths().is_connected(*node));
+    join_all(nodes.into_iter().map(|node| context.request(node, checks, PASSIVE_TIMEOUT))).await;
 }

@@ -96,7 +96,7 @@ async fn wait_for_candidate(
         {
             let response = context.query_candidate(node.id, group, state.applied()).await;
             let refusal = match response {
-                Ok(candidate) => candidate.refusal,
+                Ok(candidate) => candidate.obstacle,
                 Err(error) => Some(error.to_string()),
             };
             match refusal {

@@ -21,7 +21,7 @@ async fn a_drained_node_hands_over_and_is_only_a_last_resort() {
     trio.wait_for_active("the other one serves", |owner| owner == second).await;
     let revision = trio.any().context.store.state().applied();
     let answer = trio.member(first).context.candidate(trio.group(), revision).await;
-    assert!(answer.refusal.unwrap().contains("drained") && answer.last_resort);
+    assert!(answer.obstacle.unwrap().contains("drained") && answer.last_resort);
     eventually("a drained node does not lead", || trio.leader().filter(|l| *l != first)).await;
 
     // The drain is stored in the Raft log, so it survives a restart.
@@ -63,7 +63,7 @@ async fn a_data_node_with_a_missing_nic_votes_but_is_ineligible() {
         }
     };
     let candidacy = tokio::time::timeout(TIMEOUT, query()).await.expect("an answer");
-    let why = candidacy.refusal.expect("a refusal");
+    let why = candidacy.obstacle.expect("a refusal");
     assert!(why.contains("TANDEM-DATAPLANE-FAILED"), "{why}");
 
     // Its vote is needed as soon as another node is down.

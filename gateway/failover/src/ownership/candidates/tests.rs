@@ -1,6 +1,8 @@
 use super::*;
+use context::connectivity::{Connectivity, PortState, Proof, WorkingPort};
 use context::fixtures::{group, node};
-use model::{ClusterId, Epoch, GroupId, PortId, Revision, Secret, UnixMs};
+use context::verdict::Purpose;
+use model::{ClusterId, Epoch, GroupId, MoveReason, PortId, Revision, Secret, UnixMs};
 use raft_store::{Bootstrap, Command, Entry};
 
 /// Three data nodes. Group 1 prefers node 2, and node 1 owns group 2.
@@ -27,37 +29,49 @@ fn state() -> State {
     state
 }
 
-/// Parses a verdict: the ports as digits, then what is special about the last: `n` if it has just come up, `l` if its probes
+/// Parses a candidate: the ports as digits, then what is special about the last: `n` if it has just come up, `l` if its probes
 /// are lost, `u` if it is unverified, `C` if it is confirmed, `c` if it once was, `s` if it is silent. `d` is a slow disk, `k` a kernel fault, `x` that the node cannot
 /// forward, `o` that the silence is the core's, `f` a host firewall, `r` and `v` a missing IPv4 and IPv6 route, and `+` that its kernel is further ahead.
-fn verdict(text: &str) -> Candidate {
+fn candidate(text: &str) -> Candidate {
     let digits = text.bytes().filter(u8::is_ascii_digit);
-    let all: Ports = digits.map(|digit| PortId((digit - b'0').into())).collect();
-    let last =
-        |flag| all.last().copied().filter(|_| text.contains(flag)).into_iter().collect::<Ports>();
-    let reach = Reach {
-        working: &all - &last('s'),
-        unstable: last('n'),
-        lost: last('l'),
-        unverified: last('u'),
-        confirmed: last('C'),
-        once_confirmed: last('c'),
-        suspected_fault: text.contains('f').then(|| "a firewall".to_owned()),
-        silent: last('s').into_iter().map(|port| (port, "acc".to_owned())).collect(),
-        is_core_silent: text.contains('o'),
+    let all: Vec<PortId> = digits.map(|digit| PortId((digit - b'0').into())).collect();
+    let mut ports: BTreeMap<PortId, PortState> =
+        all.iter().map(|port| (*port, PortState::Working(WorkingPort::default()))).collect();
+    if let Some(last) = all.last() {
+        ports.insert(*last, port_state(text));
+    }
+    let connectivity = Connectivity {
+        ports,
+        possible_fault: text.contains('f').then(|| "a firewall".to_owned()),
         lacks_ipv4: text.contains('r'),
         lacks_ipv6: text.contains('v'),
-        ..Reach::default()
+        ..Connectivity::default()
     };
-    let is_deaf = text.contains('s') && reach.working.is_empty();
+    let is_silent = text.contains('s') && connectivity.working().is_empty();
     Candidate {
         programmed: Revision(text.contains('+').into()),
-        refusal: (is_deaf || text.contains(['d', 'k', 'x'])).then(|| "a fault".to_owned()),
-        last_resort: is_deaf || text.contains(['d', 'k']),
-        impaired: is_deaf || text.contains(['k', 'x']),
-        reach: Some(reach),
-        eligible_ms: 0,
+        obstacle: (is_silent || text.contains(['d', 'k', 'x'])).then(|| "a fault".to_owned()),
+        last_resort: is_silent || text.contains(['d', 'k']),
+        impaired: is_silent || text.contains(['k', 'x']),
+        connectivity: Some(connectivity),
+        ..Candidate::default()
     }
+}
+
+fn port_state(text: &str) -> PortState {
+    if text.contains('o') {
+        return PortState::CoreSilent("core".to_owned());
+    }
+    if text.contains('s') {
+        return PortState::Silent("acc".to_owned());
+    }
+    let proofs = [('l', Proof::Lost), ('u', Proof::Unverified), ('C', Proof::Confirmed)];
+    let proof = proofs.into_iter().find(|(flag, _)| text.contains(*flag));
+    PortState::Working(WorkingPort {
+        proof: proof.map_or(Proof::Heard, |(_, proof)| proof),
+        is_new: text.contains('n'),
+        was_confirmed: text.contains('c'),
+    })
 }
 
 fn owned_by(state: &State, owner: Option<u64>) -> Group {
@@ -66,7 +80,7 @@ fn owned_by(state: &State, owner: Option<u64>) -> Group {
 
 #[test]
 fn a_takeover_picks_the_eligible_node_with_most_ports_and_otherwise_a_last_resort() {
-    // verdicts of nodes 1 to 3, failed node, expected pick, expected last resort
+    // reports of nodes 1 to 3, failed node, expected pick, expected last resort
     let rows = [
         (["1", "1", "1"], None, Some(2), None, "preferred"),
         (["1", "1", "1"], Some(2), Some(3), None, "fewest groups"),
@@ -83,17 +97,20 @@ fn a_takeover_picks_the_eligible_node_with_most_ports_and_otherwise_a_last_resor
     ];
     let state = state();
     for (answers, failed, want, resort, what) in rows {
-        let answers: Verdicts = (1..).map(NodeId).zip(answers.map(verdict)).collect();
+        let answers: Candidates = (1..).map(NodeId).zip(answers.map(candidate)).collect();
         let group = owned_by(&state, failed);
-        assert_eq!(pick(&state, &group, &answers), want.map(NodeId), "{what}");
-        assert_eq!(last_resort(&state, &group, &answers), resort.map(NodeId), "{what}");
+        let takeover =
+            Move { state: &state, group: group.id, purpose: Purpose::Takeover, active: None };
+        let eligible = want.map(|node| (NodeId(node), Grade::Eligible));
+        let resort = resort.map(|node| (NodeId(node), Grade::LastResort));
+        assert_eq!(pick(&takeover, &group, &answers), eligible.or(resort), "{what}");
     }
 }
 
 #[test]
 fn a_planned_move_never_loses_ports_and_an_eligible_owner_yields_only_to_more() {
     use MoveReason::{BetterFound, Drained, Operator, Stopping};
-    // the owner's verdict, the standby's, the reason, whether the group moves
+    // the owner's report, the standby's, the reason, whether the group moves
     let rows = [
         (Some("1"), "1", BetterFound, false, "both have lost a switch"),
         (Some("1"), "12", BetterFound, true, "only the owner has"),
@@ -135,23 +152,24 @@ fn a_planned_move_never_loses_ports_and_an_eligible_owner_yields_only_to_more() 
         (None, "1", Stopping, true, "the owner stops anyway"),
     ];
     let state = state();
+    let group = owned_by(&state, Some(1));
+    let is_accepted = |owner: Option<&str>, standby, purpose| {
+        let owner = owner.map(candidate);
+        let planned = Move { state: &state, group: group.id, purpose, active: owner.as_ref() };
+        pick(&planned, &group, &[(NodeId(2), candidate(standby))].into()).is_some()
+    };
     for (owner, standby, reason, moves, what) in rows {
-        let owner = owner.map_or(Owner::Unknown, |text| Owner::Verdict(Box::new(verdict(text))));
-        let answers = [(NodeId(2), verdict(standby))].into();
-        let got = successor(&state, &owned_by(&state, Some(1)), &owner, answers, reason);
-        assert_eq!(got.ok(), moves.then_some(NodeId(2)), "{what}");
+        assert_eq!(is_accepted(owner, standby, Purpose::of(reason, false)), moves, "{what}");
     }
     for (standby, moves) in [("1lr", true), ("1s", true), ("1d", true), ("x", false)] {
-        let answers = [(NodeId(2), verdict(standby))].into();
-        let got =
-            successor(&state, &owned_by(&state, Some(1)), &Owner::Overruled, answers, Operator);
-        assert_eq!(got.is_ok(), moves, "forced to {standby}");
+        let forced = Purpose::of(Operator, true);
+        assert_eq!(is_accepted(None, standby, forced), moves, "forced to {standby}");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_takeover_waits_for_the_owner_only_if_it_could_serve_more() {
-    // verdict of node 2, delay of node 3 in ms, the nodes whose verdicts count. Owner 1 responds after 2 ms.
+    // report of node 2, delay of node 3 in ms, the nodes whose reports count. Owner 1 responds after 2 ms.
     let rows: [(&str, u64, &[u64]); 7] = [
         ("1C", 0, &[2, 3]),
         ("1C", 1, &[2, 3]),
@@ -167,10 +185,10 @@ async fn a_takeover_waits_for_the_owner_only_if_it_could_serve_more() {
             let (ms, text) =
                 [(2, "1"), (0, second), (third_ms, "x")][usize::try_from(node.0).unwrap() - 1];
             tokio::time::sleep(Duration::from_millis(ms)).await;
-            verdict(text)
+            candidate(text)
         };
         let group = owned_by(&state, Some(1));
-        let answers = collect_verdicts(&state, &group, &[1, 2, 3].map(NodeId), ask).await;
+        let answers = collect_candidates(&state, &group, &[1, 2, 3].map(NodeId), ask).await;
         assert_eq!(Vec::from_iter(answers.keys().map(|node| node.0)), want, "{second} {third_ms}");
     }
 }
