@@ -11,7 +11,7 @@
 //! recovery* is an operator's rebuilding of the cluster without its unreachable members.
 
 mod continuation;
-mod doubts;
+mod liveness;
 mod port;
 mod problems;
 mod questions;
@@ -250,7 +250,7 @@ impl Probes {
             results.active_peers.clone_from(&self.active_peers);
             results.once_confirmed = ports.iter().filter_map(Port::once_confirmed).collect();
             let access = ports.iter().filter_map(|port| port.access.as_ref());
-            let lacking = access.filter(|access| access.doubts.lacking_vlans().next().is_some());
+            let lacking = access.filter(|access| access.liveness.lacking_vlans().next().is_some());
             results.lacking_vlans = lacking.map(|access| access.port).collect();
             results.has_router = ports.iter().find_map(Port::has_router);
         });

@@ -5,7 +5,7 @@
 //! to subscribers or to the core router. The `Prober` turns replies and answers into *evidence* about the port, once in
 //! each *round*. That evidence can move a *group*, the unit of failover, to another node.
 
-use super::doubts::Doubts;
+use super::liveness::Liveness;
 use super::questions::{self, Rotation};
 use super::{possible_peers, running_peers};
 use context::eligibility::Fault;
@@ -40,7 +40,7 @@ pub(super) struct Access {
     pub(super) port: PortId,
     sockets: Ports,
     rotation: Rotation,
-    pub(super) doubts: Doubts,
+    pub(super) liveness: Liveness,
 }
 
 /// The core router that is asked.
@@ -124,7 +124,7 @@ impl Port {
             port,
             sockets: sockets.clone(),
             rotation: Rotation::new(port),
-            doubts: Doubts::default(),
+            liveness: Liveness::default(),
         };
         Self { access: Some(access), ..Self::core(&config.interface, socket) }
     }
@@ -408,7 +408,7 @@ impl Port {
         // If no node replies in a VLAN, either end may lack it. An answer from a subscriber shows that this end has it.
         // `vlans_to_ask` also counts the rounds without one, for the health check.
         let missing = prober.missing_vlans().map(|vlan| (vlan, heard_at(Some(vlan))));
-        for vlan in access.doubts.vlans_to_ask(missing, clock::now()) {
+        for vlan in access.liveness.vlans_to_ask(missing, clock::now()) {
             let sessions = questions::in_vlan(state, group.id, port, vlan).take(QUESTIONS_PER_VLAN);
             for frame in sessions.filter_map(|session| ask(&session)) {
                 self.socket.send(&frame);
@@ -420,7 +420,7 @@ impl Port {
         // subscribers resets it.
         let is_confirmed = self.is_active && prober.evidence() == Evidence::Confirmed;
         let subscribers = if is_confirmed { questions.len() } else { 0 };
-        if access.doubts.asks_port(subscribers, round.heard_at, clock::now()) {
+        if access.liveness.asks_port(subscribers, round.heard_at, clock::now()) {
             for frame in &questions {
                 self.socket.send(frame);
             }

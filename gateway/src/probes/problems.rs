@@ -99,7 +99,7 @@ fn unconfirmed(name: &str, state: &State, port: &Port) -> Option<Problem> {
 }
 
 fn missing_vlans(name: &str, port: &Port) -> Option<Problem> {
-    let missing = port.access.as_ref()?.doubts.lacking_vlans();
+    let missing = port.access.as_ref()?.liveness.lacking_vlans();
     let missing: Vec<String> = missing
         .map(|vlan| if vlan == 0 { "untagged".to_owned() } else { vlan.to_string() })
         .collect();
@@ -112,7 +112,7 @@ fn missing_vlans(name: &str, port: &Port) -> Option<Problem> {
 }
 
 fn lost_subscribers(name: &str, port: &Port) -> Option<Problem> {
-    if !port.access.as_ref()?.doubts.has_lost_subscribers() {
+    if !port.access.as_ref()?.liveness.has_lost_subscribers() {
         return None;
     }
     let cause = format!("No subscriber answers {name} on {}", describe(port));

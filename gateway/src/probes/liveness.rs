@@ -20,7 +20,7 @@ const ASK_EVERY: u32 = 5;
 const SUBSCRIBERS_MIN: usize = 4;
 
 #[derive(Default)]
-pub(super) struct Doubts {
+pub(super) struct Liveness {
     /// Unanswered rounds in each outer VLAN in which the other nodes do not reply.
     vlans: BTreeMap<u16, u32>,
     /// Unanswered rounds of the whole port.
@@ -31,7 +31,7 @@ fn is_quiet(heard_at: Option<Tick>, limit: Duration, now: Tick) -> bool {
     heard_at.is_none_or(|at| at + limit <= now)
 }
 
-impl Doubts {
+impl Liveness {
     /// Takes the VLANs without replies and when each was last heard. Returns those whose subscribers to ask.
     pub(super) fn vlans_to_ask(
         &mut self,
@@ -77,18 +77,18 @@ mod tests {
 
     #[test]
     fn a_vlan_is_lacking_only_at_the_end_that_hears_no_subscriber_in_it() {
-        let mut doubts = Doubts::default();
+        let mut liveness = Liveness::default();
         for round in 0..=VLAN_ROUNDS {
-            assert_eq!(doubts.lacking_vlans().count(), 0);
+            assert_eq!(liveness.lacking_vlans().count(), 0);
             let now = Tick::from_ms(5_000 + 200 * u64::from(round));
             assert_eq!(
-                doubts.vlans_to_ask([(100, None), (200, Some(now))].into_iter(), now),
+                liveness.vlans_to_ask([(100, None), (200, Some(now))].into_iter(), now),
                 [100]
             );
         }
-        assert_eq!(Vec::from_iter(doubts.lacking_vlans()), [100]);
-        doubts.vlans_to_ask(std::iter::empty(), Tick::from_ms(9_000));
-        assert_eq!(doubts.lacking_vlans().count(), 0);
+        assert_eq!(Vec::from_iter(liveness.lacking_vlans()), [100]);
+        liveness.vlans_to_ask(std::iter::empty(), Tick::from_ms(9_000));
+        assert_eq!(liveness.lacking_vlans().count(), 0);
     }
 
     #[test]
@@ -96,9 +96,9 @@ mod tests {
         let now = Tick::from_ms(60_000);
         // subscribers, when one was last heard, questions in 100 rounds
         for (subscribers, heard_at, want) in [(4, None, 20), (3, None, 0), (4, Some(now), 0)] {
-            let mut doubts = Doubts::default();
-            let asked = (0..100).filter(|_| doubts.asks_port(subscribers, heard_at, now)).count();
-            assert_eq!((asked, doubts.has_lost_subscribers()), (want, want > 0));
+            let mut liveness = Liveness::default();
+            let asked = (0..100).filter(|_| liveness.asks_port(subscribers, heard_at, now)).count();
+            assert_eq!((asked, liveness.has_lost_subscribers()), (want, want > 0));
         }
     }
 }
