@@ -1,5 +1,7 @@
-//! Text that people type, search for, put into a URL or open in a spreadsheet.
+//! Text that people type, read, search for, put into a URL or open in a spreadsheet.
 
+use crate::types::problem::Problem;
+use model::UnixMs;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 /// Trims a cell and removes the apostrophe that [`safe_cell`] puts before a formula.
@@ -64,9 +66,45 @@ pub fn url_encode(text: &str) -> String {
     utf8_percent_encode(text, RESERVED).to_string()
 }
 
+/// Formats a duration in its largest unit, such as `3 days`.
+#[must_use]
+pub fn duration(seconds: u64) -> String {
+    let (n, unit) = match seconds {
+        0..60 => (seconds, "second"),
+        60..3600 => (seconds / 60, "minute"),
+        3600..86_400 => (seconds / 3600, "hour"),
+        _ => (seconds / 86_400, "day"),
+    };
+    format!("{n} {unit}{}", if n == 1 { "" } else { "s" })
+}
+
+/// Says whom a problem affects and how much time is left; `None` if neither applies.
+#[must_use]
+pub fn impact(problem: &Problem, now: UnixMs) -> Option<String> {
+    let mut sentences = Vec::new();
+    if let Some(subscribers) = problem.affects.describe() {
+        sentences.push(format!("Affects {subscribers}."));
+    }
+    if let Some(end_s) = problem.runs_out_at {
+        sentences.push(match end_s.saturating_sub(now.as_secs()) {
+            0 => "No time is left.".to_owned(),
+            left_s => format!("Time left: {}.", duration(left_s)),
+        });
+    }
+    if sentences.is_empty() { None } else { Some(sentences.join(" ")) }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_duration_has_its_largest_unit() {
+        assert_eq!(
+            [1, 59, 60, 7200, 259_200].map(duration),
+            ["1 second", "59 seconds", "1 minute", "2 hours", "3 days"]
+        );
+    }
 
     #[test]
     fn formula_escaping_round_trips() {

@@ -11,6 +11,7 @@ mod history;
 pub(crate) mod snapshot;
 mod troubleshoot;
 mod websocket;
+mod whereabouts;
 
 use crate::chart::{Axis, Chart, PeriodParam};
 use crate::client::{Console, RequestError, User};

@@ -1,6 +1,6 @@
 //! Formatting of numbers, rates and durations, and URL encoding.
 
-pub(crate) use api::text::url_encode;
+pub(crate) use api::text::{duration, url_encode};
 
 /// Formats a number with a narrow space between thousands, such as `12 345`.
 pub(crate) fn count(n: u64) -> String {
@@ -69,17 +69,6 @@ pub(crate) fn bytes(n: u64) -> String {
     scaled(n, 1000, &["k", "M", "G", "T", "P"]) + "B"
 }
 
-/// Formats a duration in its largest unit, such as `3 days`.
-pub(crate) fn duration(seconds: u64) -> String {
-    let (n, unit) = match seconds {
-        0..60 => (seconds, "second"),
-        60..3600 => (seconds / 60, "minute"),
-        3600..86_400 => (seconds / 3600, "hour"),
-        _ => (seconds / 86_400, "day"),
-    };
-    format!("{n} {unit}{}", if n == 1 { "" } else { "s" })
-}
-
 /// Formats minutes and seconds, such as `04:12`.
 pub(crate) fn countdown(seconds: u64) -> String {
     format!("{:02}:{:02}", seconds / 60, seconds % 60)
@@ -104,10 +93,6 @@ mod tests {
             ["unlimited", "512 bit/s", "2.5 Mbit/s", "12.5 Mbit/s", "2.125 Mbit/s", "120 Mbit/s"]
         );
         assert_eq!(bytes(1_440_000_000), "1.4 GB");
-        assert_eq!(
-            [1, 59, 60, 7200, 259_200].map(duration),
-            ["1 second", "59 seconds", "1 minute", "2 hours", "3 days"]
-        );
         assert_eq!(countdown(252), "04:12");
         assert_eq!(
             [0, 1, 8412].map(|n| plural(n, "session")),

@@ -70,8 +70,14 @@ fn takeover_plans(status: &ClusterStatus) -> String {
 /// Summarises the cluster by its most urgent problem.
 pub(crate) fn verdict(status: &ClusterStatus) -> Verdict {
     let (severity, summary, detail) = match status.problems.first() {
-        Some(Problem { severity: ProblemSeverity::Critical, cause, next_step, .. }) => {
-            (Severity::Critical, format!("{cause}."), next_step.clone())
+        Some(Problem {
+            severity: ProblemSeverity::Critical, cause, next_step, affects, ..
+        }) => {
+            let detail = match affects.describe() {
+                Some(subscribers) => format!("Affects {subscribers}. {next_step}"),
+                None => next_step.clone(),
+            };
+            (Severity::Critical, format!("{cause}."), detail)
         }
         _ if status.groups.is_empty() => (
             Severity::Warning,

@@ -4,12 +4,14 @@
 use super::Snapshot;
 use super::history::{DAY_S, drops, why};
 use super::snapshot::RETRY_WINDOW_S;
+use super::whereabouts::Whereabouts;
 use crate::clock::Clock;
 use crate::text;
-use crate::verdict::{Severity, Verdict, is_served, verdict};
+use crate::verdict::{Severity, Verdict, is_served};
 use api::types::SubscriberDetail;
 use api::types::limits::LimitedBy;
 use api::types::local_user::RefusedLogin;
+use api::types::problem::{Problem, ProblemSeverity};
 use model::BanScope;
 
 /// Number of drops per day at which a line counts as unstable.
@@ -231,6 +233,23 @@ fn offline(snapshot: &Snapshot, clock: &Clock) -> Verdict {
     Verdict { severity, summary, detail }
 }
 
+/// Returns the last refused login if the router is probably still retrying.
+fn recent_refusal<'a>(snapshot: &'a Snapshot, clock: &Clock) -> Option<&'a RefusedLogin> {
+    let last = snapshot.refused.first()?;
+    let is_recent = last.at + RETRY_WINDOW_S > clock.now.as_secs();
+    // A session that began afterwards shows that the cause was removed.
+    let has_logged_in = snapshot.past.first().is_some_and(|session| session.started_at > last.at);
+    if is_recent && !has_logged_in { Some(last) } else { None }
+}
+
+/// Returns the first critical problem that may affect this subscriber.
+fn own_problem(snapshot: &Snapshot) -> Option<&Problem> {
+    let whereabouts = Whereabouts::of(snapshot);
+    snapshot.cluster.as_ref()?.problems.iter().find(|problem| {
+        problem.severity == ProblemSeverity::Critical && whereabouts.may_be_among(&problem.affects)
+    })
+}
+
 /// Diagnoses a subscriber.
 pub(super) fn diagnose(snapshot: &Snapshot, clock: &Clock) -> Verdict {
     if let Some(session) = &snapshot.session {
@@ -244,19 +263,20 @@ pub(super) fn diagnose(snapshot: &Snapshot, clock: &Clock) -> Verdict {
             detail: "The customer stays offline until reactivated.".to_owned(),
         };
     }
-    if let Some(cluster) = snapshot.cluster.as_ref().map(verdict)
-        && cluster.severity == Severity::Critical
-    {
+    // A refusal is evidence about this very subscriber, while a problem of the cluster only may be the cause.
+    if let Some(last) = recent_refusal(snapshot, clock) {
+        return refused(name, last, clock);
+    }
+    if let Some(problem) = own_problem(snapshot) {
+        let mut sentences = vec![format!("{}.", problem.cause)];
+        sentences.extend(api::text::impact(problem, clock.now));
         return Verdict {
             severity: Severity::Critical,
             summary: format!("{name} is offline, and the fault may be on our side."),
-            detail: cluster.summary,
+            detail: sentences.join(" "),
         };
     }
-    match snapshot.refused.first() {
-        Some(last) if last.at + RETRY_WINDOW_S > clock.now.as_secs() => refused(name, last, clock),
-        _ => offline(snapshot, clock),
-    }
+    offline(snapshot, clock)
 }
 
 #[cfg(test)]
@@ -264,8 +284,9 @@ mod tests {
     use super::*;
     use crate::subscriber::snapshot::example::{NOW, customer, past, refusal, session, snapshot};
     use api::types::local_user::UserState;
-    use api::types::past::Disturbance;
+    use api::types::past::{Disturbance, PastSession};
     use api::types::policy::BanInfo;
+    use api::types::problem::{Affected, HealthCheck};
 
     fn describe(snapshot: &Snapshot) -> (Severity, String) {
         let verdict = diagnose(snapshot, &Clock::new("", NOW));
@@ -352,6 +373,69 @@ mod tests {
         assert!(text.contains("not tried to log in since 13:00"), "{text}");
         let suspended = Snapshot { customer: Some(customer(UserState::Suspended)), ..refused(60) };
         assert!(describe(&suspended).1.starts_with("ann is suspended."));
+    }
+
+    /// Returns an offline local customer, last seen on port 1 with an address of the pool `home` in the group `south`,
+    /// while the cluster has a critical problem.
+    fn during_problem(affects: Affected) -> Snapshot {
+        let problem = HealthCheck::Ports.warning("It is down", "Look.").critical_if(true);
+        let cluster = serde_json::json!({
+            "cluster_id": "c", "term": 1, "revision": 9, "nodes": [], "groups": [],
+            "problems": [problem.affecting(affects)],
+        });
+        let pool = serde_json::json!({
+            "name": "home", "group": "south", "service": "pppoe", "range": "100.64.0.2-100.64.0.254", "prefix_len": 24,
+            "gateway": "100.64.0.1", "dns": [], "lease_s": 600, "rate_down": 0, "rate_up": 0, "total": 253, "free": 253,
+            "sessions": 0,
+        });
+        Snapshot {
+            customer: Some(customer(UserState::Active)),
+            past: vec![past("lost_carrier", 3600)],
+            cluster: Some(serde_json::from_value(cluster).unwrap()),
+            pools: vec![serde_json::from_value(pool).unwrap()],
+            ..snapshot(None)
+        }
+    }
+
+    #[test]
+    fn only_a_problem_that_may_affect_the_customer_is_offered_as_the_cause() {
+        let group = |name: &str| Affected::Group { group: name.to_owned() };
+        let port = |port| Affected::Port { group: "south".to_owned(), port };
+        let pool = |name: &str| Affected::Pool { pool: name.to_owned() };
+        // whom it affects; whether it is offered for the known customer, and for a name that was never seen
+        let rows = [
+            (Affected::Everybody, true, true),
+            (Affected::Unknown, true, true),
+            (Affected::Nobody, false, false),
+            (group("south"), true, true),
+            (group("north"), false, true),
+            (port(1), true, true),
+            (port(2), false, true),
+            (pool("home"), true, false),
+            (pool("spare"), false, false),
+            (Affected::RadiusLogins, false, true),
+            (Affected::Tunnels, false, false),
+        ];
+        for (affects, for_known, for_unseen) in rows {
+            let known = during_problem(affects.clone());
+            let unseen =
+                Snapshot { customer: None, past: Vec::new(), ..during_problem(affects.clone()) };
+            let offered = [known, unseen].map(|one| describe(&one).1.contains("It is down."));
+            assert_eq!(offered, [for_known, for_unseen], "{affects:?}");
+        }
+        let mut tunnelled = during_problem(Affected::Tunnels);
+        tunnelled.past[0].interface = "l2tp.7.3".to_owned();
+        assert!(describe(&tunnelled).1.ends_with("Affects the subscribers in L2TP tunnels."));
+    }
+
+    #[test]
+    fn a_recent_refusal_comes_before_a_problem_unless_a_session_followed_it() {
+        let refused = vec![refusal("wrong password", 600)];
+        let mut snapshot = Snapshot { refused, ..during_problem(Affected::Everybody) };
+        assert!(describe(&snapshot).1.starts_with("ann is refused: wrong password."));
+        let started_at = NOW.as_secs() - 300;
+        snapshot.past = vec![PastSession { started_at, ..past("lost_carrier", 60) }];
+        assert!(describe(&snapshot).1.contains("the fault may be on our side"));
     }
 
     #[test]

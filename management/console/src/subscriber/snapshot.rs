@@ -2,6 +2,7 @@
 
 use crate::client::{RequestError, User};
 use crate::text::url_encode;
+use api::types::address::{PoolInfo, PoolList};
 use api::types::local_user::{LocalUser, RefusedList, RefusedLogin, UserState};
 use api::types::past::{Disturbance, DisturbanceList, PastList, PastSession};
 use api::types::policy::{BanInfo, BanList};
@@ -31,6 +32,8 @@ pub(crate) struct Snapshot {
     /// The mass outage in which the last session dropped.
     pub(super) disturbance: Option<Disturbance>,
     pub(super) cluster: Option<ClusterStatus>,
+    /// All pools; fetched only for an offline subscriber while the cluster has a problem.
+    pub(super) pools: Vec<PoolInfo>,
 }
 
 /// Fetches the refused logins that match `search`.
@@ -79,6 +82,7 @@ impl Snapshot {
             ban: None,
             disturbance: None,
             cluster: None,
+            pools: Vec::new(),
         };
         snapshot.fetch_details(user, lists_refused || snapshot.session.is_none()).await;
         if snapshot.session.is_none() {
@@ -115,8 +119,12 @@ impl Snapshot {
         }
     }
 
-    /// Looks for logins from the same router under another username, and for a mass outage.
+    /// Fetches the pools, and looks for logins from the same router under another username and for a mass outage.
     async fn fetch_offline_causes(&mut self, user: &User) {
+        if self.cluster.as_ref().is_some_and(|cluster| !cluster.problems.is_empty()) {
+            let pools = user.get::<PoolList>("/api/v1/pools?consistency=local").await;
+            self.pools = pools.map(|list| list.pools).unwrap_or_default();
+        }
         let Some(last) = self.past.first() else { return };
         let mac = last.mac_address.to_string();
         let (refused, disturbances) = tokio::join!(
@@ -187,6 +195,7 @@ pub(crate) mod example {
             ban: None,
             disturbance: None,
             cluster: None,
+            pools: Vec::new(),
         }
     }
 
