@@ -15,7 +15,7 @@ use context::{NodeContext, clock};
 use model::Collection;
 use notices::{Debounce, Facts, Reported};
 use raft_store::State;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tracing::warn;
 
@@ -50,12 +50,18 @@ pub(crate) async fn run(context: NodeContext) {
         }
         let mut current = Vec::new();
         let mut next_steps = BTreeMap::new();
+        let mut acknowledged = BTreeSet::new();
         if config.events.contains(&MailEvent::Alert) {
             let Some(all) = context.health.cluster_problems() else { continue };
-            // A failed backup has its own notice, and one about email would come too late.
-            let all =
-                all.into_iter().filter(|p| p.check != HealthCheck::Backups && p.cause != UNSENT);
-            next_steps = all.map(|problem| (problem.cause, problem.next_step)).collect();
+            for problem in all {
+                // A failed backup has its own notice, and one about email would come too late.
+                let is_left_out = problem.check == HealthCheck::Backups || problem.cause == UNSENT;
+                if problem.is_acknowledged() {
+                    acknowledged.insert(problem.cause);
+                } else if !is_left_out {
+                    next_steps.insert(problem.cause, problem.next_step);
+                }
+            }
             current = debounce.lasting(next_steps.keys().cloned().collect(), &before, clock::now());
         }
         let backup =
@@ -65,6 +71,7 @@ pub(crate) async fn run(context: NodeContext) {
             takeovers: state.takeovers().collect(),
             alerts: current,
             next_steps,
+            acknowledged,
             backup,
         };
         let (notices, after) = before.update(&facts, &config.events);

@@ -48,7 +48,7 @@ pub(super) struct Samples {
     pub(super) groups: Vec<GroupSample>,
     pub(super) pools: Vec<PoolSample>,
     pub(super) radius: Vec<RadiusServerStatus>,
-    /// The problems of the whole cluster.
+    /// The problems of the whole cluster, without the acknowledged warnings.
     pub(super) problems: Vec<Problem>,
     /// Empty unless SNMP is enabled, since the ports are not counted otherwise.
     pub(super) ports: Vec<PortCounters>,
@@ -85,6 +85,8 @@ impl Samples {
             Some(plane) if running(&state).config.snmp.enabled => plane.port_counters(),
             Some(_) | None => Vec::new(),
         };
+        let mut problems = context.health.cluster_problems().unwrap_or_default();
+        problems.retain(|problem| !problem.is_acknowledged());
         Self {
             node: context.config.name.clone(),
             quorum: QuorumSample {
@@ -96,7 +98,7 @@ impl Samples {
             groups,
             pools,
             radius: member.radius.status(),
-            problems: context.health.cluster_problems().unwrap_or_default(),
+            problems,
             ports,
         }
     }

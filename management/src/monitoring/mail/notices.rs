@@ -25,6 +25,8 @@ pub(super) struct Facts<'a> {
     pub(super) alerts: Vec<String>,
     /// The next step for each alert.
     pub(super) next_steps: BTreeMap<String, String>,
+    /// The causes of the warnings that still exist, but are acknowledged.
+    pub(super) acknowledged: BTreeSet<String>,
     /// `None` unless backups are enabled.
     pub(super) backup: Option<S3BackupStatus>,
 }
@@ -85,7 +87,12 @@ impl Reported {
                 Some(next_step) => format!("{text}\n  {next_step}"),
                 None => text.clone(),
             });
-        let ended = self.alerts.difference(&after.alerts).map(|text| format!("Resolved: {text}"));
+        // An acknowledged warning is not resolved. It is forgotten, so that it is reported again once it counts again.
+        let ended = self
+            .alerts
+            .difference(&after.alerts)
+            .filter(|text| !facts.acknowledged.contains(*text))
+            .map(|text| format!("Resolved: {text}"));
         notices.extend(raised.chain(ended).map(|text| (MailEvent::Alert, text)));
         if let Some(S3BackupStatus { stored, stored_at, error }) = &facts.backup {
             after.backup_stored_at = *stored_at;
@@ -168,6 +175,7 @@ mod tests {
             takeovers: vec![],
             alerts: vec![],
             next_steps: BTreeMap::new(),
+            acknowledged: BTreeSet::new(),
             backup: None,
         }
     }
@@ -217,6 +225,16 @@ mod tests {
             all.extend(notices.iter().map(|text| format!("{second} {text}")));
         }
         assert_eq!(all, ["11 down", "15 Resolved: down"]);
+    }
+
+    #[test]
+    fn an_acknowledged_warning_is_not_called_resolved_and_is_reported_again_afterwards() {
+        let mut reported = Reported::default();
+        let open = Facts { alerts: vec!["down".to_owned()], ..facts(0) };
+        let acknowledged = Facts { acknowledged: BTreeSet::from(["down".to_owned()]), ..facts(0) };
+        assert_eq!(sent(&mut reported, &open), ["down"]);
+        assert_eq!(sent(&mut reported, &acknowledged), [""; 0]);
+        assert_eq!(sent(&mut reported, &open), ["down"]);
     }
 
     #[test]
