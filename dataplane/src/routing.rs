@@ -1,6 +1,6 @@
 //! Kernel routes and policy rules: pool routes, host routes, static routes and multi-WAN.
 
-mod hairpin;
+pub(crate) mod hairpin;
 pub(crate) mod host_routes;
 pub(crate) mod pools;
 pub(crate) mod pools6;

@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 /// The next hop's address, which `is_hairpin_hop` in `bpf/core.h` recognises.
-pub(super) const HOP_MAC: [u8; 6] = [2, 0, 0, 0, 0, 0];
+pub(crate) const HOP_MAC: [u8; 6] = [2, 0, 0, 0, 0, 0];
 
 impl Routes {
     /// Routes exactly these networks, each a prefix length and an address, to the core interface.

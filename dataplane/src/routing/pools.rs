@@ -5,7 +5,7 @@ use crate::error::DataplaneError;
 use crate::sys::mutex::lock;
 use crate::sys::rtnl::{SocketThread, connect_for_routes, dump_routes, failed, ignore_missing};
 use futures::TryStreamExt;
-use netlink_packet_route::address::{AddressAttribute, AddressScope};
+use netlink_packet_route::address::{AddressAttribute, AddressProtocol, AddressScope};
 use netlink_packet_route::route::{
     RouteAddress, RouteAttribute, RouteMessage, RouteMetric, RouteProtocol, RouteScope,
 };
@@ -17,6 +17,8 @@ use tracing::info;
 
 /// Protocol number that identifies our pool routes (`/etc/iproute2/rt_protos`).
 pub(crate) const ROUTE_PROTOCOL: RouteProtocol = RouteProtocol::Other(182);
+/// Marks the gateway addresses (`IFA_PROTO`), so that a release finds them.
+pub(crate) const GATEWAY_PROTOCOL: AddressProtocol = AddressProtocol::Other(182);
 /// Bit of `RTAX_MTU` in `RTAX_LOCK`: path MTU discovery must not change it.
 const LOCK_MTU: u32 = 1 << 2;
 
@@ -97,13 +99,10 @@ impl Routes {
         vias: &[Via<'_>],
     ) -> Result<(), DataplaneError> {
         for &gateway in &group.gateways {
-            self.handle
-                .address()
-                .add(self.loopback, gateway.into(), 32)
-                .replace()
-                .execute()
-                .await
-                .map_err(|e| failed(format!("add gateway address {gateway}"), &e))?;
+            let mut add = self.handle.address().add(self.loopback, gateway.into(), 32).replace();
+            add.message_mut().attributes.push(AddressAttribute::Protocol(GATEWAY_PROTOCOL));
+            let added = add.execute().await;
+            added.map_err(|e| failed(format!("add gateway address {gateway}"), &e))?;
         }
         for via in vias {
             for key in via.route_keys() {

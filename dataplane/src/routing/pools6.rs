@@ -2,10 +2,10 @@
 
 use crate::config::Ipv6Route;
 use crate::error::DataplaneError;
-use crate::routing::pools::{ROUTE_PROTOCOL, Routes, locked_mtu};
+use crate::routing::pools::{GATEWAY_PROTOCOL, ROUTE_PROTOCOL, Routes, locked_mtu};
 use crate::sys::rtnl::{dump_routes, failed, ignore_missing};
 use model::Ipv6Net;
-use netlink_packet_route::address::AddressHeaderFlags;
+use netlink_packet_route::address::{AddressAttribute, AddressHeaderFlags};
 use netlink_packet_route::route::{RouteAddress, RouteAttribute, RouteMessage};
 use rtnetlink::{AddressMessageBuilder, RouteMessageBuilder};
 use std::collections::BTreeSet;
@@ -26,6 +26,7 @@ impl Routes {
         let mut address = self.handle.address().add(self.loopback, router.into(), 128).replace();
         // Skip duplicate address detection, so that the address is usable as a source at once.
         address.message_mut().header.flags = AddressHeaderFlags::Nodad;
+        address.message_mut().attributes.push(AddressAttribute::Protocol(GATEWAY_PROTOCOL));
         let added = address.execute().await;
         added.map_err(|e| failed(format!("add gateway address {router}"), &e))?;
         let mut message = message(network, interface);

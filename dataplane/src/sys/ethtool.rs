@@ -77,12 +77,33 @@ pub(crate) fn disable(
     features: &[Feature],
     names: &[&str],
 ) -> io::Result<()> {
+    set_features(fd, interface, features, names, 0)
+}
+
+/// Turns on those of a device's `features` that have these names, all in one change.
+pub(crate) fn enable(
+    fd: &OwnedFd,
+    interface: &str,
+    features: &[Feature],
+    names: &[&str],
+) -> io::Result<()> {
+    set_features(fd, interface, features, names, u32::MAX)
+}
+
+/// Gives each named feature its bit of `values`.
+fn set_features(
+    fd: &OwnedFd,
+    interface: &str,
+    features: &[Feature],
+    names: &[&str],
+    values: u32,
+) -> io::Result<()> {
     let blocks = features.chunks(WORD_BITS);
     let mut words = vec![ETHTOOL_SFEATURES, u32::try_from(blocks.len()).map_err(io::Error::other)?];
     for block in blocks {
         let bits = block.iter().rev().map(|feature| names.contains(&&*feature.name));
         // The mask of features to change, then their new values.
-        words.extend([bits.fold(0, |mask, is_set| mask << 1 | u32::from(is_set)), 0]);
+        words.extend([bits.fold(0, |mask, is_set| mask << 1 | u32::from(is_set)), values]);
     }
     ethtool(fd, interface, &mut words)
 }
