@@ -77,6 +77,30 @@ pub fn has_managed_services(context: &NodeContext) -> bool {
     context.config.role == NodeRole::Data && context.has_kernel()
 }
 
+/// Stops the daemons that systemd has kept running, on a node that is out of service. They would go on answering
+/// queries and announcing routes for a cluster that the node has left.
+pub async fn stop_units() {
+    if !has_units() {
+        return;
+    }
+    for daemon in DAEMONS {
+        if let Err(error) = stop_unit(daemon).await {
+            tracing::warn!(service = daemon.name, %error, "cannot stop a managed service");
+        }
+    }
+}
+
+async fn stop_unit(daemon: &'static Daemon) -> Result<(), ServiceError> {
+    // Under systemd, the directories do not depend on the node's name.
+    let dirs = Dirs::of(daemon, "");
+    let mut runner = runner::Runner::new(daemon, dirs.clone(), Log::of(daemon));
+    files::withdraw(&dirs.files).map_err(ServiceError::RemoveFiles)?;
+    if runner.is_running().await {
+        runner.stop().await?;
+    }
+    files::remove(&dirs.files).map_err(ServiceError::RemoveFiles)
+}
+
 /// A daemon whose settings a new configuration changes.
 pub struct Change {
     /// The daemon.
