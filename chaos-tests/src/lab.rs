@@ -29,6 +29,7 @@ pub mod quorum_faults;
 pub mod silence;
 pub mod stalls;
 pub mod topology;
+pub(crate) mod two_groups;
 pub(crate) mod vpn;
 pub mod wall_clock;
 pub(crate) mod wholesale;

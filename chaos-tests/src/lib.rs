@@ -11,6 +11,7 @@ pub mod hardware;
 pub mod install;
 pub mod interrupted;
 pub mod lab;
+pub mod n_plus_one;
 pub mod policy;
 pub mod powercut;
 pub mod radius;

@@ -136,6 +136,12 @@ pub(crate) enum LabTask {
         #[arg(long)]
         json: bool,
     },
+    /// Kill the active nodes of three data nodes with two groups in turn, and then two nodes.
+    NPlusOne {
+        /// Print the result as one line of JSON; other output goes to standard error.
+        #[arg(long)]
+        json: bool,
+    },
     /// Connect thousands of subscribers at once, then power-cycle them all and reconnect.
     Storm {
         /// Print the result as one line of JSON; other output goes to standard error.
@@ -220,6 +226,7 @@ impl LabTask {
                 scenario(&["limits"], &[debian::DHCP_CLIENTS, debian::COLLECTORS], *json)
             }
             Self::Site { json } => scenario(&["site"], &[], *json),
+            Self::NPlusOne { json } => scenario(&["n-plus-one"], &[], *json),
             Self::Policy { json } => scenario(&["policy"], &[], *json),
             Self::Billing { json } => scenario(
                 &["billing"],

@@ -2,70 +2,34 @@
 //! node's group.
 
 use super::checks::Checks;
-use crate::lab::cluster::{DATA_NODES, GROUP, NodeName, Settings, eventually, pool};
-use crate::lab::netns::{self, ip_batch};
+use crate::lab::cluster::{DATA_NODES, GROUP, NodeName, Settings, eventually};
+use crate::lab::netns;
 use crate::lab::subscribers::{Plan, Tagging};
 use crate::lab::topology::{Topology, node_ns};
+use crate::lab::two_groups::{
+    HOLD_DOWN_S, OTHER, OTHER_ACCESS, OTHER_NETS, PLACED, add_routes, adjust, groups, is_other,
+    owned, set,
+};
 use crate::scenario::Lab;
 use anyhow::{Context as _, Result, bail, ensure};
-use api::types::config::{CommitRequest, SetRequest};
-use api::types::{GroupInit, GroupStatus, InitRequest};
 use dataplane::boottime_now;
 use serde_json::{Value, json};
-use std::time::Duration;
-
-/// The second group, which serves the S-VLANs of [`Tagging::Mixed`].
-const OTHER: &str = "g2";
-const OTHER_ACCESS: &str = "\n[[dataplane.access]]\ninterface = \"acc\"\ngroup = \"g2\"\nport = 2\nvlans = \"200 - 201\"\n";
-const OTHER_OUTER: std::ops::RangeInclusive<u16> = 200..=201;
-/// The second group's core address and pool networks.
-const OTHER_CORE: &str = "10.254.0.2";
-const OTHER_NETS: [u8; 2] = [72, 73];
 
 const PPPOE: usize = 6;
 const DHCP: usize = 6;
-/// Time for which a node must be eligible before its group moves to it.
-const HOLD_DOWN_S: u64 = 2;
-/// Timeout for group placement; the leader checks every second.
-const PLACED: Duration = Duration::from_secs(20);
-
-/// Adds the second group and its pools. Each group prefers a different node; the second node has not joined yet.
-fn adjust(request: &mut InitRequest) {
-    let first = &mut request.groups[0];
-    first.preferred = vec![NodeName(0).to_string()];
-    let other = GroupInit {
-        name: OTHER.into(),
-        vrid: first.vrid + 1,
-        core_address: format!("{OTHER_CORE}/24"),
-        preferred: vec![NodeName(1).to_string()],
-        ..first.clone()
-    };
-    request.groups.push(other);
-    for (net, service) in OTHER_NETS.into_iter().zip(["pppoe", "dhcp"]) {
-        let mut pool = pool(&format!("other-{service}"), service, net);
-        pool.group = OTHER.into();
-        request.pools.push(pool);
-    }
-}
-
-fn is_other(i: usize) -> bool {
-    OTHER_OUTER.contains(&Tagging::Mixed.of(i).outer)
-}
 
 /// Runs after the main scenario, on fresh nodes.
 pub(super) async fn run(checks: &mut Checks, quiet: bool) -> Result<()> {
     Topology { nodes: DATA_NODES + 1 }.renew_nodes(DATA_NODES)?;
-    let [first, last] = OTHER_NETS;
-    let routes = [first, last].map(|net| format!("route add 100.{net}.0.0/16 via {OTHER_CORE}\n"));
-    ip_batch(Some("tdm-core"), &routes.concat())?;
+    add_routes()?;
     let plan = Plan { tagging: Tagging::Mixed, ..Plan::new(PPPOE, DHCP) };
     let settings =
         Settings { more_access: OTHER_ACCESS, adjust, ..Settings::plain(PPPOE, 3600, "policer")? };
     let mut lab = Lab::start(plan, settings, quiet).await?;
 
     let spread = async {
-        set(&lab, "hold_down_s", json!(HOLD_DOWN_S)).await?;
-        owned(&lab, [NodeName(0), NodeName(1)]).await
+        set(&lab.cluster, "hold_down_s", json!(HOLD_DOWN_S)).await?;
+        owned(&lab.cluster, [NodeName(0), NodeName(1)]).await
     };
     let spread = spread.await;
     let is_spread = spread.is_ok();
@@ -81,47 +45,18 @@ pub(super) async fn run(checks: &mut Checks, quiet: bool) -> Result<()> {
     let name = "each data plane knows which group is routed to the other node";
     checks.note("groups", name, routed_away([(0, 0b10), (1, 0b01)]).await);
 
-    set(&lab, "preempt", json!(true)).await?;
+    set(&lab.cluster, "preempt", json!(true)).await?;
     let struck = kill_first_node(&mut lab).await;
     checks.note("groups", "a node failure causes no loss in the other group", struck);
 
     let back = async {
         lab.cluster.ensure_running(NodeName(0))?;
-        owned(&lab, [NodeName(0), NodeName(1)]).await?;
+        owned(&lab.cluster, [NodeName(0), NodeName(1)]).await?;
         lab.flowing(boottime_now()).await?;
         Ok(String::new())
     };
     checks.note("groups", "a group with preempt fails back to its preferred node", back.await);
     Ok(())
-}
-
-/// Sets a configuration key on both groups.
-async fn set(lab: &Lab, key: &str, value: Value) -> Result<()> {
-    for group in [GROUP, OTHER] {
-        let request = SetRequest { path: format!("groups.{group}.{key}"), value: value.clone() };
-        lab.cluster.request(async |c| c.config_set(&request).await).await?;
-    }
-    lab.cluster.request(async |c| c.config_commit(&CommitRequest::default()).await).await?;
-    Ok(())
-}
-
-async fn groups(lab: &Lab) -> Result<[GroupStatus; 2]> {
-    let groups = lab.cluster.status().await?.groups;
-    let find = |name: &str| groups.iter().find(|g| g.name == name).cloned().context("no group");
-    Ok([find(GROUP)?, find(OTHER)?])
-}
-
-/// Waits until each group is active on its node in `owners`.
-async fn owned(lab: &Lab, owners: [NodeName; 2]) -> Result<[GroupStatus; 2]> {
-    eventually("the groups are placed", PLACED, || async {
-        let groups = groups(lab).await?;
-        for (group, owner) in groups.iter().zip(owners) {
-            let is_there = group.owner.as_ref() == Some(&owner.to_string());
-            ensure!(is_there && group.fence == Some(model::Fence::Open), "{group:?}");
-        }
-        Ok(groups)
-    })
-    .await
 }
 
 /// Returns `remote_groups` of a node's `struct routing`, a bit for each group. While one is set for an active group, its
@@ -168,11 +103,11 @@ fn addresses(lab: &Lab) -> Result<String> {
 
 /// Kills the first group's active node and checks that only that group loses packets.
 async fn kill_first_node(lab: &mut Lab) -> Result<String> {
-    let before = groups(lab).await?;
+    let before = groups(&lab.cluster).await?;
     lab.flowing(boottime_now()).await?;
     let mark = lab.subscribers.mark();
     lab.cluster.kill(NodeName(0))?;
-    let after = owned(lab, [NodeName(1), NodeName(1)]).await?;
+    let after = owned(&lab.cluster, [NodeName(1), NodeName(1)]).await?;
     routed_away([(1, 0)]).await?;
     lab.flowing(boottime_now()).await?;
     let (up, down) = lab.subscribers.gaps(&mark);

@@ -5,8 +5,8 @@ use chaos_tests::lab::outcome::{self, EXIT_NOT_JUDGED, Outcome};
 use chaos_tests::lab::{machine, stalls, topology};
 use chaos_tests::scenario::Lab;
 use chaos_tests::{
-    aaa, access, bench, chaos, console, demo, install, interrupted, policy, radius, site, storm,
-    upgrade, vm,
+    aaa, access, bench, chaos, console, demo, install, interrupted, n_plus_one, policy, radius,
+    site, storm, upgrade, vm,
 };
 use clap::{Parser, Subcommand};
 use nix::sys::signal::{SigSet, Signal};
@@ -80,6 +80,8 @@ enum Task {
     Vm(vm::VmArgs),
     /// Make set-up mistakes one at a time for `doctor` to find, and test port probes and a pair without a witness.
     Site(site::SiteArgs),
+    /// Kill the active nodes of three data nodes with two groups in turn, and then two nodes.
+    NPlusOne(n_plus_one::NPlusOneArgs),
     /// Connect thousands of subscribers at once, twice.
     Storm(storm::StormArgs),
     /// Upgrade a cluster from a former release and roll it back, with sessions, traffic and writes.
@@ -162,6 +164,7 @@ fn run(task: Task) -> Result<()> {
         | Task::Policy(_)
         | Task::Console(_)
         | Task::Site(_)
+        | Task::NPlusOne(_)
         | Task::Storm(_)
         | Task::Upgrade(_)
         | Task::Vm(_) => {}
@@ -258,6 +261,7 @@ async fn work(task: Task) -> Result<Option<Lab>> {
         Task::Vm(args) => vm::run(args).await,
         Task::Radius(args) => radius::run(args).await,
         Task::Site(args) => site::run(args).await,
+        Task::NPlusOne(args) => n_plus_one::run(args).await,
         Task::Storm(args) => storm::run(args).await,
         Task::Upgrade(args) => upgrade::run(args).await,
         Task::Aaa(args) => aaa::run(args).await,

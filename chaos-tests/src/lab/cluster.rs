@@ -74,8 +74,10 @@ pub struct Settings {
     pub users: usize,
     /// DHCP lease time in seconds.
     pub lease_s: u32,
-    /// `policer` or `htb`, for each data node.
+    /// `policer` or `htb`, for each data node. Further data nodes repeat the list.
     pub shapers: [&'static str; DATA_NODES],
+    /// Whether the last node is a witness.
+    pub has_witness: bool,
     /// Timers.
     pub profile: Profile,
     /// Whether each node keeps its data on a separate small file system; see [`disk`].
@@ -116,6 +118,7 @@ impl Settings {
             users,
             lease_s,
             shapers: [shaper; DATA_NODES],
+            has_witness: true,
             profile: Profile::Default,
             own_disks: false,
             tmpfs_bytes: None,
@@ -299,11 +302,11 @@ impl Cluster {
         wall_clock::set(&self.topology.data_dir(node.0).join("clock"), offset_s)
     }
 
-    /// The last node is the witness, unless it is one of the simulated data nodes.
+    /// The last node is the witness, unless the cluster has none or the node is one of the simulated data nodes.
     fn is_witness(&self, node: NodeName) -> bool {
         let is_last = node.0 + 1 == self.nodes();
         let is_simulated = node.0 < self.settings.simulated;
-        is_last && !is_simulated
+        self.settings.has_witness && is_last && !is_simulated
     }
 
     /// Data directory of a node's daemon.

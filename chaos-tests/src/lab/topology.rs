@@ -163,11 +163,18 @@ impl Topology {
         self.plug(&ns, "mgmt", "mgmt", &format!("mgmt-n{n}"))?;
         ip_batch(Some(&ns), &format!("addr add {}/24 dev mgmt\n", mgmt(i)))?;
         if is_data_node {
-            self.plug(&ns, "acc", "acc", &format!("acc-n{n}"))?;
-            self.plug(&ns, "core", "core", &format!("core-n{n}"))?;
-            ip_batch(Some(&ns), &core_addresses(i, "core"))?;
+            self.add_data_ports(i)?;
         }
         Ok(())
+    }
+
+    /// Connects node `i` to the access and core networks.
+    pub(crate) fn add_data_ports(&self, i: usize) -> Result<()> {
+        let ns = node_ns(i);
+        let name = node_name(i);
+        self.plug(&ns, "acc", "acc", &format!("acc-{name}"))?;
+        self.plug(&ns, "core", "core", &format!("core-{name}"))?;
+        ip_batch(Some(&ns), &core_addresses(i, "core"))
     }
 
     /// Sets up the subscriber, core router and operator namespaces.

@@ -42,6 +42,28 @@ pub struct Interval {
 /// The sending intervals of each link (`acc-n1`), in order.
 pub type Intervals = BTreeMap<String, Vec<Interval>>;
 
+/// The group that a watcher checks.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Scope {
+    /// The lab has one group, so all frames are checked against its fence.
+    #[default]
+    OnlyGroup,
+    /// One of several groups. Only the frames from its virtual MAC address can be attributed to it.
+    OneOfSeveral {
+        /// The group's position, from 0. That is its slot in the fence map, and the offset of its VRID from [`VRID`].
+        slot: u8,
+    },
+}
+
+impl Scope {
+    fn slot(self) -> u8 {
+        match self {
+            Self::OnlyGroup => 0,
+            Self::OneOfSeveral { slot } => slot,
+        }
+    }
+}
+
 /// The running watcher.
 pub struct Watcher {
     shared: Arc<Shared>,
@@ -50,6 +72,7 @@ pub struct Watcher {
 
 #[derive(Default)]
 struct Shared {
+    scope: Scope,
     intervals: Mutex<Intervals>,
     /// One for each data node.
     fences: Mutex<Vec<FenceLog>>,
@@ -95,7 +118,16 @@ impl Watcher {
     /// # Errors
     /// Fails if a thread cannot start.
     pub fn start(data: usize) -> Result<Self> {
+        Self::start_for(data, Scope::OnlyGroup)
+    }
+
+    /// Like [`Watcher::start`], for the group of `scope`.
+    ///
+    /// # Errors
+    /// Fails if a thread cannot start.
+    pub fn start_for(data: usize, scope: Scope) -> Result<Self> {
         let shared = Arc::new(Shared {
+            scope,
             fences: Mutex::new(vec![FenceLog::default(); data]),
             ..Shared::default()
         });
@@ -186,11 +218,15 @@ struct Sample {
 }
 
 impl Sample {
-    /// The lab has one group, and the first group of a node has slot 0.
-    fn at(view: &FenceView) -> Result<Self> {
-        let start = boottime_now();
-        let until = view.until(0)?;
-        Ok(Self { start, end: boottime_now(), until })
+    /// Samples one group's fence on each node.
+    fn of_all(views: &[FenceView], slot: u8) -> Result<Vec<Self>> {
+        let mut samples = Vec::with_capacity(views.len());
+        for view in views {
+            let start = boottime_now();
+            let until = view.until(slot)?;
+            samples.push(Self { start, end: boottime_now(), until });
+        }
+        Ok(samples)
     }
 }
 
@@ -201,8 +237,8 @@ async fn sample(mut views: Vec<FenceView>, shared: Arc<Shared>) -> Result<()> {
     while !shared.stop.load(Ordering::Acquire) {
         tick.tick().await;
         views.iter_mut().for_each(FenceView::follow_upgrade);
-        let first = views.iter().map(Sample::at).collect::<Result<Vec<_>>>()?;
-        let again = views.iter().map(Sample::at).collect::<Result<Vec<_>>>()?;
+        let first = Sample::of_all(&views, shared.scope.slot())?;
+        let again = Sample::of_all(&views, shared.scope.slot())?;
         if let Some(at) = both_open(&first, &again) {
             lock(&shared.frame_report).both_open.get_or_insert(at);
         }
@@ -226,7 +262,7 @@ fn both_open(first: &[Sample], again: &[Sample]) -> Option<Tick> {
 /// Captures on one link of a node until the watcher stops, and records its sending intervals and violations.
 async fn watch(prefix: &str, side: Side, node: usize, shared: Arc<Shared>) -> Result<()> {
     let cable = format!("{prefix}-{}", node_name(node));
-    let vmac = MacAddr::virtual_router(VRID).0;
+    let vmac = MacAddr::virtual_router(VRID + shared.scope.slot()).0;
     let socket = PacketSocket::open_all(&cable)?;
     socket.stamp()?;
     let mut checker = FrameChecker::new(&cable, side);
@@ -253,11 +289,13 @@ async fn watch(prefix: &str, side: Side, node: usize, shared: Arc<Shared>) -> Re
             let intervals = found.entry(cable.clone()).or_default();
             for (buf, frame) in bufs.iter().zip(&received).take(count) {
                 let at = frame.at.unwrap_or_else(boottime_now);
-                let source_mac = buf.get(6..12);
-                if source_mac == Some(&vmac[..]) {
+                let is_from_group = buf.get(6..12) == Some(&vmac[..]);
+                if is_from_group {
                     note(intervals, at);
                 }
-                checker.frame(at, &buf[..frame.len.min(buf.len())])?;
+                if is_from_group || shared.scope == Scope::OnlyGroup {
+                    checker.frame(at, &buf[..frame.len.min(buf.len())])?;
+                }
             }
         }
         let wrong = checker.settle(&lock(&shared.fences)[node]);

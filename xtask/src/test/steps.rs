@@ -173,6 +173,7 @@ fn alone() -> Vec<Step> {
         Alone.lab("limits-long", 1, "limits", check_counts).long(),
         Alone.lab("chaos", 2, "chaos --minutes 1", verdicts::chaos).short(),
         Alone.lab("chaos-long", 11, "chaos --minutes 10", verdicts::chaos).long(),
+        Alone.lab("n-plus-one", 2, "n-plus-one", check_counts).long(),
         Alone.step("bench-setup", 1, work::bench_setup).runs_lab("bench-setup").long(),
         Alone.step("vm", 2, work::vm).runs_lab("vm").long(),
         Alone.lab("l2tp-long", 10, l2tp, check_counts).long(),

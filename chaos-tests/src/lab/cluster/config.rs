@@ -1,6 +1,6 @@
 //! The nodes' `bngd.toml`.
 
-use super::{Cluster, GROUP, JOIN_TIMEOUT, NodeName};
+use super::{Cluster, DATA_NODES, GROUP, JOIN_TIMEOUT, NodeName};
 use crate::lab::topology::{loopback, mgmt};
 use anyhow::Result;
 use nix::sys::signal::Signal;
@@ -25,7 +25,8 @@ impl Cluster {
         if self.settings.continues {
             text += "without_quorum = \"continue\"\n";
         }
-        if !witness && let Some(shaper) = self.settings.shapers.get(node.0) {
+        if !witness {
+            let shaper = self.settings.shapers[node.0 % DATA_NODES];
             let frr = match self.settings.frr_socket {
                 Some(socket_of) => format!("frr_socket = {:?}\n", socket_of(node.0)),
                 None => String::new(),
