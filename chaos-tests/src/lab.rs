@@ -16,12 +16,14 @@
 pub mod churn;
 pub mod cluster;
 pub mod disk;
+pub(crate) mod distant_link;
 pub mod faults;
 pub mod freeradius;
 pub mod frr;
 pub mod keepalived;
 pub mod loss;
 pub mod machine;
+pub(crate) mod narrow_port;
 pub mod netns;
 pub mod outcome;
 pub(crate) mod qemu;

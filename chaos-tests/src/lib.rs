@@ -18,6 +18,7 @@ pub mod radius;
 pub mod scenario;
 pub mod sim;
 pub mod site;
+pub mod soak;
 pub mod storm;
 pub mod uml;
 pub mod upgrade;

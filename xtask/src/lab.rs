@@ -142,6 +142,18 @@ pub(crate) enum LabTask {
         #[arg(long)]
         json: bool,
     },
+    /// Run a healthy, busy site for a long time, and count false warnings, takeovers and losses. Uses a release build.
+    Soak {
+        /// Print the result as one line of JSON; other output goes to standard error.
+        #[arg(long)]
+        json: bool,
+        /// Duration, from when all subscribers are online.
+        #[arg(long, value_name = "N", default_value_t = 15)]
+        minutes: u32,
+        /// Number of subscribers; half use PPPoE and half DHCP.
+        #[arg(long, value_name = "N", default_value_t = 20_000)]
+        subscribers: u32,
+    },
     /// Connect thousands of subscribers at once, then power-cycle them all and reconnect.
     Storm {
         /// Print the result as one line of JSON; other output goes to standard error.
@@ -234,6 +246,13 @@ impl LabTask {
                 *json,
             ),
             Self::Radius { json } => scenario(&["radius"], &[debian::RADIUS], *json),
+            Self::Soak { json, minutes, subscribers } => {
+                let mut command =
+                    prepare_lab(&["soak"], &[debian::RADIUS], Profile::Release, *json)?;
+                command.args(["--minutes", &minutes.to_string()]);
+                command.args(["--subscribers", &subscribers.to_string()]);
+                start(command, *json)
+            }
             Self::Storm { json, clients, release } => {
                 let arguments = ["storm", "--clients", &clients.to_string()];
                 let command = prepare_lab(&arguments, &[], Profile::of(*release), *json)?;

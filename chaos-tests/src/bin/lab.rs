@@ -6,7 +6,7 @@ use chaos_tests::lab::{machine, stalls, topology};
 use chaos_tests::scenario::Lab;
 use chaos_tests::{
     aaa, access, bench, chaos, console, demo, install, interrupted, n_plus_one, policy, radius,
-    site, storm, upgrade, vm,
+    site, soak, storm, upgrade, vm,
 };
 use clap::{Parser, Subcommand};
 use nix::sys::signal::{SigSet, Signal};
@@ -82,6 +82,8 @@ enum Task {
     Site(site::SiteArgs),
     /// Kill the active nodes of three data nodes with two groups in turn, and then two nodes.
     NPlusOne(n_plus_one::NPlusOneArgs),
+    /// Run a healthy, busy site for a long time, and count false warnings, takeovers and losses.
+    Soak(soak::SoakArgs),
     /// Connect thousands of subscribers at once, twice.
     Storm(storm::StormArgs),
     /// Upgrade a cluster from a former release and roll it back, with sessions, traffic and writes.
@@ -142,6 +144,7 @@ fn run(task: Task) -> Result<()> {
         Task::Install(ref args) if install::skip(args)? => return Ok(()),
         Task::Radius(args) if radius::skip(args.json) => return Ok(()),
         Task::Aaa(args) if radius::skip(args.json) => return Ok(()),
+        Task::Soak(args) if radius::skip(args.json) => return Ok(()),
         Task::Install(_)
         | Task::Radius(_)
         | Task::Aaa(_)
@@ -165,6 +168,7 @@ fn run(task: Task) -> Result<()> {
         | Task::Console(_)
         | Task::Site(_)
         | Task::NPlusOne(_)
+        | Task::Soak(_)
         | Task::Storm(_)
         | Task::Upgrade(_)
         | Task::Vm(_) => {}
@@ -262,6 +266,7 @@ async fn work(task: Task) -> Result<Option<Lab>> {
         Task::Radius(args) => radius::run(args).await,
         Task::Site(args) => site::run(args).await,
         Task::NPlusOne(args) => n_plus_one::run(args).await,
+        Task::Soak(args) => soak::run(args).await,
         Task::Storm(args) => storm::run(args).await,
         Task::Upgrade(args) => upgrade::run(args).await,
         Task::Aaa(args) => aaa::run(args).await,

@@ -524,6 +524,14 @@ impl Cluster {
         Ok(kib * 1024)
     }
 
+    /// Number of open file descriptors of a node's daemon.
+    ///
+    /// # Errors
+    /// Fails if the process is not running.
+    pub fn descriptors(&self, node: NodeName) -> Result<usize> {
+        Ok(std::fs::read_dir(format!("/proc/{}/fd", self.child(node)?.id()))?.count())
+    }
+
     /// Process state of a node's daemon, the letter of proc(5): `T` is stopped by a signal.
     #[must_use]
     pub fn process_state(&self, node: NodeName) -> Option<char> {

@@ -37,7 +37,15 @@ impl FreeRadius {
     /// # Errors
     /// Fails if the configuration cannot be written or the process does not start.
     pub fn start(prepare: impl FnOnce(&Path) -> Result<()>) -> Result<Self> {
-        let dir = PathBuf::from(WORK_DIR).join("freeradius");
+        Self::start_named("freeradius", prepare)
+    }
+
+    /// Like [`FreeRadius::start`], for a lab with several servers. `name` is that of the server's directory.
+    ///
+    /// # Errors
+    /// Fails if the configuration cannot be written or the process does not start.
+    pub fn start_named(name: &str, prepare: impl FnOnce(&Path) -> Result<()>) -> Result<Self> {
+        let dir = PathBuf::from(WORK_DIR).join(name);
         run("cp", &["-a", DEBIAN, &dir.display().to_string()])?;
         for old in ["sites-enabled/default", "sites-enabled/inner-tunnel", "mods-enabled/eap"] {
             fs::remove_file(dir.join(old))

@@ -176,6 +176,8 @@ fn alone() -> Vec<Step> {
         Alone.lab("n-plus-one", 2, "n-plus-one", check_counts).long(),
         Alone.step("bench-setup", 1, work::bench_setup).runs_lab("bench-setup").long(),
         Alone.step("vm", 2, work::vm).runs_lab("vm").long(),
+        // The steps run debug builds, of which a small host cannot carry the full size.
+        Alone.lab("soak", 14, "soak --minutes 12 --subscribers 4000", verdicts::soak).long(),
         Alone.lab("l2tp-long", 10, l2tp, check_counts).long(),
     ]
 }

@@ -68,6 +68,18 @@ pub(super) fn storm(value: &Value) -> Result<Done> {
     Ok(Done::Passed(format!("{clients} at once: {dial} logins/s, {redial} on reconnect")))
 }
 
+pub(super) fn soak(value: &Value) -> Result<Done> {
+    if let Some(reason) = value.get("skipped").and_then(Value::as_str) {
+        return Ok(Done::Skipped(reason.to_owned()));
+    }
+    for count in ["/false_warnings", "/takeovers", "/lost"] {
+        ensure!(number(value, count)? < 1.0, "{count} is not 0 in {value}");
+    }
+    let minutes = number(value, "/minutes")?;
+    let growth = number(value, "/rss_growth_percent")?;
+    Ok(Done::Passed(format!("{minutes} minutes, memory {growth:+} % after the warm-up")))
+}
+
 pub(super) fn setup(value: &Value) -> Result<Done> {
     let (pppoe, dhcp) = (number(value, "/pppoe_per_s")?, number(value, "/dhcp_per_s")?);
     ensure!(
@@ -153,6 +165,18 @@ mod tests {
         assert!(storm(&line(0, 0)).is_ok());
         assert!(storm(&line(1, 0)).is_err());
         assert!(storm(&line(0, 1)).is_err());
+    }
+
+    #[test]
+    fn soak_fails_on_a_false_warning_a_takeover_or_a_loss() {
+        let good = json!({"minutes": 12, "false_warnings": 0, "takeovers": 0, "lost": 0,
+                          "rss_growth_percent": 1.5});
+        assert!(matches!(soak(&good), Ok(Done::Passed(text)) if text.contains("+1.5 %")));
+        for count in ["false_warnings", "takeovers", "lost"] {
+            let mut bad = good.clone();
+            bad[count] = json!(1);
+            assert!(soak(&bad).is_err(), "{count}");
+        }
     }
 
     #[test]

@@ -64,6 +64,14 @@ impl Cluster {
         Ok(())
     }
 
+    /// Replaces the clients' token, through the first node.
+    ///
+    /// # Errors
+    /// Fails if the login does.
+    pub async fn log_in_again(&mut self) -> Result<()> {
+        self.log_in(&client_of(0, JOIN_TIMEOUT)?).await
+    }
+
     /// Gives all clients a new token.
     async fn log_in(&mut self, through: &client::Client) -> Result<()> {
         let login = LoginRequest { username: ADMIN.0.into(), password: Secret::new(ADMIN.1) };
