@@ -11,7 +11,7 @@ use std::time::Duration;
 /// Seeds per run if no limit is given.
 const SEEDS_DEFAULT: u64 = 100;
 /// This many consecutive seeds include every scenario. A time limit does not cut them off.
-const SEEDS_MIN: u64 = 20;
+const SEEDS_MIN: u64 = 22;
 /// Seeds with rare faults, which `cargo xtask test` would not reach.
 const REGRESSION_SEEDS: [u64; 6] = [
     979,  // The active node has lost links, and the leader does not reach the standby.

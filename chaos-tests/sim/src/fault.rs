@@ -12,11 +12,14 @@ use raft_store::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The nodes that an action applies to. Roles are those in the first group, at the time of the action.
+/// The nodes that an action applies to. Roles are those at the time of the action, in the first group
+/// unless another is named.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Target {
     Node(Node),
     Active,
+    /// The active node of any group.
+    ActiveOf(GroupId),
     /// The data nodes that are not active.
     Standby,
     Witness,
@@ -97,11 +100,12 @@ impl Action {
 
 impl Cluster {
     fn resolve(&self, target: Target) -> Vec<Node> {
-        let owner = self.state.group(GroupId(1)).and_then(|group| group.owner);
+        let group = if let Target::ActiveOf(group) = target { group } else { GroupId(1) };
+        let owner = self.state.group(group).and_then(|group| group.owner);
         let leader = self.leader();
         let is_meant = |node: &Node| match target {
             Target::Node(one) => *node == one,
-            Target::Active => owner == Some(node.id()),
+            Target::Active | Target::ActiveOf(_) => owner == Some(node.id()),
             Target::Standby => owner != Some(node.id()) && !self.site.is_witness(*node),
             Target::Witness => self.site.is_witness(*node),
             Target::Leader => leader == Some(*node),

@@ -40,12 +40,14 @@ pub(crate) enum Scenario {
     Upgrade,
     /// The witness and a data node lose power together, and the operator resumes forwarding or the active node continues.
     TwoFailTogether,
+    /// Three data nodes serve two groups, whose active nodes fail in turn.
+    NPlusOne,
 }
 
 impl Scenario {
     /// Every other seed is random, and the rest take turns.
     pub(crate) fn of(seed: u64) -> Self {
-        const TARGETED: [Scenario; 10] = [
+        const TARGETED: [Scenario; 11] = [
             Scenario::Planned,
             Scenario::ActiveFails,
             Scenario::ManagementSwitch,
@@ -56,8 +58,9 @@ impl Scenario {
             Scenario::Blackout,
             Scenario::Upgrade,
             Scenario::TwoFailTogether,
+            Scenario::NPlusOne,
         ];
-        if seed % 2 == 1 { Self::Random } else { TARGETED[(seed / 2 % 10) as usize] }
+        if seed % 2 == 1 { Self::Random } else { TARGETED[(seed / 2 % 11) as usize] }
     }
 }
 
@@ -104,22 +107,28 @@ impl Plan {
             | Scenario::Blackout
             | Scenario::Upgrade
             | Scenario::TwoFailTogether => &[(1, 2)],
+            Scenario::NPlusOne => &[(0, 3), (1, 3)],
         };
         let (witnesses, data_nodes) = one_of(rng, shapes);
         let is_random = scenario == Scenario::Random;
+        let groups = if scenario == Scenario::NPlusOne {
+            2
+        } else if shapes.len() > 1 {
+            rng.random_range(1..=3)
+        } else {
+            1
+        };
+        // A hold would delay the takeovers that these scenarios measure.
+        let measures_takeover = matches!(scenario, Scenario::ActiveFails | Scenario::NPlusOne);
         let mut site = Site {
             continues: false,
             has_lac: false,
             witnesses,
             data_nodes,
-            groups: if shapes.len() > 1 { rng.random_range(1..=3) } else { 1 },
+            groups,
             has_spare: is_random && witnesses + data_nodes > 3 && rng.random(),
             has_older_witness: scenario == Scenario::Upgrade,
-            hold_after_s: if scenario == Scenario::ActiveFails || (is_random && rng.random()) {
-                60
-            } else {
-                1
-            },
+            hold_after_s: if measures_takeover || (is_random && rng.random()) { 60 } else { 1 },
             hold_s: if is_random && rng.random_ratio(3, 4) { 600 } else { 5 },
             profiles: match is_random && rng.random_ratio(1, 8) {
                 true => [(); 5].map(|()| one_of(rng, &PROFILES)),
@@ -221,7 +230,24 @@ fn schedule(
             let steps = vec![(PowerOff(Witness), 0), second, (Action::ForceHold(GroupId(1)), long)];
             (steps, Some(Duration::from_millis(2_500)))
         }
+        Scenario::NPlusOne => (failures_in_turn(rng), Some(FAILOVER_MAX)),
     }
+}
+
+/// Returns a failure of the active node of the first group, then of the second, and of the first again.
+fn failures_in_turn(rng: &mut Pcg64) -> Vec<(Action, u64)> {
+    /// The next fault waits until the repaired node votes again, because two failures at once would cost the quorum.
+    const REJOIN_MS: u64 = 2_000;
+    let mut steps = Vec::new();
+    for group in [1, 2, 1].map(GroupId) {
+        let fail: fn(Target) -> Action =
+            one_of(rng, &[Action::PowerOff, Action::Isolate, Action::Kill]);
+        // Long enough for a gap to exceed its limit before the repair could end it.
+        steps.push((fail(Target::ActiveOf(group)), rng.random_range(1_100..1_500)));
+        steps.push((Action::RepairNetwork, 0));
+        steps.push((Action::PowerOn(Target::All), REJOIN_MS));
+    }
+    steps
 }
 
 fn random_steps(site: &Site, rng: &mut Pcg64) -> Vec<(Action, u64)> {
