@@ -523,8 +523,10 @@ pub struct WalledGarden {
 pub struct NasAddress {
     /// The address.
     pub address: Ipv4Addr,
-    /// The hosts that may send UDP to it.
+    /// The hosts that may send UDP to it through the core.
     pub servers: BTreeSet<Ipv4Addr>,
+    /// The servers that are behind a VPN tunnel instead.
+    pub tunnel_servers: BTreeSet<Ipv4Addr>,
 }
 
 impl NasAddress {

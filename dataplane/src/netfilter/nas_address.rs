@@ -36,11 +36,20 @@ pub(super) fn commands<'a>(
             rules.push(format!("plain {arrives} {what} ip daddr set {local} notrack accept"));
         }
     }
+    let mut chains = vec!["nas { type filter hook output priority raw ; policy accept ; }"];
+    if !nas.tunnel_servers.is_empty() {
+        // Towards a tunnel, conntrack translates instead. The rules for tunnels admit only tracked responses, IPsec
+        // looks up its policy again only after such a translation, and the NAS address may be the tunnel's own, whose
+        // other traffic must stay as it is. The state is no loss, since a failover starts the tunnel anew.
+        let servers: Vec<String> = nas.tunnel_servers.iter().map(ToString::to_string).collect();
+        let request = format!("ip saddr {local} ip daddr {{ {} }}", servers.join(", "));
+        chains.push(
+            "nas_tunnel { type nat hook postrouting priority srcnat - 10 ; policy accept ; }",
+        );
+        rules.push(format!("nas {request} accept"));
+        rules.push(format!("nas_tunnel {request} snat ip to {address}"));
+    }
     rules.push(format!("nas ip saddr {local} oifname != \"lo\" ip saddr set {address} notrack"));
-    let chain = format!(
-        "add chain inet {t} nas {{ type filter hook output priority raw ; policy accept ; }}"
-    );
-    std::iter::once(chain)
-        .chain(rules.into_iter().map(|rule| format!("add rule inet {t} {rule}")))
-        .collect()
+    let chains = chains.into_iter().map(|chain| format!("add chain inet {t} {chain}"));
+    chains.chain(rules.into_iter().map(|rule| format!("add rule inet {t} {rule}"))).collect()
 }

@@ -8,6 +8,7 @@ mod limits;
 pub mod parsed;
 mod running;
 mod scan;
+mod tunnels;
 pub mod users;
 
 pub use filtered_routes::FilteredRoutes;
@@ -15,3 +16,4 @@ pub use firewall::{UnreadableFirewall, cluster_access, wanted_firewall};
 pub use limits::limit_tree;
 pub use running::{RUNNING, Running, replaced, running, settings, version, watch};
 pub use scan::{ScanFailed, scan};
+pub use tunnels::{tunnel_group, vpn_group};

@@ -311,14 +311,14 @@ impl<P: Plane> Programmer<P> {
         let config = &running(state).config;
         let [allowed, dns_servers] = config.walled_garden.networks();
         // The NAS address, which RADIUS requests can be sent from, is IPv4, so only IPv4 servers matter.
-        let servers = config
+        let (tunnel_servers, servers) = config
             .radius
             .hosts()
             .filter_map(|host| match host {
                 IpAddr::V4(address) => Some(address),
                 IpAddr::V6(_) => None,
             })
-            .collect();
+            .partition(|host| config.vpn.reaches(IpAddr::V4(*host)));
         let services = Services {
             ports: config.served_ports(),
             walled_garden: WalledGarden {
@@ -326,7 +326,11 @@ impl<P: Plane> Programmer<P> {
                 dns_servers,
                 redirect_port: self.redirect.port(&self.store).await,
             },
-            nas: config.radius.nas_address().map(|address| NasAddress { address, servers }),
+            nas: config.radius.nas_address().map(|address| NasAddress {
+                address,
+                servers,
+                tunnel_servers,
+            }),
             tunnels: wireguard::endpoint(&config.vpn, state),
             proxy: config.proxy.served_address().map(|address| dataplane::ProxyEndpoint {
                 address,

@@ -128,7 +128,7 @@ impl Radius {
         if old.config == config {
             return;
         }
-        let route = self.nas_route(&config);
+        let route = self.route(&config);
         let same_source = nas_source(&old.config) == nas_source(&config);
         let same_table = old.config.attributes == config.attributes;
 
@@ -152,13 +152,12 @@ impl Radius {
         self.setup.send_replace(Arc::new(Setup { config, authentication, accounting }));
     }
 
-    /// Returns the route for requests from the NAS address, or `None` if they come from this node's own address.
-    fn nas_route(&self, config: &RadiusConfig) -> Option<nas::NasRoute> {
-        let address = nas_source(config)?;
+    /// Returns the route of requests, or `None` on a node that has neither the NAS address nor tunnels.
+    fn route(&self, config: &RadiusConfig) -> Option<nas::Route> {
         if !self.context.has_kernel() {
             return None;
         }
-        Some(nas::NasRoute { context: self.context.clone(), address })
+        Some(nas::Route { context: self.context.clone(), nas_address: nas_source(config) })
     }
 }
 

@@ -264,6 +264,22 @@ impl VpnConfig {
         self.wireguard.iter().filter(|(_, tunnel)| tunnel.enabled)
     }
 
+    /// Returns whether packets to `address` go into an enabled tunnel.
+    #[must_use]
+    pub fn reaches(&self, address: IpAddr) -> bool {
+        for (_, tunnel) in self.enabled() {
+            let behind_peers = tunnel.peers.values().flat_map(PeerConfig::networks);
+            let mut networks = tunnel.interface_address().into_iter().chain(behind_peers);
+            if networks.any(|network| network.contains(&address)) {
+                return true;
+            }
+        }
+        self.ipsec.enabled_tunnels().any(|(_, tunnel)| {
+            let [_, remote] = tunnel.networks(Ipv4Addr::UNSPECIFIED);
+            remote.into_iter().any(|network| IpNet::V4(network).contains(&address))
+        })
+    }
+
     /// Reports tunnels whose networks overlap each other or one of `others`. A tunnel's networks are routed into it, so
     /// an overlap would divert the other user's traffic. Disabled tunnels are checked too.
     #[must_use]
@@ -407,6 +423,21 @@ mod tests {
         let tunnel = &config.vpn.wireguard["wg0"];
         assert_eq!(tunnel.free_address(), "10.10.0.3".parse().ok());
         assert_eq!(tunnel.routes(), ["192.168.7.0/24".parse().unwrap()].into());
+    }
+
+    #[test]
+    fn the_networks_of_enabled_tunnels_are_reached_through_the_vpn() {
+        let mut tree = good();
+        let site = json!({ "remote_addr": "198.51.100.7", "preshared_key": key(3), "remote_networks": ["192.0.2.0/24"] });
+        tree["vpn"]["ipsec"] = json!({ "tunnels": { "b": site } });
+        let mut vpn = Configuration::check(&tree).unwrap().vpn;
+        let hosts = ["10.10.0.9", "192.168.7.1", "192.0.2.10", "198.51.100.7"];
+        let hosts = hosts.map(|host| host.parse::<IpAddr>().unwrap());
+        assert_eq!(hosts.map(|host| vpn.reaches(host)), [true, true, true, false]);
+
+        vpn.ipsec.enabled = false;
+        vpn.wireguard.get_mut("wg0").unwrap().enabled = false;
+        assert_eq!(hosts.map(|host| vpn.reaches(host)), [false; 4]);
     }
 
     #[test]

@@ -10,7 +10,7 @@
 use crate::vpn::ipsec::{Ipsec, TunnelMap};
 use config::{TunnelConfig, VpnConfig};
 use context::lease::LeaseStatus;
-use context::settings::{replaced, running, version};
+use context::settings::{replaced, running, version, vpn_group};
 use context::{NodeContext, clock};
 use dataplane::VpnEndpoint;
 use dataplane::wireguard::{self, Device, MARK};
@@ -47,7 +47,7 @@ pub fn endpoint(vpn: &VpnConfig, state: &State) -> Option<VpnEndpoint> {
     }
     let address = vpn.address?;
     let open_ports = vpn.open_ports.iter().copied().collect();
-    Some(VpnEndpoint { group: group_of(vpn, state)?, address, ports, protected, open_ports })
+    Some(VpnEndpoint { group: vpn_group(vpn, state)?.id, address, ports, protected, open_ports })
 }
 
 /// Builds the device of a validated tunnel.
@@ -75,14 +75,6 @@ fn device(name: &str, tunnel: &TunnelConfig, endpoint_address: Ipv4Addr) -> Opti
         routes: tunnel.routes(),
         settings: Secret::new(text),
     })
-}
-
-/// Returns the group that the tunnels belong to: the configured group, or else the first.
-fn group_of(vpn: &VpnConfig, state: &State) -> Option<GroupId> {
-    let mut groups = state.groups();
-    groups
-        .find(|group| vpn.group.as_ref().is_none_or(|name| group.name == *name))
-        .map(|group| group.id)
 }
 
 /// Returns whether the fence of `group` is open on this node.
@@ -150,16 +142,19 @@ impl Tunnels {
         self.ipsec.states(&context.config.name).await
     }
 
-    /// Reconciles the devices with `desired`. With `is_first`, also removes devices left by an earlier process.
-    async fn set(&self, desired: Vec<Device>, is_first: bool) {
+    /// Reconciles the devices with `desired`. `may_have_stale` says that the kernel may have devices that are not on
+    /// record. Returns the same for the next round.
+    async fn set(&self, desired: Vec<Device>, mut may_have_stale: bool) -> bool {
         let mut before = self.lock().clone();
         let names: Vec<_> = desired.iter().map(|device| device.name.as_str()).collect();
-        let has_stale = before.keys().any(|name| !names.contains(&name.as_str()));
-        // `keep_only` runs `ip` to list the devices, so it is called only if there may be one to delete.
-        if (is_first || has_stale)
-            && let Err(error) = wireguard::keep_only(&names).await
-        {
-            debug!(%error, "cannot remove stale tunnels");
+        may_have_stale |= before.keys().any(|name| !names.contains(&name.as_str()));
+        // `keep_only` runs `ip` to list the devices, so it is called only if there may be one to delete. It is repeated
+        // until it succeeds, because a device that stays on a standby takes the peers from the active node.
+        if may_have_stale {
+            match wireguard::keep_only(&names).await {
+                Ok(()) => may_have_stale = false,
+                Err(error) => debug!(%error, "cannot remove stale tunnels; retrying"),
+            }
         }
 
         let mut now = Devices::new();
@@ -190,6 +185,7 @@ impl Tunnels {
             now.insert(name, applied.map(|()| device));
         }
         *self.lock() = now;
+        may_have_stale
     }
 
     /// Follows configuration and ownership until the store stops.
@@ -201,13 +197,14 @@ impl Tunnels {
         let mut lease = context.lease.status();
         // The last round in which the fence was open.
         let mut open_at = None;
-        let mut is_first = true;
+        // An earlier process may have left devices.
+        let mut may_have_stale = true;
         loop {
             let state = context.store.state();
             let running = running(&state);
             let seen = version(&state);
             let vpn = &running.config.vpn;
-            let group = group_of(vpn, &state);
+            let group = vpn_group(vpn, &state).map(|group| group.id);
             let was_open = is_fence_open(&lease.borrow_and_update(), group);
             let owner = group.and_then(|group| state.group(group)?.owner);
             drop(state);
@@ -236,8 +233,7 @@ impl Tunnels {
                     vpn.enabled().filter_map(|(name, tunnel)| device(name, tunnel, address)),
                 );
             }
-            self.set(devices, is_first).await;
-            is_first = false;
+            may_have_stale = self.set(devices, may_have_stale).await;
 
             // Wait for a new configuration, for the fence to open or close, or for the next round. An error means that
             // the store or the lease thread has stopped.

@@ -3,7 +3,7 @@
 //! The *engine* is the protocol's state machine, without I/O. It chooses servers, retransmits and verifies responses.
 //! The *NAS address* is one source address for the whole cluster, and responses to it reach only the node that has it.
 
-use super::nas::NasRoute;
+use super::nas::{self, Route};
 use crate::access::EventCounters;
 use ::radius::{
     Action, Answer, Client as Engine, Config, DropReason, Event, GiveUp, PACKET_OCTETS_MAX,
@@ -13,7 +13,7 @@ use context::clock;
 use futures::future::BoxFuture;
 use status::trace::Direction;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -112,7 +112,7 @@ impl Client {
     pub(super) fn start(
         purpose: Purpose,
         config: Config,
-        nas: Option<NasRoute>,
+        route: Option<Route>,
         counters: Arc<EventCounters>,
     ) -> Self {
         let (jobs, inbox) = mpsc::channel(QUEUE_MAX);
@@ -128,7 +128,7 @@ impl Client {
             health: health.clone(),
             untrusted: BTreeSet::new(),
             counters,
-            nas,
+            route,
             received,
         };
         context::supervisor::spawn_vital(driver.run(config, inbox, datagrams));
@@ -169,8 +169,7 @@ struct Driver {
     /// Servers and reasons for which an invalid response was already logged.
     untrusted: BTreeSet<(SocketAddr, &'static str)>,
     counters: Arc<EventCounters>,
-    /// Set if IPv4 requests come from the NAS address.
-    nas: Option<NasRoute>,
+    route: Option<Route>,
     received: mpsc::Sender<Datagram>,
 }
 
@@ -187,8 +186,8 @@ impl Driver {
         let has_v6 = config.servers.iter().any(|server| server.address.is_ipv6());
         // A RADIUS identifier has 8 bits, so each source port allows only 256 outstanding requests to a server.
         for number in 0..config.sockets {
-            let v4 = self.open(has_v4, (Ipv4Addr::UNSPECIFIED, 0).into()).await;
-            let v6 = self.open(has_v6, (Ipv6Addr::UNSPECIFIED, 0).into()).await;
+            let v4 = self.open(has_v4, Ipv4Addr::UNSPECIFIED.into()).await;
+            let v6 = self.open(has_v6, Ipv6Addr::UNSPECIFIED.into()).await;
             for socket in [&v4, &v6].into_iter().flatten() {
                 readers.spawn(read(number, socket.clone(), self.received.clone()));
             }
@@ -232,15 +231,12 @@ impl Driver {
         }
     }
 
-    async fn open(&self, is_needed: bool, addr: SocketAddr) -> Option<Arc<UdpSocket>> {
+    async fn open(&self, is_needed: bool, addr: IpAddr) -> Option<Arc<UdpSocket>> {
         if !is_needed || platform::simulated().is_some() {
             return None;
         }
-        let socket = if self.nas.is_some() && addr.is_ipv4() {
-            NasRoute::bind()
-        } else {
-            UdpSocket::bind(addr).await
-        };
+        let nas_address = self.route.as_ref().and_then(|route| route.nas_address);
+        let socket = nas::bind(addr, nas_address).await;
         // Tokio rejects the first `try_send_to` unless the socket has been polled as writable.
         let socket = match socket {
             Ok(socket) => socket.writable().await.map(|()| socket),
@@ -302,8 +298,8 @@ impl Driver {
         }
     }
 
-    /// Sends a datagram through the node that has the NAS address, or through a simulated host. Returns `None` if this
-    /// node's own sockets send it.
+    /// Sends a datagram through the node that has the NAS address or the tunnel, or through a simulated host. Returns
+    /// `None` if this node's own sockets send it.
     fn send_indirectly(
         &self,
         to: SocketAddr,
@@ -312,15 +308,11 @@ impl Driver {
         if let Some(host) = platform::simulated() {
             return Some(host.send_radius(payload.to_vec()));
         }
-        // The NAS address is an IPv4 address, so it cannot be the source towards an IPv6 server.
-        if !to.is_ipv4() {
-            return None;
-        }
-        let nas = self.nas.as_ref()?;
-        let node = nas.relay_node()?;
-        let nas = nas.clone();
+        let route = self.route.as_ref()?;
+        let node = route.relay_node(to.ip())?;
+        let route = route.clone();
         let payload = payload.to_vec();
-        Some(Box::pin(async move { nas.relay(node, to, payload).await }))
+        Some(Box::pin(async move { route.relay(node, to, payload).await }))
     }
 
     /// Logs once why a server's responses fail authentication. Otherwise it would just appear to be down.

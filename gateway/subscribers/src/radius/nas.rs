@@ -1,17 +1,18 @@
-//! The NAS address as the source of requests.
+//! The source and the path of requests.
 //!
-//! Responses to that address reach only the active node of one group. Another node, which is active for another group,
-//! has that node send its datagrams and return the responses.
+//! Responses to the NAS address reach only the active node of one group, and only one node has the VPN tunnels. Another
+//! node, which is active for another group, has that node send its datagrams and return the responses.
 
 use super::Radius;
 use config::{RadiusConfig, RadiusSource};
 use context::NodeContext;
 use context::peer::request;
+use context::settings::tunnel_group;
 use dataplane::NasAddress;
 use model::{Group, Ipv4Net, NodeId};
 use raft_store::State;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 use tokio::net::UdpSocket;
 
@@ -38,29 +39,41 @@ pub(crate) fn nas_source(config: &RadiusConfig) -> Option<Ipv4Addr> {
     if config.source == RadiusSource::NasAddress { config.nas_address() } else { None }
 }
 
-/// Sends a client's datagrams from the NAS address.
-#[derive(Clone)]
-pub(super) struct NasRoute {
-    pub(super) context: NodeContext,
-    pub(super) address: Ipv4Addr,
+/// Opens a socket for the IP version of `server`. With a NAS address, its IPv4 datagrams leave with that address.
+pub(super) async fn bind(server: IpAddr, nas_address: Option<Ipv4Addr>) -> io::Result<UdpSocket> {
+    if server.is_ipv6() {
+        return UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0)).await;
+    }
+    if nas_address.is_none() {
+        return UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).await;
+    }
+    let socket = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::DGRAM, None)?;
+    // The programmer may not have added the address yet.
+    socket.set_freebind_v4(true)?;
+    socket.set_nonblocking(true)?;
+    socket.bind(&SocketAddr::from((NasAddress::LOCAL, 0)).into())?;
+    UdpSocket::from_std(socket.into())
 }
 
-impl NasRoute {
-    /// Opens a socket whose datagrams leave with the NAS address.
-    pub(super) fn bind() -> io::Result<UdpSocket> {
-        let socket = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::DGRAM, None)?;
-        // The programmer may not have added the address yet.
-        socket.set_freebind_v4(true)?;
-        socket.set_nonblocking(true)?;
-        socket.bind(&SocketAddr::from((NasAddress::LOCAL, 0)).into())?;
-        UdpSocket::from_std(socket.into())
-    }
+/// The way that a client's datagrams take from a node that forwards packets.
+#[derive(Clone)]
+pub(super) struct Route {
+    pub(super) context: NodeContext,
+    /// The source of IPv4 requests, unless that is the node's own address.
+    pub(super) nas_address: Option<Ipv4Addr>,
+}
 
-    /// Returns the node that receives the responses, or `None` if this node receives them itself.
-    pub(super) fn relay_node(&self) -> Option<NodeId> {
-        nas_group(self.address, &self.context.store.state())?
-            .owner
-            .filter(|owner| *owner != self.context.me)
+impl Route {
+    /// Returns the node that receives the responses of `server`, or `None` if this node receives them itself.
+    pub(super) fn relay_node(&self, server: IpAddr) -> Option<NodeId> {
+        let state = self.context.store.state();
+        let group = match tunnel_group(server, &state) {
+            Some(group) => group,
+            None if server.is_ipv4() => nas_group(self.nas_address?, &state)?,
+            // The NAS address is an IPv4 address, so it cannot be the source towards an IPv6 server.
+            None => return None,
+        };
+        group.owner.filter(|owner| *owner != self.context.me)
     }
 
     /// Has `node` send a datagram, and returns the response.
@@ -80,12 +93,13 @@ impl NasRoute {
 impl Radius {
     /// Sends another node's datagram to a configured server. Returns `None` without a response.
     pub async fn relay(&self, request: &request::RadiusRelay) -> Option<Vec<u8>> {
-        let is_server = self.setup.borrow().config.hosts().any(|host| host == request.server.ip());
-        if !is_server {
+        let setup = self.setup.borrow().clone();
+        let server = request.server.ip();
+        if !setup.config.hosts().any(|host| host == server) {
             return None;
         }
         let _slot = self.relayed.try_acquire().ok()?;
-        let socket = NasRoute::bind().ok()?;
+        let socket = bind(server, nas_source(&setup.config)).await.ok()?;
         socket.connect(request.server).await.ok()?;
         socket.send(&request.payload).await.ok()?;
         let mut response = Vec::with_capacity(::radius::PACKET_OCTETS_MAX);

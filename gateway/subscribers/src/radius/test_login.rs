@@ -42,7 +42,7 @@ impl Radius {
             status_server: false,
             ..client
         };
-        let route = self.nas_route(config);
+        let route = self.route(config);
         let counters = Arc::new(EventCounters::default());
         (Client::start(purpose, client, route, counters.clone()), counters)
     }

@@ -1,0 +1,24 @@
+//! The group that the VPN tunnels move with. Only its active node has them.
+
+use super::running;
+use config::VpnConfig;
+use model::Group;
+use raft_store::State;
+use std::net::IpAddr;
+
+/// Returns the group that the tunnels belong to: the configured group, or else the first.
+#[must_use]
+pub fn vpn_group<'a>(vpn: &VpnConfig, state: &'a State) -> Option<&'a Group> {
+    match &vpn.group {
+        Some(name) => state.groups().find(|group| group.name == *name),
+        None => state.groups().next(),
+    }
+}
+
+/// Returns the group whose active node reaches `host` through a tunnel, or `None` if the host is behind no tunnel.
+#[must_use]
+pub fn tunnel_group(host: IpAddr, state: &State) -> Option<&Group> {
+    let settings = running(state);
+    let vpn = &settings.config.vpn;
+    if vpn.reaches(host) { vpn_group(vpn, state) } else { None }
+}
