@@ -255,6 +255,40 @@ static __always_inline void note_heard(__u32 index, __u64 now)
 		*at_ns = now;
 }
 
+/*
+ * For the port probes: the packets that have arrived since the daemon last reset the count. The index is an access port,
+ * or ARRIVALS_CORE.
+ */
+struct {
+	__uint(type, BPF_MAP_TYPE_ARRAY);
+	__uint(max_entries, 1 << 16);
+	__type(key, __u32);
+	__type(value, __u32);
+} arrivals SEC(".maps");
+
+/* No access port has this number. */
+#define ARRIVALS_CORE 0
+/* Counting stops here, or all CPUs would contend for the count. */
+#define ARRIVALS_MAX 64
+
+__noinline int count_arrival(__u32 index)
+{
+	__u32 *packets = bpf_map_lookup_elem(&arrivals, &index);
+
+	if (packets && *packets < ARRIVALS_MAX)
+		*packets += 1;
+	return 0;
+}
+
+/* Counts a frame on a core port, unless it is a probe or could be a broadcast of a foreign network. */
+static __always_inline void count_core_arrival(const struct ethhdr *eth)
+{
+	bool is_ip = eth->h_proto == bpf_htons(ETH_P_IP) || eth->h_proto == bpf_htons(ETH_P_IPV6);
+
+	if (is_ip && !(eth->h_dest[0] & MAC_GROUP_BIT))
+		count_arrival(ARRIVALS_CORE);
+}
+
 /* Polices, decapsulates and forwards a packet that passed anti-spoofing. */
 static __always_inline int accept_packet(struct xdp_md *ctx, struct packet *packet, struct arrival by)
 {
@@ -264,6 +298,9 @@ static __always_inline int accept_packet(struct xdp_md *ctx, struct packet *pack
 	struct ethhdr *eth = (void *)(long)ctx->data;
 	__u64 now = packet->now;
 	int result;
+
+	if (!by.from_core)
+		count_arrival(session->port);
 
 	if (!fence_open_at(session->slot, now)) {
 		/*

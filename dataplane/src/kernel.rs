@@ -7,6 +7,7 @@
 //! *Reconciliation* compares the kernel with the desired state and repairs the differences, the *drift*.
 
 mod access_ports;
+mod arrivals;
 mod attach;
 mod cluster;
 pub(crate) mod exempt;
@@ -93,6 +94,8 @@ pub(crate) struct Kernel {
     fences: Mutex<Fences>,
     /// When a subscriber was last heard on each access port, in ns of `CLOCK_BOOTTIME`.
     heard_at: aya::maps::Array<aya::maps::MapData, u64>,
+    /// The packets that have arrived on each port since the probes last looked.
+    arrivals: Mutex<aya::maps::Array<aya::maps::MapData, u32>>,
     pub(crate) counts: Arc<CounterMap>,
     pub(crate) limits: LimitMap,
     pub(crate) table: Arc<Mutex<Table>>,
@@ -190,6 +193,7 @@ impl Kernel {
             maps: Mutex::new(maps),
             fences: Mutex::new(loaded.fences),
             heard_at: loaded.heard_at,
+            arrivals: Mutex::new(loaded.arrivals),
             counts,
             limits: loaded.limits,
             table,

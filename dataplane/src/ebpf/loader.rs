@@ -163,6 +163,7 @@ pub(crate) struct Loaded {
     pub(crate) maps: Maps,
     pub(crate) fences: Fences,
     pub(crate) heard_at: Array<MapData, u64>,
+    pub(crate) arrivals: Array<MapData, u32>,
     pub(crate) counts: CounterMap,
     pub(crate) limits: LimitMap,
     pub(crate) nat: NatMaps,
@@ -294,6 +295,7 @@ pub(crate) fn load(pin_dir: &Path, flows: u32) -> Result<Loaded, DataplaneError>
     };
     let fences = take(&mut ebpf, "fences")?;
     let heard_at = take(&mut ebpf, "heard_at")?;
+    let arrivals = take(&mut ebpf, "arrivals")?;
     let counts = CounterMap::new(take_shared(&mut ebpf, "session_flows")?);
     let limits = LimitMap(take_shared(&mut ebpf, "shared_limits")?);
     let nat = NatMaps {
@@ -317,7 +319,18 @@ pub(crate) fn load(pin_dir: &Path, flows: u32) -> Result<Loaded, DataplaneError>
         attached: Attached::default(),
         tracer: None,
     };
-    Ok(Loaded { programs, maps, fences, heard_at, counts, limits, nat, flows, route_cache })
+    Ok(Loaded {
+        programs,
+        maps,
+        fences,
+        heard_at,
+        arrivals,
+        counts,
+        limits,
+        nat,
+        flows,
+        route_cache,
+    })
 }
 
 fn sampling_maps(ebpf: &mut Ebpf) -> Result<SamplingMaps, DataplaneError> {

@@ -271,5 +271,7 @@ fn a_standby_hears_the_data_of_a_session() {
         lab.client.send(&encap.data(VMAC, CLIENT_MAC, &packet)).unwrap();
         lab.wait_dropped("fence_shut", 0, 1).await;
         assert!(lab.dp().heard_at(PORT, None).is_some());
+        assert_eq!(lab.dp().take_access_arrivals(PORT), 1);
+        assert_eq!(lab.dp().take_access_arrivals(PORT), 0);
     });
 }
