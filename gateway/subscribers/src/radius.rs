@@ -15,6 +15,7 @@ mod client;
 mod coa;
 mod daily_usage;
 pub mod dynamic;
+mod evidence;
 mod fallback;
 mod login;
 mod nas;
@@ -26,22 +27,26 @@ mod status;
 mod table;
 mod test_login;
 
+pub use self::status::ServerState;
 use crate::access::EventCounters;
 use crate::counters::Traffic;
 use crate::counters::last::LastCounts;
 use crate::proposer::LogClient;
 use ::radius::{AttributeId, Config, Server};
 pub use attributes::{from_log as accounting_record, usage};
-use client::{Client, Purpose};
+use client::Client;
+pub use client::Purpose;
 use config::{RadiusConfig, RadiusServerConfig};
 use context::settings::{RUNNING, settings};
 use context::{NodeContext, supervisor};
+pub use evidence::{Evidence, Reachability, TestResult};
 use model::{Collection, Revision};
 pub(crate) use nas::{nas_group, nas_source};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 pub use table::table_errors;
+pub use test_login::unknown_user;
 use tokio::sync::watch;
 
 /// Default ports, from RFC 2865 and RFC 2866.

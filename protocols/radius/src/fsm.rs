@@ -180,6 +180,12 @@ impl Client {
         self.waiting.len()
     }
 
+    /// Returns the dead servers, each with the time at which its latest unanswered transmission was sent.
+    pub fn dead_servers(&self) -> impl Iterator<Item = (SocketAddr, Tick)> + '_ {
+        let servers = self.cfg.servers.iter().zip(&self.peers);
+        servers.filter_map(|(server, peer)| Some((server.address, peer.health.failed_at()?)))
+    }
+
     /// Consumes one event; the only place where the state changes.
     #[must_use]
     pub fn step(&mut self, event: Event<'_>, now: Tick) -> Vec<Action> {

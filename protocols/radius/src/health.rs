@@ -9,8 +9,8 @@ pub(crate) struct Health {
     /// Unanswered transmissions since the last response.
     unanswered: u8,
     responded_at: Option<Tick>,
-    /// Whether the server was marked dead and has not responded since.
-    is_down: bool,
+    /// Set while the server is dead: when its latest unanswered transmission was sent.
+    failed_at: Option<Tick>,
     /// End of the dead time.
     avoid_until: Option<Tick>,
 }
@@ -29,16 +29,20 @@ impl Health {
     /// Whether the server may get another request, given `in_flight` outstanding ones.
     pub(crate) fn is_usable(&self, in_flight: usize) -> bool {
         // After its dead time, a dead server gets one trial request at a time.
-        !self.is_down || (self.avoid_until.is_none() && in_flight == 0)
+        !self.is_down() || (self.avoid_until.is_none() && in_flight == 0)
     }
 
     pub(crate) fn is_down(&self) -> bool {
-        self.is_down
+        self.failed_at.is_some()
+    }
+
+    pub(crate) fn failed_at(&self) -> Option<Tick> {
+        self.failed_at
     }
 
     /// Records a response. Returns whether the server was down.
     pub(crate) fn on_response(&mut self, now: Tick) -> bool {
-        let was_down = self.is_down;
+        let was_down = self.is_down();
         *self = Self { responded_at: Some(now), ..Self::default() };
         was_down
     }
@@ -50,12 +54,13 @@ impl Health {
             return false;
         }
         self.unanswered = self.unanswered.saturating_add(1);
-        if self.unanswered < cfg.dead_after || self.avoid_until.is_some() {
+        if self.unanswered < cfg.dead_after {
             return false;
         }
-        self.avoid_until = Some(now + cfg.dead_for);
-        let was_down = self.is_down;
-        self.is_down = true;
+        let was_down = self.is_down();
+        self.failed_at = self.failed_at.max(Some(sent_at));
+        // A request that times out during the dead time does not extend it.
+        self.avoid_until.get_or_insert(now + cfg.dead_for);
         !was_down
     }
 

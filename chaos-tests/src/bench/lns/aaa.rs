@@ -68,7 +68,7 @@ impl Site {
         nft_in(&ns, &["delete table ip outage"])?;
 
         let problems = diagnosis?.data.problems;
-        let cause = format!("does not answer a test login from {standby}");
+        let cause = format!("does not answer {standby}");
         ensure!(problems.iter().any(|problem| problem.cause.contains(&cause)), "{problems:?}");
         cluster.planned().await?;
         self.settled().await?;

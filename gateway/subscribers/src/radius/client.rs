@@ -3,6 +3,7 @@
 //! The *engine* is the protocol's state machine, without I/O. It chooses servers, retransmits and verifies responses.
 //! The *NAS address* is one source address for the whole cluster, and responses to it reach only the node that has it.
 
+use super::evidence::Servers;
 use super::nas::{self, Route};
 use crate::access::EventCounters;
 use ::radius::{
@@ -14,8 +15,8 @@ use futures::future::BoxFuture;
 use status::trace::Direction;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::net::UdpSocket;
 use tokio::sync::{mpsc, oneshot};
@@ -29,7 +30,7 @@ const READ_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// The kind of requests that a client sends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Purpose {
+pub enum Purpose {
     /// Access-Requests.
     Authentication,
     /// Accounting-Requests.
@@ -67,31 +68,7 @@ pub(super) type Outcome = Result<Answer, GiveUp>;
 pub(super) struct Client {
     jobs: mpsc::Sender<Job>,
     next_token: Arc<AtomicU64>,
-    health: Arc<Health>,
-}
-
-/// The servers, and which of them are down.
-pub(super) struct Health {
-    servers: Vec<SocketAddr>,
-    down: Mutex<BTreeSet<SocketAddr>>,
-    /// The servers that have sent a valid response.
-    answered: Mutex<BTreeSet<SocketAddr>>,
-}
-
-impl Health {
-    fn down(&self) -> MutexGuard<'_, BTreeSet<SocketAddr>> {
-        self.down.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(super) fn answered(&self) -> MutexGuard<'_, BTreeSet<SocketAddr>> {
-        self.answered.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Returns each server in failover order, and whether it is considered up.
-    pub(super) fn servers(&self) -> Vec<(SocketAddr, bool)> {
-        let down = self.down();
-        self.servers.iter().map(|server| (*server, !down.contains(server))).collect()
-    }
+    servers: Arc<Servers>,
 }
 
 /// Cancels a request when dropped.
@@ -117,22 +94,20 @@ impl Client {
     ) -> Self {
         let (jobs, inbox) = mpsc::channel(QUEUE_MAX);
         let (received, datagrams) = mpsc::channel(QUEUE_MAX);
-        let servers = config.servers.iter().map(|server| server.address).collect();
-        let health =
-            Arc::new(Health { servers, down: Mutex::default(), answered: Mutex::default() });
+        let servers = Arc::new(Servers::default());
         let driver = Driver {
             purpose,
             engine: Engine::new(config.clone()),
             sockets: Vec::new(),
             waiting: BTreeMap::new(),
-            health: health.clone(),
+            servers: servers.clone(),
             untrusted: BTreeSet::new(),
             counters,
             route,
             received,
         };
         context::supervisor::spawn_vital(driver.run(config, inbox, datagrams));
-        Self { jobs, next_token: Arc::default(), health }
+        Self { jobs, next_token: Arc::default(), servers }
     }
 
     /// Sends a request. Dropping the future cancels it.
@@ -147,8 +122,8 @@ impl Client {
         answer.await.unwrap_or(Err(GiveUp::NoAnswer))
     }
 
-    pub(super) fn health(&self) -> &Health {
-        &self.health
+    pub(super) fn servers(&self) -> &Servers {
+        &self.servers
     }
 }
 
@@ -165,7 +140,7 @@ struct Driver {
     engine: Engine,
     sockets: Vec<SocketPair>,
     waiting: BTreeMap<Token, oneshot::Sender<Outcome>>,
-    health: Arc<Health>,
+    servers: Arc<Servers>,
     /// Servers and reasons for which an invalid response was already logged.
     untrusted: BTreeSet<(SocketAddr, &'static str)>,
     counters: Arc<EventCounters>,
@@ -212,8 +187,16 @@ impl Driver {
                 Some((socket, from, bytes)) = datagrams.recv() => {
                     self.on_datagram(socket, from, &bytes);
                 }
-                () = clock::until(self.engine.deadline()) => self.step(Event::Deadline),
+                () = clock::until(self.engine.deadline()) => self.on_deadline(),
             }
+        }
+    }
+
+    /// Lets the engine handle its timeouts, and records the failures of dead servers.
+    fn on_deadline(&mut self) {
+        self.step(Event::Deadline);
+        for (server, sent_at) in self.engine.dead_servers() {
+            self.servers.update(server, |evidence| evidence.on_failure(sent_at));
         }
     }
 
@@ -225,7 +208,7 @@ impl Driver {
             if let Action::Drop(reason) = &action {
                 self.log_untrusted(from, reason);
             } else if matches!(action, Action::Answered { .. } | Action::ServerUp(_)) {
-                self.health.answered().insert(from);
+                self.servers.update(from, |evidence| evidence.on_response(clock::now()));
             }
             self.execute(action);
         }
@@ -282,11 +265,9 @@ impl Driver {
             Action::Answered { token, answer } => self.finish(token, Ok(answer)),
             Action::GaveUp { token, why } => self.finish(token, Err(why)),
             Action::ServerDown(server) => {
-                self.health.down().insert(server);
                 warn!(event = "TANDEM-RADIUS-SERVER-DOWN", %server, purpose, "RADIUS server is not responding");
             }
             Action::ServerUp(server) => {
-                self.health.down().remove(&server);
                 // If this server's responses fail authentication again, that is logged again.
                 self.untrusted.retain(|(logged, _)| *logged != server);
                 info!(event = "TANDEM-RADIUS-SERVER-UP", %server, purpose, "RADIUS server is responding again");

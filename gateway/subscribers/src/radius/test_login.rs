@@ -1,13 +1,14 @@
 //! Tests of one RADIUS server, through a client of their own, so that they do not affect subscribers' requests.
 
 use super::client::{Client, Purpose};
-use super::{Radius, accept, accounting, attributes, authentication};
+use super::{Radius, ServerState, TestResult, accept, accounting, attributes, authentication};
 use crate::access::EventCounters;
 use ::radius::{Answer, Credentials, Request};
 use config::{LoginOrder, RadiusConfig};
+use context::clock;
 use context::peer::request;
 use context::settings::settings;
-use model::{AgentIds, Attachment, Authorisation, GroupService};
+use model::{AgentIds, Attachment, Authorisation, GroupService, Secret};
 use status::trace::{RadiusTest, RadiusTestOutcome, RadiusTestRequest};
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,6 +17,16 @@ use std::time::Duration;
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(1400);
 /// The longest first timeout of a health check. The second is twice as long.
 const CHECK_TIMEOUT_MAX: Duration = Duration::from_secs(4);
+
+/// Returns the login with which a health check tests `server`. The user must not exist there.
+#[must_use]
+pub fn unknown_user(server: &str) -> RadiusTestRequest {
+    RadiusTestRequest {
+        server: Some(server.to_owned()),
+        username: "tandem-doctor".to_owned(),
+        password: Secret::new(format!("{:032x}", rand::random::<u128>())),
+    }
+}
 
 /// Explains why no valid response arrived.
 fn no_response(counters: &EventCounters) -> String {
@@ -47,35 +58,67 @@ impl Radius {
         (Client::start(purpose, client, route, counters.clone()), counters)
     }
 
-    /// Sends Status-Server to an accounting server, which records nothing.
-    ///
-    /// # Errors
-    /// There is no such server, or no valid response.
-    pub async fn test_accounting(&self, server: &str) -> Result<(), String> {
-        let mut config = settings(&self.context.store.state()).radius;
-        config.accounting.servers.retain(|name, _| name == server);
-        let client = accounting(&config).ok_or("there is no such server")?;
-        let (client, counters) =
-            self.test_client(Purpose::Accounting, client, &config, ATTEMPT_TIMEOUT);
-        client.send(Request::status()).await.map(drop).map_err(|_| no_response(&counters))
+    /// Tests a server for a health check, and records the result in its evidence.
+    pub async fn check(&self, server: &ServerState) {
+        // If the settings change meanwhile, the result must not count for the new ones.
+        let setup = self.setup.borrow().clone();
+        let sent_at = clock::now();
+        let result = match server.purpose {
+            Purpose::Authentication => self.check_login(&server.name, &setup.config).await,
+            Purpose::Accounting => self.check_accounting(&server.name, &setup.config).await,
+        };
+        if let Some(result) = result {
+            setup.update_evidence(server, |evidence| {
+                evidence.on_test(result, sent_at, clock::now())
+            });
+        }
     }
 
-    /// Sends an Access-Request and describes the exchange.
+    /// Sends Status-Server to an accounting server, which records nothing. Returns `None` if that shows nothing.
+    async fn check_accounting(&self, server: &str, config: &RadiusConfig) -> Option<TestResult> {
+        let mut config = config.clone();
+        config.accounting.servers.retain(|name, _| name == server);
+        let (client, counters) =
+            self.test_client(Purpose::Accounting, accounting(&config)?, &config, ATTEMPT_TIMEOUT);
+        match client.send(Request::status()).await {
+            Ok(_) => Some(TestResult::Passed),
+            Err(_) if config.accounting.status_server => {
+                Some(TestResult::Failed(no_response(&counters)))
+            }
+            // The server may not support Status-Server.
+            Err(_) => None,
+        }
+    }
+
+    /// Sends the login of an unknown user, and waits longer for a server that is configured as slow. Returns `None` if
+    /// the server has been removed.
+    async fn check_login(&self, server: &str, config: &RadiusConfig) -> Option<TestResult> {
+        let timeout = Duration::from_secs(config.authentication.timeout_s.into());
+        let timeout = timeout.clamp(ATTEMPT_TIMEOUT, CHECK_TIMEOUT_MAX);
+        let test = self.log_in(&unknown_user(server), timeout).await.ok()?;
+        Some(match test.outcome {
+            RadiusTestOutcome::Accepted => TestResult::Accepted,
+            RadiusTestOutcome::Rejected => TestResult::Passed,
+            RadiusTestOutcome::NoResponse => TestResult::Failed(test.remarks.join(" ")),
+        })
+    }
+
+    /// Sends an operator's Access-Request and describes the exchange.
     ///
     /// # Errors
     /// There is no such server.
     pub async fn test_login(&self, test: &RadiusTestRequest) -> Result<RadiusTest, String> {
-        self.log_in(test, ATTEMPT_TIMEOUT).await
-    }
-
-    /// Like [`Self::test_login`], but waits longer for a server that is configured as slow.
-    ///
-    /// # Errors
-    /// There is no such server.
-    pub async fn check_login(&self, test: &RadiusTestRequest) -> Result<RadiusTest, String> {
-        let timeout_s = settings(&self.context.store.state()).radius.authentication.timeout_s;
-        let timeout = Duration::from_secs(timeout_s.into()).min(CHECK_TIMEOUT_MAX);
-        self.log_in(test, timeout.max(ATTEMPT_TIMEOUT)).await
+        let setup = self.setup.borrow().clone();
+        let result = self.log_in(test, ATTEMPT_TIMEOUT).await?;
+        // This test waits less than a real login, so only a response is evidence.
+        if result.outcome != RadiusTestOutcome::NoResponse {
+            for server in setup.servers(Purpose::Authentication) {
+                if test.server.as_ref() == Some(&server.name) {
+                    setup.update_evidence(&server, |evidence| evidence.on_response(clock::now()));
+                }
+            }
+        }
+        Ok(result)
     }
 
     /// Sends a PAP Access-Request to the server that `test` names, and to no other. No session is created. `timeout` is

@@ -1,15 +1,16 @@
 //! The checks that each node makes of itself.
 
-use super::radius;
 use api::types::problem::{HealthCheck, Problem};
 use api::types::uplinks::GatewayState;
 use api::types::zone;
 use context::eligibility::Fault;
+use context::settings::tunnel_group;
 use context::{NodeContext, clock};
 use failover::slowness::Cause;
 use failover::time::WARN_OFFSET_MS;
 use gateway::member::Member;
 use model::Tick;
+use std::net::IpAddr;
 use std::time::Duration;
 
 const HUNG_AFTER: Duration = Duration::from_secs(5);
@@ -17,11 +18,20 @@ const HUNG_AFTER: Duration = Duration::from_secs(5);
 const SHORTAGES: [&str; 3] = ["pool_exhausted", "nat_exhausted", "cluster_full"];
 /// Longer than the 64 s after which a DHCP client tries again.
 const SHORTAGE_LASTS: Duration = Duration::from_secs(70);
-/// Long enough for the next test login to end.
-const TIMEOUT_LASTS: Duration = Duration::from_secs(30);
 
 pub(super) fn is_active(context: &NodeContext) -> bool {
     !context.lease.status().borrow().open.is_empty()
+}
+
+/// Returns whether `host` is behind a VPN tunnel that another node has. That this node cannot reach it is then no fault.
+pub(super) fn lacks_tunnel_to(context: &NodeContext, host: IpAddr) -> bool {
+    let state = context.store.state();
+    tunnel_group(host, &state).is_some_and(|group| group.owner != Some(context.me))
+}
+
+/// Explains why the check of such a host has no result.
+pub(super) fn behind_tunnel(host: &str) -> String {
+    format!("the {host} is behind a VPN tunnel, which only the active node has")
 }
 
 pub(super) fn problems(member: &Member) -> Vec<Problem> {
@@ -186,15 +196,11 @@ impl Recent {
 #[derive(Default)]
 pub(super) struct Logins {
     shortages: Recent,
-    timeouts: Recent,
 }
 
 impl Logins {
     pub(super) fn problems(&mut self, member: &Member) -> Vec<Problem> {
-        let mut all = radius::real_requests(
-            member,
-            self.timeouts.has_risen(member, &["radius_silent"], TIMEOUT_LASTS),
-        );
+        let mut all = Vec::new();
         if self.shortages.has_risen(member, &SHORTAGES, SHORTAGE_LASTS) {
             let name = &member.context.config.name;
             let cause = format!(

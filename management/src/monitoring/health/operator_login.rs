@@ -1,17 +1,23 @@
 //! The active check of the RADIUS servers for operators.
 
 use super::doctor::TIMEOUT;
-use super::radius::test_login;
+use super::node;
 use crate::auth::external::{is_local_admin, role_exists};
 use crate::auth::radius;
+use api::types::config::RadiusServerConfig;
 use api::types::problem::{CheckResult, HealthCheck};
 use api::types::trace::RadiusTestOutcome;
 use context::NodeContext;
 use context::settings::running;
 use futures::future::join_all;
+use subscribers::radius::unknown_user;
 
-async fn check_server(context: &NodeContext, server: &str) -> Option<CheckResult> {
-    let test = radius::test(context, &test_login(server), TIMEOUT / 2).await.ok()?;
+async fn check_server(
+    context: &NodeContext,
+    server: &str,
+    config: &RadiusServerConfig,
+) -> Option<CheckResult> {
+    let test = radius::test(context, &unknown_user(server), TIMEOUT / 2).await.ok()?;
     let what = format!("operators' RADIUS server {server}");
     let remarks = test.remarks.join(" ");
     let fault = match test.outcome {
@@ -19,6 +25,11 @@ async fn check_server(context: &NodeContext, server: &str) -> Option<CheckResult
             return Some(CheckResult::Good(format!("the {what} answers")));
         }
         RadiusTestOutcome::Accepted => "gives a role to a user that does not exist, when asked by",
+        RadiusTestOutcome::NoResponse
+            if node::lacks_tunnel_to(context, config.address.unicast()?) =>
+        {
+            return Some(CheckResult::Unknown(node::behind_tunnel(&what)));
+        }
         RadiusTestOutcome::NoResponse => "gives no valid response to",
     };
     Some(CheckResult::Bad(
@@ -30,8 +41,8 @@ async fn check_server(context: &NodeContext, server: &str) -> Option<CheckResult
 /// Any member may handle a login, so each runs this.
 pub(super) async fn servers(context: &NodeContext) -> Vec<CheckResult> {
     let settings = running(&context.store.state());
-    let checks =
-        settings.config.operator_login.servers.keys().map(|server| check_server(context, server));
+    let servers = settings.config.operator_login.servers.iter();
+    let checks = servers.map(|(name, config)| check_server(context, name, config));
     join_all(checks).await.into_iter().flatten().collect()
 }
 

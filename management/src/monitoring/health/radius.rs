@@ -1,144 +1,263 @@
-//! The checks of the subscribers' RADIUS servers.
+//! The check of the subscribers' RADIUS servers.
+//!
+//! Each server gets one verdict, from the latest evidence of real requests and of tests. [`check`] adds evidence by
+//! sending tests. [`record`] only judges, so it can run often.
 
 use super::node;
-use api::types::config::LoginOrder;
-use api::types::problem::{CheckResult, HealthCheck, Problem};
-use api::types::radius::RadiusServerStatus;
-use api::types::trace::{RadiusTestOutcome, RadiusTestRequest};
+use api::types::config::{DhcpLogin, LoginOrder};
+use api::types::problem::{Affected, CheckResult, HealthCheck, Problem};
 use context::settings::running;
-use futures::future::{join, join_all};
+use futures::future::join_all;
 use gateway::member::Member;
-use model::{NodeRole, Secret};
+use model::NodeRole;
+use std::time::Duration;
+use subscribers::radius::{Purpose, Reachability, ServerState, TestResult};
 
-/// The user whose login tests a RADIUS server. It must not exist there.
-const RADIUS_USER: &str = "tandem-doctor";
+/// The name of the results in the node's health.
+pub(super) const SOURCE: &str = "RADIUS test";
+/// For how long requests to a server must fail before it is taken for down, and not for restarting. The failures
+/// themselves must span this time. A hold-down by the clock would also count the wait for the next request.
+const RESTART_TIME: Duration = Duration::from_secs(30);
+/// Failures that are less than this apart count as simultaneous.
+const SIMULTANEOUS: Duration = Duration::from_secs(1);
 
-/// Tests all servers.
-pub(super) async fn check(member: &Member, is_doctor: bool) -> Vec<CheckResult> {
-    let (logins, records) = join(authentication(member), accounting(member, is_doctor)).await;
-    [logins, records].concat()
+/// Who wants the verdict.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Occasion {
+    Background,
+    /// An operator who runs `doctor` asks about this moment, so a server that may be restarting is reported too.
+    Doctor,
 }
 
-/// Returns whether a server has stopped answering this node's logins, or another node has a problem with one.
+/// A server, and whether this node can find out about it.
+struct Server {
+    state: ServerState,
+    sight: Sight,
+}
+
+/// How this node can find out whether a server responds.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Sight {
+    /// By tests, and by real requests if it sends any.
+    Tests,
+    /// Only by real requests: an accounting server that may not support Status-Server.
+    Requests,
+    /// Not at all: such an accounting server, to which this node sends nothing at present.
+    NotInUse,
+    /// Not at all: the tunnel to the server is on the active node.
+    BehindTunnel,
+    /// Not at all: this node sends no logins, and the server ignores the test user.
+    IgnoresTests,
+}
+
+/// Everything that the verdicts depend on.
+struct Facts {
+    node: String,
+    is_active: bool,
+    /// Whether any subscribers log in by RADIUS.
+    has_logins: bool,
+    /// The authentication servers, and then the accounting servers.
+    servers: Vec<Server>,
+    /// The problems that this check has reported last.
+    reported: Vec<Problem>,
+}
+
+/// Tests the servers, and returns the verdicts.
+pub(super) async fn check(member: &Member, is_doctor: bool) -> Vec<CheckResult> {
+    let servers = Facts::gather(member).servers;
+    for server in &servers {
+        // The last response of an unused server may be days old, and a failed Status-Server would not replace it.
+        if is_doctor && server.sight == Sight::NotInUse {
+            member.radius.forget(&server.state);
+        }
+    }
+    let testable = servers.iter().filter(|server| match server.sight {
+        Sight::Tests => true,
+        // A server that is not known to support Status-Server gets one only on an operator's command.
+        Sight::Requests | Sight::NotInUse => is_doctor,
+        Sight::BehindTunnel | Sight::IgnoresTests => false,
+    });
+    join_all(testable.map(|server| member.radius.check(&server.state))).await;
+    judge(member, if is_doctor { Occasion::Doctor } else { Occasion::Background })
+}
+
+/// Records the verdicts on the present evidence in the node's health. Sends nothing.
+pub(super) fn record(member: &Member) {
+    member.context.health.record(SOURCE, Duration::ZERO, judge(member, Occasion::Background));
+}
+
+/// Returns whether a server is not known to work, or another node has a problem with one.
 pub(super) fn needs_test(member: &Member) -> bool {
-    let is_down = |server: &RadiusServerStatus| is_authentication(server) && !server.up;
+    let is_in_doubt = Facts::gather(member).servers.iter().any(|server| {
+        let evidence = &server.state.evidence;
+        let has_failed_test = matches!(evidence.last_test(), Some(TestResult::Failed(_)));
+        let works = evidence.reachability() == Reachability::Responds && !has_failed_test;
+        server.sight == Sight::Tests && !works
+    });
     let problems = member.context.health.cluster_problems().unwrap_or_default();
-    member.radius.status().iter().any(is_down)
+    is_in_doubt
         || problems
             .iter()
             .any(|problem| problem.check == HealthCheck::Radius && problem.node.is_some())
 }
 
-fn is_authentication(server: &RadiusServerStatus) -> bool {
-    server.purpose == "authentication"
-}
-
-/// Reports the RADIUS servers that do not respond to this node's real requests.
-pub(super) fn real_requests(member: &Member, has_failed_logins: bool) -> Vec<Problem> {
-    // Only an active node sends requests, so only its view is current.
-    if !node::is_active(&member.context) {
-        return Vec::new();
-    }
-    let name = &member.context.config.name;
-    let servers = member.radius.status();
-    let can_log_in = servers.iter().any(|server| server.up && is_authentication(server));
-    let mut all = Vec::new();
-    for server in servers.iter().filter(|server| !server.up) {
-        // An authentication server counts as down until the next login. Without recent failures, the test login decides.
-        if is_authentication(server) && !has_failed_logins {
-            continue;
+/// Returns the verdicts, and records for this node's eligibility whether it lacks a server for logins.
+fn judge(member: &Member, occasion: Occasion) -> Vec<CheckResult> {
+    let facts = Facts::gather(member);
+    for server in &facts.servers {
+        // This node would not notice the return of a server that it cannot observe.
+        let is_observed = matches!(server.sight, Sight::Tests | Sight::Requests);
+        let is_silent = matches!(server.state.evidence.reachability(), Reachability::Silent { .. });
+        if is_silent && !is_observed {
+            member.radius.forget(&server.state);
         }
-        let cause = format!(
-            "The RADIUS {} server {} does not answer {name}",
-            server.purpose, server.address
-        );
-        let next_step = "`bngctl radius test USER` names the cause. Check the server, its list of clients and the secret.";
-        let is_critical = is_authentication(server) && !can_log_in;
-        all.push(HealthCheck::Radius.warning(cause, next_step).critical_if(is_critical));
     }
-    all
-}
-
-pub(super) fn test_login(server: &str) -> RadiusTestRequest {
-    let password = Secret::new(hex::encode(rand::random::<[u8; 16]>()));
-    RadiusTestRequest {
-        server: Some(server.to_owned()),
-        username: RADIUS_USER.to_owned(),
-        password,
-    }
-}
-
-/// Sends a test login to one authentication server.
-async fn radius_server(member: &Member, server: &str) -> CheckResult {
-    let why = match member.radius.check_login(&test_login(server)).await {
-        Ok(test) => match test.outcome {
-            RadiusTestOutcome::Accepted => {
-                return CheckResult::Good(format!(
-                    "the RADIUS server {server} accepts a user that does not exist; check that this is intended"
-                ));
-            }
-            RadiusTestOutcome::Rejected => {
-                return CheckResult::Good(format!("the RADIUS server {server} answers"));
-            }
-            RadiusTestOutcome::NoResponse => test.remarks.join(" "),
-        },
-        Err(why) => why,
-    };
-    let name = &member.context.config.name;
-    let cause = format!("The RADIUS server {server} does not answer a test login from {name}");
-    CheckResult::Bad(HealthCheck::Radius.warning(cause, why))
-}
-
-/// Returns whether an authentication server responds to this node's real logins.
-fn has_answered(server: &RadiusServerStatus) -> bool {
-    is_authentication(server) && server.up && !server.untested
-}
-
-/// Tests the authentication servers on a data node, and records for its eligibility whether all of them fail.
-async fn authentication(member: &Member) -> Vec<CheckResult> {
-    let settings = running(&member.context.store.state());
-    let outcomes = if member.context.config.role == NodeRole::Data {
-        let servers = settings.config.radius.authentication.servers.keys();
-        join_all(servers.map(|server| radius_server(member, server))).await
-    } else {
-        Vec::new()
-    };
-    let lacks_radius = settings.config.radius.login != LoginOrder::Local
-        && !outcomes.is_empty()
-        && outcomes.iter().all(|result| matches!(result, CheckResult::Bad(_)));
+    let lacks_radius = facts.lacks_login_server();
     member.context.eligibility.update_probe_results(|results| results.lacks_radius = lacks_radius);
-    // A server may ignore only the test user, so the failure is not critical while real logins get responses.
-    let is_critical = lacks_radius
-        && node::is_active(&member.context)
-        && !member.radius.status().iter().any(has_answered);
-    let graded = outcomes.into_iter().map(|result| match result {
-        CheckResult::Bad(problem) => CheckResult::Bad(problem.critical_if(is_critical)),
-        other @ (CheckResult::Good(_) | CheckResult::Unknown(_)) => other,
-    });
-    graded.collect()
+    facts.servers.iter().map(|server| facts.verdict(server, occasion)).collect()
 }
 
-/// Tests the accounting servers on a data node, with Status-Server.
-async fn accounting(member: &Member, is_doctor: bool) -> Vec<CheckResult> {
-    let name = &member.context.config.name;
-    let settings = running(&member.context.store.state());
-    let config = &settings.config.radius.accounting;
-    // A server that is not known to support Status-Server gets one only on an operator's command.
-    let may_send = is_doctor || config.status_server;
-    if member.context.config.role != NodeRole::Data || !may_send {
-        return Vec::new();
-    }
-    let tests = config.servers.keys().map(|server| async move {
-        let what = format!("RADIUS accounting server {server}");
-        match member.radius.test_accounting(server).await {
-            Ok(()) => CheckResult::Good(format!("the {what} answers")),
-            Err(why) if config.status_server => {
-                CheckResult::Bad(HealthCheck::Radius.warning(format!("The {what} does not answer {name}"), why))
-            }
-            Err(_) => CheckResult::Good(format!(
-                "the {what} is down or ignores Status-Server; with radius.accounting.status_server this is a problem"
-            )),
-        }
-    });
-    join_all(tests).await
+/// Returns the cause that an active node reports for such a server. The standbys recognise it.
+fn ignores_tests_cause(server: &str) -> String {
+    format!("The RADIUS server {server} answers subscribers, but not the test login")
 }
+
+impl Facts {
+    fn gather(member: &Member) -> Self {
+        let context = &member.context;
+        let settings = running(&context.store.state());
+        let config = &settings.config.radius;
+        let mut facts = Self {
+            node: context.config.name.clone(),
+            is_active: node::is_active(context),
+            has_logins: config.login != LoginOrder::Local || config.dhcp != DhcpLogin::Open,
+            servers: Vec::new(),
+            reported: context.health.problems_of(SOURCE),
+        };
+        if context.config.role != NodeRole::Data {
+            return facts;
+        }
+
+        let in_cluster = context.health.cluster_problems().unwrap_or_default();
+        for state in member.radius.servers(Purpose::Authentication) {
+            let cause = ignores_tests_cause(&state.name);
+            let ignores_tests = in_cluster.iter().any(|problem| problem.cause == cause);
+            let sight =
+                if ignores_tests && !facts.is_active { Sight::IgnoresTests } else { Sight::Tests };
+            facts.servers.push(Server { state, sight });
+        }
+        // Records go to the first server that responds, so those after it get none.
+        let mut gets_records = facts.is_active;
+        for state in member.radius.servers(Purpose::Accounting) {
+            let sight = if config.accounting.status_server {
+                Sight::Tests
+            } else if gets_records {
+                Sight::Requests
+            } else {
+                Sight::NotInUse
+            };
+            if state.evidence.reachability() == Reachability::Responds {
+                gets_records = false;
+            }
+            facts.servers.push(Server { state, sight });
+        }
+        // The active node of any group sends through the node that has the tunnel.
+        if !facts.is_active {
+            for server in &mut facts.servers {
+                if node::lacks_tunnel_to(context, server.state.address.ip()) {
+                    server.sight = Sight::BehindTunnel;
+                }
+            }
+        }
+        facts
+    }
+
+    /// Returns whether logins need RADIUS, and all authentication servers are silent at the same time.
+    fn lacks_login_server(&self) -> bool {
+        let mut silences = Vec::new();
+        for server in &self.servers {
+            if server.state.purpose != Purpose::Authentication {
+                continue;
+            }
+            match (server.sight, server.state.evidence.reachability()) {
+                (Sight::Tests, Reachability::Silent { since, latest }) => {
+                    silences.push((since, latest));
+                }
+                _ => return false,
+            }
+        }
+        let Some(last_began) = silences.iter().map(|(since, _)| *since).max() else { return false };
+        // A server that has got no request since another one failed may be back, as when they restart in turn.
+        self.has_logins && silences.iter().all(|(_, latest)| last_began <= *latest + SIMULTANEOUS)
+    }
+
+    fn verdict(&self, server: &Server, occasion: Occasion) -> CheckResult {
+        let name = &server.state.name;
+        let what = match server.state.purpose {
+            Purpose::Authentication => format!("RADIUS server {name}"),
+            Purpose::Accounting => format!("RADIUS accounting server {name}"),
+        };
+        let evidence = &server.state.evidence;
+        match (server.sight, evidence.reachability()) {
+            (Sight::BehindTunnel, _) => CheckResult::Unknown(node::behind_tunnel(&what)),
+            (Sight::IgnoresTests, _) => {
+                CheckResult::Unknown(format!("the {what} ignores the test login"))
+            }
+            (Sight::Tests, Reachability::Untested) => {
+                CheckResult::Unknown(format!("the {what} has not been tested yet"))
+            }
+            (_, Reachability::Untested) | (Sight::NotInUse, Reachability::Silent { .. }) => {
+                CheckResult::Unknown(format!(
+                    "the {what} has answered no record lately, and is down or ignores Status-Server; if it supports that, set radius.accounting.status_server"
+                ))
+            }
+            (_, Reachability::Silent { since, latest }) => {
+                let problem = self.silence_problem(&server.state, &what);
+                let is_reported = self.reported.iter().any(|other| other.cause == problem.cause);
+                let stays_down = latest >= since + RESTART_TIME;
+                let stops_logins = problem.affects == Affected::RadiusLogins;
+                if stops_logins || stays_down || is_reported || occasion == Occasion::Doctor {
+                    CheckResult::Bad(problem)
+                } else {
+                    CheckResult::Unknown(format!(
+                        "the {what} does not answer, and may be restarting"
+                    ))
+                }
+            }
+            (_, Reachability::Responds) => responding_verdict(&server.state, &what),
+        }
+    }
+
+    fn silence_problem(&self, server: &ServerState, what: &str) -> Problem {
+        let next_step = match server.evidence.last_test() {
+            Some(TestResult::Failed(advice)) => advice.as_str(),
+            Some(TestResult::Passed | TestResult::Accepted) | None => {
+                "Check the server, its list of clients and the shared secret."
+            }
+        };
+        let cause = format!("The {what} does not answer {}", self.node);
+        let problem = HealthCheck::Radius.warning(cause, next_step);
+        if server.purpose == Purpose::Authentication && self.is_active && self.lacks_login_server()
+        {
+            return problem.affecting(Affected::RadiusLogins).critical_if(true);
+        }
+        problem
+    }
+}
+
+fn responding_verdict(server: &ServerState, what: &str) -> CheckResult {
+    if server.purpose == Purpose::Authentication && server.evidence.ignores_tests() {
+        let next_step = "Have it reject unknown users, such as tandem-doctor. Until then, nothing shows whether it would answer a standby.";
+        let cause = ignores_tests_cause(&server.name);
+        return CheckResult::Bad(HealthCheck::Radius.warning(cause, next_step));
+    }
+    if server.evidence.last_test() == Some(&TestResult::Accepted) {
+        return CheckResult::Good(format!(
+            "the {what} accepts a user that does not exist; check that this is intended"
+        ));
+    }
+    CheckResult::Good(format!("the {what} answers"))
+}
+
+#[cfg(test)]
+mod tests;

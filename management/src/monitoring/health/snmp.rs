@@ -1,5 +1,6 @@
 //! The active check of the SNMP settings against this node's addresses and routes.
 
+use super::node;
 use api::types::problem::{CheckResult, HealthCheck};
 use context::NodeContext;
 use context::settings::running;
@@ -40,6 +41,9 @@ pub(super) async fn check(context: &NodeContext) -> Vec<CheckResult> {
         let Some(address) = receiver.socket() else { continue };
         all.push(match route(own, address).await {
             Ok(()) => CheckResult::Good(format!("there is a route to the trap receiver {name}")),
+            Err(_) if node::lacks_tunnel_to(context, address.ip()) => {
+                CheckResult::Unknown(node::behind_tunnel(&format!("trap receiver {name}")))
+            }
             Err(error) => CheckResult::Bad(HealthCheck::Snmp.warning(
                 format!("{node} cannot send traps to {name}"),
                 format!("Cause: {error}. Check the route to {}.", address.ip()),

@@ -1,0 +1,120 @@
+use super::*;
+use api::types::problem::ProblemSeverity;
+use model::Tick;
+use subscribers::radius::Evidence;
+
+const A: usize = 0;
+const B: usize = 1;
+
+fn at(seconds: u64) -> Tick {
+    Tick::from_ms(seconds * 1000)
+}
+
+/// An active node with two servers, which have both passed a test.
+fn site(purpose: Purpose, sight: Sight) -> Facts {
+    let mut servers = Vec::new();
+    for name in ["a", "b"] {
+        let mut evidence = Evidence::default();
+        evidence.on_test(TestResult::Passed, at(1), at(1));
+        let address = "192.0.2.10:1812".parse().unwrap();
+        let state = ServerState { name: name.to_owned(), purpose, address, evidence };
+        servers.push(Server { state, sight });
+    }
+    let node = "bng1".to_owned();
+    Facts { node, is_active: true, has_logins: true, servers, reported: Vec::new() }
+}
+
+impl Facts {
+    fn evidence(&mut self, server: usize) -> &mut Evidence {
+        &mut self.servers[server].state.evidence
+    }
+
+    fn fail_test(&mut self, server: usize, seconds: u64) {
+        let result = TestResult::Failed("Check it.".to_owned());
+        self.evidence(server).on_test(result, at(seconds), at(seconds + 6));
+    }
+
+    fn problems(&self, occasion: Occasion) -> Vec<Problem> {
+        let mut problems = Vec::new();
+        for server in &self.servers {
+            if let CheckResult::Bad(problem) = self.verdict(server, occasion) {
+                problems.push(problem);
+            }
+        }
+        problems
+    }
+
+    fn severities(&self) -> Vec<ProblemSeverity> {
+        self.problems(Occasion::Background).iter().map(|problem| problem.severity).collect()
+    }
+}
+
+#[test]
+fn servers_that_restart_in_turn_are_no_problem() {
+    for (purpose, sight) in
+        [(Purpose::Authentication, Sight::Tests), (Purpose::Accounting, Sight::Requests)]
+    {
+        let mut facts = site(purpose, sight);
+        facts.evidence(A).on_failure(at(100));
+        facts.evidence(A).on_failure(at(115));
+        // Server A is back, but no request has shown that yet.
+        facts.evidence(B).on_failure(at(118));
+        assert_eq!(facts.problems(Occasion::Background), []);
+        assert!(!facts.lacks_login_server());
+    }
+}
+
+#[test]
+fn a_server_that_stays_down_is_one_warning_until_anything_reaches_it() {
+    let mut facts = site(Purpose::Authentication, Sight::Tests);
+    facts.evidence(B).on_failure(at(100));
+    facts.fail_test(B, 110);
+    assert_eq!(facts.severities(), []);
+    facts.fail_test(B, 131);
+    assert_eq!(facts.severities(), [ProblemSeverity::Warning]);
+
+    facts.evidence(B).on_test(TestResult::Passed, at(150), at(151));
+    // The client, which has not needed the server since, still holds it for dead.
+    facts.evidence(B).on_failure(at(100));
+    assert_eq!(facts.problems(Occasion::Doctor), []);
+}
+
+#[test]
+fn what_doctor_has_found_stays_reported() {
+    let mut facts = site(Purpose::Authentication, Sight::Tests);
+    facts.fail_test(A, 100);
+    facts.reported = facts.problems(Occasion::Doctor);
+    assert_eq!(facts.severities(), [ProblemSeverity::Warning]);
+}
+
+#[test]
+fn no_server_for_logins_is_critical_at_once_on_the_active_node() {
+    let mut facts = site(Purpose::Authentication, Sight::Tests);
+    facts.evidence(A).on_failure(at(100));
+    facts.evidence(B).on_failure(at(104));
+    facts.evidence(A).on_failure(at(105));
+    assert_eq!(facts.severities(), [ProblemSeverity::Critical; 2]);
+    assert_eq!(facts.problems(Occasion::Background)[A].affects, Affected::RadiusLogins);
+
+    facts.is_active = false;
+    assert!(facts.lacks_login_server());
+    assert_eq!(facts.severities(), []);
+
+    facts.servers[B].sight = Sight::BehindTunnel;
+    assert!(!facts.lacks_login_server());
+    assert_eq!(facts.problems(Occasion::Doctor).len(), 1);
+}
+
+#[test]
+fn a_server_that_ignores_only_the_test_user_is_not_down() {
+    let mut facts = site(Purpose::Authentication, Sight::Tests);
+    facts.servers.truncate(1);
+    *facts.evidence(A) = Evidence::default();
+    facts.evidence(A).on_response(at(90));
+    for seconds in [100, 121, 142] {
+        assert_eq!(facts.severities(), []);
+        facts.fail_test(A, seconds);
+    }
+    assert!(!facts.lacks_login_server());
+    assert_eq!(facts.problems(Occasion::Background)[A].cause, ignores_tests_cause("a"));
+}
