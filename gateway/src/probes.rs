@@ -246,6 +246,8 @@ impl Probes {
             ports.iter().find(|port| port.is_core() && port.evidence() == Some(Evidence::Silent));
         context.eligibility.update_probe_results(|results| {
             results.silent_core = silent_core.map(|port| port.interface.clone());
+            results.is_core_congested =
+                ports.iter().any(|port| port.is_core() && port.is_congested());
             results.ports = ports.iter().filter_map(Port::finding).collect();
             results.active_peers.clone_from(&self.active_peers);
             results.once_confirmed = ports.iter().filter_map(Port::once_confirmed).collect();
@@ -254,9 +256,9 @@ impl Probes {
             results.lacking_vlans = lacking.map(|access| access.port).collect();
             results.has_router = ports.iter().find_map(Port::has_router);
         });
-        let unheard = self.continuation.as_ref().and_then(|own| own.problem(context, state));
-        context
-            .health
-            .report("probes", problems::of(context, state, ports).into_iter().chain(unheard));
+        problems::record(context, state, ports);
+        if let Some(continuation) = &self.continuation {
+            context.health.report("continuation", continuation.problem(context, state));
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! The faults of an access port that only its subscribers can show while another data node replies on it.
+//! Subscriber liveness: the faults of an access port that probes between the nodes cannot show.
 
 use model::Tick;
 use std::collections::BTreeMap;
@@ -8,6 +8,8 @@ use std::time::Duration;
 const VLANS_MAX: usize = 20;
 /// The subscribers of a VLAN are asked if none was heard for this long.
 const VLAN_QUIET: Duration = Duration::from_secs(1);
+/// Unanswered rounds after which the active node tells the others that it lacks the VLAN, before they blame themselves.
+const VLAN_NOTICE_ROUNDS: u32 = 3;
 /// Unanswered rounds after which the port lacks the VLAN.
 const VLAN_ROUNDS: u32 = 10;
 /// The subscribers of a whole port are asked if none was heard for this long.
@@ -17,12 +19,14 @@ const PORT_ROUNDS: u32 = 75;
 /// The subscribers of a quiet port are asked once in this many rounds.
 const ASK_EVERY: u32 = 5;
 /// The silence of fewer subscribers than this proves nothing, because they may all be switched off.
-const SUBSCRIBERS_MIN: usize = 4;
+pub(super) const SUBSCRIBERS_MIN: usize = 4;
 
 #[derive(Default)]
 pub(super) struct Liveness {
     /// Unanswered rounds in each outer VLAN in which the other nodes do not reply.
     vlans: BTreeMap<u16, u32>,
+    /// Whether a subscriber has been heard in one of these VLANs, which the other end therefore lacks.
+    hears_missing_vlan: bool,
     /// Unanswered rounds of the whole port.
     port: u32,
 }
@@ -38,12 +42,16 @@ impl Liveness {
         missing: impl Iterator<Item = (u16, Option<Tick>)>,
         now: Tick,
     ) -> Vec<u16> {
-        let quiet = missing.take(VLANS_MAX).filter(|(_, at)| is_quiet(*at, VLAN_QUIET, now));
         // A VLAN that is no longer quiet loses its count.
         let before = std::mem::take(&mut self.vlans);
-        for (vlan, _) in quiet {
-            let rounds = before.get(&vlan).copied().unwrap_or(0);
-            self.vlans.insert(vlan, rounds.saturating_add(1));
+        self.hears_missing_vlan = false;
+        for (vlan, heard_at) in missing.take(VLANS_MAX) {
+            if is_quiet(heard_at, VLAN_QUIET, now) {
+                let rounds = before.get(&vlan).copied().unwrap_or(0);
+                self.vlans.insert(vlan, rounds.saturating_add(1));
+            } else {
+                self.hears_missing_vlan = true;
+            }
         }
         self.vlans.keys().copied().collect()
     }
@@ -55,14 +63,26 @@ impl Liveness {
         heard_at: Option<Tick>,
         now: Tick,
     ) -> bool {
-        let is_doubtful = subscribers >= SUBSCRIBERS_MIN && is_quiet(heard_at, PORT_QUIET, now);
-        self.port = if is_doubtful { self.port.wrapping_add(1) } else { 0 };
+        let is_unheard = subscribers >= SUBSCRIBERS_MIN && is_quiet(heard_at, PORT_QUIET, now);
+        self.port = if is_unheard { self.port.wrapping_add(1) } else { 0 };
         self.port % ASK_EVERY == 1
     }
 
     /// Returns the outer VLANs in which neither a node nor a subscriber answers.
     pub(super) fn lacking_vlans(&self) -> impl Iterator<Item = u16> + '_ {
         self.vlans.iter().filter(|(_, rounds)| **rounds > VLAN_ROUNDS).map(|(vlan, _)| *vlan)
+    }
+
+    /// Returns whether no subscriber answers in any VLAN in which no node replies. If they answer in one,
+    /// the other node lacks that VLAN, and the subscribers of the rest may just be switched off.
+    pub(super) fn explains_missing_vlans(&self) -> bool {
+        let are_all_unanswered = self.vlans.values().all(|rounds| *rounds > VLAN_NOTICE_ROUNDS);
+        !self.vlans.is_empty() && are_all_unanswered && !self.hears_missing_vlan
+    }
+
+    /// Returns whether the port's subscribers are being asked, because they have all been quiet.
+    pub(super) fn is_port_quiet(&self) -> bool {
+        self.port > 0
     }
 
     /// Returns whether no subscriber of the port answers.
@@ -87,6 +107,9 @@ mod tests {
             );
         }
         assert_eq!(Vec::from_iter(liveness.lacking_vlans()), [100]);
+        assert!(!liveness.explains_missing_vlans(), "the other node lacks VLAN 200");
+        liveness.vlans_to_ask([(100, None)].into_iter(), Tick::from_ms(8_000));
+        assert!(liveness.explains_missing_vlans());
         liveness.vlans_to_ask(std::iter::empty(), Tick::from_ms(9_000));
         assert_eq!(liveness.lacking_vlans().count(), 0);
     }

@@ -5,7 +5,7 @@
 //! to subscribers or to the core router. The `Prober` turns replies and answers into *evidence* about the port, once in
 //! each *round*. That evidence can move a *group*, the unit of failover, to another node.
 
-use super::liveness::Liveness;
+use super::liveness::{Liveness, SUBSCRIBERS_MIN};
 use super::questions::{self, Rotation};
 use super::{possible_peers, running_peers};
 use context::eligibility::Fault;
@@ -33,6 +33,8 @@ const QUESTIONS_PER_VLAN: usize = 3;
 const ROUTER_SETTLES: Duration = Duration::from_secs(4);
 /// A longer silence interrupts its presence. It is asked every second.
 const ROUTER_GAP: Duration = Duration::from_millis(2_500);
+/// How long another node's word holds that its port is impaired. A congested node's replies are far apart.
+const PEER_IMPAIRED_FOR: Duration = Duration::from_secs(5);
 
 /// The settings of an access port.
 pub(super) struct Access {
@@ -41,13 +43,15 @@ pub(super) struct Access {
     sockets: Ports,
     rotation: Rotation,
     pub(super) liveness: Liveness,
+    /// Whether this node is active, and its subscribers' silence shows that the missing VLANs are missing at this end.
+    pub(super) is_vlan_fault_local: bool,
 }
 
 /// The core router that is asked.
 #[derive(Clone, Copy)]
 pub(super) struct Router {
     pub(super) address: Ipv4Addr,
-    /// When it last answered, or when it was first asked.
+    /// When it last answered, when it was first asked, or when congestion last explained its silence.
     silent_since: Tick,
     answered_at: Option<Tick>,
     /// Since when it has answered without a gap.
@@ -65,6 +69,14 @@ impl Router {
         }
         self.answered_at = Some(now);
         self.silent_since = now;
+    }
+
+    /// Discounts the silence so far, because congestion explains it. A router that has never answered is not excused:
+    /// the route may be wrong.
+    fn on_congestion(&mut self, now: Tick) {
+        if self.answered_at.is_some() {
+            self.silent_since = now;
+        }
     }
 
     /// Returns `true` if the router has answered for a while, `false` if it has not for a while, and `None` in between.
@@ -93,8 +105,8 @@ pub(super) struct Port {
     /// Whether its group is active on this node; for the core port, whether any is.
     pub(super) is_active: bool,
     pub(super) has_carrier: bool,
-    /// When the evidence last changed.
-    pub(super) changed_at: Tick,
+    /// Until when another node has said that its own port is impaired.
+    peer_impaired_until: Tick,
 }
 
 impl Port {
@@ -109,7 +121,7 @@ impl Port {
             mac: MacAddr::default(),
             is_active: false,
             has_carrier: true,
-            changed_at: clock::now(),
+            peer_impaired_until: Tick::ZERO,
         }
     }
 
@@ -125,6 +137,7 @@ impl Port {
             sockets: sockets.clone(),
             rotation: Rotation::new(port),
             liveness: Liveness::default(),
+            is_vlan_fault_local: false,
         };
         Self { access: Some(access), ..Self::core(&config.interface, socket) }
     }
@@ -151,6 +164,22 @@ impl Port {
         self.evidence().and(self.router)?.is_present(clock::now())
     }
 
+    /// Returns whether the port receives traffic but loses frames, or did so a few seconds ago.
+    pub(super) fn is_congested(&self) -> bool {
+        self.prober.as_ref().is_some_and(|(_, prober)| prober.is_congested())
+    }
+
+    /// Returns whether this is a standby whose lost probes another node has put down to its own port. The active node
+    /// takes nobody's word, since it can ask all subscribers itself.
+    pub(super) fn is_peer_impaired(&self) -> bool {
+        !self.is_active && clock::now() < self.peer_impaired_until
+    }
+
+    /// Returns whether another data node has ever replied.
+    pub(super) fn was_confirmed(&self) -> bool {
+        self.prober.as_ref().is_some_and(|(_, prober)| prober.was_confirmed())
+    }
+
     /// Returns the other node's port to which this port is connected, if that has another number. Only a standby counts
     /// as miswired, because the active node's subscribers define which port is right.
     pub(super) fn miswired_to(&self) -> Option<Endpoint> {
@@ -171,9 +200,8 @@ impl Port {
 
     /// Returns an access port's number if another data node has ever replied on it.
     pub(super) fn once_confirmed(&self) -> Option<PortId> {
-        let (_, prober) = self.prober.as_ref()?;
         let access = self.access.as_ref()?;
-        prober.was_confirmed().then_some(access.port)
+        self.was_confirmed().then_some(access.port)
     }
 
     /// Starts or stops probing, as the cluster and the interface now are. Without `is_probing`, no other data node
@@ -201,7 +229,6 @@ impl Port {
             self.is_probing = is_probing;
             let config = Config { endpoint, key, nonce: rand::random() };
             self.prober = Some((endpoint, Prober::new(config, clock::now())));
-            self.changed_at = clock::now();
         }
 
         self.mac = mac;
@@ -232,6 +259,8 @@ impl Port {
         own: impl Fn(NodeId) -> Standing,
         counters: &EventCounters,
     ) -> Vec<(NodeId, Standing)> {
+        let lacks_vlans = self.access.as_ref().is_some_and(|access| access.is_vlan_fault_local);
+        let is_port_impaired = lacks_vlans || self.is_congested();
         let mut replies = Vec::new();
         let mut buf = [0; BUFFER_BYTES];
         for _ in 0..FRAMES_MAX {
@@ -264,9 +293,15 @@ impl Port {
                 }
                 continue;
             }
-            match prober.on_frame(&frame, self.mac, &own, now) {
+            let towards = |node| Standing { is_port_impaired, ..own(node) };
+            match prober.on_frame(&frame, self.mac, towards, now) {
                 Ok(Received::Request(reply)) => self.socket.send(&reply),
-                Ok(Received::Reply(node, standing)) => replies.push((node, standing)),
+                Ok(Received::Reply(node, standing)) => {
+                    if standing.is_port_impaired {
+                        self.peer_impaired_until = now + PEER_IMPAIRED_FOR;
+                    }
+                    replies.push((node, standing));
+                }
                 // A probe of this node itself says nothing about another node.
                 Ok(Received::Own) => {}
                 Err(error) => counters.add("access_drop", error.label()),
@@ -296,8 +331,11 @@ impl Port {
 
     /// Judges the port, and sends the next probes and questions.
     pub(super) fn round(&mut self, context: &NodeContext, state: &State, standing: Standing) {
-        // There is no evidence while the port sends no probes.
-        let Some(before) = self.evidence() else { return };
+        // A node that is alone only watches its core port for congestion, which the check of the routes must know of.
+        if !self.is_probing && !self.is_core() {
+            return;
+        }
+        let before = self.evidence();
         let peer_count = possible_peers(state, context.me);
         let mut round = Round { mac: self.mac, standing, peers: peer_count, ..Round::default() };
         // `prepare` leaves an access port without a group no prober, so `None` means the core port here.
@@ -333,18 +371,25 @@ impl Port {
             }
         }
 
-        let after = prober.evidence();
-        let interface = &self.interface;
-        // Problems are reported some time after `changed_at`. That time starts only when the carrier is back.
-        if after != before || !self.has_carrier {
-            self.changed_at = clock::now();
+        // If the queue is upstream of both nodes, a standby loses the router's answers without seeing any traffic.
+        let is_silence_explained = prober.is_silence_explained() || self.is_peer_impaired();
+        if is_silence_explained && let Some(router) = &mut self.router {
+            router.on_congestion(clock::now());
         }
-        if after == Evidence::Silent && before != after {
+        self.log_change(before);
+    }
+
+    /// Logs that the port has become silent, or has recovered.
+    fn log_change(&self, before: Option<Evidence>) {
+        let interface = &self.interface;
+        let was_silent = before == Some(Evidence::Silent);
+        let is_silent = self.evidence() == Some(Evidence::Silent);
+        if is_silent && !was_silent {
             warn!(
                 event = "TANDEM-PORT-SILENT",
                 interface, "the link is up, but nothing answers on it"
             );
-        } else if before == Evidence::Silent && before != after && self.has_carrier {
+        } else if was_silent && !is_silent && self.has_carrier {
             // Losing the carrier also ends `Silent`, but is no recovery.
             info!(event = "TANDEM-PORT-ANSWERS", interface, "the port carries frames again");
         }
@@ -358,6 +403,8 @@ impl Port {
         group: &Group,
         round: &mut Round,
     ) -> Vec<Vec<u8>> {
+        // Probes that are lost for a known reason say nothing about this port's VLANs.
+        let judges_vlans = !self.is_congested() && !self.is_peer_impaired();
         let (Some(access), Some((_, prober))) = (&mut self.access, &self.prober) else {
             return Vec::new();
         };
@@ -390,6 +437,9 @@ impl Port {
         // When the kernel last heard a subscriber in an outer VLAN, or with `None` anywhere on the port.
         let heard_at = |outer| context.dataplane.as_ref()?.heard_at(port, outer);
         round.heard_at = heard_at(None);
+        if let Some(dataplane) = &context.dataplane {
+            round.arrivals = dataplane.take_access_arrivals(port);
+        }
 
         // A standby must not send from the group's virtual MAC address, or the switches would send it the group's
         // traffic. `None` selects that address.
@@ -407,19 +457,31 @@ impl Port {
 
         // If no node replies in a VLAN, either end may lack it. An answer from a subscriber shows that this end has it.
         // `vlans_to_ask` also counts the rounds without one, for the health check.
-        let missing = prober.missing_vlans().map(|vlan| (vlan, heard_at(Some(vlan))));
+        let missing: Vec<u16> =
+            if judges_vlans { prober.missing_vlans().collect() } else { Vec::new() };
+        let missing = missing.into_iter().map(|vlan| (vlan, heard_at(Some(vlan))));
+        let mut has_asked = false;
         for vlan in access.liveness.vlans_to_ask(missing, clock::now()) {
             let sessions = questions::in_vlan(state, group.id, port, vlan).take(QUESTIONS_PER_VLAN);
             for frame in sessions.filter_map(|session| ask(&session)) {
                 self.socket.send(&frame);
+                has_asked = true;
             }
         }
+        // A standby cannot ask PPPoE subscribers, so it relies on the active node to say which end is at fault.
+        access.is_vlan_fault_local =
+            self.is_active && has_asked && access.liveness.explains_missing_vlans();
 
-        // The nodes may hear each other although the access network behind their switch has failed. So the active node
-        // asks its subscribers if they have all been quiet. `asks_port` counts such rounds, and a count of 0
-        // subscribers resets it.
-        let is_confirmed = self.is_active && prober.evidence() == Evidence::Confirmed;
-        let subscribers = if is_confirmed { questions.len() } else { 0 };
+        // Probes do not show a failure of the access network behind the nodes' switch. So the active node asks its
+        // subscribers if they have all been quiet. `asks_port` counts such rounds, and a count of 0 subscribers resets it.
+        let subscribers = if !self.is_active || prober.is_busy() {
+            0
+        } else if access.liveness.is_port_quiet() {
+            // The last round of a rotation has fewer questions, which must not reset the count.
+            questions::count_sessions(state, group.id, port, SUBSCRIBERS_MIN)
+        } else {
+            questions.len()
+        };
         if access.liveness.asks_port(subscribers, round.heard_at, clock::now()) {
             for frame in &questions {
                 self.socket.send(frame);
@@ -441,8 +503,16 @@ impl Port {
         };
         round.vlans = vec![Vlans::NONE];
         round.heard_at = self.router.and_then(|router| router.answered_at);
-        round.expects_answer = hop.is_some();
+        if let Some(dataplane) = &context.dataplane {
+            round.arrivals = dataplane.take_core_arrivals();
+        }
         let Some(hop) = hop else { return Vec::new() };
+        // A node that is alone has nothing to learn from the router while its port is idle.
+        let is_busy = self.prober.as_ref().is_some_and(|(_, prober)| prober.is_busy());
+        if !self.is_probing && !is_busy {
+            return Vec::new();
+        }
+        round.expects_answer = true;
         vec![questions::to_router(self.mac, hop)]
     }
 }
@@ -469,5 +539,18 @@ mod tests {
         }
         seen.dedup();
         assert_eq!(seen, [None, Some(true), None, Some(false), None, Some(true)]);
+    }
+
+    #[test]
+    fn congestion_excuses_only_a_router_that_has_answered_before() {
+        let mut known = Router::new(Ipv4Addr::LOCALHOST, Tick::ZERO);
+        let mut wrong = known;
+        known.on_answer(Tick::from_ms(1_000));
+        let now = Tick::from_ms(20_000);
+        known.on_congestion(now);
+        wrong.on_congestion(now);
+        assert_eq!(known.is_present(now), None);
+        assert_eq!(wrong.is_present(now), Some(false));
+        assert_eq!(known.is_present(now + ROUTER_SETTLES), Some(false));
     }
 }

@@ -29,6 +29,11 @@ pub(super) fn in_vlan(
     from.take_while(move |session| session.attachment.vlans.outer == outer)
 }
 
+/// Counts a group's sessions on a port. It stops at `limit`, because the lease thread must not walk through them all.
+pub(super) fn count_sessions(state: &State, group: GroupId, port: PortId, limit: usize) -> usize {
+    state.sessions_from(group, first_in(port, 0)).take(limit).count()
+}
+
 /// Goes through a port's outer VLANs and sessions, a few in each round.
 pub(super) struct Rotation {
     outer: u16,

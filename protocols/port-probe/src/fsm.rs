@@ -8,11 +8,13 @@
 //! same number on every node. The *core port* faces the core router.
 //!
 //! When replies stop, either end may be at fault, and a subscriber may be able to disturb the probes. The driver then
-//! queries the *hosts* behind the port: subscribers, or the core router. Only their silence makes a port silent.
+//! queries the *hosts* behind the port: subscribers, or the core router. Only their silence makes a port silent,
+//! and only if congestion does not explain it.
 //!
 //! A [`Standing`] is a node's takeover state. Probes carry it for the driver, and the prober does not interpret it.
 
-use crate::config::Config;
+use crate::config::{Config, ROUND};
+use crate::congestion::Congestion;
 use crate::error::WireError;
 use crate::wire::{ETHERTYPE, Endpoint, Kind, Probe, Standing};
 use ether::Frame;
@@ -72,6 +74,8 @@ pub struct Round {
     pub heard_at: Option<Tick>,
     /// Whether the hosts that the driver asks must answer.
     pub expects_answer: bool,
+    /// The packets of subscribers' traffic that have arrived since the last round.
+    pub arrivals: u32,
 }
 
 /// The output of a round.
@@ -114,6 +118,13 @@ impl Peer {
     fn is_answering(&self) -> bool {
         self.misses < MISSES_MAX
     }
+
+    /// Returns whether a reply of this age shows that the probes of a whole round were lost. A peer that has only
+    /// stalled replies to the oldest request first.
+    fn has_skipped_round(&self, age: Duration) -> bool {
+        // The current round is counted as missed in advance.
+        age < ROUND * self.misses.saturating_sub(1)
+    }
 }
 
 /// The prober of one port.
@@ -138,6 +149,7 @@ pub struct Prober {
     s_tag: Option<bool>,
     /// Unanswered requests in a row, by outer VLAN.
     vlan_misses: BTreeMap<u16, u8>,
+    congestion: Congestion,
 }
 
 impl Prober {
@@ -157,6 +169,7 @@ impl Prober {
             other_port: None,
             s_tag: None,
             vlan_misses: BTreeMap::new(),
+            congestion: Congestion::default(),
         }
     }
 
@@ -164,6 +177,24 @@ impl Prober {
     #[must_use]
     pub fn evidence(&self) -> Evidence {
         self.evidence
+    }
+
+    /// Returns whether the port receives traffic but loses frames, or did so a few seconds ago.
+    #[must_use]
+    pub fn is_congested(&self) -> bool {
+        self.congestion.is_congested()
+    }
+
+    /// Returns whether the port is congested right now, so that missing answers prove nothing.
+    #[must_use]
+    pub fn is_silence_explained(&self) -> bool {
+        self.congestion.explains_silence()
+    }
+
+    /// Returns whether traffic has arrived in the last round.
+    #[must_use]
+    pub fn is_busy(&self) -> bool {
+        self.congestion.is_busy()
     }
 
     /// Returns whether `node` has ever replied.
@@ -222,6 +253,7 @@ impl Prober {
         }
         // The reply returns the request's token, on the VLANs that the request came by, so it proves both directions.
         if probe.kind == Kind::Request {
+            self.congestion.on_request();
             let standing = standing(probe.from.node);
             let reply = Probe { kind: Kind::Reply, from: self.config.endpoint, standing, ..probe };
             return Ok(Received::Request(self.frame(&reply, mac, path)));
@@ -229,7 +261,8 @@ impl Prober {
 
         // A token is this process's nonce plus the request's send time, so a replayed reply shows its age. An old reply
         // would confirm a path that may have failed since.
-        if Duration::from_nanos(self.token(now).wrapping_sub(probe.token)) > REPLY_AGE_MAX {
+        let age = Duration::from_nanos(self.token(now).wrapping_sub(probe.token));
+        if age > REPLY_AGE_MAX {
             return Err(WireError::Stale);
         }
 
@@ -238,7 +271,11 @@ impl Prober {
             self.other_port = Some((probe.from, self.rounds));
         } else if self.peers.len() < PEERS_MAX || self.peers.contains_key(&probe.from.node) {
             // The next requests to the peer take this path, which is known to work.
-            self.peers.insert(probe.from.node, Peer { path, misses: 0 });
+            let before = self.peers.insert(probe.from.node, Peer { path, misses: 0 });
+            // A lost probe may be the peer's fault. The core port has a better measure in the router's answers.
+            if !self.is_core() && before.is_some_and(|peer| peer.has_skipped_round(age)) {
+                self.congestion.on_loss();
+            }
             self.vlan_misses.remove(&path.vlans.outer);
             // Only a QinQ reply shows the outer TPID. If the switch passes both TPIDs, the S-tag wins, because the
             // data plane sends an S-tag to subscribers too.
@@ -260,6 +297,7 @@ impl Prober {
         self.evidence = Evidence::Unverified;
         self.was_heard = false;
         self.age = 0;
+        self.congestion = Congestion::default();
         for peer in self.peers.values_mut() {
             peer.misses = MISSES_MAX;
         }
@@ -281,7 +319,7 @@ impl Prober {
         frames
     }
 
-    /// Evaluates the last round and starts the next. Call it every [`crate::ROUND`], after reading all frames.
+    /// Evaluates the last round and starts the next. Call it every [`ROUND`], after reading all frames.
     pub fn round(&mut self, round: &Round, now: Tick) -> Actions {
         self.rounds = self.rounds.wrapping_add(1);
 
@@ -298,6 +336,12 @@ impl Prober {
         let is_heard = round.heard_at > Some(self.heard_until);
         self.update_evidence(is_answered, is_heard);
         self.heard_until = now;
+        // Subscribers need not answer once the peers reply again, but the core router must.
+        let needs_answer = round.expects_answer && (self.is_core() || !is_answered);
+        if is_heard || !needs_answer {
+            self.congestion.on_answer();
+        }
+        self.congestion.round(round.arrivals, self.was_confirmed);
         // The new round counts as missed until a reply arrives.
         for peer in self.peers.values_mut() {
             peer.misses = peer.misses.saturating_add(1);
@@ -329,7 +373,7 @@ impl Prober {
         }
 
         // Decide whether the driver queries the hosts behind the port.
-        let asks = match self.evidence {
+        let is_due = match self.evidence {
             // The core router is queried regularly: replies from peers do not show that the router is reachable.
             Evidence::Confirmed | Evidence::Heard if self.is_core() => is_slow_turn,
             Evidence::Confirmed => false,
@@ -342,9 +386,16 @@ impl Prober {
             // Queries go on, so that the port's recovery is noticed.
             Evidence::Silent => is_slow_turn,
         };
+        let asks = is_due || (needs_answer && self.congestion.needs_queries());
+        if asks && needs_answer {
+            self.congestion.on_query();
+        }
         // This too counts in advance. An answer changes the evidence to `Heard`, which resets the count.
-        self.unanswered_queries =
-            if self.may_be_silent(round) { self.unanswered_queries + 1 } else { 0 };
+        if self.may_be_silent(round) && !self.congestion.explains_silence() {
+            self.unanswered_queries += 1;
+        } else {
+            self.unanswered_queries = 0;
+        }
         Actions { frames, asks }
     }
 

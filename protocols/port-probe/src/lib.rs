@@ -6,6 +6,7 @@
 //! the probes.
 
 mod config;
+mod congestion;
 mod error;
 mod fsm;
 mod wire;

@@ -30,6 +30,7 @@ pub struct Endpoint {
 
 /// A node's takeover state. It prevents a split brain while the cluster paths are down.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent flags on the wire")]
 pub struct Standing {
     /// The node's lease time if the node announces itself before every takeover, otherwise 0.
     pub lease_ms: u32,
@@ -39,6 +40,9 @@ pub struct Standing {
     pub is_requester_removed: bool,
     /// Whether the node is the active node of a group.
     pub is_active: bool,
+    /// In a reply: the node's own port is congested or lacks a VLAN, so lost probes are not the requester's fault.
+    /// Release 0.4.0 neither sets nor reads it.
+    pub is_port_impaired: bool,
 }
 
 impl Standing {
@@ -100,7 +104,8 @@ impl Probe {
         out.push(
             u8::from(self.standing.may_take_over)
                 | u8::from(self.standing.is_requester_removed) << 1
-                | u8::from(self.standing.is_active) << 2,
+                | u8::from(self.standing.is_active) << 2
+                | u8::from(self.standing.is_port_impaired) << 3,
         );
         let hmac = keyed(key, source, &out).finalize().into_bytes();
         out.extend(&hmac[..HMAC_OCTETS]);
@@ -129,6 +134,7 @@ impl Probe {
             may_take_over: flags & 1 != 0,
             is_requester_removed: flags & 2 != 0,
             is_active: flags & 4 != 0,
+            is_port_impaired: flags & 8 != 0,
         };
         let hmac: [u8; HMAC_OCTETS] = take(rest)?;
         let expected = keyed(key, source, &payload[..FIELDS_OCTETS]);

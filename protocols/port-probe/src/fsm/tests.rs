@@ -1,5 +1,5 @@
 use super::*;
-use crate::config::ROUND;
+use crate::congestion::UNANSWERED_MAX;
 use Evidence::{Confirmed, Heard, Lost, Silent, Unverified};
 use model::{GroupId, PortId};
 
@@ -29,6 +29,12 @@ struct Site {
     broadcasts: usize,
     /// The nodes that must reply to the active one.
     required: Vec<NodeId>,
+    /// The traffic that arrives at the active node in each round.
+    arrivals: u32,
+    /// The share of the frames to the active node that a full queue drops.
+    loss_percent: u64,
+    /// The state of the generator that picks these frames.
+    seed: u64,
 }
 
 impl Site {
@@ -42,13 +48,31 @@ impl Site {
             heard_at: [None; 2],
             broadcasts: 0,
             required: Vec::new(),
+            arrivals: 0,
+            loss_percent: 0,
+            seed: 0,
         }
+    }
+
+    /// Returns a site whose nodes hear each other, and whose active node receives traffic.
+    fn busy(port: u16) -> Self {
+        let mut site = Self { arrivals: 60, ..Self::new([port; 2]) };
+        assert_eq!(site.run(2_000), [Confirmed; 2]);
+        site
+    }
+
+    /// Returns whether the queue towards a node drops the next frame.
+    fn drops(&mut self, to: usize) -> bool {
+        // Knuth's linear congruential generator.
+        self.seed = self.seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        to == 0 && (self.seed >> 33) % 100 < self.loss_percent
     }
 
     fn deliver(&mut self, to: usize, bytes: &[u8]) {
         let frame = Frame::parse(bytes).unwrap();
         self.broadcasts += usize::from(frame.dst == MacAddr::BROADCAST);
         if (self.passes)(&frame)
+            && !self.drops(to)
             && let Received::Request(reply) = self.probers[to]
                 .on_frame(&frame, mac(to), |_| Standing::default(), self.now)
                 .unwrap()
@@ -69,11 +93,12 @@ impl Site {
                     vlans: self.vlans.clone(),
                     heard_at: self.heard_at[node],
                     expects_answer: node == 0 || self.probers[node].is_core(),
+                    arrivals: if node == 0 { self.arrivals } else { 0 },
                     ..Round::default()
                 };
                 let actions = self.probers[node].round(&round, self.now);
                 actions.frames.iter().for_each(|frame| self.deliver(1 - node, frame));
-                if actions.asks && self.is_answered[node] {
+                if actions.asks && self.is_answered[node] && !self.drops(node) {
                     self.heard_at[node] = Some(self.now + Duration::from_millis(1));
                 }
             }
@@ -241,4 +266,78 @@ fn a_reply_does_not_confirm_the_port_while_a_required_node_is_missing() {
     assert_eq!(site.run(1_400), [Silent, Confirmed], "the two are cut off together");
     site.is_answered = [true; 2];
     assert_eq!(site.run(1_400), [Heard, Confirmed], "the third node is");
+}
+
+#[test]
+fn a_full_port_is_congested_and_never_silent() {
+    for port in [0, 1] {
+        for loss_percent in [50, 75, 95] {
+            for seed in 0..5 {
+                let what = format!("port {port}, {loss_percent} % loss, seed {seed}");
+                let mut site = Site { loss_percent, seed, ..Site::busy(port) };
+                let mut congested_rounds = 0;
+                for _ in 0..300 {
+                    assert!(!site.run(200).contains(&Silent), "{what}");
+                    congested_rounds += u32::from(site.probers[0].is_congested());
+                }
+                assert!(congested_rounds > 200, "{what}: {congested_rounds}");
+                assert!(!site.probers[1].is_congested(), "{what}");
+
+                site.loss_percent = 0;
+                assert_eq!(site.run(10_000), [Confirmed; 2], "{what}");
+                assert!(!site.probers[0].is_congested(), "{what}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_busy_port_that_cannot_send_is_silent_without_delay() {
+    for port in [0, 1] {
+        let mut site = Site::busy(port);
+        site.passes = |frame| frame.src != mac(0);
+        site.is_answered[0] = false;
+        assert_eq!(site.run(1_400)[0], Silent, "port {port}");
+        assert!(!site.probers[0].is_congested(), "port {port}");
+    }
+}
+
+#[test]
+fn a_full_port_that_dies_is_silent_without_delay() {
+    for port in [0, 1] {
+        let mut site = Site { loss_percent: 75, ..Site::busy(port) };
+        site.run(20_000);
+        assert!(site.probers[0].is_congested(), "port {port}");
+        site.loss_percent = 100;
+        site.arrivals = 0;
+        assert_eq!(site.run(2_200)[0], Silent, "port {port}");
+    }
+}
+
+#[test]
+fn traffic_does_not_excuse_a_port_on_which_nothing_ever_answers() {
+    let mut site = Site { loss_percent: 100, ..Site::busy(0) };
+    assert_eq!(site.run(200 * u64::from(UNANSWERED_MAX))[0], Lost);
+    assert_eq!(site.run(2_000)[0], Silent);
+    assert!(!site.probers[0].is_congested());
+}
+
+#[test]
+fn the_restart_of_a_peer_is_no_congestion() {
+    let mut site = Site::busy(1);
+    let phases: [fn(&Frame<'_>) -> bool; 2] = [|_| false, |_| true];
+    for passes in phases {
+        site.passes = passes;
+        for _ in 0..25 {
+            site.run(200);
+            assert!(!site.probers[0].is_congested());
+        }
+    }
+}
+
+#[test]
+fn a_reply_tells_that_the_port_is_impaired() {
+    let standing = Standing { is_port_impaired: true, ..Standing::default() };
+    let probe = prober(0, 1).request(standing, START);
+    assert_eq!(Probe::parse(&probe.emit(&KEY, mac(0)), &KEY, mac(0)), Ok(probe));
 }
