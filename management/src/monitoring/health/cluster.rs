@@ -1,6 +1,6 @@
 //! The checks of the members and groups.
 
-use api::types::problem::{HealthCheck, Problem};
+use api::types::problem::{Affected, HealthCheck, Problem};
 use api::types::{ClusterStatus, GroupNodeStatus, GroupStatus, NodeStatus};
 use model::{Fence, NodeRole};
 use std::collections::BTreeSet;
@@ -65,6 +65,10 @@ fn reasons<'a>(nodes: impl Iterator<Item = &'a GroupNodeStatus>) -> String {
     nodes.filter_map(reason).collect::<Vec<_>>().join(" ")
 }
 
+fn subscribers_of(group: &GroupStatus) -> Affected {
+    Affected::Group { group: group.name.clone() }
+}
+
 /// Reports a group whose active node, if it has one, is not known to forward.
 fn outage(status: &ClusterStatus, group: &GroupStatus) -> Option<Problem> {
     if group.fence == Some(Fence::Open) {
@@ -87,7 +91,12 @@ fn outage(status: &ClusterStatus, group: &GroupStatus) -> Option<Problem> {
         ),
         Some(_) | None => format!("Outage in {}: no node is forwarding", group.name),
     };
-    Some(HealthCheck::Forwarding.warning(cause, next_step.trim_end()).critical_if(true))
+    Some(
+        HealthCheck::Forwarding
+            .warning(cause, next_step.trim_end())
+            .critical_if(true)
+            .affecting(subscribers_of(group)),
+    )
 }
 
 /// Reports a group that forwards on a hold or without a quorum.
@@ -101,7 +110,10 @@ fn hold(group: &GroupStatus) -> Option<Problem> {
         Some(since) => {
             let since = api::types::timestamp(model::UnixMs(since.saturating_mul(1000)));
             let cause = format!("Forwarding for {} without a quorum since {since}", group.name);
-            HealthCheck::Forwarding.warning(cause, next_step).critical_if(true)
+            HealthCheck::Forwarding
+                .warning(cause, next_step)
+                .critical_if(true)
+                .affecting(subscribers_of(group))
         }
         None => {
             HealthCheck::Quorum.warning(format!("The group {} is on hold", group.name), next_step)
@@ -109,7 +121,8 @@ fn hold(group: &GroupStatus) -> Option<Problem> {
     })
 }
 
-/// Reports a forwarding group that no other node could take over.
+/// Reports a forwarding group for which a planned failover would be refused. If its active node fails, a standby that
+/// serves only part of the group still takes over.
 fn no_standby(group: &GroupStatus) -> Option<Problem> {
     // A cluster with one data node has no standby by design.
     if group.fence != Some(Fence::Open) || group.nodes.len() <= 1 {
@@ -120,20 +133,27 @@ fn no_standby(group: &GroupStatus) -> Option<Problem> {
     if standbys.iter().any(|node| node.eligible) {
         return None;
     }
+    // `shortfalls` already says of such a standby what it lacks, and what to do.
+    if standbys.iter().all(|node| node.shortfall.is_some()) {
+        return None;
+    }
     let cause = format!("No eligible standby for {}", group.name);
     Some(HealthCheck::Redundancy.warning(cause, reasons(standbys.into_iter())))
 }
 
-/// Reports the nodes that reach only part of the group, and an active node that is not eligible.
+/// Reports the nodes that reach only part of the group.
 fn shortfalls(group: &GroupStatus) -> impl Iterator<Item = Problem> + '_ {
     group.nodes.iter().filter_map(|node| {
         let is_active = node.fence == Some(Fence::Open);
         let shortfall = node.shortfall.as_ref()?;
         let cause = format!("{} cannot serve all of {}: {shortfall}", node.name, group.name);
         let next_step = "Check the cable and the switch, and that every data node has the same [[dataplane.access]] ports.";
+        let problem = HealthCheck::Ports.warning(cause, next_step);
         // A port without subscribers may just not be cabled yet.
-        let is_critical = is_active && node.unserved_sessions;
-        Some(HealthCheck::Ports.warning(cause, next_step).critical_if(is_critical))
+        if is_active && node.unserved_sessions {
+            return Some(problem.critical_if(true).affecting(subscribers_of(group)));
+        }
+        Some(problem)
     })
 }
 
@@ -238,6 +258,23 @@ mod tests {
             ],
             &["warning: No eligible standby for g. n2: no carrier."],
         );
+        check(
+            &[
+                ("/groups/0/nodes/1/eligible", json!(false)),
+                ("/groups/0/nodes/1/reason", json!("its access port 2 does not work")),
+                ("/groups/0/nodes/1/shortfall", json!("no carrier on interface eth2")),
+            ],
+            &["warning: n2 cannot serve all of g: no carrier on interface eth2."],
+        );
+    }
+
+    #[test]
+    fn an_outage_affects_only_its_group() {
+        let mut status = healthy();
+        status["groups"][0]["fence"] = json!("shut");
+        let all = problems(&serde_json::from_value(status).unwrap(), false);
+        assert_eq!(all.len(), 1);
+        assert_eq!(all[0].affects, Affected::Group { group: "g".to_owned() });
     }
 
     #[test]
