@@ -1,6 +1,6 @@
 //! Port faults that must cause a failover, and disturbances that must not.
 
-use super::{NOTICED_WITHIN, Roles, epoch, healthy, roles};
+use super::{NOTICED_WITHIN, Roles, causes, epoch, healthy, roles};
 use crate::access::checks::Checks;
 use crate::lab::cluster::{GROUP, eventually, pause};
 use crate::lab::faults::Fault;
@@ -9,7 +9,9 @@ use crate::lab::netns::{self, ip_batch};
 use crate::scenario::Lab;
 use anyhow::{Context as _, Result, ensure};
 use api::types::FailoverRequest;
+use api::types::problem::Problem;
 use dataplane::{PacketSocket, boottime_now};
+use std::net::UdpSocket;
 use std::time::Duration;
 
 /// How long a disturbance lasts: three times what a silent port needs to move a group.
@@ -18,6 +20,9 @@ const PROBE_ETHERTYPE: [u8; 2] = [0x88, 0xb5];
 /// Frames in each burst of the flood, and the pause between two: 10,000 a second.
 const BURST: usize = 100;
 const BURST_PAUSE: Duration = Duration::from_millis(10);
+/// A free address of the lab's DHCP pool, and the pause between two pairs of packets to it: about 10 Mbit/s.
+const FLOODED: &str = "100.65.200.200:9";
+const FLOOD_PAUSE: Duration = Duration::from_millis(1);
 
 pub(super) async fn run(lab: &mut Lab, checks: &mut Checks) {
     checks.note("probes", "a silent access port moves the group", silent_port(lab).await);
@@ -75,14 +80,66 @@ async fn leaves_core(lab: &Lab, rule: &str) -> Result<String> {
     with_rule(lab, &format!("core-{active}"), rule, moved).await
 }
 
-/// Checks that the active node is named when its port drops a VLAN, and that the group can then be moved.
+/// Waits for a problem whose cause starts with these words.
+async fn problem_starting(lab: &Lab, words: &str) -> Result<Problem> {
+    eventually("the Overview names the cause", NOTICED_WITHIN, || async {
+        let all = lab.cluster.status().await?.problems;
+        let found = all.iter().find(|problem| problem.cause.starts_with(words));
+        found.cloned().with_context(|| format!("it says: {}", causes(&all)))
+    })
+    .await
+}
+
+/// Checks that a flood that fills the active node's core port is reported as such, and moves nothing.
+pub(super) async fn full_core_port(lab: &Lab) -> Result<String> {
+    let Roles { active, .. } = roles(lab).await?;
+    let before = epoch(lab).await?;
+    let router = netns::within("tdm-core", || Ok(UdpSocket::bind("0.0.0.0:0")?))?;
+    let port = format!("dev core-{active} root");
+    switch_tc(&format!("qdisc add {port} handle 1: tbf rate 3mbit burst 4kb limit 24kb"))?;
+    // A queue that counts packets drops small frames as often as large ones.
+    switch_tc(&format!("qdisc add dev core-{active} parent 1:1 pfifo limit 20"))?;
+    let flood = async {
+        loop {
+            for _ in 0..2 {
+                // A packet that the router cannot send is one more that is lost.
+                let _ = router.send_to(&[0; 1200], FLOODED);
+            }
+            pause(FLOOD_PAUSE).await;
+        }
+    };
+    let reported = async {
+        problem_starting(lab, &format!("On {active}, its core interface core is full")).await?;
+        let all = lab.cluster.status().await?.problems;
+        ensure!(all.len() == 1, "{}", causes(&all));
+        Ok(())
+    };
+    let reported: Result<()> = tokio::select! {
+        () = flood => Ok(()),
+        reported = reported => reported,
+    };
+    switch_tc(&format!("qdisc del {port}"))?;
+    reported?;
+    let moves = epoch(lab).await? - before;
+    ensure!(moves == 0, "{moves} moves");
+    healthy(lab).await
+}
+
+fn switch_tc(command: &str) -> Result<()> {
+    let mut args = vec!["-n", "tdm-sw"];
+    args.extend(command.split(' '));
+    netns::run("tc", &args).map(drop)
+}
+
+/// Checks that only the active node is named when its port drops a VLAN, and that the group can then be moved.
 async fn lost_vlan(lab: &Lab) -> Result<String> {
     let Roles { active, standby } = roles(lab).await?;
     let moved = async {
-        let cause = format!("{active} lacks VLANs");
-        let is_named =
-            |s: &api::types::ClusterStatus| s.problems.iter().any(|p| p.cause.starts_with(&cause));
-        lab.cluster.wait("the active node is named", NOTICED_WITHIN, is_named).await?;
+        let problem = problem_starting(lab, &format!("{active} lacks VLANs")).await?;
+        let command = format!("`bngctl group failover {GROUP}`");
+        ensure!(problem.next_step.contains(&command), "the next step is: {}", problem.next_step);
+        let all = lab.cluster.status().await?.problems;
+        ensure!(all.len() == 1, "the standby is blamed too: {}", causes(&all));
         let request = FailoverRequest { to: Some(standby.to_string()), force: false };
         lab.cluster.client(active).with_timeout(NOTICED_WITHIN).failover(GROUP, &request).await?;
         Ok(())
