@@ -68,6 +68,14 @@ fn hint(e: &ClientError) -> &'static str {
     {
         return "\nhint: pass the cluster's CA certificate with --ca FILE, or its fingerprint with --fingerprint SHA256; `bngctl login` remembers it";
     }
+    // A node closes the connection of a host that is not allowed, before it sends anything.
+    if let ClientError::Unreachable { tried } = e
+        && tried
+            .iter()
+            .any(|(_, cause)| cause.contains("reset by peer") || cause.contains("handshake eof"))
+    {
+        return "\nhint: the node closed the connection. Check on a node that api.allowed lists this host's address";
+    }
     match e.code() {
         Some("unauthorized") => "\nhint: log in with `bngctl login`, or pass --token",
         Some("forbidden") => {

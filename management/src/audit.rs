@@ -82,6 +82,11 @@ impl Actor {
         self.permissions
     }
 
+    /// Address of the client; `None` for the cluster's own writes.
+    pub(super) fn address(&self) -> Option<IpAddr> {
+        self.address
+    }
+
     /// Returns the `If-Match` condition.
     pub(super) fn if_match(&self) -> IfMatch {
         self.if_match

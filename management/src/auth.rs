@@ -1,5 +1,6 @@
 //! Operators: their identity, passwords, connections, single sign-on and login by RADIUS.
 
+pub mod allowlist;
 pub mod caller;
 pub mod connections;
 pub mod external;

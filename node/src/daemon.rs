@@ -26,6 +26,7 @@ use futures::future::BoxFuture;
 use gateway::member::{
     DataplanePolicy, DataplaneStartup, Member, MemberError, OpenedDataplane, store_config,
 };
+use management::auth::allowlist;
 use management::auth::connections::{self, Connections};
 use management::monitoring::live::{self, Live};
 use management::monitoring::telemetry;
@@ -179,12 +180,16 @@ impl Daemon {
         let tls = api_tls(&config)?;
         let is_member = dir.join("identity").exists();
         let phase = Phase::new(is_member);
+        let connections = Connections::default();
+        if is_member {
+            connections.set_allowlist(allowlist::saved(dir));
+        }
         let process = Process {
             config,
             member: SetOnce::new(),
             bootstrap,
             api_secret: api_secret()?,
-            connections: Connections::default(),
+            connections,
             phase,
             started: clock::now(),
             live: Live::default(),
@@ -212,6 +217,11 @@ impl Daemon {
             .layer(from_fn_with_state(node, telemetry::traced))
     }
 
+    /// Adds the middleware that enforces `api.allowed`. It must be the outermost of a listener.
+    fn guarded(&self, router: Router) -> Router {
+        router.layer(from_fn_with_state(self.connections.clone(), allowlist::guard))
+    }
+
     /// Serves until a signal or a fatal error.
     ///
     /// # Errors
@@ -223,7 +233,8 @@ impl Daemon {
         // The API listens before the membership resumes, so that it can report the progress of the startup.
         let api = self.api();
         let Routers { own, aifw } = server::http::routers(api.clone());
-        let router = console::over(own.clone(), self.instrumented(own))
+        let router = self
+            .guarded(console::over(own.clone(), self.instrumented(own)))
             .into_make_service_with_connect_info::<std::net::SocketAddr>();
         let handle = axum_server::Handle::new();
         let listener = connections::server(addr, self.tls.config(), self.connections.clone());
@@ -245,7 +256,8 @@ impl Daemon {
 
         let reload = tokio::spawn(supervisor::vital(self.tls.clone().follow_files()));
         let recording = tokio::spawn(supervisor::vital(member_tasks::run(api, self.tls.clone())));
-        let aifw = aifw::follow(self.process.clone(), self.tls.clone(), self.instrumented(aifw));
+        let aifw = self.guarded(self.instrumented(aifw));
+        let aifw = aifw::follow(self.process.clone(), self.tls.clone(), aifw);
         let aifw = tokio::spawn(supervisor::vital(aifw));
         info!(%addr, name = self.config.name, "API listening");
         supervisor::ready();

@@ -19,12 +19,7 @@ use tokio::task::JoinSet;
 /// Pause between two writes through one node.
 const WRITE_INTERVAL: Duration = Duration::from_millis(300);
 /// Keys of the newest level, with valid values.
-const NEW_SETTINGS: &[(u32, &str, &str)] = &[
-    (13, "flow_export.sampling", "500"),
-    (13, "limits.tower.description", "north"),
-    (13, "operator_login.require_service_type", "false"),
-    (13, "snmp.location", "rack"),
-];
+const NEW_SETTINGS: &[(u32, &str, &str)] = &[(14, "api.allowed", "0.0.0.0/0")];
 
 /// The users whose creation a node has acknowledged, as they must read back.
 type Acknowledged = Arc<Mutex<Vec<LocalUser>>>;
@@ -160,7 +155,8 @@ impl Writers {
         for (reader, client) in self.nodes() {
             let config = client.config().await?.data.config;
             let found = path.split('.').fold(&config, |section, key| &section[key]);
-            // Numbers and switches are written as text too.
+            // A list of one item, numbers and switches are written as text too.
+            let found = found.get(0).unwrap_or(found);
             let found = found.as_str().map_or_else(|| found.to_string(), str::to_owned);
             ensure!(found == text, "{reader} returns {found} for {path}, not {text}");
         }

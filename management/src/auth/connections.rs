@@ -1,8 +1,9 @@
-//! Connection limits and idle timeouts of the API listener.
+//! Admission, connection limits and idle timeouts of the API listeners.
 //!
 //! Each connection uses a file descriptor, and the Raft log, the quorum lease and the data plane need descriptors too,
 //! so idle clients must not exhaust them. A per-address limit keeps one client from locking out the others.
 
+use super::allowlist::Allowlist;
 use axum_server::accept::Accept;
 use axum_server::tls_rustls::{RustlsAcceptor, RustlsConfig};
 use hyper_util::rt::TokioTimer;
@@ -26,6 +27,8 @@ const PER_ADDRESS_MAX: usize = 512;
 const HEADER_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout of a connection without traffic. Longer than any request and than the keep-alive interval of streams.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(150);
+/// Time for which a client that `api.allowed` no longer lists still gets data, such as the response to that very commit.
+const EXCLUSION_GRACE: Duration = Duration::from_secs(2);
 
 /// Returns the API's TLS server, limited by `connections`.
 pub fn server(
@@ -55,7 +58,7 @@ fn with_header_timeout<A>(
     server
 }
 
-/// Counts and limits open connections. Clones share the counts.
+/// Admits, counts and limits open connections. Clones share the counts and the allowlist.
 #[derive(Clone, Debug, Default)]
 pub struct Connections(Arc<Mutex<Counts>>);
 
@@ -64,6 +67,8 @@ struct Counts {
     connections: usize,
     by_address: BTreeMap<IpAddr, usize>,
     refused: u64,
+    allowlist: Arc<Allowlist>,
+    not_allowed: u64,
 }
 
 impl Connections {
@@ -75,6 +80,25 @@ impl Connections {
     #[must_use]
     pub fn refused(&self) -> u64 {
         self.counts().refused
+    }
+
+    /// Returns the number of connections and requests rejected by `api.allowed`.
+    #[must_use]
+    pub fn not_allowed(&self) -> u64 {
+        self.counts().not_allowed
+    }
+
+    pub(super) fn count_not_allowed(&self) {
+        self.counts().not_allowed += 1;
+    }
+
+    pub(super) fn allowlist(&self) -> Arc<Allowlist> {
+        self.counts().allowlist.clone()
+    }
+
+    /// Replaces the allowlist, for open connections too.
+    pub fn set_allowlist(&self, list: Allowlist) {
+        self.counts().allowlist = Arc::new(list);
     }
 
     fn acquire(&self, address: IpAddr) -> Option<Permit> {
@@ -90,15 +114,40 @@ impl Connections {
         Some(Permit { connections: self.clone(), address })
     }
 
-    /// Counts a new connection and starts its idle timeout. Fails if a limit is reached.
+    /// Judges a new connection by the allowlist. `None` is a refusal, which is counted.
+    fn standing_of(&self, address: IpAddr) -> Option<Standing> {
+        let list = self.allowlist();
+        if list.permits(address) {
+            Some(Standing::Allowed)
+        } else if list.expects_node() {
+            Some(Standing::MayJoin)
+        } else {
+            self.count_not_allowed();
+            None
+        }
+    }
+
+    /// Counts a new connection and starts its idle timeout. Fails if the client is not allowed or a limit is reached.
     fn admit(&self, stream: TcpStream) -> io::Result<Connection> {
+        let address = stream.peer_addr()?.ip();
+        let standing = self.standing_of(address).ok_or(io::ErrorKind::PermissionDenied)?;
         // Responses are written in one piece, so Nagle's algorithm would only delay them.
         stream.set_nodelay(true)?;
-        let permit = self.acquire(stream.peer_addr()?.ip());
-        let permit = permit.ok_or_else(|| io::Error::other("too many connections"))?;
+        let permit =
+            self.acquire(address).ok_or_else(|| io::Error::other("too many connections"))?;
         let idle_timer = Box::pin(sleep(IDLE_TIMEOUT));
-        Ok(Connection { stream, last_active: Instant::now(), idle_timer, _permit: permit })
+        Ok(Connection { stream, last_active: Instant::now(), idle_timer, standing, permit })
     }
+}
+
+/// How the allowlist regards the client of an open connection.
+#[derive(Clone, Copy, Debug)]
+enum Standing {
+    Allowed,
+    /// It is not listed, and may only ask for admission to the cluster.
+    MayJoin,
+    /// It was allowed until this time.
+    Excluded(Instant),
 }
 
 /// Permit for one connection, released on drop.
@@ -138,10 +187,26 @@ pub struct Connection {
     /// Time of the last read or write.
     last_active: Instant,
     idle_timer: Pin<Box<Sleep>>,
-    _permit: Permit,
+    standing: Standing,
+    permit: Permit,
 }
 
 impl Connection {
+    /// Fails once the client has been taken off the allowlist. Its event streams would otherwise go on, since they need no
+    /// further request.
+    fn check_standing(&mut self) -> io::Result<()> {
+        let is_allowed = self.permit.connections.allowlist().permits(self.permit.address);
+        match self.standing {
+            _ if is_allowed => self.standing = Standing::Allowed,
+            Standing::Allowed => self.standing = Standing::Excluded(Instant::now()),
+            Standing::Excluded(since) if since.elapsed() > EXCLUSION_GRACE => {
+                return Err(io::ErrorKind::PermissionDenied.into());
+            }
+            Standing::Excluded(_) | Standing::MayJoin => {}
+        }
+        Ok(())
+    }
+
     /// Restarts the idle timeout if the I/O operation completed.
     fn track<T>(&mut self, poll: Poll<T>) -> Poll<T> {
         if poll.is_ready() {
@@ -184,6 +249,7 @@ impl AsyncWrite for Connection {
         cx: &mut Context<'_>,
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
+        self.check_standing()?;
         let written = Pin::new(&mut self.stream).poll_write(cx, buf);
         self.track(written)
     }
@@ -201,6 +267,7 @@ impl AsyncWrite for Connection {
         cx: &mut Context<'_>,
         bufs: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        self.check_standing()?;
         let written = Pin::new(&mut self.stream).poll_write_vectored(cx, bufs);
         self.track(written)
     }
@@ -240,6 +307,26 @@ mod tests {
         drop((first, others, last));
         let counts = connections.counts();
         assert_eq!((counts.connections, counts.by_address.len()), (0, 0));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_that_leaves_the_allowlist_gets_its_last_response_and_then_nothing() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let _client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let connections = Connections::default();
+        let mut open = connections.admit(listener.accept().await.unwrap().0).unwrap();
+        // Loopback is always allowed, so the connection is given another client.
+        let remote = IpAddr::from([203, 0, 113, 9]);
+        open.permit = connections.acquire(remote).unwrap();
+
+        let list = serde_json::json!({ "networks": ["192.0.2.0/28"], "members": [] });
+        connections.set_allowlist(serde_json::from_value(list).unwrap());
+        open.write_all(b"committed").await.unwrap();
+        tokio::time::advance(EXCLUSION_GRACE * 2).await;
+        assert!(open.write_all(b"an event").await.is_err());
+        assert!(connections.standing_of(remote).is_none());
+        assert!(connections.standing_of(IpAddr::from([192, 0, 2, 7])).is_some());
+        assert_eq!(connections.not_allowed(), 1);
     }
 
     #[tokio::test(start_paused = true)]

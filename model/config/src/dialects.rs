@@ -1,6 +1,7 @@
-//! The section `api`: the dialects, and the TLS policy.
+//! The section `api`: who may connect, the dialects, and the TLS policy.
 
 use crate::{FieldError, Network, Section, is_default};
+use ipnet::IpNet;
 use model::{Permission, Secret};
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
@@ -8,6 +9,7 @@ use utoipa::ToSchema;
 
 pub(crate) const SECTIONS: &[Section] = &[
     Section { errors: |config, _| config.api.errors(), ..Section::new("api") },
+    Section { level: 14, permissions: &[Permission::SettingsWrite], ..Section::new("api.allowed") },
     Section {
         level: 8,
         // A listener that accepts logins, possibly without TLS.
@@ -26,10 +28,15 @@ pub(crate) const SECTIONS: &[Section] = &[
     Section { level: 9, permissions: &[Permission::SettingsWrite], ..Section::new("api.tls") },
 ];
 
-/// Compatibility APIs (dialects) that emulate other products.
+/// Access to the API, and the compatibility APIs (dialects) that emulate other products.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ApiConfig {
+    /// The addresses and networks that may connect to the web console, the API, its dialects and `/metrics`; any if
+    /// empty. Loopback and the cluster's members always may.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(value_type = Vec<String>, format = "network", max_items = 64, example = json!(["192.0.2.0/28"]))]
+    pub allowed: Vec<Network>,
     /// PureNAS dialect, under `/api/{subscriber,ban,unban,system}`.
     #[serde(skip_serializing_if = "is_default")]
     pub purenas: PurenasConfig,
@@ -111,8 +118,26 @@ impl AifwConfig {
 }
 
 impl ApiConfig {
+    /// Returns the networks that may connect. There are none if any client may.
+    #[must_use]
+    pub fn allowed_networks(&self) -> Vec<IpNet> {
+        self.allowed.iter().filter_map(Network::get).collect()
+    }
+
     fn errors(&self) -> Vec<FieldError> {
         let mut errors = Vec::new();
+        for network in &self.allowed {
+            let fault = match network.get() {
+                None => "is not an IP address or network",
+                // Clients are compared by their IPv4 address, so such an entry would match nobody.
+                Some(IpNet::V6(v6)) if v6.addr().to_ipv4_mapped().is_some() => {
+                    "must be written in IPv4 notation"
+                }
+                Some(_) => continue,
+            };
+            let why = format!("has {:?}, which {fault}", network.as_str());
+            errors.push(FieldError::new("api.allowed", why));
+        }
         for (i, network) in self.purenas.allowed.iter().enumerate() {
             if network.get().is_none() {
                 let path = format!("api.purenas.allowed[{i}]");

@@ -237,7 +237,7 @@ pub struct Configuration {
     /// RADIUS authentication, accounting and CoA for subscribers.
     #[serde(skip_serializing_if = "is_default")]
     pub radius: RadiusConfig,
-    /// Settings and credentials of the compatibility APIs (dialects).
+    /// Access to the API, and the settings and credentials of the compatibility APIs (dialects).
     #[serde(skip_serializing_if = "is_default")]
     pub api: ApiConfig,
     /// Webhook delivery.

@@ -1,6 +1,7 @@
 //! Background tasks that need the API's state or its listener.
 
 use crate::tls::ApiTls;
+use management::auth::allowlist;
 use management::monitoring::live::valkey;
 use management::service::Api;
 use server::operations::live::record;
@@ -14,6 +15,7 @@ pub(super) async fn run(api: Arc<Api>, tls: ApiTls) {
         let key = format!("tandem:{}:{}:history", member.identity.cluster_id, context.config.name);
         tokio::join!(
             tls.follow_cluster(&context.store),
+            allowlist::follow(member, &api.process.connections),
             api.plugins.run(context),
             valkey::run(&api.process.live, context, &key)
         );
