@@ -341,6 +341,8 @@ impl Daemon {
         let recovered = recovered.await.map_err(|e| DaemonError::Store(e.to_string()))??;
         if let Some(reason) = recovery::rejoin_reason(&self.config) {
             self.go_out_of_service(reason);
+            // A node that is no longer a member must not go on answering DNS and NTP, or announcing routes.
+            services::stop_units().await;
             return Ok(());
         }
 
