@@ -38,10 +38,10 @@ pub use net::{AdditionalAddresses, FROM_LOST_MEMBER, NetworkPath};
 pub use raft::feed::{ChangeFeed, Lagged};
 pub use raft::logged_holds::LoggedHolds;
 pub use state::{
-    AccountingKey, AccountingRecord, CustomerNames, DayUsage, Document, Hold, InvariantViolation,
-    Ipv6Usage, JoinToken, KeptLease, LeaseHolder, LeasePolicy, NatRecord, NatUsage, PastSession,
-    PoolUsage, SID_MAX, Section, SessionEnd, SnapshotError, State, Takeover, Tunnel, UsageMark,
-    hash_name,
+    AccountingKey, AccountingRecord, CustomerClass, CustomerNames, DayUsage, Document, Hold,
+    InvariantViolation, Ipv6Usage, JoinToken, KeptLease, LeaseHolder, LeasePolicy, NatRecord,
+    NatUsage, PastSession, PoolUsage, SID_MAX, Section, SessionEnd, SnapshotError, State, Takeover,
+    Tunnel, UsageMark, hash_name,
 };
 pub use store::{
     BackupError, CallError, Clock, Committed, DiskProblem, Engine, InitializeError, MemberError,

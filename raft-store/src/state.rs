@@ -13,6 +13,7 @@ mod apply;
 mod authorisation;
 mod clients;
 mod config;
+mod customer_counts;
 mod documents;
 mod expiry;
 mod extra_blocks;
@@ -49,6 +50,7 @@ mod usage;
 
 use accounting::Accounting;
 use clients::Clients;
+use customer_counts::CustomerCounts;
 use documents::Documents;
 use imbl::{OrdMap, OrdSet};
 use ipv6::Ipv6Space;
@@ -73,6 +75,7 @@ use takeovers::Takeovers;
 use usage::UsageLedger;
 
 pub use accounting::{AccountingKey, AccountingRecord, SessionEnd};
+pub use customer_counts::CustomerClass;
 pub use documents::Document;
 pub use holds::Hold;
 pub use invariants::InvariantViolation;
@@ -164,6 +167,7 @@ pub struct State {
     tunnels: OrdMap<(GroupId, u16), Tunnel>,
     subscribers: OrdMap<String, Arc<Subscriber>>,
     customer_spellings: Spellings,
+    customer_counts: CustomerCounts,
     api_users: OrdMap<String, Arc<ApiUser>>,
     clients: Clients,
     documents: Documents,

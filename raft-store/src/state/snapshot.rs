@@ -279,6 +279,7 @@ impl State {
             return contradiction(format!("{address} is the fixed address of two subscribers"));
         }
         self.move_fixed_prefix(None, Some(&user));
+        self.recount_customer(None, Some(&user));
         self.customer_spellings.insert(&user.username);
         self.subscribers.insert(user.username.clone(), Arc::new(user));
         Ok(())

@@ -103,7 +103,9 @@ impl State {
         }
 
         self.move_fixed_address(username, old_address, subscriber.address);
-        let old = self.subscribers.insert(username.clone(), Arc::new(new));
+        let new = Arc::new(new);
+        let old = self.subscribers.insert(username.clone(), Arc::clone(&new));
+        self.recount_customer(old.as_deref(), Some(&new));
         self.move_fixed_prefix(old.as_deref(), Some(subscriber));
         // This index finds the record when RADIUS spells the name differently.
         self.customer_spellings.insert(username);
@@ -129,7 +131,8 @@ impl State {
             {
                 let old = Subscriber::clone(old);
                 trial.move_fixed_address(&user.username, old.address, None);
-                let without = Arc::new(Subscriber { address: None, ..old });
+                let without = Arc::new(Subscriber { address: None, ..old.clone() });
+                trial.recount_customer(Some(&old), Some(&without));
                 trial.subscribers.insert(user.username.clone(), without);
             }
         }
@@ -151,6 +154,7 @@ impl State {
         let old = self.subscribers.remove(username).ok_or(Refusal::UnknownSubscriber)?;
         self.move_fixed_address(username, old.address, None);
         self.move_fixed_prefix(Some(&old), None);
+        self.recount_customer(Some(&old), None);
         self.customer_spellings.remove(username);
         self.note_customer(Some(&old), None, effects);
         effects.push(Change::SubscriberChanged(username.to_owned()));
