@@ -22,7 +22,7 @@ const NOTICED_WITHIN: Duration = Duration::from_secs(30);
 /// Number of PPPoE and of DHCP subscribers.
 const EACH: usize = 6;
 /// Size of each node's own file system, which one of the mistakes fills.
-const DISK_BYTES: u64 = 256 << 20;
+const DISK_BYTES: u64 = 1 << 30;
 
 /// Command-line options of the scenario.
 #[derive(Clone, Debug, clap::Args)]

@@ -32,10 +32,11 @@ use services::ManagedServices;
 use services::routing::interfaces;
 use services::routing::uplinks::Uplinks;
 use services::vpn::wireguard::Tunnels;
+use status::resource_history::ResourceHistory;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 use subscribers::access::{Access, EventCounters, Ports, follow_tags};
 use subscribers::capture::Captures;
@@ -125,6 +126,7 @@ pub struct Member {
     pub firewall_log: FirewallLog,
     /// The counters of flow export, which the management plane writes.
     pub flow_export: watch::Sender<status::flow_export::FlowExporter>,
+    resource_history: Mutex<ResourceHistory>,
     /// VPN tunnels that terminate on this node.
     pub tunnels: Tunnels,
     /// Multi-WAN uplinks and their health.
@@ -204,6 +206,11 @@ impl DataplaneStartup {
 }
 
 impl Member {
+    /// Locks this node's observations of the things that run out, which the management plane writes.
+    pub fn resource_history(&self) -> MutexGuard<'_, ResourceHistory> {
+        self.resource_history.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Starts all tasks on top of an open store. `ca` is `None` if this node does not have the cluster CA yet.
     ///
     /// # Errors
@@ -268,6 +275,7 @@ impl Member {
             nat_sync: Arc::default(),
             firewall_log: FirewallLog::default(),
             flow_export: watch::Sender::default(),
+            resource_history: Mutex::default(),
             tunnels: Tunnels::default(),
             uplinks: Uplinks::default(),
             services: ManagedServices::start(&context),

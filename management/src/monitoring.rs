@@ -4,6 +4,7 @@ pub mod health;
 pub mod live;
 pub mod mail;
 pub mod metrics;
+mod resources;
 mod samples;
 pub mod snmp;
 pub mod telemetry;

@@ -14,8 +14,7 @@ use gateway::member::Member;
 use model::{ClusterId, Secret, UnixMs};
 use raft_store::{Command, Committed, RequestId, State};
 use serde_json::Value;
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 
 /// The daemon's services, as API operations use them.
 pub struct Api {
@@ -25,9 +24,6 @@ pub struct Api {
     pub membership: Arc<dyn Membership>,
     /// Password hasher.
     pub hasher: Hasher,
-    /// Unix time at which this node last saw each API key. Not replicated: a Raft log entry would cost more than the
-    /// request itself.
-    pub keys_used: Mutex<BTreeMap<String, u64>>,
     /// The built-in plugins.
     pub plugins: crate::addons::plugins::Plugins,
     /// Started by the first report from a RADIUS server.
@@ -42,7 +38,6 @@ impl Api {
             process,
             membership,
             hasher: Hasher::default(),
-            keys_used: Mutex::default(),
             plugins: crate::addons::plugins::Plugins::default(),
             recorder: OnceLock::new(),
         }

@@ -105,25 +105,35 @@ pub fn status(state: &State, name: &str, now: u64) -> AcmeStatus {
     }
 }
 
-/// Returns a problem for each certificate that cannot be renewed, or that is due and is not renewed automatically.
-pub(crate) fn problems(state: &State, now: u64) -> Vec<Problem> {
-    let settings = running(state);
-    let config = &settings.config.acme;
+/// Returns a problem for each certificate that cannot be ordered.
+pub(crate) fn problems(state: &State) -> Vec<Problem> {
     let mut problems = Vec::new();
-    for (name, certificate) in &config.certificates {
+    for name in running(state).config.acme.certificates.keys() {
         if Progress::of(state, name).failures > 0 {
             let cause = format!("The certificate {name} cannot be ordered");
             problems.push(HealthCheck::Certificates.warning(cause, "See `bngctl acme list`."));
-        } else if let Some(issued) = Issued::of(state, name)
-            && renewal_time(&issued, certificate) <= now
-            && !is_automatic(config, certificate)
-        {
-            let cause = format!("The certificate {name} is due for renewal");
-            let advice = format!("Run `bngctl acme renew {name}`.");
-            problems.push(HealthCheck::Certificates.warning(cause, advice));
         }
     }
     problems
+}
+
+/// The end of a certificate. Times are Unix seconds.
+pub(crate) struct Expiry {
+    pub(crate) at: u64,
+    /// From this time on, its renewal needs an operator.
+    pub(crate) overdue_at: u64,
+}
+
+/// Returns the end of a certificate, if it has been issued.
+pub(crate) fn expiry(state: &State, config: &AcmeConfig, name: &str) -> Option<Expiry> {
+    let certificate = config.certificates.get(name)?;
+    let issued = Issued::of(state, name)?;
+    let mut overdue_at = renewal_time(&issued, certificate);
+    // The leader gets half of the remaining time for its orders.
+    if is_automatic(config, certificate) {
+        overdue_at = overdue_at.midpoint(issued.not_after);
+    }
+    Some(Expiry { at: issued.not_after, overdue_at })
 }
 
 /// Has the leader order a certificate now, and waits at most `patience` for the outcome.

@@ -18,6 +18,7 @@ use model::{Collection, Revision, Secret, UnixMs};
 use raft_store::{DocumentOp, Expect, State, fingerprint};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use std::ops::Range;
 use std::sync::Arc;
 use x509::Signed;
 
@@ -97,6 +98,12 @@ fn purge(state: &State, root: &RootRecord, now: u64) -> Vec<DocumentOp> {
     obsolete
         .map(|record| document::delete(COLLECTION, &key(&record.signed.serial), Expect::Any))
         .collect()
+}
+
+/// Returns the time for which the CA's own certificate is valid, in Unix seconds, if there is a CA.
+pub(crate) fn validity(state: &State) -> Option<Range<u64>> {
+    let root: RootRecord = document::read(state.document(COLLECTION, ROOT)?)?;
+    Some(root.signed.not_before..root.signed.not_after)
 }
 
 /// The CA at one revision and time.

@@ -1,6 +1,7 @@
 //! Backups: the file, and scheduled copies in an S3 bucket with their retention.
 
 pub mod file;
+pub mod latest;
 mod s3;
 
 use crate::cluster::job::Job;

@@ -13,7 +13,7 @@ use crate::errors::unreadable;
 use api::ApiError;
 use api::types::Configuration;
 use api::types::config::{InterfaceAddress, path};
-use api::types::problem::{HealthCheck, Problem};
+use api::types::problem::{Affected, HealthCheck, Problem};
 use context::settings::document;
 use context::{NodeContext, clock, settings};
 use model::{Collection, UnixMs};
@@ -165,15 +165,40 @@ fn rebased_candidate(
     new.into_op(state, expect).map(Some)
 }
 
+/// A commit, or a confirmation window, that is rolled back unless an operator confirms it.
+pub(crate) struct Unconfirmed {
+    pub(crate) author: String,
+    pub(crate) deadline: UnixMs,
+    pub(crate) how_to_confirm: &'static str,
+}
+
+/// Returns what awaits confirmation.
+pub(crate) fn unconfirmed(state: &State) -> Option<Unconfirmed> {
+    let (pending, _) = stored::load::<Confirm>(state, Collection::Config, CONFIRM).ok()??;
+    // A plain commit leaves a confirmation window open.
+    let how_to_confirm = if pending.window {
+        "send `POST /api/v1/config/commit-confirm/confirm`"
+    } else {
+        "run `bngctl config commit`"
+    };
+    Some(Unconfirmed {
+        author: pending.author.clone(),
+        deadline: UnixMs(pending.deadline_ms),
+        how_to_confirm,
+    })
+}
+
 /// Returns the problem if a rollback is overdue.
 pub(crate) fn problem(state: &State, now: UnixMs) -> Option<Problem> {
-    let (pending, _) = stored::load::<Confirm>(state, Collection::Config, CONFIRM).ok()??;
-    if now.0 <= pending.deadline_ms + OVERDUE_MS {
+    let pending = unconfirmed(state)?;
+    if now.0 <= pending.deadline.0 + OVERDUE_MS {
         return None;
     }
     let cause = format!("The unconfirmed commit by {} cannot be rolled back", pending.author);
     let next_step = "The leader's log has the reason (TANDEM-CONFIG-REVERT-FAILED). Remove it, or correct the configuration and commit.";
-    Some(HealthCheck::Services.warning(cause, next_step).critical_if(true))
+    let problem = HealthCheck::Services.warning(cause, next_step).critical_if(true);
+    // If the commit has cut subscribers off, another check reports whom.
+    Some(problem.affecting(Affected::Nobody))
 }
 
 impl ConfigStore {

@@ -2,11 +2,13 @@
 
 mod l2tp;
 mod limits;
+mod resources;
 mod routing;
 mod store;
 mod text;
 
 use super::samples::{GroupSample, PoolSample, QuorumSample, Samples};
+use crate::auth::connections::Connections;
 use crate::subscribers::counters::AccessCounts;
 use crate::system::process::Process;
 use context::clock;
@@ -26,7 +28,7 @@ pub fn text(daemon: &Process, counts: &AccessCounts) -> String {
     let commit = crate::system::build_info::BuildInfo::current().commit.unwrap_or("unknown");
     let build = label("version", env!("CARGO_PKG_VERSION")).and("commit", commit);
     text.gauge("tandem_build_info", "Version and commit of the daemon.", vec![(build, 1)]);
-    access(&mut text, counts, daemon.connections.refused());
+    access(&mut text, counts, &daemon.connections);
     text.gauge(
         "tandem_out_of_service",
         "1 while this member is out of service because its store is unusable.",
@@ -47,6 +49,7 @@ pub fn text(daemon: &Process, counts: &AccessCounts) -> String {
         drops(&mut text, member);
         services(&mut text, member);
         limits::write(&mut text, &member.context);
+        resources::write(&mut text, member);
         routing::write(&mut text, member);
         l2tp::write(&mut text, &member.context.store.state());
     }
@@ -62,7 +65,7 @@ fn labelled(name: &'static str, counts: &[(&str, u64)]) -> Rows {
     counts.iter().map(|(value, n)| (label(name, value), *n)).collect()
 }
 
-fn access(text: &mut Text, counts: &AccessCounts, rejected_connections: u64) {
+fn access(text: &mut Text, counts: &AccessCounts, connections: &Connections) {
     let logins = [
         ("succeeded", counts.logins_succeeded),
         ("failed", counts.logins_failed),
@@ -72,11 +75,12 @@ fn access(text: &mut Text, counts: &AccessCounts, rejected_connections: u64) {
     let refused = [
         ("credential", counts.unauthorized),
         ("permission", counts.forbidden),
-        ("connections", rejected_connections),
+        ("connections", connections.refused()),
+        ("address", connections.not_allowed()),
     ];
     text.counter(
         "tandem_api_refused_total",
-        "Rejected API requests, by reason: invalid credential, missing permission or connection limit.",
+        "Rejected API requests, by reason: invalid credential, missing permission, connection limit or address not allowed.",
         labelled("reason", &refused),
     );
 }

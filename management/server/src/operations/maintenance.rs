@@ -235,6 +235,7 @@ pub async fn make_backup(
     };
     api.journal()?.end(pending, &outcome, Value::Null).await;
     let backup = written?;
+    management::cluster::backup::latest::note_download(&api.member()?.context).await;
     let revision = HeaderValue::from(backup.info.revision.0);
     let body = axum::body::Body::from_stream(backup.content);
     let kind = HeaderValue::from_static("application/octet-stream");

@@ -1,18 +1,16 @@
-//! The checks of the replicated state: pools, accounting, backups and certificates.
+//! The checks of the replicated state: background work that fails or is overdue.
 
 use crate::config::affected::source_nat_warnings;
 use api::types::problem::{HealthCheck, Problem};
 use context::settings::running;
-use model::{SESSIONS_MAX, UnixMs};
+use model::UnixMs;
 use raft_store::State;
 
-/// A resource is nearly used up from this share on.
-const FULL_PERCENT: u64 = 90;
 /// Accounting records are overdue after this long.
 const ACCOUNTING_WAIT_MAX_S: u64 = 300;
 
 pub(super) fn problems(state: &State, now: UnixMs) -> Vec<Problem> {
-    let mut all = capacity(state);
+    let mut all = Vec::new();
     if let Some(oldest) = state.accounting().next()
         && oldest.at.as_secs() + ACCOUNTING_WAIT_MAX_S < now.as_secs()
     {
@@ -37,52 +35,6 @@ pub(super) fn problems(state: &State, now: UnixMs) -> Vec<Problem> {
     }));
     all.extend(crate::config::rollback_problem(state, now));
     all.extend(crate::monitoring::mail::problem(state));
-    all.extend(crate::addons::acme::problems(state, now.as_secs()));
-    all
-}
-
-fn nearly_full(what: &str, used: u64, total: u64, remedy: &str) -> Option<Problem> {
-    let is_nearly_full =
-        total > 0 && u128::from(used) * 100 >= u128::from(total) * u128::from(FULL_PERCENT);
-    if !is_nearly_full {
-        return None;
-    }
-    let next_step = format!("{used} of {total} are in use. {remedy}");
-    Some(HealthCheck::Pools.warning(format!("{what} are nearly used up"), next_step))
-}
-
-fn capacity(state: &State) -> Vec<Problem> {
-    let sessions = state.sessions().len() as u64;
-    let remedy = "Further subscribers need another cluster.";
-    let mut all = Vec::from_iter(nearly_full(
-        "The cluster's sessions",
-        sessions,
-        SESSIONS_MAX as u64,
-        remedy,
-    ));
-    for name in state.pools().map(|pool| &pool.name) {
-        // The name of each resource, with its used and total amount.
-        let mut resources = Vec::new();
-        // A pool without sessions that has no free address holds only reservations.
-        if let Some(usage) = state.pool_usage(name)
-            && usage.sessions > 0
-        {
-            resources.push(("addresses", usage.total - usage.free, usage.total));
-        }
-        if let Some(usage) = state.nat_usage(name) {
-            resources.push(("port blocks", usage.used, usage.blocks));
-        }
-        for usage in state.ipv6_usage(name) {
-            resources.push(("IPv6 prefixes", usage.total - usage.free, usage.total));
-        }
-        for (what, used, total) in resources {
-            all.extend(nearly_full(
-                &format!("The {what} of pool {name}"),
-                used,
-                total,
-                "Enlarge the pool, or add another.",
-            ));
-        }
-    }
+    all.extend(crate::addons::acme::problems(state));
     all
 }

@@ -55,7 +55,16 @@ impl Text {
 
     /// Adds a gauge without labels that may be negative.
     pub(super) fn signed_gauge(&mut self, name: &'static str, help: &'static str, value: i64) {
-        let samples = vec![(Labels::default(), value)];
+        self.signed_gauges(name, help, vec![(Labels::default(), value)]);
+    }
+
+    /// Adds a gauge whose samples may be negative.
+    pub(super) fn signed_gauges(
+        &mut self,
+        name: &'static str,
+        help: &'static str,
+        samples: Vec<(Labels, i64)>,
+    ) {
         self.0.push(Family { name, help, kind: MetricType::Gauge, samples });
     }
 

@@ -12,11 +12,13 @@ const DOCUMENTS_SECTION: u32 = 13;
 /// Collections that change on their own: refusals are audited, and webhooks are delivered in the background.
 const VOLATILE_COLLECTIONS: [Collection; 3] =
     [Collection::AuditRefused, Collection::WebhookCursor, Collection::WebhookDeadLetter];
-/// The documents that the leader writes by a timer: the members' clocks, and the assignment log's limits in effect.
-const PERIODIC: [(Collection, &str); 3] = [
+/// The documents that the leader writes by a timer: the members' clocks, the assignment log's limits in effect, and
+/// the start of the time for the first backup.
+const PERIODIC: [(Collection, &str); 4] = [
     (Collection::Setting, "clock"),
     (Collection::Config, "clock-offsets"),
     (Collection::Config, "assignment-retention"),
+    (Collection::Config, "backup-download"),
 ];
 
 /// Returns whether a background task may change this document at any time. The leader deletes the downloads of a

@@ -6,29 +6,35 @@ use management::auth::caller::{CredentialRef, Identity, Presented};
 use management::service::Api;
 use model::{Collection, UnixMs};
 use raft_store::{Command, DocumentBatch, Expect, State};
-use std::sync::PoisonError;
 
 /// Verifies an API key and records its use; returns its owner with the key's permissions.
 fn identify_key(api: &Api, state: &State, text: &str) -> Option<Identity> {
     let id = text.strip_prefix(API_KEY_PREFIX)?.get(..API_KEY_ID_DIGITS)?;
     let now = api.now();
-    let (key, identity) = live_key(state, id, now)?;
+    let key: KeyDoc = records::read(state.document(Collection::ApiKey, id)?)?;
     // Comparing digests reveals nothing about the key through timing.
     if key.digest != sha256(text) {
         return None;
     }
-    let mut used = api.keys_used.lock().unwrap_or_else(PoisonError::into_inner);
+    let identity = key_identity(state, &key, now);
+
+    let mut history = api.member().ok()?.resource_history();
+    let used = &mut history.keys_used;
     // Deleted keys stay in this map, so it is emptied before it outgrows the maximum number of keys.
     if used.len() >= Collection::ApiKey.limits().documents_max && !used.contains_key(id) {
         used.clear();
     }
-    used.insert(id.to_owned(), now.as_secs());
-    Some(identity)
+    let usage = used.entry(id.to_owned()).or_default();
+    if identity.is_some() {
+        usage.accepted_at = Some(now.as_secs());
+    } else {
+        usage.refused_at = Some(now.as_secs());
+    }
+    identity
 }
 
-/// Returns an unexpired key of an enabled user, with its effective permissions.
-fn live_key(state: &State, id: &str, now: UnixMs) -> Option<(KeyDoc, Identity)> {
-    let key: KeyDoc = records::read(state.document(Collection::ApiKey, id)?)?;
+/// Returns the owner of a key with its effective permissions, unless the key has expired or its owner is disabled.
+fn key_identity(state: &State, key: &KeyDoc, now: UnixMs) -> Option<Identity> {
     if key.expires_at_s.is_some_and(|expires| expires <= now.as_secs()) {
         return None;
     }
@@ -37,7 +43,7 @@ fn live_key(state: &State, id: &str, now: UnixMs) -> Option<(KeyDoc, Identity)> 
     // A key never has more permissions than its owner has now. Without a scope, it has all of them.
     let scope = key.scope().unwrap_or(identity.permissions);
     let permissions = identity.permissions.intersection(scope);
-    Some((key, Identity { permissions, ..identity }))
+    Some(Identity { permissions, ..identity })
 }
 
 /// Returns a credential's owner and current permissions, from this node's state.
@@ -77,7 +83,10 @@ pub fn stream_permissions(
     let state = api.member()?.context.store.state();
     let now = api.now();
     let identity = match credential_ref {
-        CredentialRef::ApiKey { id } => live_key(&state, id, now).map(|(_, identity)| identity),
+        CredentialRef::ApiKey { id } => {
+            let key = state.document(Collection::ApiKey, id).and_then(records::read::<KeyDoc>);
+            key.and_then(|key| key_identity(&state, &key, now))
+        }
         CredentialRef::Login { username, generation, jti, family, expires_at } => {
             // A login lasts as long as its refresh tokens, across renewals of the access token.
             let is_alive = match family {

@@ -18,7 +18,7 @@ use management::service::Api;
 use model::{Collection, Secret};
 use raft_store::Expect;
 use serde_json::json;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 /// Maximum number of API keys per user.
 const KEYS_PER_USER_MAX: usize = 64;
@@ -68,7 +68,7 @@ pub async fn list_api_keys(
     Read { level, .. }: Read<NoQuery>,
 ) -> ApiResult<ApiKeyList> {
     let state = api.read(level).await?;
-    let used = api.keys_used.lock().unwrap_or_else(PoisonError::into_inner);
+    let used = api.member()?.resource_history().keys_used.clone();
     let all = state.documents(Collection::ApiKey).filter_map(|(id, document)| {
         let key: KeyDoc = records::read(document)?;
         Some(ApiKeyInfo {
@@ -80,7 +80,7 @@ pub async fn list_api_keys(
             owner: key.owner,
             created_at: key.created_at_s,
             expires_at: key.expires_at_s,
-            last_used_at: used.get(id).copied(),
+            last_used_at: used.get(id).and_then(|usage| usage.accepted_at),
             revision: document.modified,
         })
     });
