@@ -69,10 +69,11 @@ enum ActiveCheck {
     Limits,
     Host,
     ApiAccess,
+    Resources,
 }
 
 impl ActiveCheck {
-    const ALL: [Self; 9] = [
+    const ALL: [Self; 10] = [
         Self::Forwarding,
         Self::Radius,
         Self::OperatorLogin,
@@ -82,6 +83,7 @@ impl ActiveCheck {
         Self::Limits,
         Self::Host,
         Self::ApiAccess,
+        Self::Resources,
     ];
 
     fn source(self) -> &'static str {
@@ -95,6 +97,7 @@ impl ActiveCheck {
             Self::Limits => "shared limits",
             Self::Host => "host",
             Self::ApiAccess => "API access",
+            Self::Resources => "resources",
         }
     }
 
@@ -103,6 +106,8 @@ impl ActiveCheck {
         match self {
             // A server may be restarting. Logins that fail meanwhile are reported at once, by another check.
             Self::Radius | Self::OperatorLogin | Self::Mail => Duration::from_secs(25),
+            // A certificate's files may be being replaced.
+            Self::Resources => Duration::from_secs(25),
             // These repeat their own probes, or only read settings.
             Self::Forwarding
             | Self::Nics
@@ -137,6 +142,7 @@ impl ActiveCheck {
             Self::Limits => limits(member).await,
             Self::Host => host::check(context).await,
             Self::ApiAccess => api_access::check(context).await,
+            Self::Resources => crate::monitoring::resources::check_node(member).await,
         };
         // An operator who runs `doctor` asks about this moment.
         let hold_down = if is_doctor { Duration::ZERO } else { self.hold_down() };
@@ -180,7 +186,8 @@ impl Schedule {
             | ActiveCheck::Limits
             | ActiveCheck::Snmp
             | ActiveCheck::Host
-            | ActiveCheck::ApiAccess => true,
+            | ActiveCheck::ApiAccess
+            | ActiveCheck::Resources => true,
             ActiveCheck::Radius => current.radius != self.radius || radius::needs_test(member),
             ActiveCheck::OperatorLogin => current.operator_login != self.operator_login,
             ActiveCheck::Mail => current.mail != self.mail,
