@@ -55,7 +55,9 @@ pub(crate) async fn run(context: NodeContext) {
             let Some(all) = context.health.cluster_problems() else { continue };
             for problem in all {
                 // A failed backup has its own notice, and one about email would come too late.
-                let is_left_out = problem.check == HealthCheck::Backups || problem.cause == UNSENT;
+                let is_failed_backup =
+                    problem.check == HealthCheck::Backups && problem.runs_out_at.is_none();
+                let is_left_out = is_failed_backup || problem.cause == UNSENT;
                 if problem.is_acknowledged() {
                     acknowledged.insert(problem.cause);
                 } else if !is_left_out {

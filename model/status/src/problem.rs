@@ -29,15 +29,15 @@ pub enum HealthCheck {
     Routing,
     /// The L2TP tunnels, and the core ports that carry them.
     L2tp,
-    /// Free addresses, port blocks and sessions.
+    /// Room for new subscribers: addresses, port blocks, prefixes and sessions.
     Pools,
     /// The shared limits can keep their rates and their members' guarantees.
     Limits,
     /// The nodes' clocks.
     Clock,
-    /// Scheduled backups.
+    /// The age of the latest backup, and scheduled backups.
     Backups,
-    /// ACME certificates.
+    /// Certificates and API keys.
     Certificates,
     /// The assignment log.
     AssignmentLog,
