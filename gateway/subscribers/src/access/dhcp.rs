@@ -36,6 +36,7 @@ use super::ipv6::probe_host;
 use super::login::{
     Grant, HostLine, LoginChecker, LoginId, LoginOutcome, SUSPENDED, log_ipv6_mismatch,
 };
+use super::shortage::Shortage;
 use crate::proposer::OpOutcome;
 use dhcp::wire::{CLIENT_PORT, SERVER_PORT};
 use dhcp::{
@@ -435,7 +436,7 @@ impl DhcpAccess {
             OpOutcome::Committed(OpReply::Refused(Refusal::StaleEpoch { .. }))
             | OpOutcome::Unknown => Outcome::Unknown,
             OpOutcome::Committed(OpReply::Refused(refusal)) => {
-                self.counters.add("session_refused", refusal.label());
+                self.counters.on_refusal(refusal);
                 self.exhausted.on_refusal(refusal);
                 reason = Some(refusal.to_string());
                 Outcome::Refused
@@ -494,13 +495,15 @@ impl DhcpAccess {
                 }
                 // In a full cluster, every pool appears exhausted to its server.
                 Action::Drop(DropReason::PoolExhausted) if state.is_full() => {
-                    self.counters.add("session_refused", Refusal::ClusterFull.label());
+                    self.counters.on_refusal(&Refusal::ClusterFull);
                     self.exhausted.on_refusal(&Refusal::ClusterFull);
                 }
                 Action::Drop(reason) => {
                     self.counters.add("dhcp_drop", reason.label());
                     if matches!(reason, DropReason::PoolExhausted) {
                         self.exhausted.refused(&pool.name);
+                        self.counters
+                            .record_shortage(Shortage::Addresses { pool: pool.name.clone() });
                     }
                 }
             }

@@ -2,10 +2,12 @@
 
 use super::policing::LimitedLines;
 use super::refused::RefusedList;
+use super::shortage::Shortage;
 use crate::trace::Tracer;
 use context::peer::counters::Echo;
+use raft_store::Refusal;
 use std::cell::Cell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
 
 thread_local! {
@@ -25,6 +27,8 @@ pub struct EventCounters {
     pub tracer: Tracer,
     /// Completed LCP echoes that have not been reported yet.
     echoes: Mutex<Vec<Echo>>,
+    /// What refused subscribers have lacked since the last health check.
+    shortages: Mutex<BTreeSet<Shortage>>,
 }
 
 impl EventCounters {
@@ -40,6 +44,24 @@ impl EventCounters {
     pub fn add_many(&self, name: &'static str, label: &'static str, count: u64) {
         let mut counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
         *counts.entry((name, label)).or_default() += count;
+    }
+
+    /// Counts a session that the Raft state machine refuses, and records what was lacking.
+    pub(super) fn on_refusal(&self, refusal: &Refusal) {
+        self.add("session_refused", refusal.label());
+        if let Some(shortage) = Shortage::of(refusal) {
+            self.record_shortage(shortage);
+        }
+    }
+
+    pub(super) fn record_shortage(&self, shortage: Shortage) {
+        self.shortages.lock().unwrap_or_else(PoisonError::into_inner).insert(shortage);
+    }
+
+    /// Takes the shortages that have caused a refusal since the last call.
+    #[must_use]
+    pub fn take_shortages(&self) -> BTreeSet<Shortage> {
+        std::mem::take(&mut self.shortages.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Runs `handle` and returns the reason of the last drop that it counted.

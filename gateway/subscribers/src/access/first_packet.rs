@@ -334,7 +334,7 @@ impl FirstPacketAccess {
     ) {
         match outcome {
             OpOutcome::Committed(OpReply::Refused(refusal)) => {
-                self.counters.add("session_refused", refusal.label());
+                self.counters.on_refusal(refusal);
                 let from = HostLine { host: &source.0, agent: &AgentIds::default() };
                 self.checker.refuse(username, from, &refusal.to_string(), state);
             }

@@ -432,7 +432,7 @@ impl Ipv6Access {
             OpOutcome::Committed(OpReply::Refused(Refusal::StaleEpoch { .. }))
             | OpOutcome::Unknown => Outcome::Unknown,
             OpOutcome::Committed(OpReply::Refused(refusal)) => {
-                self.counters.add("session_refused", refusal.label());
+                self.counters.on_refusal(refusal);
                 debug!(%refusal, "a DHCPv6 request was refused");
                 Outcome::Refused
             }

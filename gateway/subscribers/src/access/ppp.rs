@@ -342,7 +342,7 @@ impl PppLinks {
                 self.step(wire, id, granted, state, now);
             }
             OpOutcome::Committed(OpReply::Refused(refusal)) => {
-                self.count("session_refused", refusal.label());
+                self.shared.counters.on_refusal(refusal);
                 self.exhausted.on_refusal(refusal);
                 self.log_refusal(id, refusal, state);
                 let message = refusal.to_string();

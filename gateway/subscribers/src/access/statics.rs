@@ -136,7 +136,7 @@ impl StaticAccess {
         match outcome {
             OpOutcome::Committed(OpReply::Session(_)) => self.counters.add("static", "learnt"),
             OpOutcome::Committed(OpReply::Refused(refusal)) => {
-                self.counters.add("session_refused", refusal.label());
+                self.counters.on_refusal(refusal);
             }
             OpOutcome::Committed(OpReply::Done) | OpOutcome::Unknown => {
                 self.counters.add("static", "unknown");

@@ -1,6 +1,6 @@
 //! The checks that each node makes of itself.
 
-use api::types::problem::{HealthCheck, Problem};
+use api::types::problem::{Affected, CheckResult, HealthCheck, Problem};
 use api::types::uplinks::GatewayState;
 use api::types::zone;
 use context::eligibility::Fault;
@@ -9,18 +9,33 @@ use context::{NodeContext, clock};
 use failover::slowness::Cause;
 use failover::time::WARN_OFFSET_MS;
 use gateway::member::Member;
-use model::Tick;
+use model::{SESSIONS_MAX, Tick};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
+use subscribers::access::Shortage;
 
 const HUNG_AFTER: Duration = Duration::from_secs(5);
-/// The labels under which refusals for lack of capacity are counted.
-const SHORTAGES: [&str; 3] = ["pool_exhausted", "nat_exhausted", "cluster_full"];
 /// Longer than the 64 s after which a DHCP client tries again.
 const SHORTAGE_LASTS: Duration = Duration::from_secs(70);
+/// Longer than a restart of a service, which may take 10 s to stop.
+pub(super) const SERVICE_HOLD_DOWN: Duration = Duration::from_secs(15);
 
 pub(super) fn is_active(context: &NodeContext) -> bool {
     !context.lease.status().borrow().open.is_empty()
+}
+
+/// Returns the subscribers for whom this node forwards.
+fn own_subscribers(context: &NodeContext) -> Affected {
+    let state = context.store.state();
+    let open = Vec::from_iter(context.lease.status().borrow().open.keys().copied());
+    // A problem can name only one group.
+    if let [id] = open[..]
+        && let Some(group) = state.group(id)
+    {
+        return Affected::Group { group: group.name.clone() };
+    }
+    Affected::Everybody
 }
 
 /// Returns whether `host` is behind a VPN tunnel that another node has. That this node cannot reach it is then no fault.
@@ -42,7 +57,7 @@ pub(super) fn problems(member: &Member) -> Vec<Problem> {
     all.extend(reverted_members(context));
     all.extend(neighbors(member));
     all.extend(uplinks(member));
-    all.extend(services(member));
+    all.extend(panicked_tasks(context));
     all.extend(missing_tzdata(context));
     let name = &context.config.name;
     for cause in Cause::ALL.into_iter().filter(|cause| member.slowness.has(*cause)) {
@@ -87,8 +102,16 @@ fn faults(context: &NodeContext) -> Vec<Problem> {
         };
         let next_step =
             format!("Cause: {description}. See \"Why a node is not eligible\" in the runbook.");
-        let problem = check.warning(format!("{name} {what}"), next_step);
-        all.push(problem.critical_if(is_active && fault.impairs_forwarding()));
+        let mut problem = check.warning(format!("{name} {what}"), next_step);
+        if is_active && fault.impairs_forwarding() {
+            let affected = if check == HealthCheck::L2tp {
+                Affected::Tunnels
+            } else {
+                own_subscribers(context)
+            };
+            problem = problem.affecting(affected).critical_if(true);
+        }
+        all.push(problem);
     }
     all
 }
@@ -162,8 +185,11 @@ fn uplinks(member: &Member) -> Vec<Problem> {
     let mut all = Vec::new();
     for id in down {
         let cause = format!("The uplink {id} of {name} is down");
-        let problem = HealthCheck::Routing.warning(cause, next_step);
-        all.push(problem.critical_if(is_active && is_cut_off));
+        let mut problem = HealthCheck::Routing.warning(cause, next_step);
+        if is_active && is_cut_off {
+            problem = problem.affecting(own_subscribers(&member.context)).critical_if(true);
+        }
+        all.push(problem);
     }
     if let Some(why) = &status.problem {
         let cause = format!("{name} cannot program its uplinks");
@@ -172,63 +198,74 @@ fn uplinks(member: &Member) -> Vec<Problem> {
     all
 }
 
-/// Tells whether some counters have risen lately.
-#[derive(Default)]
-struct Recent {
-    count: u64,
-    risen_at: Option<Tick>,
-}
-
-impl Recent {
-    fn has_risen(&mut self, member: &Member, labels: &[&str], within: Duration) -> bool {
-        let counts = member.counters.all().into_iter();
-        let count: u64 =
-            counts.filter(|(_, label, _)| labels.contains(label)).map(|(.., n)| n).sum();
-        if count != self.count {
-            self.count = count;
-            self.risen_at = Some(clock::now());
-        }
-        self.risen_at.is_some_and(|at| clock::now() < at + within)
-    }
-}
-
-/// The checks that follow from the logins that have failed lately.
+/// The check of the logins that have failed lately for lack of capacity.
 #[derive(Default)]
 pub(super) struct Logins {
-    shortages: Recent,
+    /// When each shortage last caused a refusal.
+    shortages: BTreeMap<Shortage, Tick>,
 }
 
 impl Logins {
     pub(super) fn problems(&mut self, member: &Member) -> Vec<Problem> {
-        let mut all = Vec::new();
-        if self.shortages.has_risen(member, &SHORTAGES, SHORTAGE_LASTS) {
-            let name = &member.context.config.name;
-            let cause = format!(
-                "{name} refuses subscribers for lack of addresses, port blocks or sessions"
-            );
-            let next_step =
-                "`bngctl subscriber refused` names them and the pool. Enlarge it, or add another.";
-            all.push(HealthCheck::Pools.warning(cause, next_step).critical_if(true));
+        let now = clock::now();
+        for shortage in member.counters.take_shortages() {
+            self.shortages.insert(shortage, now);
         }
-        all
+        self.shortages.retain(|_, refused_at| now < *refused_at + SHORTAGE_LASTS);
+        let name = &member.context.config.name;
+        self.shortages.keys().map(|shortage| shortage_problem(name, shortage)).collect()
     }
 }
 
-fn services(member: &Member) -> Vec<Problem> {
+fn shortage_problem(node: &str, shortage: &Shortage) -> Problem {
+    let (what, advice, affected) = match shortage {
+        Shortage::Addresses { pool } => (
+            format!("addresses in pool {pool}"),
+            format!("Enlarge pools.{pool}.range, or name a further pool in pools.{pool}.next."),
+            Affected::Pool { pool: pool.clone() },
+        ),
+        Shortage::PortBlocks { pool } => (
+            format!("CGNAT port blocks in pool {pool}"),
+            format!(
+                "Add public addresses to pools.{pool}.nat.public, or make the port blocks smaller. More private addresses do not help."
+            ),
+            Affected::Pool { pool: pool.clone() },
+        ),
+        Shortage::Sessions => (
+            "sessions".to_owned(),
+            format!(
+                "A cluster holds {SESSIONS_MAX} sessions. Move subscribers to another cluster."
+            ),
+            Affected::Everybody,
+        ),
+    };
+    let cause = format!("{node} refuses subscribers for lack of {what}");
+    let next_step = format!("{advice} `bngctl subscriber refused` names the subscribers.");
+    HealthCheck::Pools.warning(cause, next_step).affecting(affected).critical_if(true)
+}
+
+/// Records the managed services that have not run for `hold_down` in the node's health.
+pub(super) fn record_services(member: &Member, hold_down: Duration) {
     let name = &member.context.config.name;
-    let stopped = member.services.counts().filter(|(_, is_running, _)| *is_running == Some(false));
-    let stopped = stopped.map(|(service, ..)| {
-        HealthCheck::Services.warning(
-            format!("The service {service} does not run on {name}"),
-            "See `bngctl service list`.",
-        )
-    });
-    let panicked = member.context.tasks.panicked().into_iter().map(|task| {
+    let mut results = Vec::new();
+    for (service, is_running, _) in member.services.counts() {
+        if is_running == Some(false) {
+            let cause = format!("The service {service} does not run on {name}");
+            let problem = HealthCheck::Services.warning(cause, "See `bngctl service list`.");
+            results.push(CheckResult::Bad(problem));
+        }
+    }
+    member.context.health.record("services", hold_down, results);
+}
+
+fn panicked_tasks(context: &NodeContext) -> Vec<Problem> {
+    let name = &context.config.name;
+    let problems = context.tasks.panicked().into_iter().map(|task| {
         let next_step = "It was restarted. Report the bug with the log around TANDEM-TASK-PANIC.";
         HealthCheck::Services
             .warning(format!("The task \"{task}\" of {name} failed in the last hour"), next_step)
     });
-    stopped.chain(panicked).collect()
+    problems.collect()
 }
 
 /// A site that runs in UTC needs no time zone data.

@@ -438,7 +438,7 @@ impl DhcpAccess {
     pub(in crate::access) fn on_host(&mut self, at: &Attachment, outcome: &OpOutcome) {
         self.pending_ipv6.remove(at);
         if let OpOutcome::Committed(OpReply::Refused(refusal)) = outcome {
-            self.counters.add("session_refused", refusal.label());
+            self.counters.on_refusal(refusal);
         }
     }
 }

@@ -214,7 +214,7 @@ impl DhcpAccess {
     ) {
         // A stale epoch means that this node is no longer active, which says nothing about the client.
         if !matches!(refusal, Refusal::StaleEpoch { .. }) {
-            self.counters.add("session_refused", refusal.label());
+            self.counters.on_refusal(refusal);
             self.log_refusal(previous.account(), &previous.attachment, &refusal.to_string(), state);
         }
     }

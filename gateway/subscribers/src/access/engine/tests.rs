@@ -398,6 +398,8 @@ fn an_exhausted_pool_ends_the_link_and_is_counted() {
     other.connect(&mut fixture);
     assert!(other.address.is_none() && other.down, "terminated");
     assert_eq!(count(&fixture, "session_refused", "pool_exhausted"), 1);
+    let shortages = Vec::from_iter(fixture.counters.take_shortages());
+    assert!(matches!(shortages[..], [crate::access::Shortage::Addresses { .. }]), "{shortages:?}");
     assert_eq!(fixture.state.sessions().len(), 2);
 }
 
