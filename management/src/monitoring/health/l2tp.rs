@@ -9,6 +9,22 @@ use model::l2tp::{OVERHEAD_BYTES, PORT};
 use raft_store::State;
 use std::collections::BTreeSet;
 
+/// Describes the LACs that have no tunnel. Many LACs open one only for a call, so that is no evidence of a fault.
+pub(super) fn lacs_without_tunnel(state: &State) -> Vec<String> {
+    let config = &running(state).config.l2tp;
+    let Some(address) = config.address else { return Vec::new() };
+    let peers = BTreeSet::from_iter(open_tunnels(state).map(|tunnel| tunnel.saved.head.peer.ip()));
+    let connected =
+        BTreeSet::from_iter(peers.into_iter().filter_map(|peer| Some(config.lac(peer)?.0)));
+    let idle = config.lacs.keys().filter(|name| !connected.contains(name));
+    idle.map(|name| {
+        format!(
+            "the LAC {name} has no L2TP tunnel, perhaps for lack of calls; if it has any, check that it reaches {address} on UDP port {PORT} and that no subscriber's pool or route covers it, and look for TANDEM-L2TP-REFUSED in the active node's log"
+        )
+    })
+    .collect()
+}
+
 /// Names the configured LACs that have no tunnel.
 pub(super) fn idle_lacs(state: &State) -> Vec<Problem> {
     let config = &running(state).config.l2tp;
