@@ -6,12 +6,14 @@ use crate::global::Global;
 use crate::session::troubleshooting::event_line;
 use crate::{login, output};
 use api::model::Secret;
+use api::types::config::OperatorLoginConfig;
 use api::types::radius::{
     AccountingRecord, PostAuthEntry, PostAuthQuery, RadiusBatchInfo, RadiusSessionQuery,
     RadiusStatus, RadiusUserInfo, RadiusUserQuery, RadiusUserUpdate,
 };
 use api::types::trace::{RadiusTestOutcome, RadiusTestRequest};
 use clap::{Args, Subcommand};
+use std::time::Duration;
 
 #[derive(Subcommand)]
 pub(crate) enum RadiusCommand {
@@ -120,7 +122,7 @@ pub(crate) async fn run(global: &Global, command: RadiusCommand) -> Result<(), C
             output::answer(global.json, &answer, status_text)
         }
         RadiusCommand::Test { username, server, operator } => {
-            test(global.json, &client, username, server, operator).await
+            test(global, &client, username, server, operator).await
         }
         RadiusCommand::Users { page, after } => {
             let query = RadiusUserQuery { limit: Some(page.limit), after };
@@ -281,7 +283,7 @@ fn outcome_table(outcomes: &[PostAuthEntry]) -> String {
 }
 
 async fn test(
-    json: bool,
+    global: &Global,
     client: &client::Client,
     username: String,
     server: Option<String>,
@@ -291,11 +293,13 @@ async fn test(
         Secret::new(login::read_secret("password", &format!("Password of {username}: "))?);
     let request = RadiusTestRequest { server, username, password };
     let answer = if is_operator {
-        client.test_operator_login(&request).await?
+        // The server may wait for a push approval, which `--timeout` does not count.
+        let timeout = Duration::from_secs(global.timeout) + OperatorLoginConfig::LOGIN_TIME_MAX;
+        client.with_timeout(timeout).test_operator_login(&request).await?
     } else {
         client.test_radius(&request).await?
     };
-    output::answer(json, &answer, |test| {
+    output::answer(global.json, &answer, |test| {
         let lines = test.exchange.iter().map(event_line).chain(test.remarks.iter().cloned());
         lines.collect::<Vec<_>>().join("\n")
     })?;

@@ -16,4 +16,4 @@ pub use firewall::{UnreadableFirewall, cluster_access, wanted_firewall};
 pub use limits::limit_tree;
 pub use running::{RUNNING, Running, replaced, running, settings, version, watch};
 pub use scan::{ScanFailed, scan};
-pub use tunnels::{tunnel_group, vpn_group};
+pub use tunnels::{lacks_tunnel_to, tunnel_group, vpn_group};

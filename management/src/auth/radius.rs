@@ -15,7 +15,7 @@ use api::ApiError;
 use api::types::FieldError;
 use api::types::config::{OperatorLoginConfig, RadiusServerConfig};
 use api::types::trace::{RadiusTest, RadiusTestOutcome, RadiusTestRequest};
-use context::settings::running;
+use context::settings::{lacks_tunnel_to, running};
 use context::{NodeContext, clock};
 use model::{Secret, Tick};
 use raft_store::State;
@@ -25,11 +25,17 @@ use std::io;
 use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
+use subscribers::radius::unknown_user;
 use tokio::sync::Semaphore;
 use tracing::warn;
 
-/// Longer than the usual reject delay of one second.
+/// Longer than the usual reject delay of one second. It does not grow: a server keeps its response for only a few
+/// seconds, and would take a later retransmission for a new login, with another push notification.
 const RETRANSMIT_INTERVAL: Duration = Duration::from_millis(1500);
+/// From this timeout on, the server is taken to wait for a person, who may never respond.
+const APPROVAL_TIMEOUT_MIN: Duration = Duration::from_secs(10);
+/// Timeout of the test that tells such a server from a dead one.
+const LIVENESS_TIMEOUT: Duration = Duration::from_secs(3);
 /// Logins that wait for a dead server must leave request slots for the others.
 static WAITING: Semaphore = Semaphore::const_new(64);
 
@@ -45,6 +51,10 @@ enum ServerError {
         "no response; check the address and port, the shared secret, and that the server lists every member as a client"
     )]
     Timeout,
+    #[error(
+        "it works, but has not decided this login in time; was a push notification not approved?"
+    )]
+    NotApproved,
     #[error(
         "invalid response ({0}); check the shared secret, and that the server sends a Message-Authenticator"
     )]
@@ -143,8 +153,28 @@ fn role_of<'a>(
     if role_exists(state, role) { Ok(role) } else { Err(NoRole::Unknown(role.clone())) }
 }
 
-/// Sends an Access-Request, and retransmits it until a valid response arrives or `timeout` has passed.
+/// Sends a login to one server. After a long timeout, finds out whether the server or the operator has not responded.
 async fn ask(
+    server: &RadiusServerConfig,
+    login: &Login,
+    timeout: Duration,
+) -> Result<Response, ServerError> {
+    let response = exchange(server, login, timeout).await;
+    if timeout < APPROVAL_TIMEOUT_MIN || !matches!(response, Err(ServerError::Timeout)) {
+        return response;
+    }
+    let RadiusTestRequest { username, password, .. } = unknown_user("");
+    let nas_identifier = login.nas_identifier.clone();
+    let test = Login { username, password, nas_identifier, ..Login::default() };
+    match exchange(server, &test, LIVENESS_TIMEOUT).await {
+        Ok(_) => Err(ServerError::NotApproved),
+        Err(_) => response,
+    }
+}
+
+/// Sends an Access-Request, and retransmits it until a valid response arrives or `timeout` has passed. The packets are
+/// identical, so the server recognises them as one login (RFC 5080 §2.2.2).
+async fn exchange(
     server: &RadiusServerConfig,
     login: &Login,
     timeout: Duration,
@@ -246,6 +276,14 @@ pub async fn log_in(
             Ok(Response::Reject) | Err(ServerError::Request(_)) => {
                 return Err(ApiError::BadCredentials);
             }
+            // The next server would only send a second push notification.
+            Err(ServerError::NotApproved) => {
+                let message = format!(
+                    "The RADIUS server has not confirmed the login within {} s. Log in again, and approve its request",
+                    config.timeout_s
+                );
+                return Err(ApiError::Upstream { message });
+            }
             Err(error) => {
                 warn!(event = "TANDEM-LOGIN-SERVER-DOWN", server = name, %error, "a RADIUS server for operators has failed");
                 DEAD.lock()
@@ -255,9 +293,17 @@ pub async fn log_in(
         }
     }
 
-    let message =
-        "No RADIUS server responds. Log in as a local user, and run `bngctl doctor`".to_owned();
-    Err(ApiError::Upstream { message })
+    Err(ApiError::Upstream { message: no_server_message(context, &config) })
+}
+
+fn no_server_message(context: &NodeContext, config: &OperatorLoginConfig) -> String {
+    let mut hosts = config.servers.values().filter_map(|server| server.address.unicast());
+    let next_step = if hosts.any(|host| lacks_tunnel_to(context, host)) {
+        "Log in at the active node, which has the VPN tunnel, or as a local user"
+    } else {
+        "Log in as a local user, and run `bngctl doctor`"
+    };
+    format!("No RADIUS server responds. {next_step}")
 }
 
 /// Returns the server of this name, or the first.
@@ -297,7 +343,10 @@ pub async fn test(
     let mut response = ask(first, &login, timeout).await;
     if request.server.is_none() {
         for (next, server) in config.servers.iter().skip(1) {
-            let Err(error) = response else { break };
+            let Err(error) = &response else { break };
+            if matches!(error, ServerError::NotApproved) {
+                break;
+            }
             remarks.push(format!("Server {name}: {error}."));
             name = next;
             response = ask(server, &login, timeout).await;
@@ -334,4 +383,55 @@ pub async fn test(
         outcome = Rejected;
     }
     Ok(RadiusTest { outcome, remarks, exchange: Vec::new() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ::radius::Code;
+    use ::radius::server::Received;
+    use std::collections::BTreeSet;
+    use tokio::net::UdpSocket;
+
+    /// Collects the requests for `ann`, whose push notification nobody approves. Rejects other users if `is_alive`.
+    async fn serve(socket: &UdpSocket, is_alive: bool, pushes: &mut BTreeSet<Vec<u8>>) {
+        let secret = Secret::new("shared");
+        let mut buffer = [0; 1500];
+        while let Ok((len, from)) = socket.recv_from(&mut buffer).await {
+            let request = Received::open(&buffer[..len], &secret).unwrap();
+            if request.packet.attributes.get(attr::USER_NAME) == Some(b"ann".as_slice()) {
+                pushes.insert(buffer[..len].to_vec());
+            } else if is_alive {
+                let reject = request.answer(Code::AccessReject, &Attributes::default(), &secret);
+                socket.send_to(&reject.unwrap(), from).await.unwrap();
+            }
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_login_that_nobody_approves_is_one_request_and_no_dead_server() {
+        for is_alive in [true, false] {
+            let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+            let server = RadiusServerConfig {
+                address: "127.0.0.1".into(),
+                port: Some(socket.local_addr().unwrap().port()),
+                secret: Secret::new("shared"),
+            };
+            let login = Login {
+                username: "ann".to_owned(),
+                password: Secret::new("right"),
+                nas_identifier: "bng1".to_owned(),
+                ..Login::default()
+            };
+            let mut pushes = BTreeSet::new();
+            let error = tokio::select! {
+                response = ask(&server, &login, Duration::from_secs(60)) => response.err().unwrap(),
+                () = serve(&socket, is_alive, &mut pushes) => panic!("the server has stopped"),
+                // Paused time jumps to the next timer, so short timers let the datagrams arrive in between.
+                () = async { loop { tokio::time::sleep(Duration::from_millis(50)).await } } => unreachable!(),
+            };
+            assert_eq!(matches!(error, ServerError::NotApproved), is_alive, "{error}");
+            assert_eq!(pushes.len(), 1);
+        }
+    }
 }

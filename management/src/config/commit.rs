@@ -136,6 +136,7 @@ pub(super) fn compiled(tree: &Tree, state: &State) -> Result<Compiled, Vec<Field
     errors.extend(address_conflicts(&config, state));
     errors.extend(super::l2tp::address_error(&config, state));
     errors.extend(crate::auth::radius::config_errors(&config.operator_login));
+    errors.extend(config.operator_login.level_error(state.level()));
     errors.extend(subscribers::radius::table_errors(&config.radius));
     if !errors.is_empty() {
         return Err(errors);

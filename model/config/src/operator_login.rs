@@ -6,6 +6,7 @@ use crate::{FieldError, Section};
 use model::Permission;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::time::Duration;
 use utoipa::ToSchema;
 
 pub(crate) const SECTIONS: &[Section] = &[Section {
@@ -17,7 +18,11 @@ pub(crate) const SECTIONS: &[Section] = &[Section {
 }];
 
 /// A login must end within the timeout of its HTTP request.
-const TOTAL_TIMEOUT_S: usize = 20;
+const TOTAL_TIMEOUT_S: usize = 120;
+/// The limit of release 0.4.0, whose nodes cannot read a configuration that exceeds it.
+const SHORT_TOTAL_TIMEOUT_S: usize = 20;
+/// The cluster level that allows longer timeouts.
+const LEVEL_LONG_TIMEOUT: u32 = 14;
 
 /// Operators' login by RADIUS, for the web console, the API and `bngctl`. Every member is a client of the servers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -26,8 +31,8 @@ pub struct OperatorLoginConfig {
     /// Servers by name; at most 4. They are tried in name order until one responds. Without any, this login is disabled.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub servers: BTreeMap<String, RadiusServerConfig>,
-    /// Seconds to wait for each server; at most 20 for all together.
-    #[schema(minimum = 2, maximum = 20)]
+    /// Seconds to wait for each server; at most 120 for all together. An approval by push notification needs about 60.
+    #[schema(minimum = 2, maximum = 120)]
     pub timeout_s: u8,
     /// The first match gives the user's role. Without a match the login is refused.
     #[schema(max_items = 64)]
@@ -65,11 +70,30 @@ pub struct OperatorRoleConfig {
 impl OperatorLoginConfig {
     /// The default port of a server.
     pub const PORT: u16 = 1812;
+    /// The longest that a login can take: all timeouts, a test of each silent server, and the start of the session.
+    pub const LOGIN_TIME_MAX: Duration = Duration::from_secs(140);
 
     /// Whether operators can log in by RADIUS.
     #[must_use]
     pub fn is_enabled(&self) -> bool {
         !self.servers.is_empty()
+    }
+
+    /// Returns an error if the timeouts need a higher cluster level than `level`.
+    #[must_use]
+    pub fn level_error(&self, level: u32) -> Option<FieldError> {
+        if level >= LEVEL_LONG_TIMEOUT || self.total_timeout_s() <= SHORT_TOTAL_TIMEOUT_S {
+            return None;
+        }
+        let why = format!(
+            "needs cluster level {LEVEL_LONG_TIMEOUT} for more than {SHORT_TOTAL_TIMEOUT_S} s for all servers together, and the cluster is at level {level}: finish the upgrade of all nodes first"
+        );
+        Some(FieldError::new("operator_login.timeout_s", why))
+    }
+
+    fn total_timeout_s(&self) -> usize {
+        // The limit also applies before the first server is added.
+        self.servers.len().max(1) * usize::from(self.timeout_s)
     }
 
     pub(super) fn errors(&self) -> Vec<FieldError> {
@@ -82,12 +106,24 @@ impl OperatorLoginConfig {
                 "is not a unicast IP address",
             );
         }
-        let fits = self.servers.len() * usize::from(self.timeout_s) <= TOTAL_TIMEOUT_S;
         problems.require(
-            fits,
+            self.total_timeout_s() <= TOTAL_TIMEOUT_S,
             &["timeout_s"],
             &format!("must be at most {TOTAL_TIMEOUT_S} s for all servers together"),
         );
         problems.into_errors()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_timeout_that_the_former_release_refuses_waits_for_its_level() {
+        let config = |timeout_s| OperatorLoginConfig { timeout_s, ..Default::default() };
+        assert_eq!(config(20).level_error(13), None);
+        assert!(config(21).level_error(13).is_some());
+        assert_eq!(config(120).level_error(14), None);
     }
 }

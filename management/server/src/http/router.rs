@@ -10,6 +10,7 @@ use crate::http::tokens::Tokens;
 use crate::operations;
 use api::ApiError;
 use api::REQUEST_ID_HEADER;
+use api::types::config::OperatorLoginConfig;
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, FromRef, OriginalUri, Request, State};
 use axum::http::{HeaderMap, HeaderValue, Uri, header};
@@ -29,6 +30,9 @@ use utoipa::openapi::OpenApi;
 const BODY_BYTES_MAX: usize = 64 * 1024;
 /// Timeout of an ordinary request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// The operations that send an operator's login to a RADIUS server, which may wait for a push approval.
+const LOGIN_PATHS: [&str; 3] =
+    ["/api/v1/auth/login", "/api/v1/auth/totp/login", "/api/v1/auth/radius/test"];
 /// Timeout of bootstrap, join and admission, which write a store and wait for a quorum.
 const MEMBERSHIP_TIMEOUT: Duration = Duration::from_secs(120);
 /// Maximum number of concurrent requests. Further ones are rejected, not queued.
@@ -136,7 +140,7 @@ impl Paths {
 fn native_router(app: App, paths: Paths, document: OpenApi) -> Router {
     let ordinary = guarded(&app, paths.ordinary.router.merge(paths.declined.router))
         .merge(paths.own_credentials.router)
-        .layer(from_fn(|request: Request, next: Next| limit_time(REQUEST_TIMEOUT, request, next)));
+        .layer(from_fn(limit_ordinary_time));
     let membership =
         guarded(&app, paths.long.router).layer(from_fn(|request: Request, next: Next| {
             limit_time(MEMBERSHIP_TIMEOUT, request, next)
@@ -153,7 +157,7 @@ fn native_router(app: App, paths: Paths, document: OpenApi) -> Router {
 /// Wraps another listener's routes in the authentication, permissions and limits of ordinary routes.
 pub(crate) fn serve(app: App, routes: Router<App>) -> Router {
     let routes = guarded(&app, routes)
-        .layer(from_fn(|request: Request, next: Next| limit_time(REQUEST_TIMEOUT, request, next)))
+        .layer(from_fn(limit_ordinary_time))
         .layer(from_fn_with_state(app.requests.clone(), limit_concurrency));
     with_limits(with_method_fallback(app, routes))
 }
@@ -221,6 +225,12 @@ fn given_id(headers: &HeaderMap) -> Option<String> {
     if has_valid_length && is_plain { Some(id.to_owned()) } else { None }
 }
 
+async fn limit_ordinary_time(request: Request, next: Next) -> Response {
+    let is_login = LOGIN_PATHS.contains(&request.uri().path());
+    let limit = if is_login { OperatorLoginConfig::LOGIN_TIME_MAX } else { REQUEST_TIMEOUT };
+    limit_time(limit, request, next).await
+}
+
 async fn limit_time(limit: Duration, request: Request, next: Next) -> Response {
     match tokio::time::timeout(limit, next.run(request)).await {
         Ok(response) => response,
@@ -246,6 +256,18 @@ mod tests {
     use axum::routing::get;
     use futures::future::join_all;
     use tower::ServiceExt as _;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_login_may_take_two_minutes() {
+        let app = Router::new()
+            .fallback(async || tokio::time::sleep(Duration::from_secs(120)).await)
+            .layer(from_fn(limit_ordinary_time));
+        for (path, succeeds) in [("/api/v1/auth/login", true), ("/api/v1/auth/refresh", false)] {
+            let request = Request::post(path).body(Body::empty()).unwrap();
+            let response = app.clone().oneshot(request).await.unwrap();
+            assert_eq!(response.status().is_success(), succeeds, "{path}");
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn hung_requests_time_out_and_excess_requests_are_rejected() {

@@ -4,14 +4,12 @@ use api::types::problem::{Affected, CheckResult, HealthCheck, Problem};
 use api::types::uplinks::GatewayState;
 use api::types::zone;
 use context::eligibility::Fault;
-use context::settings::tunnel_group;
 use context::{NodeContext, clock};
 use failover::slowness::Cause;
 use failover::time::WARN_OFFSET_MS;
 use gateway::member::Member;
 use model::{SESSIONS_MAX, Tick};
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::time::Duration;
 use subscribers::access::Shortage;
 
@@ -38,13 +36,7 @@ fn own_subscribers(context: &NodeContext) -> Affected {
     Affected::Everybody
 }
 
-/// Returns whether `host` is behind a VPN tunnel that another node has. That this node cannot reach it is then no fault.
-pub(super) fn lacks_tunnel_to(context: &NodeContext, host: IpAddr) -> bool {
-    let state = context.store.state();
-    tunnel_group(host, &state).is_some_and(|group| group.owner != Some(context.me))
-}
-
-/// Explains why the check of such a host has no result.
+/// Explains why a node that lacks the tunnel to a host has no result for it.
 pub(super) fn behind_tunnel(host: &str) -> String {
     format!("the {host} is behind a VPN tunnel, which only the active node has")
 }

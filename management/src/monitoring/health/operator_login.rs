@@ -8,7 +8,7 @@ use api::types::config::RadiusServerConfig;
 use api::types::problem::{CheckResult, HealthCheck};
 use api::types::trace::RadiusTestOutcome;
 use context::NodeContext;
-use context::settings::running;
+use context::settings::{lacks_tunnel_to, running};
 use futures::future::join_all;
 use subscribers::radius::unknown_user;
 
@@ -25,9 +25,7 @@ async fn check_server(
             return Some(CheckResult::Good(format!("the {what} answers")));
         }
         RadiusTestOutcome::Accepted => "gives a role to a user that does not exist, when asked by",
-        RadiusTestOutcome::NoResponse
-            if node::lacks_tunnel_to(context, config.address.unicast()?) =>
-        {
+        RadiusTestOutcome::NoResponse if lacks_tunnel_to(context, config.address.unicast()?) => {
             return Some(CheckResult::Unknown(node::behind_tunnel(&what)));
         }
         RadiusTestOutcome::NoResponse => "gives no valid response to",

@@ -6,7 +6,7 @@
 use super::node;
 use api::types::config::{DhcpLogin, LoginOrder};
 use api::types::problem::{Affected, CheckResult, HealthCheck, Problem};
-use context::settings::running;
+use context::settings::{lacks_tunnel_to, running};
 use futures::future::join_all;
 use gateway::member::Member;
 use model::NodeRole;
@@ -164,7 +164,7 @@ impl Facts {
         // The active node of any group sends through the node that has the tunnel.
         if !facts.is_active {
             for server in &mut facts.servers {
-                if node::lacks_tunnel_to(context, server.state.address.ip()) {
+                if lacks_tunnel_to(context, server.state.address.ip()) {
                     server.sight = Sight::BehindTunnel;
                 }
             }

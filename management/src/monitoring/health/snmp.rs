@@ -3,7 +3,7 @@
 use super::node;
 use api::types::problem::{CheckResult, HealthCheck};
 use context::NodeContext;
-use context::settings::running;
+use context::settings::{lacks_tunnel_to, running};
 use services::has_managed_services;
 use std::net::{IpAddr, SocketAddr};
 use tokio::net::UdpSocket;
@@ -41,7 +41,7 @@ pub(super) async fn check(context: &NodeContext) -> Vec<CheckResult> {
         let Some(address) = receiver.socket() else { continue };
         all.push(match route(own, address).await {
             Ok(()) => CheckResult::Good(format!("there is a route to the trap receiver {name}")),
-            Err(_) if node::lacks_tunnel_to(context, address.ip()) => {
+            Err(_) if lacks_tunnel_to(context, address.ip()) => {
                 CheckResult::Unknown(node::behind_tunnel(&format!("trap receiver {name}")))
             }
             Err(error) => CheckResult::Bad(HealthCheck::Snmp.warning(
