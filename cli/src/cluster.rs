@@ -11,6 +11,7 @@ use crate::format::{or_dash, time, yes_no};
 use crate::global::Global;
 use crate::{group, output};
 use api::model::{NodeId, NodeRole, Secret};
+use api::types::operations::JoinTokenList;
 use api::types::{ClusterStatus, InitRequest, JoinRequest, JoinTokenRequest, Member};
 use clap::{Args, Subcommand};
 use client::Client;
@@ -110,6 +111,17 @@ pub(crate) enum ClusterCommand {
         /// Replace the member of the same name, which is removed when the new node joins.
         #[arg(long, requires = "name")]
         replace: bool,
+    },
+    /// List the join tokens that can still be used.
+    ///
+    /// Example: bngctl cluster tokens
+    Tokens,
+    /// Revoke a join token.
+    ///
+    /// Example: bngctl cluster revoke-token 3f9a1c0e5b7d2468
+    RevokeToken {
+        /// The ID from `cluster tokens`.
+        id: String,
     },
     /// Show nodes and redundancy groups, as seen by the responding node.
     ///
@@ -236,6 +248,13 @@ pub(crate) async fn run(global: &Global, command: ClusterCommand) -> Result<(), 
                 format!("bngctl cluster join {}", t.token.expose())
             })
         }
+        ClusterCommand::Tokens => {
+            output::answer(global.json, &global.client()?.join_tokens().await?, tokens)
+        }
+        ClusterCommand::RevokeToken { id } => {
+            let answer = global.client()?.revoke_join_token(&id).await?;
+            output::answer(global.json, &answer, |done| format!("join token {} revoked", done.id))
+        }
         ClusterCommand::Status => {
             let answer = global.client()?.cluster().await?;
             output::answer(global.json, &answer, status)
@@ -254,6 +273,19 @@ pub(crate) async fn run(global: &Global, command: ClusterCommand) -> Result<(), 
             output::answer(global.json, &answer, |r| format!("node {} ({}) removed", r.name, r.id))
         }
     }
+}
+
+fn tokens(list: &JoinTokenList) -> String {
+    let mut table = output::table(&["ID", "ROLE", "CREATED BY", "EXPIRES"]);
+    for token in &list.tokens {
+        table.add_row([
+            token.id.clone(),
+            role(token.role).to_owned(),
+            or_dash(token.created_by.clone()),
+            time(token.expires_at),
+        ]);
+    }
+    output::rows(&table)
 }
 
 /// Returns whether there are two members, of which one votes.

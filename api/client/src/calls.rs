@@ -2,12 +2,14 @@
 
 use super::{Answer, Call, Client, ClientError, Credential, query_of};
 use api::ReadLevel;
+use api::types::operations::JoinTokenList;
 use api::types::{
-    AdmitRequest, AdmitResponse, ChallengeAnswer, ClusterStatus, Disconnected, ExtendHoldRequest,
-    FailoverRequest, FailoverResponse, GroupList, GroupStatus, Health, InitRequest, InitResponse,
-    JoinRequest, JoinResponse, JoinToken, JoinTokenRequest, LoginAnswer, LoginRequest, MemberList,
-    RateChanged, RateRequest, RefreshRequest, RemovedMember, SubscriberDetail, SubscriberList,
-    SubscriberQuery, SubscriberTotals, TokenAnswer, TotpLoginRequest, Version,
+    AdmitRequest, AdmitResponse, ChallengeAnswer, ClusterStatus, Deleted, Disconnected,
+    ExtendHoldRequest, FailoverRequest, FailoverResponse, GroupList, GroupStatus, Health,
+    InitRequest, InitResponse, JoinRequest, JoinResponse, JoinToken, JoinTokenRequest, LoginAnswer,
+    LoginRequest, MemberList, RateChanged, RateRequest, RefreshRequest, RemovedMember,
+    SubscriberDetail, SubscriberList, SubscriberQuery, SubscriberTotals, TokenAnswer,
+    TotpLoginRequest, Version,
 };
 use model::{NodeId, Secret, SessionId};
 use reqwest::Method;
@@ -146,6 +148,17 @@ impl Client {
     ) -> Result<Answer<JoinToken>, ClientError> {
         let path = ["api", "v1", "cluster", "join-tokens"];
         self.enveloped(Call::new(Method::POST, &path).json(request)).await
+    }
+
+    /// `GET /api/v1/cluster/join-tokens`.
+    pub async fn join_tokens(&self) -> Result<Answer<JoinTokenList>, ClientError> {
+        self.enveloped(Call::new(Method::GET, &["api", "v1", "cluster", "join-tokens"])).await
+    }
+
+    /// `DELETE /api/v1/cluster/join-tokens/{id}`.
+    pub async fn revoke_join_token(&self, id: &str) -> Result<Answer<Deleted>, ClientError> {
+        let path = ["api", "v1", "cluster", "join-tokens", id];
+        self.enveloped(Call::new(Method::DELETE, &path)).await
     }
 
     /// `POST /api/v1/cluster/join` on the first node.

@@ -59,6 +59,9 @@ impl JoinTokenRequest {
 /// A single-use token that lets one node join.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct JoinToken {
+    /// The ID under which the token is listed and can be revoked.
+    #[serde(default)]
+    pub id: String,
     /// Pass this to `bngctl cluster join` on the new node.
     #[schema(value_type = String)]
     pub token: Secret,

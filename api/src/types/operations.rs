@@ -1,7 +1,7 @@
-//! Cluster maintenance: drain, leadership transfer, backup and recovery.
+//! Cluster maintenance: drain, leadership transfer, join tokens, backup and recovery.
 
 use super::config::BACKUP_KEY_PREFIX;
-use model::{ClusterId, NodeId, Revision, Secret};
+use model::{ClusterId, NodeId, NodeRole, Revision, Secret};
 use serde::{Deserialize, Serialize};
 use std::fs::File;
 use std::io::{self, Read as _};
@@ -193,4 +193,27 @@ pub struct RejoinRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
     pub token: Option<Secret>,
+}
+
+/// A join token that has not been used yet.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct JoinTokenInfo {
+    /// Its ID, which is not a secret.
+    pub id: String,
+    /// The role of the node that it admits.
+    #[schema(value_type = String, example = "data")]
+    pub role: NodeRole,
+    /// The user who created it. Absent for a node's own rejoin, and for a token from before cluster level 14.
+    pub created_by: Option<String>,
+    /// Expiry time (Unix seconds).
+    pub expires_at: u64,
+}
+
+/// The join tokens that have not been used yet.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct JoinTokenList {
+    /// The tokens, in the order in which they expire.
+    pub tokens: Vec<JoinTokenInfo>,
+    /// Their number.
+    pub count: usize,
 }

@@ -3,17 +3,20 @@
 use crate::audit::{Actor, AuditEvent, Journal, Write, WriteError};
 use crate::cluster::switchover::evacuate;
 use crate::errors::propose_error;
+use api::types::operations::JoinTokenInfo;
 use api::types::{AdmitRequest, JoinToken};
 use api::{ApiError, JoinTicket};
 use context::peer::request::ChangeAddresses;
 use gateway::member::Member;
-use model::{Group, Node, NodeId, NodeRole, Revision, Secret};
-use raft_store::{Command, State};
+use model::{Group, Node, NodeId, NodeRole, Revision, Secret, UnixMs};
+use raft_store::{ClusterCa, Command, Refusal, State};
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 
 /// Lifetime of the token for an automatic rejoin.
 const REJOIN_TTL_S: u64 = 600;
+/// Length of the start of a token's digest that serves as its ID.
+const ID_BYTES: usize = 8;
 
 /// Scope of a join token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,10 +52,15 @@ fn digest(secret: &str, scope: TokenScope<'_>) -> Vec<u8> {
     }
 }
 
-/// Stores a join token; returns it in the encoded form that the new node needs.
+fn id_of(digest: &[u8]) -> String {
+    hex::encode(digest.get(..ID_BYTES).unwrap_or(digest))
+}
+
+/// Stores a join token that ends with the user `issuer`; returns it in the encoded form that the new node needs.
 pub async fn make_token(
     member: &Member,
     actor: &Actor,
+    issuer: Option<String>,
     secret: String,
     scope: TokenScope<'_>,
     role: NodeRole,
@@ -60,15 +68,20 @@ pub async fn make_token(
 ) -> Result<(JoinToken, Revision), WriteError> {
     let store = &member.context.store;
     let expires_at = store.now().plus_secs(ttl_s);
-    let command =
-        Command::PutJoinToken { hash: digest(&secret, scope), role, expires_at, issuer: None };
+    let hash = digest(&secret, scope);
+    let id = id_of(&hash);
+    // Nodes must be able to join during a rolling upgrade, when the cluster cannot record the issuer yet.
+    let mut command = Command::PutJoinToken { hash: hash.clone(), role, expires_at, issuer };
+    if !command.fits_level(store.state().level()) {
+        command = Command::PutJoinToken { hash, role, expires_at, issuer: None };
+    }
     let (name, replace) = match scope {
         TokenScope::Any => (None, false),
         TokenScope::Named(name) => (Some(name), false),
         TokenScope::Replace(name) => (Some(name), true),
     };
     let audit = AuditEvent::new("cluster.join_token", "cluster/join-token").after(json!({
-        "name": name, "replace": replace, "role": role, "expires_at": expires_at.as_secs(),
+        "id": id, "name": name, "replace": replace, "role": role, "expires_at": expires_at.as_secs(),
     }));
     let committed = Journal::new(&member.context).commit(actor, command, audit).await?;
     let ticket = JoinTicket {
@@ -77,8 +90,46 @@ pub async fn make_token(
         ca_fingerprint: raft_store::fingerprint(&member.identity.ca_pem),
         api_addrs: store.state().nodes().map(|n| n.api_addr).collect(),
     };
-    let token = JoinToken { token: ticket.encode(), expires_at: expires_at.as_secs() };
+    let token = JoinToken { id, token: ticket.encode(), expires_at: expires_at.as_secs() };
     Ok((token, committed.revision))
+}
+
+/// Returns the tokens that can still be used, in the order in which they expire.
+pub fn tokens(state: &State, now: UnixMs) -> Vec<JoinTokenInfo> {
+    let mut all: Vec<JoinTokenInfo> = state
+        .join_tokens()
+        .filter(|(_, token)| token.expires_at > now)
+        .map(|(hash, token)| JoinTokenInfo {
+            id: id_of(hash),
+            role: token.role,
+            created_by: token.issuer.clone(),
+            expires_at: token.expires_at.as_secs(),
+        })
+        .collect();
+    all.sort_by_key(|token| token.expires_at);
+    all
+}
+
+/// Revokes the token with this ID in `state`.
+///
+/// # Errors
+/// [`ApiError::NotFound`] if there is no such token, or it has been used meanwhile.
+pub async fn revoke_token(
+    journal: &Journal,
+    actor: &Actor,
+    state: &State,
+    id: &str,
+) -> Result<Revision, ApiError> {
+    let unknown = ApiError::not_found(format!("join token {id}"));
+    let Some((hash, _)) = state.join_tokens().find(|(hash, _)| id_of(hash) == id) else {
+        return Err(unknown);
+    };
+    let audit = AuditEvent::new("cluster.revoke_join_token", format!("join_token/{id}"));
+    match journal.commit(actor, Command::RevokeJoinToken { hash: hash.to_vec() }, audit).await {
+        Ok(committed) => Ok(committed.revision),
+        Err(WriteError::Refused(Refusal::InvalidToken)) => Err(unknown),
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// Issues a token with which a member that lost its store replaces itself, or one that a forced recovery left out returns.
@@ -95,7 +146,7 @@ pub(crate) async fn rejoin_token(member: &Member, node: NodeId) -> Result<String
     let secret = hex::encode(rand::random::<[u8; 32]>());
     let actor = Actor::node(&known.name, None);
     let scope = TokenScope::Replace(&known.name);
-    let issued = make_token(member, &actor, secret, scope, known.role, REJOIN_TTL_S).await;
+    let issued = make_token(member, &actor, None, secret, scope, known.role, REJOIN_TTL_S).await;
     let (token, _) = issued.map_err(|e| ApiError::from(e).to_string())?;
     Ok(token.token.expose().to_owned())
 }
@@ -133,21 +184,29 @@ pub(crate) async fn change_addresses(
     committed.map(drop).map_err(|e| ApiError::from(e).to_string())
 }
 
-/// Looks up the scope and role of a request's token; `None` if the token is unknown.
-fn scope_of<'a>(state: &State, request: &'a AdmitRequest) -> Option<(TokenScope<'a>, NodeRole)> {
+/// Looks up a request's token and its scope; `None` if the token is unknown.
+fn token_of<'a>(
+    state: &'a State,
+    request: &'a AdmitRequest,
+) -> Option<(TokenScope<'a>, &'a raft_store::JoinToken)> {
     let scopes =
         [TokenScope::Replace(&request.name), TokenScope::Named(&request.name), TokenScope::Any];
     let secret = request.token.expose();
-    scopes
-        .into_iter()
-        .find_map(|scope| Some((scope, state.join_token(&digest(secret, scope))?.role)))
+    scopes.into_iter().find_map(|scope| Some((scope, state.join_token(&digest(secret, scope))?)))
 }
 
-/// Adds a node to the cluster and removes the member that it replaces; returns the new node ID.
+/// Adds a node to the cluster and removes the member that it replaces; returns the new node ID. `may_admit` says whether
+/// a user still has the permission to create a join token.
 ///
 /// # Errors
-/// [`ApiError::Unauthorized`] for an invalid token; the result of [`propose_error`] without a quorum.
-pub async fn admit(member: &Member, request: &AdmitRequest) -> Result<NodeId, ApiError> {
+/// [`ApiError::Unauthorized`] for an invalid token; [`ApiError::BadRequest`] for a signing request that `ca` cannot sign;
+/// the result of [`propose_error`] without a quorum.
+pub async fn admit(
+    member: &Member,
+    ca: &ClusterCa,
+    request: &AdmitRequest,
+    may_admit: fn(&State, &str) -> bool,
+) -> Result<NodeId, ApiError> {
     // Another member may have issued the token a moment ago.
     member.context.store.read_index().await.map_err(|e| propose_error(&e))?;
     let state = member.context.store.state();
@@ -156,11 +215,24 @@ pub async fn admit(member: &Member, request: &AdmitRequest) -> Result<NodeId, Ap
     let same_name = state.nodes().find(|n| n.name == request.name);
     // A node that lost the response retries with a token that is already redeemed.
     let is_retry = same_name.is_some_and(|n| n.raft_addr == request.raft_addr);
-    let known = scope_of(&state, request);
+    let known = token_of(&state, request);
     if known.is_none() && !is_retry {
         return Err(ApiError::Unauthorized);
     }
-    if known.is_some_and(|(_, role)| role != request.role) {
+    // A change of the issuer's account revokes the token, but a change of the permissions of a custom role does not.
+    if let Some((_, token)) = known
+        && let Some(issuer) = &token.issuer
+        && !may_admit(&state, issuer)
+    {
+        return Err(ApiError::Unauthorized);
+    }
+    // The real certificate needs the node's ID, and so is signed only after the node has become a member.
+    if ca.sign_csr(&request.csr_pem, NodeId(0), &member.identity.cluster_id, &[]).is_err() {
+        let message =
+            "csr_pem is not a valid PKCS#10 signing request; nothing was changed".to_owned();
+        return Err(ApiError::BadRequest { message });
+    }
+    if known.is_some_and(|(_, token)| token.role != request.role) {
         return Err(ApiError::conflict(
             "the join token is for a different role: change node.role, or create a token for this role",
         ));

@@ -53,7 +53,7 @@ impl Daemon {
         let admitted = request_admission(&client, &admit).await.map_err(|e| {
             let why = match e.code() {
                 Some("unauthorized") => format!(
-                    "the join token is already used, expired, or not for a node named {0:?}; create a new one with `bngctl cluster add {0}` on a member",
+                    "the join token is already used, revoked, expired, or not for a node named {0:?}; create a new one with `bngctl cluster add {0}` on a member",
                     self.config.name
                 ),
                 _ => e.to_string(),

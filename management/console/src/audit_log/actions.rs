@@ -16,6 +16,7 @@ const WITHOUT_OBJECT: &[(&str, &str)] = &[
     ("s3_backup.test", "tested the S3 bucket"),
     ("cluster.join_token", "created a join token"),
     ("cluster.leader", "transferred leadership"),
+    ("cluster.revoke_join_token", "revoked a join token"),
     ("config.confirm", "confirmed the configuration"),
     ("config.discard", "discarded the pending configuration changes"),
     ("config.window_closed", "closed a commit-confirm window"),

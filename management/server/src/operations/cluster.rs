@@ -2,11 +2,14 @@
 
 use crate::http::extract::{ApiResult, Body, Enveloped, NoQuery, OptionalBody, PathArg, Read};
 use crate::http::routes::{Routes, routes};
+use crate::operations::auth::users;
+use api::types::operations::JoinTokenList;
 use api::types::{
-    AdmitRequest, AdmitResponse, ClusterStatus, Envelope, ErrorBody, InitRequest, InitResponse,
-    JoinRequest, JoinResponse, JoinToken, JoinTokenRequest, MemberList, RemovedMember,
+    AdmitRequest, AdmitResponse, ClusterStatus, Deleted, Envelope, ErrorBody, InitRequest,
+    InitResponse, JoinRequest, JoinResponse, JoinToken, JoinTokenRequest, MemberList,
+    RemovedMember,
 };
-use api::{ApiError, JoinTicket};
+use api::{ApiError, JoinTicket, Permission, ReadLevel};
 use axum::extract::{DefaultBodyLimit, State};
 use failover::ownership;
 use management::audit::AuditEvent;
@@ -86,7 +89,7 @@ pub(super) async fn uninterrupted<T: Send + 'static>(
 
 /// Create a join token
 ///
-/// The token admits one node, once.
+/// The token admits one node, once. It ends when its creator is removed or disabled, or gets another role or password.
 #[utoipa::path(
     post, path = "/api/v1/cluster/join-tokens", tag = "cluster",
     request_body(content = Option<JoinTokenRequest>, description = "Optional"),
@@ -121,9 +124,48 @@ pub async fn create_join_token(
     let member = api.member()?;
     let ttl_s = u64::from(request.ttl_s());
     let role = request.role.unwrap_or_else(|| scope.role(&member.context.store.state()));
+    let issuer = Some(caller.username.clone());
     let (token, revision) =
-        join::make_token(member, &(&caller).into(), secret, scope, role, ttl_s).await?;
+        join::make_token(member, &(&caller).into(), issuer, secret, scope, role, ttl_s).await?;
     Ok(Enveloped(token, Meta::at(revision)))
+}
+
+/// List join tokens
+///
+/// Lists those that are neither used nor expired, without their secrets.
+#[utoipa::path(
+    get, path = "/api/v1/cluster/join-tokens", tag = "cluster",
+    responses((status = 200, description = "The tokens", body = Envelope<JoinTokenList>)),
+    security(("jwt" = ["cluster:read"])),
+)]
+pub async fn list_join_tokens(
+    State(api): State<Arc<Api>>,
+    Read { level, .. }: Read<NoQuery>,
+) -> ApiResult<JoinTokenList> {
+    let state = api.read(level).await?;
+    let tokens = join::tokens(&state, api.now());
+    Ok(Enveloped(JoinTokenList { count: tokens.len(), tokens }, Meta::at(state.applied())))
+}
+
+/// Revoke a join token
+#[utoipa::path(
+    delete, path = "/api/v1/cluster/join-tokens/{id}", tag = "cluster",
+    params(("id" = String, Path, description = "ID of the token")),
+    responses(
+        (status = 200, description = "Revoked", body = Envelope<Deleted>),
+        (status = 404, description = "No such token, or it has been used", body = ErrorBody),
+        (status = 409, description = "The upgrade to cluster level 14 is not finished", body = ErrorBody),
+    ),
+    security(("jwt" = ["ha:manage"])),
+)]
+pub async fn revoke_join_token(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+    PathArg(id): PathArg<String>,
+) -> ApiResult<Deleted> {
+    let state = api.read(ReadLevel::Linearizable).await?;
+    let revision = join::revoke_token(&api.journal()?, &(&caller).into(), &state, &id).await?;
+    Ok(Enveloped(Deleted { id }, Meta::at(revision)))
 }
 
 /// Join a cluster
@@ -158,7 +200,8 @@ pub async fn join_cluster(
     request_body = AdmitRequest,
     responses(
         (status = 200, description = "Admitted", body = Envelope<AdmitResponse>),
-        (status = 401, description = "The token is wrong, used or expired", body = ErrorBody),
+        (status = 400, description = "The signing request is malformed; the token is not used up", body = ErrorBody),
+        (status = 401, description = "The token is wrong, used, revoked or expired", body = ErrorBody),
         (status = 409, description = "The name is taken", body = ErrorBody),
     ),
 )]
@@ -170,7 +213,7 @@ pub async fn admit_node(
     let ca = member.ca.get().ok_or_else(|| {
         ApiError::conflict("this node does not have the cluster's CA key; use another member")
     })?;
-    let node_id = join::admit(member, &request).await?;
+    let node_id = join::admit(member, ca, &request, may_admit).await?;
     let addresses = [request.api_addr.ip(), request.raft_addr.ip(), Ipv4Addr::LOCALHOST.into()];
     let cluster_id = member.identity.cluster_id.clone();
     let cert_pem =
@@ -180,6 +223,11 @@ pub async fn admit_node(
     let ca_pem = ca.cert_pem.clone();
     let admitted = AdmitResponse { node_id, cluster_id, ca_pem, cert_pem, peers };
     Ok(Enveloped(admitted, Meta::default()))
+}
+
+/// Returns whether a user may create join tokens.
+fn may_admit(state: &raft_store::State, username: &str) -> bool {
+    users::has_permission(state, username, Permission::HaManage)
 }
 
 /// List members
@@ -227,7 +275,14 @@ pub async fn remove_member(
 }
 
 pub(crate) fn routes() -> Routes {
-    routes![cluster_status, create_join_token, list_members, remove_member]
+    routes![
+        cluster_status,
+        create_join_token,
+        list_join_tokens,
+        revoke_join_token,
+        list_members,
+        remove_member
+    ]
 }
 
 /// Returns the operations that write a store and wait for a quorum.

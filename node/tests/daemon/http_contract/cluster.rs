@@ -5,7 +5,9 @@ use crate::http_contract::https::HttpsClient;
 use crate::support::ports::free;
 use crate::support::trio::{Machine, client, config, eventually, init_request, join};
 use api::JoinTicket;
-use api::types::{AdmitRequest, FailoverRequest, InitRequest, JoinTokenRequest, LoginRequest};
+use api::types::{
+    AdmitRequest, FailoverRequest, InitRequest, JoinTokenRequest, LoginRequest, UserCreate,
+};
 use client::{Client, ClientConfig, ClientError, TlsTrust};
 use context::clock;
 use context::node_config::{Config, Profile};
@@ -112,7 +114,8 @@ async fn a_witness_takes_no_group(admin: &Client) {
 
 /// A join token admits one node, which can then be removed.
 async fn admission(admin: &Client) {
-    let later = admin.join_token(&JoinTokenRequest::default()).await.unwrap().data.expires_at;
+    let spare = admin.join_token(&JoinTokenRequest::default()).await.unwrap().data;
+    let later = spare.expires_at;
     let token_request = JoinTokenRequest {
         ttl_s: Some(60),
         name: Some("late".into()),
@@ -133,13 +136,45 @@ async fn admission(admin: &Client) {
         api_addr: (at.ip(), at.port() + 2).into(),
     };
     assert_eq!(admin.admit(&request).await.unwrap_err().code(), Some("unauthorized"));
+    let listed = admin.join_tokens().await.unwrap().data.tokens;
+    assert_eq!(listed.iter().map(|one| &one.id).collect::<Vec<_>>(), [&token.id, &spare.id]);
+    assert_eq!(listed[0].created_by.as_deref(), Some("ann"));
+    admin.revoke_join_token(&spare.id).await.unwrap();
+    assert_eq!(admin.revoke_join_token(&spare.id).await.unwrap_err().code(), Some("not_found"));
+    request.token = JoinTicket::decode(spare.token.expose()).unwrap().secret;
+    assert_eq!(admin.admit(&request).await.unwrap_err().code(), Some("unauthorized"));
+    a_token_ends_with_its_creator(admin, request.clone()).await;
+
     request.token = JoinTicket::decode(token.token.expose()).unwrap().secret;
+    let malformed = AdmitRequest { csr_pem: "junk".into(), ..request.clone() };
+    let refused = admin.admit(&malformed).await.unwrap_err();
+    assert!(matches!(refused, ClientError::Api { status: 400, .. }), "{refused}");
+    assert_eq!(admin.members().await.unwrap().data.count, 1);
     let admitted = admin.admit(&request).await.unwrap().data;
     let names: Vec<_> = admitted.peers.iter().map(|peer| peer.name.as_str()).collect();
     assert_eq!(names, ["bng1"]);
 
     assert_eq!(admin.remove_member(admitted.node_id).await.unwrap().data.name, "late");
     assert_eq!(admin.members().await.unwrap().data.count, 1);
+}
+
+async fn a_token_ends_with_its_creator(admin: &Client, mut request: AdmitRequest) {
+    let login = LoginRequest { username: "eve".into(), password: Secret::new("a long password") };
+    let user = UserCreate {
+        username: login.username.clone(),
+        password: Some(login.password.clone()),
+        password_hash: None,
+        role: Some("admin".into()),
+    };
+    admin.create_user(&user).await.unwrap();
+    let eve = admin.with_token(admin.login(&login).await.unwrap().data.access_token);
+    let witness = JoinTokenRequest { role: Some(NodeRole::Witness), ..JoinTokenRequest::default() };
+    let token = eve.join_token(&witness).await.unwrap().data;
+
+    admin.delete_user("eve").await.unwrap();
+    request.token = JoinTicket::decode(token.token.expose()).unwrap().secret;
+    assert_eq!(admin.admit(&request).await.unwrap_err().code(), Some("unauthorized"));
+    assert!(admin.join_tokens().await.unwrap().data.tokens.iter().all(|one| one.id != token.id));
 }
 
 /// Starts a cluster of two data nodes, with an administrator's client for each.

@@ -4,7 +4,7 @@ use super::{ATTEMPTS_MAX, check_name, records};
 use crate::http::extract::{ApiResult, Body, Enveloped, NoQuery, PathArg, Read};
 use crate::http::routes::{Routes, routes};
 use api::types::{Deleted, Envelope, ErrorBody, UserCreate, UserInfo, UserList, UserUpdate};
-use api::{ApiError, PermissionSet, ReadLevel};
+use api::{ApiError, Permission, PermissionSet, ReadLevel};
 use axum::extract::State;
 use axum::http::StatusCode;
 use context::settings::running;
@@ -51,6 +51,16 @@ pub(super) fn change_user(user: ApiUser, expect: Expect) -> Command {
 /// Returns a new user. Its generation differs from those of a removed user with that name, whose tokens must stay invalid.
 pub(super) fn new_user(api: &Api, name: String, password_hash: Secret, role: ApiRole) -> ApiUser {
     ApiUser { generation: api.now().0, ..ApiUser::new(name, password_hash, role) }
+}
+
+/// Returns whether a user exists, is enabled and has a permission.
+pub(crate) fn has_permission(
+    state: &raft_store::State,
+    username: &str,
+    permission: Permission,
+) -> bool {
+    records::enabled_user(state, username)
+        .is_some_and(|user| records::identity(state, user).permissions.contains(permission))
 }
 
 fn not_found(id: &str) -> ApiError {
