@@ -15,6 +15,7 @@ use super::uplinks::uplink_errors;
 use super::vpn::vpn_errors;
 use super::{Amendment, compile, permissions};
 use crate::audit::{Actor, AuditEvent, Write};
+use crate::auth::allowlist::check_not_locked_out;
 use crate::auth::caller::Meta;
 use crate::cluster::version::Subject;
 use api::ApiError;
@@ -300,6 +301,10 @@ impl ConfigStore {
         permissions::check_commit(plan.actor, &before, &plan.tree)?;
         let compiled =
             compiled(&plan.tree, state).map_err(|errors| ApiError::Invalid { errors })?;
+        // A commit that rolls back unless it is confirmed cannot lock anybody out for good.
+        if !plan.ops.iter().any(schedules_rollback) {
+            check_not_locked_out(plan.actor, &compiled.config.api, state)?;
+        }
         let is_rollback = back_to.is_some();
         let dry_runs = self.dry_run_on_nodes(state, &plan.tree, &compiled, is_rollback);
         let missing = missing_daemons(&self.context, state, &compiled.config);
@@ -483,6 +488,12 @@ fn running_text(tree: &Tree) -> Vec<u8> {
 fn is_host_specific(path: &str) -> bool {
     let key = path.split('.').next();
     Section::all().any(|section| section.is_host_specific && Some(section.key) == key)
+}
+
+/// Returns whether an operation stores a pending confirmation.
+fn schedules_rollback(op: &DocumentOp) -> bool {
+    let (DocumentOp::Put { key, .. } | DocumentOp::Patch { key, .. }) = op else { return false };
+    op.collection() == Collection::Config && matches!(key, DocKey::Named(name) if name == CONFIRM)
 }
 
 pub(super) fn delete_confirm(expect: Expect) -> DocumentOp {
