@@ -1,5 +1,7 @@
 //! `bngctl user`: API users.
 
+mod reset;
+
 use crate::error::CliError;
 use crate::format::{or_dash, time, yes_no};
 use crate::global::Global;
@@ -41,6 +43,12 @@ pub(crate) enum UserCommand {
         /// Login name.
         name: String,
     },
+    /// Reset a lost password, as root on a member. Needs no login.
+    ///
+    /// Also ends the user's logins, and the login lockout on this node. The audit log records it.
+    ///
+    /// Example: sudo bngctl user reset admin
+    Reset(reset::ResetArgs),
     /// Change a user's role; takes effect with their next request.
     ///
     /// Example: bngctl user role oli engineer
@@ -76,11 +84,10 @@ pub(crate) enum UserCommand {
 }
 
 pub(crate) async fn run(global: &Global, command: UserCommand) -> Result<(), CliError> {
-    let client = global.client()?;
     let json = global.json;
     match command {
         UserCommand::List => {
-            output::answer(json, &client.users().await?, |list| table(&list.users))
+            output::answer(json, &global.client()?.users().await?, |list| table(&list.users))
         }
         UserCommand::Add { name, role, password_hash } => {
             let (password, password_hash) = match password_hash {
@@ -89,28 +96,30 @@ pub(crate) async fn run(global: &Global, command: UserCommand) -> Result<(), Cli
             };
             let role = Some(role);
             let request = UserCreate { username: name, password, password_hash, role };
-            output::answer(json, &client.create_user(&request).await?, |user| {
+            output::answer(json, &global.client()?.create_user(&request).await?, |user| {
                 format!("user {} added with role {}", user.username, user.role)
             })
         }
         UserCommand::Passwd { name } => {
             let password = Some(new_password(&name)?);
             let request = UserUpdate { password, ..UserUpdate::default() };
-            output::answer(json, &client.update_user(&name, &request).await?, |user| {
+            output::answer(json, &global.client()?.update_user(&name, &request).await?, |user| {
                 format!("user {} has a new password; existing logins are revoked", user.username)
             })
         }
+        UserCommand::Reset(args) => reset::run(global, args).await,
         UserCommand::Role { name, role } => {
             let request = UserUpdate { role: Some(role), ..UserUpdate::default() };
-            let answer = client.update_user(&name, &request).await?;
+            let answer = global.client()?.update_user(&name, &request).await?;
             note_external(&answer.data, "sets the role again at the next login");
             output::answer(json, &answer, |user| {
                 format!("user {} has role {}", user.username, user.role)
             })
         }
-        UserCommand::Disable { name } => set_enabled(json, &client, &name, false).await,
-        UserCommand::Enable { name } => set_enabled(json, &client, &name, true).await,
+        UserCommand::Disable { name } => set_enabled(json, &global.client()?, &name, false).await,
+        UserCommand::Enable { name } => set_enabled(json, &global.client()?, &name, true).await,
         UserCommand::Remove { name } => {
+            let client = global.client()?;
             // The caller may be allowed to remove users but not to list them.
             let users = client.users().await.map(|answer| answer.data.users).unwrap_or_default();
             let answer = client.delete_user(&name).await?;

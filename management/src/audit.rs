@@ -120,6 +120,18 @@ impl Actor {
         }
     }
 
+    /// Returns the actor for a request that has proved access to this node's data directory.
+    pub fn local_root(node: &str, origin: &Origin) -> Self {
+        Self {
+            username: format!("root on {node}"),
+            permissions: PermissionSet::NONE,
+            credential: "local",
+            address: origin.address,
+            request_id: origin.request_id.clone(),
+            ..Self::system()
+        }
+    }
+
     /// Scopes the `Idempotency-Key` to `operation`, for different operations that write the same document.
     pub(super) fn scoped_to(&self, operation: &str) -> Self {
         let scope = frozen_scope(operation);

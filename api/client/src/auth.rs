@@ -1,10 +1,12 @@
 //! Client calls for users, API keys and the audit log.
 
-use super::{Answer, Call, Client, ClientError};
+use super::{Answer, Call, Client, ClientError, Credential};
+use api::types::operations::PasswordReset;
 use api::types::{
     ApiKeyCreated, ApiKeyList, ApiKeyRequest, AuditList, AuditQuery, Deleted, LogoutRequest,
     UserCreate, UserInfo, UserList, UserUpdate,
 };
+use model::Secret;
 use reqwest::{Method, Url};
 
 /// Users, API keys and the audit log. All methods fail with [`ClientError`].
@@ -25,6 +27,16 @@ impl Client {
     pub async fn create_user(&self, request: &UserCreate) -> Result<Answer<UserInfo>, ClientError> {
         let path = ["api", "v1", "auth", "users"];
         self.enveloped(Call::new(Method::POST, &path).json(request)).await
+    }
+
+    /// `POST /api/v1/auth/reset-password` on the first node, with that node's bootstrap token.
+    pub async fn reset_password(
+        &self,
+        request: &PasswordReset,
+        bootstrap: &Secret,
+    ) -> Result<Answer<UserInfo>, ClientError> {
+        let call = Call::new(Method::POST, &["api", "v1", "auth", "reset-password"]).json(request);
+        self.enveloped(call.credential(Credential::Bootstrap(bootstrap)).first_only()).await
     }
 
     /// `PUT /api/v1/auth/users/{id}`.

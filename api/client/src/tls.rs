@@ -14,6 +14,9 @@ use rustls::{
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
 
+/// The CA of the cluster of which this host is a member. Only root and the daemon can read it.
+const MEMBER_CA_FILE: &str = "/var/lib/bngd/identity/ca.pem";
+
 /// Configures certificate verification on the HTTP client.
 pub(super) fn apply(
     builder: reqwest::ClientBuilder,
@@ -24,7 +27,7 @@ pub(super) fn apply(
         TlsTrust::System => {
             // reqwest uses the process-wide provider here. An error means that one is already installed.
             let _already_set = CryptoProvider::install_default(ring::default_provider());
-            return Ok(builder);
+            return Ok(builder.tls_certs_merge(member_ca()));
         }
         TlsTrust::Ca { pem } => {
             let mut roots = RootCertStore::empty();
@@ -52,6 +55,14 @@ pub(super) fn apply(
         .with_custom_certificate_verifier(verifier)
         .with_no_client_auth();
     Ok(builder.tls_backend_preconfigured(config))
+}
+
+/// Returns the CA that root on a member trusts besides the system's, which may have issued the API's certificate.
+fn member_ca() -> Option<reqwest::Certificate> {
+    let der = CertificateDer::from_pem_file(MEMBER_CA_FILE).ok()?;
+    // A damaged file must not keep the system's CAs from being used.
+    RootCertStore::empty().add(der.clone()).ok()?;
+    reqwest::Certificate::from_der(&der).ok()
 }
 
 fn parse_fingerprint(text: &str) -> Result<[u8; 32], ClientError> {

@@ -217,3 +217,28 @@ pub struct JoinTokenList {
     /// Their number.
     pub count: usize,
 }
+
+/// Sets a user's password on the authority of root on a member.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PasswordReset {
+    /// Login name.
+    pub username: String,
+    /// The new password.
+    #[schema(value_type = String, format = Password)]
+    pub password: Secret,
+    /// Also remove the user's 2FA.
+    #[serde(default)]
+    pub remove_totp: bool,
+    /// At least 32 random characters, which the caller has just written to the file `reset-proof` in the node's data
+    /// directory.
+    #[schema(value_type = String, format = Password)]
+    pub proof: Secret,
+}
+
+impl PasswordReset {
+    /// The file in the data directory that holds the proof. The node deletes it when it accepts the proof.
+    pub const PROOF_FILE: &str = "reset-proof";
+    /// Minimum length of a proof.
+    pub const PROOF_BYTES_MIN: usize = 32;
+}

@@ -117,3 +117,54 @@ async fn a_login_lasts_until_logout_and_its_token_file_is_private() {
     assert!(oli.fails(4, &revoked).contains("hint: log in"));
     oli.fails(4, &["--url", &site.url, "--insecure", "logout"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn root_on_a_member_resets_a_lost_password_and_nobody_else_can() {
+    let site = Site::start().await;
+    let data = site.home.path().join("bng1");
+    let ca = data.join("identity/ca.pem");
+    let login = |password| {
+        let trust = ["--url", &site.url, "--ca", ca.to_str().unwrap()];
+        site.run(&[&trust[..], &["login", "-u", "ann", "--password", password]].concat())
+    };
+    for _ in 0..5 {
+        assert_eq!(login("a wrong guess").0, 4);
+    }
+    assert_eq!(login("correct horse").0, 4, "locked out");
+
+    // Loopback and the bootstrap token are not enough without access to the data directory.
+    let token = std::fs::read_to_string(data.join("bootstrap-token")).unwrap();
+    let http = reqwest::Client::builder().danger_accept_invalid_certs(true).build().unwrap();
+    for proof in [String::new(), "0".repeat(32)] {
+        let body =
+            serde_json::json!({ "username": "ann", "password": "not by root", "proof": proof });
+        let request = http.post(format!("{}/api/v1/auth/reset-password", site.url));
+        assert_eq!(
+            request.bearer_auth(token.trim()).json(&body).send().await.unwrap().status(),
+            401
+        );
+    }
+
+    let reset = [
+        "--url",
+        &site.url,
+        "user",
+        "reset",
+        "ann",
+        "--remove-2fa",
+        "--data-dir",
+        data.to_str().unwrap(),
+    ];
+    let done = site.with_stdin(&reset, "a new password\n");
+    assert_output(&done, "user ann has a new password; existing logins are revoked");
+    assert!(!data.join("reset-proof").exists());
+    site.fails(4, &["user", "list"]);
+    assert_eq!(login("a new password").0, 0);
+    assert_table(
+        &site.ok(&["audit", "--kind", "change", "--limit", "1"]),
+        &[],
+        "
+WHEN  USER  FROM  ACTION  OBJECT  OUTCOME
+*  root on bng1  127.0.0.1  user.reset  user/ann  done",
+    );
+}

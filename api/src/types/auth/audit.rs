@@ -110,7 +110,7 @@ pub struct AuditEntry {
     pub user_id: String,
     /// The user's role at the time.
     pub role: String,
-    /// `token`, `api_key` or `password`.
+    /// `token`, `api_key`, `password`, or `local` for root on a member.
     pub credential: String,
     /// Action, such as `user.update`.
     pub action: String,

@@ -56,6 +56,7 @@ const WITH_OBJECT: &[(&str, &str)] = &[
     ("troubleshooting.trace", "traced the logins of"),
     ("uplinks.migrate", "restarted the flows of"),
     ("user.register", "registered"),
+    ("user.reset", "reset the password of"),
 ];
 
 /// Returns a field of the record's `before` value, or else of its `after` value.

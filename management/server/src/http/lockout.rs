@@ -192,6 +192,17 @@ impl Lockout {
         self.settled.notify_waiters();
     }
 
+    /// Forgets the failures of a user, and those of all addresses: any of them may be where that user has been guessing.
+    pub(crate) fn unlock(&mut self, username: &str) {
+        for (key, entry) in &mut self.entries {
+            let is_other_user = matches!(key, Key::Name { name, .. } if name != truncate(username));
+            if !is_other_user {
+                entry.failures = 0;
+                entry.is_logged = false;
+            }
+        }
+    }
+
     /// Removes the expired entries, and the one that has been idle longest if the table is still full.
     fn make_room(&mut self, now: Tick, limits: Limits) {
         self.entries.retain(|_, e| now.since(e.last_at) < limits.lock);

@@ -9,6 +9,7 @@ pub mod keys;
 pub mod login;
 pub mod oauth;
 mod records;
+mod reset;
 pub mod roles;
 mod sessions;
 pub mod settings;
@@ -33,6 +34,7 @@ pub(crate) fn routes() -> Routes {
     login::routes()
         .merge(account::routes())
         .merge(users::routes())
+        .merge(reset::routes())
         .merge(roles::routes())
         .merge(audit::routes())
         .merge(keys::routes())

@@ -22,7 +22,7 @@ use std::sync::Arc;
 /// Maximum number of tokens and keys that are deleted together with a user.
 const REMOVALS_MAX: usize = 200;
 
-fn info(user: &ApiUser) -> UserInfo {
+pub(super) fn info(user: &ApiUser) -> UserInfo {
     UserInfo {
         id: user.username.clone(),
         username: user.username.clone(),
@@ -63,7 +63,7 @@ pub(crate) fn has_permission(
         .is_some_and(|user| records::identity(state, user).permissions.contains(permission))
 }
 
-fn not_found(id: &str) -> ApiError {
+pub(super) fn not_found(id: &str) -> ApiError {
     ApiError::not_found(format!("user {id}"))
 }
 
