@@ -1,5 +1,6 @@
 //! The HTTP API's contract and its typed client, tested against real nodes.
 
+mod allowed;
 mod bad_requests;
 mod client;
 mod cluster;
