@@ -91,7 +91,7 @@ fn running_config(state: &State) -> Configuration {
 }
 
 /// Applies the tree's commands; returns the resulting running configuration.
-fn commit(state: &mut State, tree: &Value) -> Configuration {
+pub(crate) fn commit(state: &mut State, tree: &Value) -> Configuration {
     let config = Configuration::check(tree).unwrap();
     for command in compile::commands(&config, &BTreeMap::new(), state).unwrap() {
         assert_eq!(run(state, command.clone()), Reply::Done, "{command:?}");

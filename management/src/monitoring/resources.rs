@@ -10,6 +10,8 @@ mod deadlines;
 mod node;
 mod pools;
 mod supply;
+#[cfg(test)]
+mod tests;
 
 use api::types::problem::{CheckResult, HealthCheck, Problem};
 use api::types::timestamp;
@@ -216,18 +218,7 @@ fn signed(count: u64) -> i64 {
     i64::try_from(count).unwrap_or(i64::MAX)
 }
 
-/// Describes a time, such as `in 13 days (2027-01-17T09:00:00Z)`.
-fn when(at: u64, now: u64) -> String {
-    let seconds = at.abs_diff(now);
-    let span = if seconds >= 2 * DAY_S {
-        format!("{} days", seconds / DAY_S)
-    } else if seconds >= 2 * HOUR_S {
-        format!("{} hours", seconds / HOUR_S)
-    } else if seconds >= 120 {
-        format!("{} minutes", seconds / 60)
-    } else {
-        format!("{seconds} s")
-    };
-    let time = timestamp(UnixMs(at.saturating_mul(1000)));
-    if at > now { format!("in {span} ({time})") } else { format!("{span} ago ({time})") }
+/// Formats a time that is given in Unix seconds.
+fn time(at: u64) -> String {
+    timestamp(UnixMs(at.saturating_mul(1000)))
 }

@@ -2,7 +2,7 @@
 //!
 //! The cluster CA and the node certificates are absent because they do not expire, and IPsec has only pre-shared keys.
 
-use super::{DAY_S, Deadline, HOUR_S, Kind, Resource, when};
+use super::{DAY_S, Deadline, HOUR_S, Kind, Resource, time};
 use crate::addons::{acme, ca};
 use api::types::resource_history::{CertificateFile, KeyUse};
 use context::settings::{document, running};
@@ -31,11 +31,11 @@ fn expiring(
     advice: &str,
     now: u64,
 ) -> Resource {
-    let time = when(deadline.at, now);
+    let end = time(deadline.at);
     let (cause, next_step) = if deadline.at > now {
-        (format!("{subject} expires soon"), format!("It expires {time}. {advice}"))
+        (format!("{subject} expires soon"), format!("It expires at {end}. {advice}"))
     } else {
-        (format!("{subject} has expired"), format!("It expired {time}. {advice}"))
+        (format!("{subject} has expired"), format!("It expired at {end}. {advice}"))
     };
     Resource { kind, name, amount: None, deadline: Some(deadline), cause, next_step }
 }

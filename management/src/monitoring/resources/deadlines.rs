@@ -1,6 +1,6 @@
 //! The deadlines of an operator's tasks: the next backup, and the confirmation of a commit.
 
-use super::{DAY_S, Deadline, HOUR_S, Kind, Resource, when};
+use super::{DAY_S, Deadline, HOUR_S, Kind, Resource, time};
 use crate::cluster::backup::latest::Latest;
 use context::settings::running;
 use raft_store::State;
@@ -21,7 +21,7 @@ pub(super) fn backup(state: &State, now: u64) -> Resource {
     }
     let (due_at, cause, next_step) = match Latest::of(state) {
         Latest::At(at) => {
-            let next_step = format!("It was made {}. {advice}", when(at, now));
+            let next_step = format!("It was made at {}. {advice}", time(at));
             (at + age_max_s, "The latest backup is too old", next_step)
         }
         Latest::NoneSince(since) => {
@@ -53,8 +53,8 @@ pub(super) fn confirmation(state: &State, now: u64) -> Option<Resource> {
         deadline: Some(Deadline::fixed(at, u64::MAX)),
         cause: format!("A commit by {} awaits confirmation", pending.author),
         next_step: format!(
-            "It is rolled back {}. To keep it, {}.",
-            when(at, now),
+            "It is rolled back at {}. To keep it, {}.",
+            time(at),
             pending.how_to_confirm
         ),
     })

@@ -1,6 +1,6 @@
 //! The resources of one node: its disk, its flow tables, and the credentials that only it sees.
 
-use super::{Amount, DAY_S, Deadline, HOUR_S, Kind, Resource, credentials, when};
+use super::{Amount, DAY_S, Deadline, HOUR_S, Kind, Resource, credentials};
 use api::types::problem::{CheckResult, HealthCheck};
 use api::types::resource_history::{CertificateFile, DiskSample};
 use context::NodeContext;
@@ -131,11 +131,9 @@ fn disk(
     }
     let left = store.disk_free_bytes.saturating_sub(store.disk_reserve_bytes);
     let mut deadline = None;
-    let mut forecast = String::new();
     if let Some(seconds) = seconds_until_full(samples, left) {
         let at = now.saturating_add(seconds);
         deadline = Some(Deadline { at, notice_s: DISK_NOTICE_S, is_forecast: true });
-        forecast = format!(" At the present rate, that is {}.", when(at, now));
     }
     Some(Resource {
         kind: Kind::Disk,
@@ -144,7 +142,7 @@ fn disk(
         deadline,
         cause: format!("The disk of {} is running out of space", context.config.name),
         next_step: format!(
-            "{} MiB are free, and below {} MiB the node cannot be active.{forecast} Free up space on the disk of {}, or enlarge it.",
+            "{} MiB are free, and below {} MiB the node cannot be active. Free up space on the disk of {}, or enlarge it.",
             store.disk_free_bytes >> 20,
             store.disk_reserve_bytes >> 20,
             context.config.data_dir.display()

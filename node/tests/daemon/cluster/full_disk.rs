@@ -30,6 +30,10 @@ async fn nodes_with_full_disks_vote_forward_and_recover() {
     }
     let mut trio = Trio::start(dir).await;
     let active = trio.wait_for_active("the group is served", |_| true).await;
+    // Disks this small get a warning before anything fails.
+    let problems = trio.client(0).diagnose().await.unwrap().data.problems;
+    let warned = problems.iter().filter(|problem| problem.cause.ends_with("running out of space"));
+    assert_eq!(warned.count(), 3, "{problems:?}");
     standby_and_witness_fail(&mut trio, active).await;
     active_node_fails(&trio, active).await;
 }

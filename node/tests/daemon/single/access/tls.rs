@@ -65,5 +65,14 @@ async fn a_changed_certificate_is_served_to_new_connections_and_old_ones_stay_op
     // This client would reject the new certificate, so it must still be on its old connection.
     first.version().await.unwrap();
     assert!(client(&url, &old).with_token(token).version().await.is_err());
+
+    // The health checks follow the file too.
+    let mut params = rcgen::CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
+    params.not_after = rcgen::date_time_ymd(2020, 1, 1);
+    let expired = params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap();
+    std::fs::write(&chain, expired.pem()).unwrap();
+    let problems = first.diagnose().await.unwrap().data.problems;
+    let cause = format!("The certificate {} on dev has expired", chain.display());
+    assert!(problems.iter().any(|problem| problem.cause == cause), "{problems:?}");
     serving.abort();
 }
