@@ -152,11 +152,6 @@ zabbix_export:
               type: SNMP_AGENT
               snmp_oid: '1.3.6.1.4.1.32473.7400.1.4.1.4.{#SNMPINDEX}'
               key: 'tandem.pool.addresses.used[{#SNMPINDEX}]'
-              trigger_prototypes:
-                - uuid: '8d4265f8ac95424190b917794eab113d'
-                  expression: 'last(/Tandem BNG by SNMP/tandem.pool.addresses.used[{#SNMPINDEX}])*100>last(/Tandem BNG by SNMP/tandem.pool.addresses.total[{#SNMPINDEX}])*{$TANDEM.POOL.PERCENT}'
-                  name: 'Tandem: {#NAME} is running out of addresses'
-                  priority: AVERAGE
             - uuid: '33cd77ae0f344e0aaedd1e163bc3fd99'
               name: 'Pool {#NAME}: port blocks'
               type: SNMP_AGENT
@@ -167,11 +162,6 @@ zabbix_export:
               type: SNMP_AGENT
               snmp_oid: '1.3.6.1.4.1.32473.7400.1.4.1.6.{#SNMPINDEX}'
               key: 'tandem.pool.blocks.used[{#SNMPINDEX}]'
-              trigger_prototypes:
-                - uuid: '2ab5c6dbee1647a6bf3e2b5cd6391d58'
-                  expression: 'last(/Tandem BNG by SNMP/tandem.pool.blocks.used[{#SNMPINDEX}])*100>last(/Tandem BNG by SNMP/tandem.pool.blocks.total[{#SNMPINDEX}])*{$TANDEM.POOL.PERCENT}'
-                  name: 'Tandem: {#NAME} is running out of port blocks'
-                  priority: AVERAGE
         - uuid: b4fc0e9424544e008eed36d4e4dc0f21
           name: IPv6 ranges
           type: SNMP_AGENT
@@ -189,11 +179,6 @@ zabbix_export:
               type: SNMP_AGENT
               snmp_oid: '1.3.6.1.4.1.32473.7400.1.5.1.4.{#SNMPINDEX}'
               key: 'tandem.prefix.used[{#SNMPINDEX}]'
-              trigger_prototypes:
-                - uuid: '40b5f03842c2452294d93a98c00305ba'
-                  expression: 'last(/Tandem BNG by SNMP/tandem.prefix.used[{#SNMPINDEX}])*100>last(/Tandem BNG by SNMP/tandem.prefix.total[{#SNMPINDEX}])*{$TANDEM.POOL.PERCENT}'
-                  name: 'Tandem: {#NAME} is running out of prefixes'
-                  priority: AVERAGE
         - uuid: '3727de938aed46b694bd51576ae8357f'
           name: RADIUS servers
           type: SNMP_AGENT
@@ -246,10 +231,6 @@ zabbix_export:
                 - type: MULTIPLIER
                   parameters:
                     - '8'
-      macros:
-        - macro: '{$TANDEM.POOL.PERCENT}'
-          value: '90'
-          description: Usage of a pool above which a trigger fires.
       valuemaps:
         - uuid: e40f7f148ab843249b25b642046fbd21
           name: TruthValue
