@@ -3,6 +3,7 @@
 //! Nothing here does I/O, reads a clock or depends on another crate of the workspace.
 
 mod addr;
+pub mod api_listen;
 mod api_user;
 mod authorisation;
 mod direction;

@@ -1,11 +1,10 @@
 //! The `[api]` section. `enabled` and `port` exist so that AthenaBNG's settings can be carried over.
 
+use model::api_listen::{self, ListenError};
 use serde::Deserialize;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use toml::Spanned;
-
-const DEFAULT_PORT: u16 = 8443;
 
 /// The offset, key and description of an invalid value.
 type Problem = (usize, &'static str, String);
@@ -32,21 +31,17 @@ impl RawApi {
                 "must be true, because nodes join through the API; restrict it with api.listen";
             return Err(problem(enabled, "api.enabled", text));
         }
-        let port = self.port.as_ref().map_or(DEFAULT_PORT, |port| *port.get_ref());
-        let Some(listen) = &self.listen else { return Ok((Ipv4Addr::UNSPECIFIED, port).into()) };
-        if let Ok(address) = listen.get_ref().parse::<IpAddr>() {
-            return Ok((address, port).into());
-        }
-        let Ok(address) = listen.get_ref().parse::<SocketAddr>() else {
-            let text = "is not an address such as 192.0.2.1 or 192.0.2.1:8443";
-            return Err(problem(listen, "api.listen", text));
-        };
-        match &self.port {
-            Some(other) if port != address.port() => {
-                Err(problem(other, "api.port", "differs from the port in api.listen; remove one"))
-            }
-            _ => Ok(address),
-        }
+        let listen = self.listen.as_ref().map(|listen| listen.get_ref().as_str());
+        let port = self.port.as_ref().map(|port| *port.get_ref());
+        api_listen::parse(listen, port).map_err(|error| {
+            let (span, key) = match error {
+                ListenError::NotAnAddress => {
+                    (self.listen.as_ref().map(Spanned::span), "api.listen")
+                }
+                ListenError::TwoPorts => (self.port.as_ref().map(Spanned::span), "api.port"),
+            };
+            (span.map_or(0, |span| span.start), key, error.to_string())
+        })
     }
 
     /// Returns the files of the certificate and its key, if they are set.
