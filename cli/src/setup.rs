@@ -1,7 +1,11 @@
 //! `bngctl setup`: from an installed package to a running gateway, or to a new member of one.
 
+mod change;
+mod console_access;
 pub(crate) mod error;
 pub(crate) mod host;
+mod managers;
+mod operator;
 mod plan;
 pub(crate) mod prompt;
 pub(crate) mod service;
@@ -17,6 +21,7 @@ use api::model::{Fence, Secret};
 use api::types::JoinRequest;
 use api::types::local_user::LocalUserRequest;
 use api::types::problem::ProblemSeverity;
+use change::Answers;
 use client::{Client, TlsTrust};
 use host::Host;
 use plan::{Customer, GatewayPlan, NodePlan};
@@ -39,12 +44,14 @@ const NEW: &str = "A new gateway";
 /// Lists the interfaces, asks up to six questions, starts the service, logs in and runs
 /// `doctor`. The result is one server with PPPoE and DHCP for known customers, and CGNAT on
 /// its own address. Nothing changes until all answers are valid. On a node that is set up, it
-/// only starts the service, logs in, adds missing customers and applies a new --address.
+/// starts the service, logs in, adds missing customers, and applies a new --access, --uplink,
+/// --address or --profile, which restarts the service.
 ///
 /// Examples:
 ///   bngctl setup
 ///   bngctl setup --yes --access eth1 --customer alice --customer 02:00:00:00:00:01
 ///   bngctl setup --name bng2 --join tandem1.eyJzZWNyZXQi...
+///   bngctl setup --access eth2
 ///   bngctl setup --address 10.255.0.7
 #[derive(clap::Args, Default)]
 #[command(verbatim_doc_comment)]
@@ -55,7 +62,7 @@ pub(crate) struct SetupArgs {
     /// Interface towards the Internet (`dataplane.core`). Default: that of the default route.
     #[arg(long, value_name = "INTERFACE", visible_alias = "core", help_heading = NODE)]
     uplink: Option<String>,
-    /// Interfaces towards the subscribers, comma-separated. They must have no addresses.
+    /// Interfaces towards the subscribers, comma-separated. They must have no static addresses.
     #[arg(long, value_name = "INTERFACES", help_heading = NODE)]
     access: Option<String>,
     /// Address for the console and for other nodes. Default: that of your SSH connection, of a third interface, or of the
@@ -110,6 +117,10 @@ struct Gateway {
     /// RADIUS servers for authentication, accounting and CoA, comma-separated. Local PPPoE customers come first.
     #[arg(long, value_name = "ADDRESSES", value_delimiter = ',', help_heading = NEW)]
     radius: Vec<IpAddr>,
+    /// Networks that may connect to the console and the API (`api.allowed`), comma-separated, or `any`. Default: the
+    /// management network and the address that you are connected from.
+    #[arg(long, value_name = "NETWORKS", help_heading = NEW)]
+    allow: Option<String>,
     /// The group's VRID. Default: one that follows from the uplink's MAC address.
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..), help_heading = NEW)]
     vrid: Option<u8>,
@@ -117,7 +128,10 @@ struct Gateway {
 
 pub(crate) async fn run(global: &Global, args: SetupArgs) -> Result<(), CliError> {
     service::require_root()?;
-    let host = Host::read()?;
+    let mut host = Host::read()?;
+    for name in prompt::items(args.access.as_deref().unwrap_or_default()) {
+        host.disregard_learned(name);
+    }
     let prompt = Prompt::new(args.yes);
     let file = NodeFile::read()?;
     if file.is_none() && service::has_default_identity() {
@@ -125,10 +139,10 @@ pub(crate) async fn run(global: &Global, args: SetupArgs) -> Result<(), CliError
             "this machine is a cluster member, but /etc/tandem/bngd.toml is missing; restore it";
         return Err(CliError::Refused(why.to_owned()));
     }
-    if let Some(file) = file
+    if let Some(file) = &file
         && file.is_member()
     {
-        return resume(global, &args, &host, &file, prompt).await;
+        return resume(global, &args, &host, file, prompt).await;
     }
     let towards_cluster = match &args.join {
         Some(token) => {
@@ -138,40 +152,75 @@ pub(crate) async fn run(global: &Global, args: SetupArgs) -> Result<(), CliError
         }
         None => None,
     };
-    if !global.json && !matches!(args.role, Some(Role::Witness)) {
+    let is_witness = matches!(args.role, Some(Role::Witness));
+    if !is_witness && args.access.is_none() {
+        host.sense_carriers();
+    }
+    if !global.json && !is_witness {
         output::text(host.table())?;
     }
     let node = NodePlan::ask(&args, &host, towards_cluster, prompt)?;
-    match &args.join {
-        Some(token) => join(global, &node, token).await,
-        None => create(global, &node, &GatewayPlan::ask(&args, &host, &node, prompt)?).await,
+    // An interrupted run may have taken other ports.
+    let former = file.map(|file| file.answers().access).unwrap_or_default();
+    if let Some(token) = &args.join {
+        let (file, client) = start(global, &host, &node, &former).await?;
+        return join(global, &file, &client, token).await;
     }
+    let plan = GatewayPlan::ask(&args, &host, &node, prompt)?;
+    let (file, client) = start(global, &host, &node, &former).await?;
+    create(global, &file, &client, &plan).await
+}
+
+/// Takes the access ports from the host's network configuration.
+fn take_ports(host: &Host, access: &[String]) -> Result<(), CliError> {
+    access.iter().flat_map(|name| host.link(name)).try_for_each(managers::take)
+}
+
+/// Returns those of the `former` access ports to the host that are not among `access`.
+fn give_back_ports(former: &[String], access: &[String]) -> Result<(), CliError> {
+    let mut unused = former.iter().filter(|name| !access.contains(name));
+    unused.try_for_each(|name| managers::give_back(name))
 }
 
 /// Writes the node's file, and starts a daemon that uses it.
-async fn start(global: &Global, node: &NodePlan) -> Result<(NodeFile, Client), CliError> {
+async fn start(
+    global: &Global,
+    host: &Host,
+    node: &NodePlan,
+    former_access: &[String],
+) -> Result<(NodeFile, Client), CliError> {
     let is_changed = service::install(&node.file())?;
+    take_ports(host, node.access())?;
+    give_back_ports(former_access, node.access())?;
     let client = global.bootstrap_client()?;
     service::start(&client, is_changed).await?;
     Ok((NodeFile::parse(&node.file())?, client))
 }
 
-async fn join(global: &Global, node: &NodePlan, token: &str) -> Result<(), CliError> {
-    let (file, client) = start(global, node).await?;
+async fn join(
+    global: &Global,
+    file: &NodeFile,
+    client: &Client,
+    token: &str,
+) -> Result<(), CliError> {
     let request = JoinRequest { token: Secret::new(token.trim()) };
     let answer = client.cluster_join(&request, &file.bootstrap_token()?).await?;
     output::answer(global.json, &answer, |done| {
         format!(
             "{} has joined the cluster {}. Its console is at {}",
-            node.name,
+            file.name(),
             done.cluster_id,
-            console(&file)
+            console(file)
         )
     })
 }
 
-async fn create(global: &Global, node: &NodePlan, plan: &GatewayPlan) -> Result<(), CliError> {
-    let (file, client) = start(global, node).await?;
+async fn create(
+    global: &Global,
+    file: &NodeFile,
+    client: &Client,
+    plan: &GatewayPlan,
+) -> Result<(), CliError> {
     let password = &plan.request.admin.password;
     if plan.is_password_generated {
         // The password is printed before the cluster exists, so that an interruption cannot lose it.
@@ -187,11 +236,39 @@ async fn create(global: &Global, node: &NodePlan, plan: &GatewayPlan) -> Result<
         });
     }
     plan.notes.iter().for_each(output::notice);
-    log_in(global, &file, password.clone()).await?;
-    finish(global, &file, &plan.customers).await
+    log_in(global, file, password.clone()).await?;
+    finish(global, file, &plan.customers).await
 }
 
-/// Completes an interrupted run, or changes the node's address.
+/// Applies a new --access, --uplink or --profile to a member. Returns the new file, if it differs.
+async fn change_answers(
+    args: &SetupArgs,
+    host: &Host,
+    file: &NodeFile,
+    client: &Client,
+) -> Result<Option<NodeFile>, CliError> {
+    let old = file.answers();
+    let new = Answers::ask(args, host, file)?;
+    let checked = if new == old { None } else { Some(file.with_answers(&new)?) };
+    // Also for the same ports: an older release, or an operator, may have left them to a DHCP client.
+    if args.access.is_some() {
+        take_ports(host, &new.access)?;
+    }
+    let Some(checked) = checked else { return Ok(None) };
+    let changed = checked.restart(client).await?;
+    give_back_ports(&old.access, &new.access)?;
+    if new.profile != old.profile {
+        output::notice("Give the other nodes the same --profile, one at a time.");
+    }
+    if new.uplink != old.uplink {
+        output::notice(
+            "If the new uplink is in another network, move each group there with `bngctl group set-address GROUP ADDRESS`.",
+        );
+    }
+    Ok(Some(changed))
+}
+
+/// Completes an interrupted run, or changes earlier answers.
 async fn resume(
     global: &Global,
     args: &SetupArgs,
@@ -202,19 +279,25 @@ async fn resume(
     file.check_same(args)?;
     let customers = plan::customers(&args.customer)
         .map_err(|why| CliError::Usage(format!("--customer: {why}")))?;
-    output::notice(format!("{} is set up already.", file.name()));
+    output::notice(format!(
+        "{} is set up already. --access, --uplink, --address and --profile change those answers.",
+        file.name()
+    ));
     if args.gateway != Gateway::default() {
         output::notice(
             "Its configuration stays as it is, whatever the flags say. Change it with `bngctl config`.",
         );
     }
+    if let Some(address) = args.address {
+        host.check_address(address).map_err(plan::refused("--address"))?;
+    }
     let client = global.bootstrap_client()?;
+    let changed = change_answers(args, host, file, &client).await?;
+    let file = changed.as_ref().unwrap_or(file);
     let moved;
     let address = args.address.or_else(|| file.confirmed_address());
     let file = match address {
         Some(address) if !file.is_known_at(address) => {
-            host.check_address(address)
-                .map_err(|why| CliError::Usage(format!("--address: {why}")))?;
             moved = file.move_to(&client, address).await?;
             &moved
         }

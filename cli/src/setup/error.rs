@@ -26,6 +26,26 @@ pub(crate) enum AnswerError {
         "{interface} has the address {address}, which would no longer answer; if nothing uses it, remove it from the network configuration"
     )]
     HasAddress { interface: String, address: IpNet },
+    #[error(
+        "{interface} has the address {address} from a DHCP server or router; if nothing uses it, run `bngctl setup --access {interface}`, which gives the address up"
+    )]
+    HasLearnedAddress { interface: String, address: IpNet },
+    #[error(
+        "ifupdown configures {interface}; run `ifdown {interface}`, and change {place} to `iface {interface} {family} manual`"
+    )]
+    Ifupdown { interface: String, place: String, family: String },
+    #[error(
+        "dhcpcd configures {0}; put `denyinterfaces {0}` at the top of /etc/dhcpcd.conf, and run `systemctl restart dhcpcd`"
+    )]
+    Dhcpcd(String),
+    #[error(
+        "a DHCP client runs on {interface}; stop process {process}, and whatever starts it at boot"
+    )]
+    DhcpClient { interface: String, process: String },
+    #[error(
+        "the default route leaves by both {first} and {second}; keep the next hops of one, and add the other later as a multi-WAN uplink or a routed core"
+    )]
+    SeveralUplinks { first: String, second: String },
     #[error("no interface of this machine has {0}; add it to the network configuration first")]
     AddressNotLocal(IpAddr),
     #[error(
@@ -60,6 +80,8 @@ pub(crate) enum AnswerError {
     DnsUnreachable { server: Ipv4Addr, uplink: String },
     #[error("give one to four addresses")]
     DnsCount,
+    #[error("{0} is not an address, a network or `any`")]
+    NotNetwork(String),
     #[error("{0} is not an IPv4 address")]
     NotIpv4(String),
     #[error(

@@ -1,6 +1,8 @@
 //! This machine's interfaces, routes and resolvers.
 
 use super::error::AnswerError;
+use super::managers::Managers;
+use super::operator::{self, Connection};
 use super::service::tool;
 use crate::error::CliError;
 use crate::output;
@@ -16,6 +18,9 @@ const RESOLVER_FILES: [&str; 2] = ["/run/systemd/resolve/resolv.conf", "/etc/res
 const ARP_POLLS: usize = 12;
 const ARP_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const DISCARD_PORT: u16 = 9;
+/// Number of times that the links are read while waiting for a carrier. Copper takes about 4 s to negotiate.
+const CARRIER_POLLS: usize = 25;
+const CARRIER_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// An interface, as `ip -json -details address` prints it.
 #[derive(Default, Deserialize)]
@@ -23,6 +28,8 @@ const DISCARD_PORT: u16 = 9;
 pub(crate) struct Link {
     #[serde(rename = "ifname")]
     pub(super) name: String,
+    #[serde(rename = "ifindex")]
+    pub(super) index: u32,
     flags: Vec<String>,
     link_type: String,
     #[serde(rename = "address")]
@@ -57,6 +64,35 @@ pub(super) struct Route {
     dev: String,
     gateway: Option<Ipv4Addr>,
     prefsrc: Option<Ipv4Addr>,
+    /// `None` for the table `main`.
+    table: Option<String>,
+    /// A route with several next hops has no `dev` and `gateway` of its own.
+    nexthops: Vec<NextHop>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct NextHop {
+    dev: String,
+    gateway: Option<Ipv4Addr>,
+}
+
+/// The state of a link, from the best for an access port to the worst.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum LinkState {
+    Up,
+    Down,
+    NoCarrier,
+}
+
+impl LinkState {
+    fn label(self) -> &'static str {
+        match self {
+            Self::Up => "up",
+            Self::Down => "down",
+            Self::NoCarrier => "no carrier",
+        }
+    }
 }
 
 /// The facts from which `setup` takes its defaults.
@@ -66,20 +102,38 @@ pub(crate) struct Host {
     pub(super) links: Vec<Link>,
     pub(super) routes: Vec<Route>,
     pub(super) resolvers: Vec<Ipv4Addr>,
-    /// This machine's end of the operator's SSH connection.
-    pub(super) ssh_address: Option<IpAddr>,
-    /// The other end, which must stay outside the pools.
-    pub(super) ssh_client: Option<Ipv4Addr>,
+    /// The operator's SSH connection.
+    pub(super) ssh: Option<Connection>,
+    /// All established TCP connections.
+    pub(super) connections: Vec<Connection>,
+    pub(super) managers: Managers,
+}
+
+impl Address {
+    /// Returns the address with its prefix length, unless it is link-local. dhcpcd gives its IPv4 link-local addresses
+    /// the scope `global`.
+    fn routable(&self) -> Option<IpNet> {
+        let local = self.local?;
+        let is_link_local = matches!(local, IpAddr::V4(local) if local.is_link_local());
+        if self.scope != "global" || is_link_local {
+            return None;
+        }
+        IpNet::new(local, self.prefixlen).ok()
+    }
 }
 
 impl Link {
     /// Returns its addresses, without the link-local ones.
     fn addresses(&self) -> impl Iterator<Item = IpNet> + '_ {
-        let global = self.addr_info.iter().filter(|address| address.scope == "global");
-        global.filter_map(|address| IpNet::new(address.local?, address.prefixlen).ok())
+        self.addr_info.iter().filter_map(Address::routable)
     }
 
-    fn has(&self, address: IpAddr) -> bool {
+    /// Returns whether it is a NIC, or a container's end of a veth pair.
+    pub(super) fn is_nic(&self) -> bool {
+        ["", "veth"].contains(&self.linkinfo.info_kind.as_str())
+    }
+
+    pub(super) fn has(&self, address: IpAddr) -> bool {
         self.addr_info.iter().any(|own| own.local == Some(address))
     }
 
@@ -88,17 +142,27 @@ impl Link {
         self.addr_info.iter().any(|own| own.dynamic && own.local == Some(address.into()))
     }
 
-    fn state(&self) -> &'static str {
-        let has = |flag: &str| self.flags.iter().any(|own| own == flag);
-        match (has("UP"), has("LOWER_UP")) {
-            (true, true) => "up",
-            (true, false) => "no carrier",
-            (false, _) => "down",
+    fn state(&self) -> LinkState {
+        let is_enabled = self.flags.iter().any(|flag| flag == "UP");
+        let has_carrier = self.flags.iter().any(|flag| flag == "LOWER_UP");
+        match (is_enabled, has_carrier) {
+            (true, true) => LinkState::Up,
+            (true, false) => LinkState::NoCarrier,
+            (false, _) => LinkState::Down,
         }
     }
 }
 
 impl Route {
+    /// Returns the interface of the first next hop. It is empty for a route that discards.
+    fn device(&self) -> &str {
+        self.nexthops.first().map_or(&self.dev, |hop| &hop.dev)
+    }
+
+    fn router(&self) -> Option<Ipv4Addr> {
+        self.nexthops.first().map_or(self.gateway, |hop| hop.gateway)
+    }
+
     fn network(&self) -> Option<Ipv4Net> {
         if self.dst == "default" {
             return Some(Ipv4Net::default());
@@ -127,20 +191,85 @@ pub(super) fn resolvers(text: &str) -> Vec<Ipv4Addr> {
 impl Host {
     pub(crate) fn read() -> Result<Self, CliError> {
         let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
-        // Its fields are the client's address and port, then the server's address and port.
-        let ssh = std::env::var("SSH_CONNECTION").unwrap_or_default();
         Ok(Self {
             name: read("/proc/sys/kernel/hostname").trim().to_owned(),
             links: ip(&["-json", "-details", "address"])?,
-            routes: ip(&["-json", "-4", "route"])?,
+            routes: ip(&["-json", "-4", "route", "show", "table", "all"])?,
             resolvers: RESOLVER_FILES
                 .iter()
                 .map(|file| resolvers(&read(file)))
                 .find(|all| !all.is_empty())
                 .unwrap_or_default(),
-            ssh_address: ssh.split(' ').nth(2).and_then(|own| own.split('%').next()?.parse().ok()),
-            ssh_client: ssh.split(' ').next().and_then(|client| client.parse().ok()),
+            ssh: operator::ssh_connection(),
+            connections: operator::established(),
+            managers: Managers::read(),
         })
+    }
+
+    /// Finds out which of the unused NICs have a cable. Debian leaves them down, and then none shows a carrier.
+    ///
+    /// They are down again afterwards, so that they learn no address and an interrupted run changes nothing.
+    pub(super) fn sense_carriers(&mut self) {
+        let mut raised = Vec::new();
+        for link in self.ethernet() {
+            let is_unused = link.master.is_none() && link.addr_info.is_empty();
+            if link.is_nic()
+                && is_unused
+                && link.state() == LinkState::Down
+                && tool("ip", &["link", "set", "dev", &link.name, "up"]).is_ok()
+            {
+                raised.push(link.name.clone());
+            }
+        }
+        let mut sensed: Vec<Link> = Vec::new();
+        for _ in 0..CARRIER_POLLS {
+            sensed = ip(&["-json", "link"]).unwrap_or_default();
+            sensed.retain(|link| raised.contains(&link.name));
+            if sensed.iter().all(|link| link.state() == LinkState::Up) {
+                break;
+            }
+            #[expect(clippy::disallowed_methods, reason = "polls the links")]
+            std::thread::sleep(CARRIER_POLL_INTERVAL);
+        }
+        for name in &raised {
+            if let Err(error) = tool("ip", &["link", "set", "dev", name, "down"]) {
+                output::notice(format!("{name} stays up: {error}"));
+            }
+        }
+        for link in &mut self.links {
+            if let Some(found) = sensed.iter().find(|found| found.name == link.name) {
+                link.flags.clone_from(&found.flags);
+            }
+        }
+    }
+
+    /// Disregards what an interface has learned from its network, since it is about to become an access port. Does
+    /// nothing if a connection uses the interface, or if it has the only default route.
+    pub(super) fn disregard_learned(&mut self, name: &str) {
+        let Ok(link) = self.link(name) else { return };
+        let is_used = self.all_connections().any(|connection| link.has(connection.local));
+        let has_other_uplink =
+            self.main_routes().any(|route| route.dst == "default" && route.device() != name);
+        if is_used || !has_other_uplink {
+            return;
+        }
+        let Some(link) = self.links.iter_mut().find(|link| link.name == name) else { return };
+        link.addr_info.retain(|own| !own.dynamic);
+        if link.addresses().next().is_none() {
+            self.routes.retain(|route| route.device() != name);
+        }
+    }
+
+    fn all_connections(&self) -> impl Iterator<Item = &Connection> {
+        self.ssh.iter().chain(&self.connections)
+    }
+
+    fn carries_ssh(&self, link: &Link) -> bool {
+        self.ssh.is_some_and(|ssh| link.has(ssh.local))
+    }
+
+    fn main_routes(&self) -> impl Iterator<Item = &Route> {
+        self.routes.iter().filter(|route| route.table.is_none())
     }
 
     fn ethernet(&self) -> impl Iterator<Item = &Link> {
@@ -157,7 +286,7 @@ impl Host {
     /// Returns the route to an address. Of equal ones, `ip` prints the best first.
     fn route_to(&self, address: Ipv4Addr) -> Option<&Route> {
         let mut best: Option<(&Route, u8)> = None;
-        for route in &self.routes {
+        for route in self.main_routes() {
             let Some(network) = route.network() else { continue };
             let is_longer = best.is_none_or(|(_, prefix_len)| network.prefix_len() > prefix_len);
             if network.contains(&address) && is_longer {
@@ -168,27 +297,30 @@ impl Host {
     }
 
     fn default_route(&self) -> Option<&Route> {
-        self.routes.iter().find(|route| route.dst == "default")
+        self.main_routes().find(|route| route.dst == "default" && !route.device().is_empty())
     }
 
     pub(super) fn default_uplink(&self) -> Option<&str> {
-        self.default_route().map(|route| &*route.dev)
+        self.default_route().map(Route::device)
     }
 
     /// Returns whether subscribers would reach an address, which they can only through the uplink.
     pub(super) fn is_behind(&self, uplink: &str, address: Ipv4Addr) -> bool {
-        !self.has(address.into()) && self.route_to(address).is_some_and(|route| route.dev == uplink)
+        !self.has(address.into())
+            && self.route_to(address).is_some_and(|route| route.device() == uplink)
     }
 
     /// Returns the machine's address on an interface that can be its uplink.
     pub(super) fn check_uplink(&self, name: &str) -> Result<Ipv4Net, AnswerError> {
         let link = self.link(name)?;
         let route = self.default_route().ok_or(AnswerError::NoDefaultRoute)?;
-        if route.dev != name {
-            return Err(AnswerError::NotDefaultRoute {
-                name: name.to_owned(),
-                device: route.dev.clone(),
-            });
+        let device = route.device().to_owned();
+        // Subscribers' packets would leave the other interface untranslated.
+        if let Some(other) = route.nexthops.iter().find(|hop| hop.dev != device) {
+            return Err(AnswerError::SeveralUplinks { first: device, second: other.dev.clone() });
+        }
+        if device != name {
+            return Err(AnswerError::NotDefaultRoute { name: name.to_owned(), device });
         }
         let own = Vec::from_iter(link.addresses().filter_map(|own| match own {
             IpNet::V4(own) => Some(own),
@@ -196,7 +328,7 @@ impl Host {
         }));
         let source = own.iter().find(|own| Some(own.addr()) == route.prefsrc);
         let on_link =
-            own.iter().find(|own| route.gateway.is_some_and(|router| own.contains(&router)));
+            own.iter().find(|own| route.router().is_some_and(|router| own.contains(&router)));
         let chosen = source.or(on_link).or(own.first());
         chosen.copied().ok_or_else(|| AnswerError::NoIpv4Address(name.to_owned()))
     }
@@ -223,10 +355,17 @@ impl Host {
             } else {
                 format!("{}, on {name},", used.name)
             };
-            if self.ssh_address.is_some_and(|address| used.has(address)) {
+            if self.carries_ssh(used) {
                 return Err(AnswerError::CarriesSsh(interface));
             }
             if let Some(address) = used.addresses().next() {
+                let is_learned =
+                    used.addr_info.iter().all(|own| own.dynamic || own.routable().is_none());
+                let is_in_use =
+                    self.connections.iter().any(|connection| used.has(connection.local));
+                if is_learned && !is_in_use && used.name == name {
+                    return Err(AnswerError::HasLearnedAddress { interface, address });
+                }
                 return Err(AnswerError::HasAddress { interface, address });
             }
             if let Some(master) = &used.master {
@@ -244,7 +383,7 @@ impl Host {
             .ethernet()
             .filter(is_port)
             .filter(|link| self.check_access(&link.name, uplink).is_ok());
-        free.min_by_key(|link| link.state() != "up").map(|link| &*link.name)
+        free.min_by_key(|link| link.state()).map(|link| &*link.name)
     }
 
     fn has(&self, address: IpAddr) -> bool {
@@ -261,7 +400,7 @@ impl Host {
 
     /// Returns the address at which the operator most likely reaches this machine.
     pub(super) fn management_address(&self, uplink: &str) -> Option<IpAddr> {
-        if let Some(own) = self.ssh_address
+        if let Some(Connection { local: own, .. }) = self.ssh
             && !own.is_loopback()
             && self.check_address(own).is_ok()
         {
@@ -269,21 +408,33 @@ impl Host {
         }
         // Bridges mostly belong to containers and guests.
         let others = self.ethernet().filter(|link| {
-            link.name != uplink && link.linkinfo.info_kind != "bridge" && link.state() == "up"
+            link.name != uplink
+                && link.linkinfo.info_kind != "bridge"
+                && link.state() == LinkState::Up
         });
         others.flat_map(Link::addresses).map(|own| own.addr()).find(IpAddr::is_ipv4)
     }
 
-    /// Returns whether the machine has an address or a route in a network, or around it.
+    /// Returns the network of one of the machine's addresses.
+    pub(super) fn network_of(&self, address: IpAddr) -> Option<IpNet> {
+        let mut all = self.links.iter().flat_map(Link::addresses);
+        all.find(|own| own.addr() == address).map(|own| own.trunc())
+    }
+
+    /// Returns whether a network overlaps one of the machine's own or a route of any table, or has a host that the
+    /// machine depends on.
     pub(super) fn uses(&self, network: Ipv4Net) -> bool {
         // Very short prefixes do not count: the default route would overlap every network.
         let mut routed =
             self.routes.iter().filter_map(Route::network).filter(|net| net.prefix_len() >= 8);
         let has_route = routed.any(|net| net.contains(&network) || network.contains(&net));
-        let has_ssh_client = self.ssh_client.is_some_and(|client| network.contains(&client));
-        let has_address =
-            self.address_in(Ipv4Range::around(network.addr(), network.prefix_len())).is_some();
-        has_route || has_ssh_client || has_address
+        let has_resolver = self.resolvers.iter().any(|server| network.contains(server));
+        let network = IpNet::V4(network);
+        let has_peer =
+            self.all_connections().any(|connection| network.contains(&connection.remote));
+        let mut own = self.links.iter().flat_map(Link::addresses);
+        let has_own_network = own.any(|own| own.contains(&network) || network.contains(&own));
+        has_route || has_resolver || has_peer || has_own_network
     }
 
     /// Refuses a prefix for subscribers that overlaps the network of an interface.
@@ -309,7 +460,7 @@ impl Host {
 
     /// Refuses an address on one of this machine's links for which another host answers ARP.
     pub(crate) fn check_spare(&self, address: Ipv4Addr) -> Result<(), AnswerError> {
-        let is_on_link = self.route_to(address).is_some_and(|route| route.gateway.is_none());
+        let is_on_link = self.route_to(address).is_some_and(|route| route.router().is_none());
         if !is_on_link || self.has(address.into()) {
             return Ok(());
         }
@@ -337,7 +488,7 @@ impl Host {
             if self.default_uplink() == Some(&link.name) {
                 uses.push("default route".to_owned());
             }
-            if self.ssh_address.is_some_and(|own| link.has(own)) {
+            if self.carries_ssh(link) {
                 uses.push("your connection".to_owned());
             }
             if let Some(master) = &link.master {
@@ -346,7 +497,7 @@ impl Host {
             let addresses = Vec::from_iter(link.addresses().map(|own| own.to_string())).join(" ");
             table.add_row([
                 link.name.clone(),
-                link.state().to_owned(),
+                link.state().label().to_owned(),
                 link.mac.clone(),
                 addresses,
                 uses.join(", "),

@@ -3,11 +3,11 @@
 use super::error::AnswerError;
 use super::host::Host;
 use super::prompt::{Prompt, Question, items};
-use super::{ADMIN, SetupArgs};
+use super::{ADMIN, SetupArgs, console_access};
 use crate::cluster::Role;
 use crate::error::CliError;
 use crate::{login, output};
-use api::model::{Ipv4Range, Secret};
+use api::model::{Ipv4Range, Secret, api_listen};
 use api::types::config::{
     Address, CoaSenderConfig, DhcpLogin, GroupConfig, Ipv6Config, LoginOrder, NatConfig, Network,
     PoolConfig, RadiusConfig, RadiusServerConfig, RadiusSource, ServiceName,
@@ -22,7 +22,6 @@ use std::fmt::Display;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 const GROUP: &str = "main";
-pub(super) const API_PORT: u16 = 8443;
 /// Quad9, for a machine whose own resolvers subscribers cannot reach.
 const PUBLIC_DNS: &str = "9.9.9.9,149.112.112.112";
 /// Characters that nobody mistakes for each other.
@@ -33,7 +32,7 @@ const POOL_PREFIX_LEN: u8 = 16;
 const IPV6_PREFIX_LEN_MAX: u8 = 48;
 const DELEGATED_LEN: u8 = 56;
 
-fn refused<E: Display>(flag: &str) -> impl Fn(E) -> CliError {
+pub(super) fn refused<E: Display>(flag: &str) -> impl Fn(E) -> CliError {
     move |why| CliError::Usage(format!("{flag}: {why}. Nothing was changed."))
 }
 
@@ -90,13 +89,23 @@ impl Ports {
 }
 
 /// Parses a list of access interfaces, and checks that each can serve subscribers.
-fn parse_access(host: &Host, uplink: &str, answer: &str) -> Result<Vec<String>, AnswerError> {
+pub(super) fn parse_access(
+    host: &Host,
+    uplink: &str,
+    answer: &str,
+) -> Result<Vec<String>, AnswerError> {
     let names = Vec::from_iter(items(answer).map(str::to_owned));
     if names.is_empty() {
         return Err(AnswerError::NoInterface);
     }
     for name in &names {
-        host.check_access(name, uplink)?;
+        match host.check_access(name, uplink) {
+            // The program that has brought a learned address is the cause, so its cure comes first.
+            result @ (Ok(()) | Err(AnswerError::HasLearnedAddress { .. })) => {
+                host.managers.check(name).and(result)?;
+            }
+            Err(error) => return Err(error),
+        }
     }
     for (at, name) in names.iter().enumerate() {
         if names[..at].contains(name) {
@@ -146,7 +155,7 @@ impl NodePlan {
             quoted(&self.name),
             self.address,
             quoted(&self.profile),
-            SocketAddr::new(self.address, API_PORT),
+            SocketAddr::new(self.address, api_listen::DEFAULT_PORT),
         );
         if let Some(ports) = &self.ports {
             text += &format!(
@@ -154,19 +163,26 @@ impl NodePlan {
                 quoted(&ports.uplink)
             );
             for (port, name) in (1..).zip(&ports.access) {
-                let name = quoted(name);
-                let group = quoted(&self.group);
-                text += &format!(
-                    "\n[[dataplane.access]]\ninterface = {name}\ngroup = {group}\nport = {port}\n"
-                );
+                text += &access_entry(name, &self.group, port);
             }
         }
         text
     }
+
+    pub(super) fn access(&self) -> &[String] {
+        self.ports.as_ref().map_or(&[], |ports| ports.access.as_slice())
+    }
+}
+
+/// Returns the section of `bngd.toml` for one access port.
+pub(super) fn access_entry(interface: &str, group: &str, port: u16) -> String {
+    let interface = quoted(interface);
+    let group = quoted(group);
+    format!("\n[[dataplane.access]]\ninterface = {interface}\ngroup = {group}\nport = {port}\n")
 }
 
 /// Formats text as a TOML string.
-fn quoted(text: &str) -> String {
+pub(super) fn quoted(text: &str) -> String {
     toml::Value::from(text).to_string()
 }
 
@@ -471,6 +487,10 @@ impl GatewayPlan {
         let Ports { uplink, own, .. } =
             node.ports.as_ref().ok_or_else(|| refused("--role")("needs --join"))?;
         let ipv6 = args.gateway.ipv6.map(|prefix| split_ipv6(host, prefix)).transpose()?;
+        let allowed = match &args.gateway.allow {
+            Some(answer) => console_access::parse(answer).map_err(refused("--allow"))?,
+            None => console_access::default_networks(host, uplink, node.address),
+        };
         let (core, nat) = ask_nat(args, host, *own, prompt)?;
         let dns = ask_dns(args, host, uplink, prompt)?;
         let radius = radius(args, core, core == own.addr(), prompt)?;
@@ -517,6 +537,7 @@ impl GatewayPlan {
         let config = json!({
             "groups": { &node.group: group }, "pools": pools, "radius": radius,
             "dhcp": { "customers_only": true }, "firewall": { "isolate_nat": true },
+            "api": { "allowed": allowed },
         });
         let admin = AdminInit { username: ADMIN.to_owned(), password };
         let request = InitRequest {
@@ -533,12 +554,7 @@ impl GatewayPlan {
                 "{core} comes from a DHCP server. Reserve it there, since subscribers depend on it."
             ));
         }
-        if node.address == own.addr() {
-            notes.push(format!(
-                "The console listens on the uplink. If {} is public, restrict TCP {API_PORT} as /usr/share/doc/tandem/operate/security.md shows.",
-                node.address
-            ));
-        }
+        notes.push(console_access::note(&allowed));
         let has_dhcp_client = customers.iter().any(|customer| customer.password.is_none());
         if has_dhcp_client && !args.gateway.radius.is_empty() {
             let note = "RADIUS decides about DHCP clients, so add their MAC addresses there too.";

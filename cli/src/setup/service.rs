@@ -1,11 +1,10 @@
 //! The node's `bngd.toml`, its data directory and its service.
 
-use super::plan::API_PORT;
-use super::prompt::items;
+use super::change::Answers;
 use super::{POLL, SetupArgs};
 use crate::error::CliError;
 use crate::output;
-use api::model::Secret;
+use api::model::{Secret, api_listen};
 use client::Client;
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -65,7 +64,8 @@ pub(super) fn has_default_identity() -> bool {
 pub(crate) struct NodeFile {
     node: Node,
     cluster: Cluster,
-    api: Option<Api>,
+    #[serde(default)]
+    api: Api,
     dataplane: Option<Dataplane>,
 }
 
@@ -81,7 +81,7 @@ struct Cluster {
     profile: Option<String>,
 }
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 struct Api {
     /// An address, with or without a port.
     listen: Option<String>,
@@ -164,13 +164,31 @@ impl NodeFile {
     }
 
     pub(super) fn api_port(&self) -> u16 {
-        let Some(api) = &self.api else { return API_PORT };
-        if let Some(listen) = &api.listen
-            && let Ok(address) = listen.parse::<SocketAddr>()
-        {
-            return address.port();
+        // The daemon refuses to start with invalid keys, and says why.
+        let listen = api_listen::parse(self.api.listen.as_deref(), self.api.port);
+        listen.map_or(api_listen::DEFAULT_PORT, |address| address.port())
+    }
+
+    fn ports(&self) -> impl Iterator<Item = &Access> {
+        self.dataplane.iter().flat_map(|plane| &plane.access)
+    }
+
+    pub(super) fn answers(&self) -> Answers {
+        let mut access: Vec<String> = Vec::new();
+        // Ports with different VLANs share an interface.
+        for port in self.ports() {
+            if !access.contains(&port.interface) {
+                access.push(port.interface.clone());
+            }
         }
-        api.port.unwrap_or(API_PORT)
+        let uplink = self.dataplane.as_ref().and_then(|plane| plane.core.clone());
+        Answers { uplink, access, profile: self.profile().to_owned() }
+    }
+
+    /// Returns the group of the access ports, if all have the same.
+    pub(super) fn only_group(&self) -> Option<&str> {
+        let group = self.ports().next()?.group.as_str();
+        if self.ports().all(|port| port.group == group) { Some(group) } else { None }
     }
 
     fn data(&self, name: &str) -> PathBuf {
@@ -246,33 +264,7 @@ impl NodeFile {
         identity.contains(&format!(".{}.", ticket.cluster_id))
     }
 
-    /// Returns the first flag whose value differs from the file.
-    fn differing_flag(&self, args: &SetupArgs) -> Option<&'static str> {
-        let core = self.dataplane.as_ref().and_then(|plane| plane.core.as_ref());
-        let ports = Vec::from_iter(self.dataplane.iter().flat_map(|plane| &plane.access));
-        if args.name.as_ref().is_some_and(|name| name != self.name()) {
-            return Some("--name");
-        }
-        if args.profile.as_ref().is_some_and(|profile| profile != self.profile()) {
-            return Some("--profile");
-        }
-        if args.uplink.as_ref().is_some_and(|uplink| Some(uplink) != core) {
-            return Some("--uplink");
-        }
-        if let Some(names) = &args.access
-            && !items(names).eq(ports.iter().map(|port| port.interface.as_str()))
-        {
-            return Some("--access");
-        }
-        if let Some(group) = &args.group
-            && ports.iter().any(|port| port.group != *group)
-        {
-            return Some("--group");
-        }
-        None
-    }
-
-    /// Refuses flags that contradict the file of a member.
+    /// Refuses flags that contradict what a member cannot change.
     pub(super) fn check_same(&self, args: &SetupArgs) -> Result<(), CliError> {
         if let Some(token) = &args.join
             && !self.is_own_cluster(token)
@@ -283,13 +275,31 @@ impl NodeFile {
             );
             return Err(CliError::Refused(why));
         }
-        if let Some(flag) = self.differing_flag(args) {
+        let name = self.name();
+        if args.name.as_ref().is_some_and(|new| new != name) {
             return Err(CliError::Refused(format!(
-                "{} is set up with another {flag}. Nothing was changed. Edit {FILE}, then restart bngd.",
-                self.name()
+                "{name} is a member under that name, which cannot change. Nothing was changed. To start again without its data, remove it from the cluster, run `apt-get purge tandem` and install again."
+            )));
+        }
+        if let Some(group) = &args.group
+            && self.ports().any(|port| port.group != *group)
+        {
+            return Err(CliError::Refused(format!(
+                "{name} serves another group. Nothing was changed. Create the group with `bngctl config`, set `group` of the access ports in {FILE}, and run `systemctl restart bngd`."
             )));
         }
         Ok(())
+    }
+
+    /// Returns the text of the file with other answers, once `bngd check-config` has accepted it.
+    pub(super) fn with_answers(&self, answers: &Answers) -> Result<CheckedFile, CliError> {
+        let old_text = fs::read_to_string(FILE).map_err(|error| CliError::file(FILE, error))?;
+        let Some(text) = answers.apply(&old_text, self) else {
+            return Err(CliError::Refused(format!(
+                "{FILE} was written by hand, and setup cannot make this change in it. Nothing was changed. Edit `cluster.profile`, `dataplane.core` or `dataplane.access` there, then run `bngd check-config` and `systemctl restart bngd`."
+            )));
+        };
+        Ok(CheckedFile { parsed: Self::parse(&text)?, temporary: check(&text)?, old_text })
     }
 
     /// Gives a member another address, and waits until the cluster uses it.
@@ -320,6 +330,34 @@ impl NodeFile {
         output::notice(format!("The cluster now knows {} at {address}.", self.name()));
         Ok(moved)
     }
+}
+
+/// A new `bngd.toml` that is not in place yet.
+pub(super) struct CheckedFile {
+    parsed: NodeFile,
+    temporary: NamedTempFile,
+    old_text: String,
+}
+
+impl CheckedFile {
+    /// Puts the file in place and restarts the daemon. If that refuses to start, the former file returns.
+    pub(super) async fn restart(self, client: &Client) -> Result<NodeFile, CliError> {
+        put(self.temporary)?;
+        output::notice(format!("Changed {FILE}"));
+        let Err(error) = start(client, true).await else { return Ok(self.parsed) };
+        // For example, only the daemon measures whether the disk is fast enough for a profile.
+        if has_systemd() {
+            put(write_temporary(&self.old_text)
+                .map_err(|error| CliError::file(DIRECTORY, error))?)?;
+            start(client, true).await?;
+            output::notice("bngd runs with the former file again.");
+        }
+        Err(error)
+    }
+}
+
+fn has_systemd() -> bool {
+    Path::new("/run/systemd/system").exists()
 }
 
 /// Writes a temporary file beside `bngd.toml`, so that a rename can put it in place.
@@ -385,7 +423,7 @@ pub(super) fn install(text: &str) -> Result<bool, CliError> {
 
 /// Enables the service, and returns when it runs. `restarts` says that a running one has other settings.
 pub(super) async fn start(client: &Client, restarts: bool) -> Result<(), CliError> {
-    if !Path::new("/run/systemd/system").exists() {
+    if !has_systemd() {
         if !restarts && client.health().await.is_ok() {
             return Ok(());
         }

@@ -1,4 +1,6 @@
 use super::host::{Host, resolvers};
+use super::managers::Managers;
+use super::operator::Connection;
 use super::plan::{GatewayPlan, NodePlan};
 use super::prompt::Prompt;
 use super::service::with_address;
@@ -44,24 +46,41 @@ fn host() -> Host {
         resolvers: resolvers(
             "# local\nnameserver 127.0.0.53\nnameserver 10.255.0.53\nnameserver\t198.51.100.53 # ours\n",
         ),
-        ssh_address: Some([10, 255, 0, 1].into()),
-        ssh_client: Some([10, 255, 0, 9].into()),
+        ssh: Some(Connection { local: [10, 255, 0, 1].into(), remote: [10, 255, 0, 9].into() }),
+        ..Host::default()
     }
 }
 
-fn planned(flags: &str) -> Result<(NodePlan, GatewayPlan), String> {
+fn args(flags: &str) -> Result<SetupArgs, String> {
     #[derive(Parser)]
     struct Command {
         #[command(flatten)]
         args: SetupArgs,
     }
     let words = ["setup"].into_iter().chain(flags.split_whitespace());
-    let args = Command::try_parse_from(words).map_err(|error| error.to_string())?.args;
+    Ok(Command::try_parse_from(words).map_err(|error| error.to_string())?.args)
+}
+
+fn planned_on(host: &Host, flags: &str) -> Result<(NodePlan, GatewayPlan), String> {
+    let args = args(flags)?;
     let prompt = if args.yes { Prompt::Defaults } else { Prompt::Script };
-    let node = NodePlan::ask(&args, &host(), None, prompt).map_err(|error| error.to_string())?;
+    let node = NodePlan::ask(&args, host, None, prompt).map_err(|error| error.to_string())?;
     let gateway =
-        GatewayPlan::ask(&args, &host(), &node, prompt).map_err(|error| error.to_string())?;
+        GatewayPlan::ask(&args, host, &node, prompt).map_err(|error| error.to_string())?;
     Ok((node, gateway))
+}
+
+fn planned(flags: &str) -> Result<(NodePlan, GatewayPlan), String> {
+    planned_on(&host(), flags)
+}
+
+/// Returns the reason why the flags are refused, or an empty text.
+fn refusal_on(host: &Host, flags: &str) -> String {
+    planned_on(host, flags).err().unwrap_or_default()
+}
+
+fn host_with_routes(routes: Value) -> Host {
+    Host { routes: serde_json::from_value(routes).unwrap(), ..host() }
 }
 
 fn config(flags: &str) -> Value {
@@ -157,6 +176,7 @@ fn a_wrong_answer_is_refused_with_its_reason() {
         ("-y --nat 224.0.0.1", "is not a range of unicast addresses"),
         ("-y --core-address 10.255.0.9", "is outside 192.0.2.0/24"),
         ("-y --dns 10.255.0.53", "subscribers cannot reach 10.255.0.53"),
+        ("-y --allow office", "office is not an address, a network or `any`"),
         ("-y --dns dns.example", "is not an IPv4 address"),
         ("-y --ipv6 2001:db8::/56", "is not a network of /20 to /48"),
         ("-y --ipv6 3fff:0:aa::/48", "overlaps 3fff:0:aa::/64, the network of eth6"),
@@ -208,5 +228,114 @@ fn a_listen_address_without_a_port_follows_the_cluster_address() {
 fn no_pool_has_the_address_of_the_operator() {
     let network = "100.65.0.0/16".parse().unwrap();
     assert!(!host().uses(network));
-    assert!(Host { ssh_client: Some([100, 65, 3, 5].into()), ..host() }.uses(network));
+    let connection = Connection { local: [192, 0, 2, 11].into(), remote: [100, 65, 3, 5].into() };
+    assert!(Host { ssh: Some(connection), ..host() }.uses(network));
+    assert!(Host { connections: vec![connection], ..host() }.uses(network));
+    let vpn = json!([{ "dst": "100.65.3.5", "dev": "tailscale0", "table": "52" }]);
+    assert!(host_with_routes(vpn).uses(network));
+}
+
+#[test]
+fn the_console_is_open_only_to_the_operator() {
+    let from_afar = Connection { local: [192, 0, 2, 11].into(), remote: [203, 0, 113, 9].into() };
+    for (ssh, flags, want) in [
+        (host().ssh, "-y", json!(["10.255.0.0/24"])),
+        (Some(from_afar), "-y", json!(["203.0.113.9/32"])),
+        (Some(from_afar), "-y --address 10.255.0.1", json!(["10.255.0.0/24", "203.0.113.9/32"])),
+        (None, "-y --address 192.0.2.11", json!(["127.0.0.1/32"])),
+        (None, "-y --allow 10.1.2.3/8,192.0.2.7", json!(["10.0.0.0/8", "192.0.2.7/32"])),
+        (None, "-y --allow any", json!([])),
+    ] {
+        let (_, gateway) = planned_on(&Host { ssh, ..host() }, flags).unwrap();
+        assert_eq!(gateway.request.config.unwrap()["api"]["allowed"], want, "{flags}");
+    }
+}
+
+#[test]
+fn a_default_route_may_have_several_next_hops_on_one_interface() {
+    for (second, want) in [("eth1", ""), ("eth0", "leaves by both eth1 and eth0")] {
+        let hops = json!([{ "dev": "eth1", "gateway": "192.0.2.254" }, { "dev": second, "gateway": "192.0.2.253" }]);
+        let got =
+            refusal_on(&host_with_routes(json!([{ "dst": "default", "nexthops": hops }])), "-y");
+        assert!(got.contains(want) && got.is_empty() == want.is_empty(), "{second}: {got}");
+    }
+}
+
+#[test]
+fn a_port_that_a_dhcp_client_configures_is_refused_with_the_cure() {
+    for (ifupdown, client, dhcpcd_conf, want) in [
+        (
+            "auto eth5\niface eth5 inet dhcp",
+            "",
+            "",
+            "change interfaces:2 to `iface eth5 inet manual`",
+        ),
+        ("iface eth5 inet manual\n#iface eth5 inet dhcp\niface eth1 inet dhcp", "", "", ""),
+        ("", "dhcpcd: [manager] [ip4]", "", "`denyinterfaces eth5`"),
+        ("", "dhcpcd: [manager] [ip4]", "denyinterfaces eth4,eth5", ""),
+        ("", "dhcpcd: [manager] [ip4]", "allowinterfaces en*", ""),
+        ("", "dhclient -4 eth5", "", "stop process 7"),
+        ("", "dhcpcd: eth1 [ip4]", "", ""),
+    ] {
+        let managers = Managers {
+            ifupdown: vec![("interfaces".into(), ifupdown.to_owned())],
+            dhcp_clients: vec![("7".to_owned(), client.split(' ').map(str::to_owned).collect())],
+            dhcpcd_conf: dhcpcd_conf.to_owned(),
+        };
+        let got = refusal_on(&Host { managers, ..host() }, "--access eth5");
+        assert!(
+            got.contains(want) && got.is_empty() == want.is_empty(),
+            "{ifupdown}{client}: {got}"
+        );
+    }
+}
+
+#[test]
+fn a_lease_from_a_customers_router_is_given_up_unless_a_connection_uses_it() {
+    let mut host = host_with_routes(json!([
+        { "dst": "default", "dev": "eth7", "gateway": "192.168.1.1" },
+        { "dst": "default", "dev": "eth1", "gateway": "192.0.2.254" },
+    ]));
+    let lease =
+        json!({ "local": "192.168.1.7", "prefixlen": 24, "scope": "global", "dynamic": true });
+    let link = json!({ "ifname": "eth7", "link_type": "ether", "addr_info": [lease] });
+    host.links.push(serde_json::from_value(link).unwrap());
+    let unnamed = host.check_access("eth7", "eth1").unwrap_err().to_string();
+    assert!(unnamed.contains("`bngctl setup --access eth7`"), "{unnamed}");
+
+    host.connections
+        .push(Connection { local: [192, 168, 1, 7].into(), remote: [192, 168, 1, 9].into() });
+    host.disregard_learned("eth7");
+    assert!(host.check_access("eth7", "eth1").is_err());
+
+    host.connections.clear();
+    host.disregard_learned("eth7");
+    assert_eq!(refusal_on(&host, "--access eth7"), "");
+}
+
+/// Returns the text of a file after a second run with these flags.
+fn changed(text: &str, flags: &str) -> Option<String> {
+    let file = NodeFile::parse(text).unwrap();
+    Answers::ask(&args(flags).unwrap(), &host(), &file).unwrap().apply(text, &file)
+}
+
+#[test]
+fn a_second_run_gives_the_file_that_a_first_run_would() {
+    let all = ["--access eth4", "--access eth5", "--access eth5,eth4", "--access eth4,eth5"];
+    for first in all {
+        for second in all.map(|flags| format!("{flags} --profile wan")) {
+            let text = planned(first).unwrap().0.file();
+            let want = planned(&second).unwrap().0.file();
+            assert_eq!(changed(&text, &second), Some(want), "{first}, then {second}");
+        }
+    }
+}
+
+#[test]
+fn a_second_run_keeps_the_rest_of_a_file_by_hand() {
+    let text = "node.name = 'a'\ncluster.address = '10.255.0.1'\n[dataplane]\ncore = \"eth9\" # ours\n\
+        access = [{ interface = \"eth4\", group = 'a', vlans = '7' }, { interface = \"eth4\", group = 'b', port = 2 }]\n";
+    let want = text.replace("eth9", "eth1").replace("eth4", "eth5");
+    assert_eq!(changed(text, "--uplink eth1 --access eth5"), Some(want));
+    assert_eq!(changed(text, "--access eth4,eth5"), None);
 }
