@@ -35,6 +35,8 @@
 #define MARK_PROBE 0xc0000001u
 /* Set by nftables: a LAC's packet for the daemon, which the operator's rules do not judge. */
 #define MARK_L2TP 0xc0000002u
+/* A probe of the host's firewalls, which the daemon has put on an ingress (src/netfilter/probe.rs). */
+#define MARK_FIREWALL_PROBE 0xc0000003u
 
 /*
  * Signature of a subscriber's packet that has passed all checks and waits in a port's qdisc. The mark has the session

@@ -37,6 +37,7 @@
  *   MARK_SIGN                    an upload through the IP stack          subscriber_to_core(): fenced, CGNAT, billed
  *   MARK_LEAVING, virtual MAC    send_to_core() or deliver() (L2TP)      fenced
  *   MARK_REJECT                  reject(), if nftables let it through    dropped
+ *   MARK_FIREWALL_PROBE          the daemon, if nftables let it through  dropped
  *   banned address               any                                     dropped, except cluster and L2TP traffic
  *   MARK_FRAGMENT                an inbound packet, after reassembly     translated by hairpin(), or dropped
  *   hairpin hop as destination   a route of last resort (core.h)         dropped
@@ -175,6 +176,13 @@ static __noinline int send_to_core(struct __sk_buff *skb, const struct handoff *
 	return address_to_core(skb, group, device, handoff->value) ? bpf_redirect(device, 0) : drop_tc(DROP_NO_ROOM);
 }
 
+/* Passes a firewall probe to the stack, whatever the fence. nftables drops it before it could leave. */
+static __always_inline int admit_firewall_probe(struct __sk_buff *skb)
+{
+	bpf_skb_change_type(skb, 0 /* PACKET_HOST */);
+	return TC_ACT_OK;
+}
+
 /*
  * Admits packets that access_xdp accepted. Everything else was meant for the packet sockets, which have seen it by
  * now, and must not reach the stack.
@@ -185,6 +193,8 @@ int access_ingress(struct __sk_buff *skb)
 	struct ethhdr *eth = (void *)(long)skb->data;
 	struct handoff handoff;
 
+	if (skb->mark == MARK_FIREWALL_PROBE)
+		return admit_firewall_probe(skb);
 	if ((void *)(eth + 1) > (void *)(long)skb->data_end)
 		return TC_ACT_SHOT;
 	copy_mac((__u8 *)&handoff, eth->h_source);
@@ -439,6 +449,9 @@ int core_ingress(struct __sk_buff *skb)
 	__u32 cluster;
 	__u32 *slot;
 
+	if (mark == MARK_FIREWALL_PROBE)
+		return admit_firewall_probe(skb);
+
 	/* Reinjected by core_egress: packets from the wire have no mark. */
 	if ((mark & MARK_SIGN_MASK) == MARK_SIGN_FLOW || mark == MARK_REJECT) {
 		bpf_skb_change_type(skb, 0 /* PACKET_HOST */);
@@ -594,9 +607,9 @@ static __always_inline int to_core(struct __sk_buff *skb)
 
 	/*
 	 * nftables has not rejected a packet from reject(). Its source is private, so it must not leave. The drop is
-	 * counted already.
+	 * counted already. A firewall probe gets here only if another program has deleted the table that drops it.
 	 */
-	if (mark == MARK_REJECT)
+	if (mark == MARK_REJECT || mark == MARK_FIREWALL_PROBE)
 		return TC_ACT_SHOT;
 
 	/* Bans also apply to the node's own traffic, but never between members, nor to the outer header of L2TP. */
@@ -678,6 +691,8 @@ static __always_inline int receive_core(struct xdp_md *ctx, bool is_linear)
 		return XDP_PASS;
 	if (!is_reinjected(eth))
 		count_xdp(ctx, ctx->ingress_ifindex, false);
+	else if (eth->h_dest[0] & MAC_GROUP_BIT)
+		return XDP_PASS; /* a firewall probe, which must take the stack's path */
 
 	/* A source with the group bit could forge a handoff. */
 	if (eth->h_source[0] & MAC_GROUP_BIT)

@@ -55,6 +55,7 @@ pub use netfilter::conntrack::Flow;
 pub use netfilter::conntrack::log::{LoggedPacket, PacketLog};
 pub use netfilter::conntrack_limits::tracked_flows;
 pub use netfilter::firewall::{FirewallText, Hits, RuleHits, firewall_text};
+pub use netfilter::probe::{FirewallProbe, ProbeOutcome, Transport};
 pub use netfilter::snmp::SnmpAccess;
 pub use qos::Shaped;
 pub use routing::static_routes::{INTERGROUP_TABLE, RoutesReport, StaticRoutes};
@@ -260,6 +261,31 @@ impl Dataplane {
         match &self.inner {
             Inner::Kernel(k) => k.set_services(services).await,
             Inner::Simulated(_) => Ok(()),
+        }
+    }
+
+    /// Returns the services that the kernel's rules admit. `None` in a simulation, and while the rules are still those
+    /// of the previous process.
+    #[must_use]
+    pub fn services(&self) -> Option<Services> {
+        match &self.inner {
+            Inner::Kernel(k) => k.loaded_services(),
+            Inner::Simulated(_) => None,
+        }
+    }
+
+    /// Tests whether another program's firewall drops these packets, and returns the outcome of each. None of them
+    /// reaches a service or leaves the host.
+    ///
+    /// # Errors
+    /// If `nft` fails, or the kernel refuses to inject a packet.
+    pub async fn probe_firewalls(
+        &self,
+        probes: &[FirewallProbe],
+    ) -> Result<Vec<ProbeOutcome>, DataplaneError> {
+        match &self.inner {
+            Inner::Kernel(k) => netfilter::probe::run(&k.cfg, &k.links, probes).await,
+            Inner::Simulated(_) => Ok(vec![ProbeOutcome::Inconclusive; probes.len()]),
         }
     }
 

@@ -7,6 +7,7 @@ pub(crate) mod firewall;
 mod lns;
 mod nas_address;
 pub(crate) mod nft;
+pub(crate) mod probe;
 pub(crate) mod ruleset;
 pub(crate) mod snmp;
 mod walled_garden;

@@ -3,6 +3,8 @@
 pub(crate) mod clock;
 pub(crate) mod cpus;
 pub(crate) mod ethtool;
+#[expect(unsafe_code, reason = "loads and runs a program that has no object file")]
+pub(crate) mod inject;
 pub(crate) mod memory;
 pub(crate) mod monitor;
 pub(crate) mod mutex;

@@ -77,6 +77,8 @@ pub(crate) const MARK_GARDEN: u32 = 0x0002_0000;
 pub(crate) const MARK_REJECT: u32 = 0xc000_0000;
 /// A LAC's packet for the daemon.
 pub(crate) const MARK_L2TP: u32 = 0xc000_0002;
+/// A probe of the host's firewalls.
+pub(crate) const MARK_FIREWALL_PROBE: u32 = 0xc000_0003;
 
 /// Mapping flag: the preferred port was taken, so the mapping uses another one.
 pub(crate) const M_MOVED: u8 = 0x01;

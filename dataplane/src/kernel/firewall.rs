@@ -212,6 +212,12 @@ impl Kernel {
         all
     }
 
+    /// Returns the services, once this process has written the firewall table.
+    pub(crate) fn loaded_services(&self) -> Option<Services> {
+        let is_loaded = lock(&self.firewall).wanted.is_some();
+        if is_loaded { Some(lock(&self.services).clone()) } else { None }
+    }
+
     /// Returns the services and the slot of the VPN endpoint's group.
     fn services_now(&self) -> (Services, Option<u8>) {
         let services = lock(&self.services).clone();

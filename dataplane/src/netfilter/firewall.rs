@@ -249,6 +249,7 @@ impl Site {
             lines.push(format!("ip daddr {} accept", crate::config::NasAddress::LOCAL));
             lines.push(format!("{} ct status dnat accept", super::walled_garden::restricted()));
             lines.push(format!("meta mark {:#x} accept", crate::ebpf::abi::MARK_L2TP));
+            lines.push(super::probe::exemption());
         }
         lines.extend(accept_lines(&self.endpoints, self.core_set().as_deref()));
         let tcp: Vec<String> = self.cluster.ports.iter().map(ToString::to_string).collect();
@@ -268,7 +269,7 @@ impl Site {
     }
 
     /// Returns the lines that exempt forwarded traffic: packets between other interfaces, flows already accepted
-    /// here or on the previously active node, and fragments that return after their reassembly.
+    /// here or on the previously active node, fragments that return after their reassembly, and firewall probes.
     fn forward_exemptions(&self) -> Vec<String> {
         let ports = self.ports();
         let replicated = MARK_SIGN_FLOW | MARK_REPLICATED;
@@ -284,6 +285,7 @@ impl Site {
         if let Some(core) = self.core_set() {
             lines.push(format!("meta mark {MARK_FRAGMENT:#x} oifname {core} accept"));
         }
+        lines.push(super::probe::exemption());
         lines
     }
 

@@ -6,12 +6,12 @@
 //! verdicts for open connections.
 
 use crate::config::{
-    Config, GroupConfig, Ipv6Route, Management, ProxyEndpoint, RemoteSubscribers, Services,
-    VpnEndpoint,
+    Config, GroupConfig, Ipv6Route, Management, NasAddress, ProxyEndpoint, RemoteSubscribers,
+    Services, VpnEndpoint,
 };
 use crate::ebpf::abi::{
-    MARK_ACCEPTED, MARK_CONNTRACK, MARK_FRAGMENT, MARK_HAIRPIN, MARK_REJECT, MARK_SIGN,
-    MARK_SIGN_FLOW, MARK_SIGN_MASK, VPN_INDEX,
+    MARK_ACCEPTED, MARK_CONNTRACK, MARK_FIREWALL_PROBE, MARK_FRAGMENT, MARK_HAIRPIN, MARK_REJECT,
+    MARK_SIGN, MARK_SIGN_FLOW, MARK_SIGN_MASK, VPN_INDEX,
 };
 use crate::error::DataplaneError;
 use crate::interfaces::wireguard::{GROUP as LINK_GROUP, MARK};
@@ -191,7 +191,8 @@ impl Nft {
              add chain inet {t} plain {{ type filter hook prerouting priority raw ; policy accept ; }}\n\
              add chain inet {t} forward {{ type filter hook forward priority mangle ; policy accept ; }}\n"
         );
-        // Traffic between the cluster's members is accepted first, so that no later rule can drop it.
+        exempt_probes(&mut s, t);
+        // Traffic between the cluster's members is accepted next, so that no later rule can drop it.
         for line in cluster::commands(t, endpoints, core, access_set(cfg).as_deref()) {
             let _ = writeln!(s, "{line}");
         }
@@ -255,6 +256,19 @@ impl Nft {
         let gone = |t: &str| format!("add table inet {t}\ndelete table inet {t}\n");
         self.run(&(gone(&self.table) + &gone(&self.firewall_table()))).await
     }
+}
+
+/// Lets the firewall probes pass, so that only another program's rules can drop them.
+fn exempt_probes(s: &mut String, t: &str) {
+    let accept = super::probe::exemption();
+    // A probe for the NAS address arrives in the form that translation gives the real packets.
+    let _ = writeln!(
+        s,
+        "add rule inet {t} plain meta mark {MARK_FIREWALL_PROBE:#x} ip daddr {} notrack accept\n\
+         add rule inet {t} input {accept}\n\
+         add rule inet {t} forward {accept}",
+        NasAddress::LOCAL
+    );
 }
 
 /// Adds the rules that must precede the exemptions from conntrack: the NAS address, L2TP, the walled garden, MSS
@@ -330,7 +344,8 @@ fn inspection(t: &str, services: &Services) -> Vec<String> {
     let chain = format!(
         "add chain inet {t} inspect {{ type filter hook forward priority mangle - 10 ; policy accept ; }}"
     );
-    std::iter::once(chain).chain(rules).collect()
+    let probes = format!("add rule inet {t} inspect {}", super::probe::exemption());
+    [chain, probes].into_iter().chain(rules).collect()
 }
 
 /// Returns the operand that matches these interfaces, if there are any. The functions here take `core` in this form.

@@ -2,10 +2,10 @@
 
 use crate::frame::{Encap, SYN, read_tcp, read_udp, tcp, udp};
 use crate::lab::{
-    ADDRESS, CLIENT_MAC, Lab, NODE_ADDRESS, ROUTER_MAC, SERVER, Setup, VMAC, drain_udp, group,
-    receive, run, session,
+    ADDRESS, CLIENT_MAC, Lab, NODE_ADDRESS, ROUTER_MAC, SERVER, Setup, VMAC, drain, drain_udp,
+    group, receive, run, session,
 };
-use dataplane::{DataplaneError, Drift, SessionEntry};
+use dataplane::{DataplaneError, Drift, FirewallProbe, ProbeOutcome, SessionEntry, Transport};
 use model::firewall::{
     Addresses, ClusterAccess, Direction, Endpoint, FilterRule, Firewall, Interface, NamedSet,
     NatRule, PortRange, Ports, Protocol, Schedule, Traffic, Translation, Verdict,
@@ -123,6 +123,55 @@ fn the_first_matching_rule_wins_and_replies_pass() {
             at_client(lab, marker).await;
         }
         assert!(!lab.node_command("nft", "list tables").contains("firewall"));
+    });
+}
+
+#[test]
+fn only_another_firewall_drops_a_probe_and_none_leaves_the_node() {
+    use ProbeOutcome::{Dropped, Inconclusive, Passed};
+    run("fw-probes", Setup::default(), async |lab: &mut Lab| {
+        let probe = |interface: &str, transport, from: Ipv4Addr, to: Ipv4Addr| FirewallProbe {
+            interface: interface.to_owned(),
+            transport,
+            source: (from, 50_000).into(),
+            destination: (to, 443).into(),
+        };
+        let probes = [
+            probe("acc0", Transport::Tcp, ADDRESS, SERVER),
+            probe("core0", Transport::Udp, SERVER, ADDRESS),
+            probe("core0", Transport::Tcp, MEMBER, NODE_ADDRESS),
+            probe("absent0", Transport::Tcp, MEMBER, NODE_ADDRESS),
+        ];
+        // Tandem's own rules drop everything, and the fence is closed.
+        let to_node = rule("node", Verdict::Drop, to(Addresses::Node, Ports::Any));
+        set(lab, &filter(vec![to_node, rule("rest", Verdict::Drop, Traffic::default())])).await;
+
+        let established = "ct state established,related accept";
+        let rows = [
+            (String::new(), [Passed, Passed, Passed]),
+            ("policy drop".to_owned(), [Dropped, Dropped, Dropped]),
+            (format!("{established}; reject"), [Dropped, Dropped, Dropped]),
+            ("meta l4proto tcp reject with tcp reset".to_owned(), [Dropped, Passed, Dropped]),
+            // A download is no reply for conntrack.
+            (format!("policy drop; {established}; ct state new accept"), [Passed, Dropped, Passed]),
+            ("policy drop; iif acc0 accept; oif acc0 accept".to_owned(), [Passed, Passed, Dropped]),
+        ];
+        for (rules, want) in rows {
+            let chains = ["input", "forward"].map(|hook| {
+                format!("chain {hook} {{ type filter hook {hook} priority 10; {rules}\n}}\n")
+            });
+            lab.node_command("nft", &format!("table inet other {{\n{}}}", chains.concat()));
+            let outcomes = lab.dp().probe_firewalls(&probes).await.unwrap();
+            assert_eq!(outcomes[..3], want, "{rules}");
+            assert_eq!(outcomes[3], Inconclusive);
+            lab.node_command("nft", "delete table inet other");
+        }
+
+        assert!(!lab.node_command("nft", "list tables").contains("tandem_probes"));
+        // A response to a probe would be IPv4, or ARP for its next hop.
+        for frame in [drain(&lab.core), drain(&lab.client)].concat() {
+            assert_ne!(frame[12], 0x08, "{frame:x?}");
+        }
     });
 }
 
