@@ -1,5 +1,6 @@
 //! Host state: reads interfaces, routes and BGP neighbours, and sets the host name and time zone.
 
+pub mod firewall;
 pub mod sockets;
 
 use crate::error::DataplaneError;
@@ -282,56 +283,57 @@ pub async fn route_prefix_len(address: IpAddr) -> Result<Option<u8>, DataplaneEr
     Ok(routes.iter().filter_map(|route| prefix_len(&route.destination)).max())
 }
 
-/// Returns the route that this host takes to an address, if it has one.
-pub async fn route_to(address: IpAddr) -> Option<HostRoute> {
-    let text = IP.run(&["-j", "route", "get", &address.to_string()], "").await.ok()?;
-    parse_routes(&text).ok()?.pop()
+/// Returns the route that this host takes to an address, or `None` if it has no route.
+///
+/// # Errors
+/// If `ip` is missing or fails, so that the route is not known.
+pub async fn lookup_route(address: IpAddr) -> Result<Option<HostRoute>, DataplaneError> {
+    match IP.run(&["-j", "route", "get", &address.to_string()], "").await {
+        Ok(text) => Ok(parse_routes(&text)?.pop()),
+        Err(DataplaneError::Tool { detail, .. }) if means_no_route(&detail) => Ok(None),
+        Err(error) => Err(error),
+    }
 }
 
-/// Returns the interface and MAC address of the router through which this host reaches an address, or `None` if the
-/// router does not answer.
-pub async fn router_to(address: IpAddr) -> Option<(String, model::MacAddr)> {
+/// Like [`lookup_route`], for a caller that treats a failed lookup as no route.
+pub async fn route_to(address: IpAddr) -> Option<HostRoute> {
+    lookup_route(address).await.ok()?
+}
+
+/// Returns whether an error of `ip route get` is the kernel's result of the lookup. Each type of route that discards
+/// packets has an error of its own, and so has a kernel without IPv6.
+fn means_no_route(error: &str) -> bool {
+    let lacks_memory =
+        error.contains("Cannot allocate memory") || error.contains("No buffer space");
+    error.starts_with("RTNETLINK answers") && !lacks_memory
+}
+
+/// Returns the MAC address of a neighbour, or `None` if it does not answer.
+///
+/// # Errors
+/// If `ip` is missing or fails.
+pub async fn resolve(
+    neighbour: IpAddr,
+    interface: &str,
+) -> Result<Option<model::MacAddr>, DataplaneError> {
     #[derive(Deserialize)]
-    struct Neighbour {
+    struct Entry {
         lladdr: Option<model::MacAddr>,
     }
     const POLLS: usize = 10;
-    let HostRoute { gateway, interface, .. } = route_to(address).await?;
-    let router = gateway?.to_string();
-    let interface = interface?;
+    let neighbour = neighbour.to_string();
     for _ in 0..POLLS {
-        let text =
-            IP.run(&["-j", "neigh", "show", "to", &router, "dev", &interface], "").await.ok()?;
-        let known: Vec<Neighbour> = serde_json::from_str(&text).ok()?;
-        if let Some(mac) = known.iter().find_map(|neighbour| neighbour.lladdr) {
-            return Some((interface, mac));
+        let text = IP.run(&["-j", "neigh", "show", "to", &neighbour, "dev", interface], "").await?;
+        let entries: Vec<Entry> =
+            serde_json::from_str(&text).map_err(|e| bad_output(IP.program, &e))?;
+        if let Some(mac) = entries.iter().find_map(|entry| entry.lladdr) {
+            return Ok(Some(mac));
         }
-        // `use` makes the kernel resolve the router's address, as it would for a packet.
-        IP.run(&["neigh", "replace", &router, "dev", &interface, "use"], "").await.ok()?;
+        // `use` makes the kernel resolve the address, as it would for a packet.
+        IP.run(&["neigh", "replace", &neighbour, "dev", interface, "use"], "").await?;
         tokio::time::sleep(std::time::Duration::from_millis(100)).await;
     }
-    None
-}
-
-/// Returns the forward chains of other programs that drop by default, each as `family table chain`.
-pub async fn dropping_forward_chains() -> Vec<String> {
-    let listed = crate::sys::tool::NFT.run(&["-j", "list", "chains"], "").await.unwrap_or_default();
-    let listed: serde_json::Value = serde_json::from_str(&listed).unwrap_or_default();
-    listed["nftables"].as_array().into_iter().flatten().filter_map(dropping_forward_chain).collect()
-}
-
-/// Returns `family table chain` if an object of `nft`'s listing is another program's chain that drops routed packets.
-fn dropping_forward_chain(object: &serde_json::Value) -> Option<String> {
-    let chain = &object["chain"];
-    let family = chain["family"].as_str()?;
-    let table = chain["table"].as_str()?;
-    let name = chain["name"].as_str()?;
-    let drops = chain["hook"].as_str()? == "forward" && chain["policy"].as_str()? == "drop";
-    // The forward hook of the bridge family sees only bridged frames.
-    if !drops || family == "bridge" || table.starts_with("tandem_") {
-        return None;
-    }
-    Some(format!("{family} {table} {name}"))
+    Ok(None)
 }
 
 /// Returns the release of the running kernel, such as `6.1.0-32-amd64`.

@@ -128,3 +128,12 @@ fn a_route_listing_that_was_cut_off_keeps_its_whole_routes() {
     };
     assert_eq!([json.len() + 1, json.len() - 3, json.len() - 45].map(count), [3, 2, 2]);
 }
+
+#[test]
+fn only_the_kernels_result_means_that_there_is_no_route() {
+    assert!(means_no_route("RTNETLINK answers: Network is unreachable"));
+    assert!(means_no_route("RTNETLINK answers: Invalid argument"));
+    assert!(!means_no_route("RTNETLINK answers: Cannot allocate memory"));
+    assert!(!means_no_route("Cannot open netlink socket: Too many open files"));
+    assert!(!means_no_route(""));
+}

@@ -225,7 +225,7 @@ async fn on_routed_core(state: &State, context: &NodeContext) -> NextHops {
         // learned no such address, or if none is configured. The group then gets no IPv4 routes in this round.
         let peer = super::routed_core::peer(group, state, context.me, &addresses).map(IpAddr::V4);
         for to in peer.into_iter().chain([ANYWHERE6]) {
-            let Some(route) = host::route_to(to).await else { continue };
+            let Ok(Some(route)) = host::lookup_route(to).await else { continue };
             // A route to `peer` without a gateway means that the other node is on a link of this node.
             let next_hop = (route.gateway.unwrap_or(to), route.interface);
             let own = networks.iter().filter(|(network, of)| {

@@ -1,33 +1,89 @@
-//! Checks that the core router sends each of the groups' networks to its active node.
+//! Checks that subscribers' packets reach the core router, and that it sends each group's networks to the active node.
 //!
-//! The node hands the router packets between the network's first and last address, which must come back. Nothing leaves
-//! the site unless the route is missing.
+//! The node hands the router packets between the network's first and last address, which must come back. They leave from
+//! the group's virtual MAC address, as subscribers' packets do. Nothing leaves the site unless the route is missing.
 //!
 //! A *group* is the unit of failover. On a *shared* core, the router must send the group's networks to its virtual
 //! *core address*, whose virtual MAC address follows a failover. On a *routed* core, it learns them by BGP or OSPF.
 
+mod arp;
+mod exchange;
+
+use super::routes::INTERNET;
+use arp::Downloads;
 use config::Configuration;
 use config::firewall::{NatRuleConfig, NatType, RuleProtocol};
 use context::NodeContext;
 use context::announced::{Announced, AnnouncedGroup};
 use context::probe_results::ProbeResults;
 use context::settings::running;
-use dataplane::{PacketSocket, RETURN_PROBE_MAGIC, RETURN_PROBE_PROTOCOL, host};
-use ether::{Frame, Ipv4, Ipv6, ethertype};
-use futures::future::{join_all, select_all};
+use dataplane::host;
+use exchange::{Arrivals, Sender};
+use futures::future::{join, join_all};
 use ipnet::IpNet;
-use model::{MacAddr, Vlans};
+use model::MacAddr;
 use raft_store::State;
 use status::problem::{CoreRoute, ReturnPath};
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
 /// A probe is sent this many times, and each time awaited for this long.
 const ATTEMPTS: usize = 3;
 const TIMEOUT: Duration = Duration::from_millis(400);
-/// Enough for the routers of a site.
-const HOP_LIMIT: u8 = 8;
+
+/// The results for a group that is active on this node.
+#[derive(Clone, Debug)]
+pub struct GroupPath {
+    /// The group's name.
+    pub group: String,
+    /// Its virtual MAC address.
+    pub virtual_mac: MacAddr,
+    /// Whether the switch passes that address.
+    pub mac_test: MacTest,
+    /// The routes that the core router needs for it.
+    pub routes: Vec<CoreRoute>,
+    /// Whether probes were lost while the core port was congested. Their tests count as not done.
+    pub is_congested: bool,
+}
+
+/// Whether the switch passes a group's virtual MAC address on the core.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MacTest {
+    /// The router has responded to it.
+    Passes,
+    /// The router responds to the NIC's own address, but not to the group's.
+    Filtered,
+    /// The router responds to neither, or nothing could be sent.
+    NotTested,
+}
+
+/// The next hop of a default route.
+struct Router {
+    interface: String,
+    address: IpAddr,
+    mac: MacAddr,
+}
+
+/// The routers to which probes can be sent.
+#[derive(Default)]
+struct Routers {
+    ipv4: Option<Router>,
+    ipv6: Option<Router>,
+}
+
+/// Returns the router to an address, if it is on the core and answers. The check of the routes reports why there is none.
+async fn router_to(context: &NodeContext, destination: IpAddr) -> Option<Router> {
+    let route = host::lookup_route(destination).await.ok()??;
+    let address = route.gateway?;
+    let interface = route.interface.filter(|name| context.config.core().has(name))?;
+    let mac = host::resolve(address, &interface).await.ok()??;
+    Some(Router { interface, address, mac })
+}
+
+/// Closes packet sockets. That waits for an RCU grace period, which would delay Raft's heartbeats on this thread.
+fn close(sockets: impl Send + 'static) {
+    tokio::task::spawn_blocking(move || drop(sockets));
+}
 
 /// Returns whether a rule translates the source of all packets that go from `network` to the core.
 fn translates_all(rule: &NatRuleConfig, network: &IpNet) -> bool {
@@ -59,209 +115,165 @@ fn is_hidden(network: &IpNet, state: &State, config: &Configuration) -> bool {
         && state.pools().any(|pool| network.contains(&IpAddr::V4(pool.range.first)))
 }
 
-/// Returns the routes that the core router needs for the groups that are active here, each with the result of its test.
-pub async fn check(context: &NodeContext) -> Vec<CoreRoute> {
+/// Tests the groups for which this node forwards. Any other group's probes would be fenced, or return to another node.
+pub async fn check(context: &NodeContext) -> Vec<GroupPath> {
     let state = context.store.state();
     let announced = Announced::of(&state, context);
     let settings = running(&state);
-    // The groups for which this node forwards. The probes of any other group would come back to another node.
     let open = context.lease.status().borrow().open.clone();
     let mut networks = announced.networks(&settings.config);
     let results = context.eligibility.probe_results().borrow().clone();
-    networks.retain(|network, group| {
-        open.contains_key(&group.id) && !is_on_link(network, group, &results)
-    });
+    networks.retain(|network, group| !is_on_link(network, group, &results));
     networks.retain(|network, _| !is_hidden(network, &state, &settings.config));
 
     // The operator can forbid test packets. The routes are then listed as not tested.
     let is_enabled = context.config.dataplane.as_ref().is_some_and(|plane| plane.test_routes);
     // The port probes already report a router that does not answer.
     let has_router = results.silent_core.is_none() && results.has_router != Some(false);
-    // The test uses the router of the default route, which multi-WAN replaces with routing tables of its own.
-    let can_send = is_enabled
-        && has_router
-        && context.has_kernel()
-        && settings.config.uplinks.gateways.is_empty();
-    let tested: Vec<IpNet> = if can_send { networks.keys().copied().collect() } else { Vec::new() };
-    let arrivals = test(context, &tested).await;
+    let mut routers = Routers::default();
+    if is_enabled && has_router && context.has_kernel() && !open.is_empty() {
+        (routers.ipv4, routers.ipv6) =
+            join(router_to(context, INTERNET[0]), router_to(context, INTERNET[1])).await;
+    }
 
-    let mut routes = Vec::new();
-    for (network, group) in &networks {
-        let via = match network {
-            IpNet::V4(_) => IpAddr::V4(group.core_address),
-            IpNet::V6(_) => IpAddr::V6(group.link_local),
-        };
-        // An entry means that the network was tested, and has the MAC address to which its probes came back, if they
-        // did.
-        let return_path = match arrivals.get(network) {
-            None => ReturnPath::NotTested,
-            Some(None) => ReturnPath::Missing,
-            // On a shared core, only packets to the virtual MAC address follow a failover.
-            Some(Some(to)) if announced.is_routed || *to == MacAddr::virtual_router(group.vrid) => {
-                ReturnPath::Works
+    let test = Test {
+        context,
+        routers,
+        is_routed: announced.is_routed,
+        has_uplinks: !settings.config.uplinks.gateways.is_empty(),
+    };
+    let mut tests = Vec::new();
+    for group in announced.groups.iter().filter(|group| open.contains_key(&group.id)) {
+        let own = networks.iter().filter(|(_, of)| of.id == group.id);
+        tests.push(test.run(group, own.map(|(network, _)| *network).collect()));
+    }
+    join_all(tests).await
+}
+
+fn has_any(arrivals: &Arrivals) -> bool {
+    arrivals.values().any(Option::is_some)
+}
+
+/// What the tests of all groups share.
+struct Test<'a> {
+    context: &'a NodeContext,
+    routers: Routers,
+    is_routed: bool,
+    has_uplinks: bool,
+}
+
+impl Test<'_> {
+    async fn run(&self, group: &AnnouncedGroup, networks: Vec<IpNet>) -> GroupPath {
+        let context = self.context;
+        let virtual_mac = MacAddr::virtual_router(group.vrid);
+        let epoch = self.open_epoch(group);
+        let was_congested = self.is_core_congested();
+        // The probes use the router of the default route, which multi-WAN replaces with routing tables of its own.
+        let tested: &[IpNet] = if self.has_uplinks { &[] } else { &networks };
+        let (mut mac_test, mut arrivals) = self.probe(group, tested).await;
+
+        let has_loss = mac_test == MacTest::Filtered || arrivals.values().any(Option::is_none);
+        let is_congested = has_loss && (was_congested || self.is_core_congested());
+        // A fence that closes drops the probes.
+        let has_moved = epoch.is_none() || epoch != self.open_epoch(group);
+        if is_congested || has_moved {
+            arrivals.retain(|_, arrival| arrival.is_some());
+            if mac_test == MacTest::Filtered {
+                mac_test = MacTest::NotTested;
             }
-            // The group's core address is this node's own, so the router rightly uses this node's MAC address.
-            Some(Some(_))
-                if network.addr().is_ipv4() && context.has_core_address(group.core_address) =>
-            {
-                ReturnPath::Works
-            }
-            // The route names this node instead of the group, so it works now but would not after a failover.
-            Some(Some(_)) => ReturnPath::ToOneNode,
-        };
-        // On a routed core the next hop depends on which node is active, so none is named.
-        let via = if announced.is_routed { None } else { Some(via) };
-        routes.push(CoreRoute {
-            group: group.name.clone(),
-            network: network.to_string(),
-            via,
-            return_path,
-        });
-    }
-    routes
-}
-
-/// Returns the MAC address at which both probes of each network came back. Networks that cannot be tested are left out.
-async fn test(context: &NodeContext, networks: &[IpNet]) -> BTreeMap<IpNet, Option<MacAddr>> {
-    if networks.is_empty() {
-        return BTreeMap::new();
-    }
-    let arrivals = exchange(context, networks).await;
-    let has_any = arrivals.values().any(Option::is_some);
-    let is_known = context.eligibility.probe_results().borrow().router_returns_probes;
-    // If no probe comes back, the router may filter all of them, and then that says nothing about its routes.
-    if !has_any && !is_known && !forwards_probes(context).await {
-        return BTreeMap::new();
-    }
-    context.eligibility.update_probe_results(|results| results.router_returns_probes = true);
-
-    let mut by_network = BTreeMap::new();
-    for network in networks {
-        if let Some(first) = arrivals.get(&network.network())
-            && let Some(last) = arrivals.get(&network.broadcast())
-        {
-            by_network.insert(*network, first.and(*last));
         }
-    }
-    by_network
-}
 
-/// Returns whether the router returns a probe for this node's own address. Its filters may drop all of them.
-async fn forwards_probes(context: &NodeContext) -> bool {
-    let own = host::addresses().into_iter().filter(|(name, _)| context.config.core().has(name));
-    let own: Vec<IpNet> = own.map(|(_, net)| net.addr().into()).collect();
-    exchange(context, &own).await.values().any(Option::is_some)
-}
-
-/// Returns the source and destination of the probe for a network's first or last address. Routers drop packets in which the
-/// two are equal, so a single address gets its probe from one of `own`, if there is another of its IP version.
-fn addresses(network: IpNet, is_last: bool, own: &[IpAddr]) -> (IpAddr, IpAddr) {
-    let first = network.network();
-    let last = network.broadcast();
-    if first == last {
-        let other = own.iter().find(|own| **own != last && own.is_ipv4() == last.is_ipv4());
-        return (other.copied().unwrap_or(first), last);
-    }
-    if is_last { (first, last) } else { (last, first) }
-}
-
-/// Returns a probe's frame. Its payload is `token`.
-fn frame(addresses: (IpAddr, IpAddr), [src, dst]: [MacAddr; 2], token: &[u8]) -> Option<Vec<u8>> {
-    let (ethertype, payload) = match addresses {
-        (IpAddr::V4(src), IpAddr::V4(dst)) => {
-            let packet =
-                Ipv4 { src, dst, protocol: RETURN_PROBE_PROTOCOL, ttl: HOP_LIMIT, payload: token };
-            (ethertype::IPV4, packet.emit())
-        }
-        (IpAddr::V6(src), IpAddr::V6(dst)) => {
-            let packet = Ipv6 {
-                src,
-                dst,
-                next_header: RETURN_PROBE_PROTOCOL,
-                hop_limit: HOP_LIMIT,
-                payload: token,
+        let mut routes = Vec::new();
+        for network in networks {
+            // On a routed core the next hop depends on which node is active, so none is named.
+            let via = match network {
+                _ if self.is_routed => None,
+                IpNet::V4(_) => Some(IpAddr::V4(group.core_address)),
+                IpNet::V6(_) => Some(IpAddr::V6(group.link_local)),
             };
-            (ethertype::IPV6, packet.emit())
-        }
-        (IpAddr::V4(_) | IpAddr::V6(_), _) => return None,
-    };
-    Some(Frame { dst, src, vlans: Vlans::NONE, s_tag: false, ethertype, payload: &payload }.emit())
-}
-
-/// Returns the destination address and destination MAC of a probe that carries `token`.
-fn arrival(bytes: &[u8], token: &[u8]) -> Option<(IpAddr, MacAddr)> {
-    let frame = Frame::parse(bytes).ok()?;
-    let (to, payload) = match frame.ethertype {
-        ethertype::IPV4 => Ipv4::parse(frame.payload).map(|ip| (ip.dst.into(), ip.payload)).ok()?,
-        _ => Ipv6::parse(frame.payload).map(|ip| (ip.dst.into(), ip.payload)).ok()?,
-    };
-    (payload == token).then_some((to, frame.dst))
-}
-
-/// Probes the first and last address of each network, and returns the MAC address at which each probe came back.
-/// Networks without a known router are left out. `None` means that a probe was lost in every attempt.
-async fn exchange(context: &NodeContext, networks: &[IpNet]) -> BTreeMap<IpAddr, Option<MacAddr>> {
-    let mut sockets: BTreeMap<String, PacketSocket> = BTreeMap::new();
-    for name in context.config.core().interfaces() {
-        // If an interface cannot be opened, the networks whose router is behind it are left out.
-        if let Ok(socket) = PacketSocket::open_return_probes(name) {
-            sockets.insert(name.to_owned(), socket);
-        }
-    }
-    // The interface and MAC address of the default router: first for IPv4, then for IPv6.
-    let routers = join_all(super::routes::INTERNET.map(host::router_to)).await;
-    // By the magic, the data plane keeps the probes from the subscribers that have these addresses. The random part
-    // tells this exchange's probes from those of any other.
-    let token = &[&RETURN_PROBE_MAGIC[..], &rand::random::<[u8; 12]>()].concat();
-    let host_addresses = host::addresses();
-
-    // The socket and the frame of each probe, by its destination.
-    let mut probes: BTreeMap<IpAddr, (&PacketSocket, Vec<u8>)> = BTreeMap::new();
-    for network in networks {
-        let router = &routers[usize::from(network.addr().is_ipv6())];
-        let Some((interface, router_mac)) = router else { continue };
-        let Some(socket) = sockets.get(interface) else { continue };
-        let own = host_addresses.iter().filter(|(name, _)| name == interface);
-        let own: Vec<IpAddr> = own.map(|(_, net)| net.addr()).collect();
-        for is_last in [false, true] {
-            let (src, dst) = addresses(*network, is_last, &own);
-            if let Some(own_mac) = socket.mac()
-                && let Some(frame) = frame((src, dst), [own_mac, *router_mac], token)
+            let mut return_path = ReturnPath::NotTested;
+            if let Some(first) = arrivals.get(&network.network())
+                && let Some(last) = arrivals.get(&network.broadcast())
             {
-                probes.insert(dst, (socket, frame));
+                return_path = match first.and(*last) {
+                    None => ReturnPath::Missing,
+                    // On a shared core, only packets to the virtual MAC address follow a failover.
+                    Some(to) if self.is_routed || to == virtual_mac => ReturnPath::Works,
+                    // The group's core address is this node's own, so the router rightly uses this node's MAC address.
+                    Some(_)
+                        if network.addr().is_ipv4()
+                            && context.has_core_address(group.core_address) =>
+                    {
+                        ReturnPath::Works
+                    }
+                    // The route names this node instead of the group, so it works now but would not after a failover.
+                    Some(_) => ReturnPath::ToOneNode,
+                };
             }
+            let network = network.to_string();
+            routes.push(CoreRoute { group: group.name.clone(), network, via, return_path });
+        }
+        GroupPath { group: group.name.clone(), virtual_mac, mac_test, routes, is_congested }
+    }
+
+    fn open_epoch(&self, group: &AnnouncedGroup) -> Option<model::Epoch> {
+        self.context.lease.status().borrow().open.get(&group.id).copied()
+    }
+
+    fn is_core_congested(&self) -> bool {
+        self.context.eligibility.probe_results().borrow().is_core_congested
+    }
+
+    /// Sends the group's probes, and looks for the cause if none comes back. Leaves out the probes whose loss says
+    /// nothing about the router's routes.
+    async fn probe(&self, group: &AnnouncedGroup, networks: &[IpNet]) -> (MacTest, Arrivals) {
+        let eligibility = &self.context.eligibility;
+        let from_group =
+            self.exchange(Sender::Group(MacAddr::virtual_router(group.vrid)), networks);
+        let (by_arp, arrivals) = join(self.test_by_arp(group), from_group).await;
+        if has_any(&arrivals) {
+            eligibility.update_probe_results(|results| results.router_returns_probes = true);
+            return (MacTest::Passes, arrivals);
+        }
+        if by_arp == MacTest::Filtered || arrivals.is_empty() {
+            return (by_arp, Arrivals::new());
+        }
+
+        // A switch may pass ARP and still bind IP packets to the NIC's address.
+        let (from_nic, returns_own) =
+            join(self.exchange(Sender::Nic, networks), self.returns_own_address()).await;
+        if has_any(&from_nic) {
+            return (MacTest::Filtered, Arrivals::new());
+        }
+        if returns_own {
+            eligibility.update_probe_results(|results| results.router_returns_probes = true);
+        }
+        // A router that has never returned a probe may filter all of them.
+        let returns_probes = eligibility.probe_results().borrow().router_returns_probes;
+        (by_arp, if returns_probes { arrivals } else { Arrivals::new() })
+    }
+
+    async fn exchange(&self, sender: Sender, networks: &[IpNet]) -> Arrivals {
+        exchange::run(self.context, &self.routers, sender, networks).await
+    }
+
+    async fn test_by_arp(&self, group: &AnnouncedGroup) -> MacTest {
+        let is_own_address = self.context.has_core_address(group.core_address);
+        let downloads = if is_own_address { Downloads::ToNic } else { Downloads::ToGroup };
+        match &self.routers.ipv4 {
+            // On a routed core, the NIC receives no frames for the virtual MAC address.
+            Some(Router { interface, address: IpAddr::V4(router), .. }) if !self.is_routed => {
+                arp::test(interface, *router, MacAddr::virtual_router(group.vrid), downloads).await
+            }
+            Some(_) | None => MacTest::NotTested,
         }
     }
 
-    let mut arrivals: BTreeMap<IpAddr, Option<MacAddr>> =
-        probes.keys().map(|dst| (*dst, None)).collect();
-    for _ in 0..ATTEMPTS {
-        // A probe that cannot be sent counts as lost.
-        for (dst, (socket, frame)) in &probes {
-            if arrivals[dst].is_none() {
-                let _ = socket.send(frame);
-            }
-        }
-        // A probe may come back on another core interface than it left by. `select_all` needs at least one socket, and
-        // there is one whenever a probe is awaited.
-        let receive = async {
-            while arrivals.values().any(Option::is_none) {
-                let reads = sockets.values().map(|socket| {
-                    Box::pin(async {
-                        let mut buf = [0; 128];
-                        let len = socket.recv(&mut buf).await.ok()?.len;
-                        arrival(&buf[..len], token)
-                    })
-                });
-                let Some((to, mac)) = select_all(reads).await.0 else { continue };
-                arrivals.entry(to).and_modify(|at| *at = Some(mac));
-            }
-        };
-        let _ = tokio::time::timeout(TIMEOUT, receive).await;
+    /// Returns whether the router returns a probe for this node's own address, which needs no route.
+    async fn returns_own_address(&self) -> bool {
+        let core = self.context.config.core();
+        let own = host::addresses().into_iter().filter(|(name, _)| core.has(name));
+        let own: Vec<IpNet> = own.map(|(_, net)| net.addr().into()).collect();
+        has_any(&self.exchange(Sender::Nic, &own).await)
     }
-
-    // Closing a packet socket waits for an RCU grace period, which would delay Raft's heartbeats on this thread.
-    drop(probes);
-    tokio::task::spawn_blocking(move || drop(sockets));
-    arrivals
 }

@@ -1,10 +1,13 @@
 //! Checks that a data node has a route to the Internet for each IP version that the pools use, and may forward there.
 
+mod firewall;
+
 use context::probe_results::{NextHop, Routes};
 use context::settings::running;
 use context::{NodeContext, clock};
+use dataplane::DataplaneError;
 use dataplane::host::{self, HostRoute};
-use status::problem::{HealthCheck, Problem};
+use status::problem::{CheckResult, HealthCheck, Problem};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 
@@ -48,6 +51,24 @@ async fn check_routes(context: &NodeContext) {
     if !context.has_kernel() || context.dataplane.is_none() {
         return;
     }
+    let mut results = Vec::new();
+    match read_routes(context).await {
+        Ok(routes) => context.eligibility.update_probe_results(|results| results.routes = routes),
+        // The earlier results stand, so a lookup that fails moves no group.
+        Err(error) => {
+            results.push(CheckResult::Unknown(format!("the routes cannot be read: {error}")));
+        }
+    }
+    let routes = context.eligibility.probe_results().borrow().routes;
+    for (version, is_missing) in [("IPv4", routes.lacks_ipv4), ("IPv6", routes.lacks_ipv6)] {
+        if is_missing {
+            results.push(CheckResult::Bad(problem(context, version)));
+        }
+    }
+    context.health.record("routes", Duration::ZERO, results);
+}
+
+async fn read_routes(context: &NodeContext) -> Result<Routes, DataplaneError> {
     let state = context.store.state();
     // Multi-WAN has routing tables and probes of its own.
     let has_uplinks = !running(&state).config.uplinks.gateways.is_empty();
@@ -55,55 +76,66 @@ async fn check_routes(context: &NodeContext) {
     let needs_ipv6 = state.pools().any(|pool| pool.ipv6.is_some());
     drop(state);
     let addresses = host::addresses();
-    let ipv4 = if needs_ipv4 { route_to(context, &addresses, INTERNET[0]).await } else { None };
-    let routes = Routes {
+    let ipv4 = if needs_ipv4 { route_to(context, &addresses, INTERNET[0]).await? } else { None };
+    Ok(Routes {
         lacks_ipv4: needs_ipv4 && ipv4.is_none(),
-        lacks_ipv6: needs_ipv6 && route_to(context, &addresses, INTERNET[1]).await.is_none(),
+        lacks_ipv6: needs_ipv6 && route_to(context, &addresses, INTERNET[1]).await?.is_none(),
         next_hop: ipv4
             .and_then(|route| next_hop(&route, &addresses, context.config.core().shared()?)),
-    };
-    context.eligibility.update_probe_results(|results| results.routes = routes);
-    let missing = [("IPv4", routes.lacks_ipv4), ("IPv6", routes.lacks_ipv6)];
-    let missing = missing.into_iter().filter(|(_, is_missing)| *is_missing);
-    context.health.report("routes", missing.map(|(version, _)| problem(context, version)));
+    })
 }
 
 /// Returns the route to an address, unless it leads into the management network, which has no routes to subscribers.
-async fn route_to(context: &NodeContext, own: &Addresses, address: IpAddr) -> Option<HostRoute> {
+async fn route_to(
+    context: &NodeContext,
+    own: &Addresses,
+    address: IpAddr,
+) -> Result<Option<HostRoute>, DataplaneError> {
     let management = own.iter().find(|(_, net)| net.addr() == context.config.raft_addr.ip());
     let management =
         management.map(|(name, _)| name).filter(|name| !context.config.core().has(name));
-    let route = host::route_to(address).await?;
+    let Some(route) = host::lookup_route(address).await? else { return Ok(None) };
     let is_through_management = management.is_some() && route.interface.as_ref() == management;
-    if is_through_management { None } else { Some(route) }
+    Ok(if is_through_management { None } else { Some(route) })
 }
 
 /// Checks the IPv6 router and the host's firewall.
 async fn check_forwarding(context: &NodeContext) {
-    if !context.has_kernel() || context.dataplane.is_none() {
+    let Some(dataplane) = &context.dataplane else { return };
+    if !context.has_kernel() {
         return;
     }
-    let name = &context.config.name;
-    let mut problems = Vec::new();
-    let needs_ipv6 = context.store.state().pools().any(|pool| pool.ipv6.is_some());
-    if needs_ipv6
-        && let Some(router) =
-            route_to(context, &host::addresses(), INTERNET[1]).await.and_then(|route| route.gateway)
-        && host::router_to(INTERNET[1]).await.is_none()
-    {
-        let cause = format!("The IPv6 router {router} does not answer {name}");
-        let next_step =
-            "It is the next hop of the IPv6 default route. Check the router and the route.";
-        problems.push(HealthCheck::Routing.warning(cause, next_step));
+    let (router, firewall) =
+        tokio::join!(check_ipv6_router(context), firewall::check(context, dataplane));
+    let mut results = firewall.forwarding;
+    match router {
+        Ok(problem) => results.extend(problem.map(CheckResult::Bad)),
+        Err(error) => {
+            results.push(CheckResult::Unknown(format!("the IPv6 router is not tested: {error}")));
+        }
     }
-    for chain in host::dropping_forward_chains().await {
-        let cause = format!("Another firewall on {name} drops forwarded packets: {chain}");
-        let next_step = "Docker and ufw add such a chain. Remove it, or set its policy to accept.";
-        problems.push(HealthCheck::Routing.warning(cause, next_step));
-    }
-    let fault = problems.first().map(|problem| problem.cause.clone());
+    context.health.record("forwarding", Duration::ZERO, results);
+    context.health.record("host firewall", Duration::ZERO, firewall.services);
+    let fault =
+        context.health.problems_of("forwarding").into_iter().next().map(|problem| problem.cause);
     context.eligibility.update_probe_results(|results| results.forwarding_fault = fault);
-    context.health.report("forwarding", problems);
+}
+
+async fn check_ipv6_router(context: &NodeContext) -> Result<Option<Problem>, DataplaneError> {
+    let needs_ipv6 = context.store.state().pools().any(|pool| pool.ipv6.is_some());
+    if !needs_ipv6 {
+        return Ok(None);
+    }
+    let route = route_to(context, &host::addresses(), INTERNET[1]).await?;
+    let Some(HostRoute { gateway: Some(router), interface: Some(interface), .. }) = route else {
+        return Ok(None);
+    };
+    if host::resolve(router, &interface).await?.is_some() {
+        return Ok(None);
+    }
+    let cause = format!("The IPv6 router {router} does not answer {}", context.config.name);
+    let next_step = "It is the next hop of the IPv6 default route. Check the router and the route.";
+    Ok(Some(HealthCheck::Routing.warning(cause, next_step)))
 }
 
 /// Returns the router of an IPv4 route and this node's address in its network, if the route leaves by `core`.

@@ -222,8 +222,9 @@ impl Frr<'_> {
         }
         // An address of the documentation range, which only a default route reaches.
         let anywhere = std::net::Ipv4Addr::new(192, 0, 2, 255).into();
+        // A lookup that fails is no evidence, and must not move a group.
         self.context.config.core().is_routed()
-            || dataplane::host::route_to(anywhere).await.is_none()
+            || matches!(dataplane::host::lookup_route(anywhere).await, Ok(None))
     }
 }
 

@@ -1,24 +1,75 @@
 //! The active check of the path that subscribers' packets take.
 
-use api::types::problem::{CheckResult, CoreRoute, HealthCheck, Problem, ReturnPath};
+use api::types::problem::{Affected, CheckResult, CoreRoute, HealthCheck, Problem, ReturnPath};
 use context::{NodeContext, clock};
-use gateway::probes::return_path;
+use gateway::probes::return_path::{self, GroupPath, MacTest};
+use ipnet::IpNet;
+use raft_store::State;
+use std::net::IpAddr;
 use std::time::Duration;
 
-/// Time for the routers to follow a failover, before a missing route is reported.
+/// Time for the routers and switches to follow a failover, before a lost probe is reported.
 const CONVERGENCE: Duration = Duration::from_secs(2);
 
 /// Returns the results, and the routes that the core router needs.
 pub(super) async fn check(context: &NodeContext) -> (Vec<CheckResult>, Vec<CoreRoute>) {
-    let mut routes = return_path::check(context).await;
-    if routes.iter().any(|route| route_problem(route).is_some()) {
+    let mut paths = return_path::check(context).await;
+    if judge(context, &paths).iter().any(|result| matches!(result, CheckResult::Bad(_))) {
         clock::until(Some(clock::now() + CONVERGENCE)).await;
-        routes = return_path::check(context).await;
+        paths = return_path::check(context).await;
     }
-    (routes.iter().filter_map(route_problem).map(CheckResult::Bad).collect(), routes)
+    (judge(context, &paths), paths.into_iter().flat_map(|path| path.routes).collect())
 }
 
-fn route_problem(route: &CoreRoute) -> Option<Problem> {
+fn judge(context: &NodeContext, paths: &[GroupPath]) -> Vec<CheckResult> {
+    let state = context.store.state();
+    let is_enabled = context.config.dataplane.as_ref().is_some_and(|plane| plane.test_routes);
+    let mut results = Vec::new();
+    for path in paths {
+        let group = &path.group;
+        if path.is_congested {
+            results.push(CheckResult::Unknown(format!(
+                "the path of {group} through the core router is not tested while the core port is congested"
+            )));
+        }
+        match path.mac_test {
+            MacTest::Passes => results.push(CheckResult::Good(format!(
+                "the core router responds to the MAC address of {group}"
+            ))),
+            MacTest::Filtered => results.push(CheckResult::Bad(mac_filter(context, path))),
+            MacTest::NotTested if is_enabled && context.has_kernel() && !path.is_congested => {
+                results.push(CheckResult::Unknown(format!(
+                    "the MAC address of {group} is not tested, since no core router responds to probes"
+                )));
+            }
+            MacTest::NotTested => {}
+        }
+        let problems = path.routes.iter().filter_map(|route| route_problem(&state, route));
+        results.extend(problems.map(CheckResult::Bad));
+    }
+    results
+}
+
+fn mac_filter(context: &NodeContext, path: &GroupPath) -> Problem {
+    let GroupPath { group, virtual_mac, .. } = path;
+    let cause = format!(
+        "A MAC address filter on the core port of {} drops the traffic of {group}",
+        context.config.name
+    );
+    let next_step = format!(
+        "The core router responds to the NIC's own MAC address, but not to {virtual_mac}, which subscribers' packets use. \
+         Allow other MAC addresses on the core and access ports. \
+         VMware: accept promiscuous mode and forged transmits on the port group. \
+         Hyper-V: enable MAC address spoofing. \
+         Proxmox: turn off the MAC filter in the VM's firewall options. \
+         SR-IOV: run `ip link set PF vf N spoofchk off trust on` on the hypervisor. \
+         A physical switch: turn off port security."
+    );
+    let affected = Affected::Group { group: group.clone() };
+    HealthCheck::Forwarding.warning(cause, next_step).affecting(affected).critical_if(true)
+}
+
+fn route_problem(state: &State, route: &CoreRoute) -> Option<Problem> {
     let network = &route.network;
     let check = match route.via {
         Some(via) => format!("Route it to {via} on the core router"),
@@ -27,17 +78,37 @@ fn route_problem(route: &CoreRoute) -> Option<Problem> {
     let next_step = format!(
         "{check}, and let its ACLs and uRPF accept it as a source. If they must drop the test packets, set dataplane.test_routes = false in bngd.toml."
     );
-    let (cause, is_critical) = match route.return_path {
-        ReturnPath::Works | ReturnPath::NotTested => return None,
+    match route.return_path {
+        ReturnPath::Works | ReturnPath::NotTested => None,
         ReturnPath::Missing => {
-            (format!("The core router does not send {network} to the gateway"), true)
+            let cause = format!("The core router does not send {network} to the gateway");
+            let problem = HealthCheck::Forwarding.warning(cause, next_step);
+            Some(problem.affecting(affected_by(state, route)).critical_if(true))
         }
-        ReturnPath::ToOneNode => (
-            format!(
+        ReturnPath::ToOneNode => {
+            let cause = format!(
                 "The core router sends {network} to a node's own address or to another group, so it does not fail over"
-            ),
-            false,
-        ),
-    };
-    Some(HealthCheck::Forwarding.warning(cause, next_step).critical_if(is_critical))
+            );
+            Some(HealthCheck::Forwarding.warning(cause, next_step))
+        }
+    }
+}
+
+/// Returns the pool that uses a route's network. If several pools do, or a service does, returns the route's group.
+fn affected_by(state: &State, route: &CoreRoute) -> Affected {
+    let whole_group = Affected::Group { group: route.group.clone() };
+    let Ok(network) = route.network.parse::<IpNet>() else { return whole_group };
+    let mut users = Vec::new();
+    for pool in state.pools() {
+        let is_public_range = pool.nat.as_ref().is_some_and(|nat| {
+            (IpAddr::V4(nat.public.first)..=IpAddr::V4(nat.public.last)).contains(&network.addr())
+        });
+        if is_public_range || pool.ip_networks().any(|own| own == network) {
+            users.push(&pool.name);
+        }
+    }
+    match users[..] {
+        [pool] => Affected::Pool { pool: pool.clone() },
+        _ => whole_group,
+    }
 }
