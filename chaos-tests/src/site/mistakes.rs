@@ -7,7 +7,7 @@ use crate::lab::netns::ip_batch;
 use crate::lab::topology::node_ns;
 use crate::lab::{disk, loss};
 use crate::scenario::Lab;
-use Change::{Config, Drain, FillDisk, HostFirewall, Ip, Nft, Stop, Toml};
+use Change::{Config, Drain, FillDisk, HostFirewall, Ip, MacFilter, Nft, Stop, Toml};
 use anyhow::{Context as _, Result, ensure};
 use api::types::FailoverRequest;
 use api::types::config::{CommitRequest, RollbackRequest, SetRequest};
@@ -33,8 +33,10 @@ enum Change {
     Drain,
     /// Fills the standby's disk.
     FillDisk,
-    /// A forward chain on the standby that drops everything.
-    HostFirewall,
+    /// The chains of another firewall on the standby.
+    HostFirewall(&'static str),
+    /// Makes the active node's port of the core switch drop frames from virtual MAC addresses, as a hypervisor does.
+    MacFilter,
 }
 
 /// What to do with a [`Change`].
@@ -65,7 +67,7 @@ const QUICK: [&str; 6] =
     ["access-vlan", "core-vlan", "ipv6-route", "trunk", "cgnat-route", "radius"];
 
 #[rustfmt::skip]
-const MISTAKES: [Mistake; 28] = [
+const MISTAKES: [Mistake; 31] = [
     ("access-vlan", Ip(SWITCH, "link set acc-{s} nomaster", "link set acc-{s} master br-acc"), "{s} hears no other data node on acc", Kind::Unfit),
     ("core-vlan", Ip(SWITCH, "link set core-{s} nomaster", "link set core-{s} master br-core"), "Nothing answers {s} on its core interface", Kind::Unfit),
     ("swapped-cables", Ip(SWITCH, "link set acc-{s} master br-core\nlink set core-{s} master br-acc", "link set acc-{s} master br-acc\nlink set core-{s} master br-core"), "On {s}, acc (port 1 of g1) leads to the core port", Kind::Unfit),
@@ -78,7 +80,10 @@ const MISTAKES: [Mistake; 28] = [
     ("next-hop", Ip(STANDBY, "route replace default via 10.254.0.253", "route replace default via 10.254.0.254"), "The core router 10.254.0.253 does not answer {s}", Kind::Unfit),
     ("management-route", Ip(STANDBY, "route replace default via 10.255.0.254", "route replace default via 10.254.0.254"), "{s} has no IPv4 default route", Kind::Unfit),
     ("ipv6-next-hop", Ip(STANDBY, "route replace ::/0 via 2001:db8:fe::999", "route replace ::/0 via 2001:db8:fe::fe"), "The IPv6 router 2001:db8:fe::999 does not answer {s}", Kind::Unfit),
-    ("host-firewall", HostFirewall, "Another firewall on {s} drops forwarded packets", Kind::Unfit),
+    ("host-firewall", HostFirewall("chain forward { type filter hook forward priority 0; policy drop; }"), "Another firewall on {s} drops forwarded packets", Kind::Unfit),
+    ("stateful-firewall", HostFirewall("chain forward { type filter hook forward priority 10; ct state established,related accept; iifname acc accept; reject; }"), "Another firewall on {s} drops forwarded packets", Kind::Unfit),
+    ("closed-console", HostFirewall("chain input { type filter hook input priority 10; iifname != lo tcp dport 8443 ct state new reject; }"), "Another firewall on {s} blocks the web console", Kind::Plain),
+    ("mac-filter", MacFilter, "A MAC address filter on the core port of", Kind::Plain),
     ("half-route", Ip(ROUTER, "route add blackhole 203.0.113.12/30", "route del 203.0.113.12/30"), "does not send 203.0.113.8/29 to the gateway", Kind::Plain),
     ("port-number", Toml("interface = \"acc\"", "interface = \"acc\"\nport = 2"), "On {s}, acc (port 2 of g1) leads to port 1", Kind::Unfit),
     ("group-name", Toml("group = \"g1\"", "group = \"g2\""), "No eligible standby for g1", Kind::Unfit),
@@ -172,13 +177,11 @@ impl Change {
                 let commands = if is_made { make } else { undo };
                 ip_batch(Some(&ns), &(fill(commands, nodes) + "\n"))
             }
-            Nft(rule) if is_made => {
-                let chain =
-                    format!("type filter hook ingress device acc-{standby} priority 0; {rule};");
-                loss::nft(&[&format!("table netdev mistake {{ chain port {{ {chain} }}; }}")])
-                    .map(drop)
+            Nft(rule) => filter_port(&format!("acc-{standby}"), rule, step),
+            MacFilter => {
+                let rule = "ether saddr & ff:ff:ff:ff:ff:00 == 00:00:5e:00:01:00 drop";
+                filter_port(&format!("core-{}", nodes.active), rule, step)
             }
-            Nft(_) => loss::nft(&["delete table netdev mistake"]).map(drop),
             Toml(right, wrong) => {
                 let path = cluster.topology().data_dir(standby.0).join("bngd.toml");
                 let (old, new) = if is_made { (right, wrong) } else { (wrong, right) };
@@ -214,15 +217,25 @@ impl Change {
                 let request = DrainRequest { drained: is_made, force: false };
                 cluster.request(async |c| c.drain(id, request).await).await.map(drop)
             }
-            HostFirewall => {
-                let add = "table ip other { chain forward { type filter hook forward priority 0; policy drop; }; }";
-                let script = if is_made { add } else { "delete table ip other" };
+            HostFirewall(chains) => {
+                let add = format!("table inet other {{ {chains}; }}");
+                let script = if is_made { &add } else { "delete table inet other" };
                 loss::nft_in(&node_ns(standby.0), &[script]).map(drop)
             }
             FillDisk if is_made => disk::fill(&cluster.data(standby)),
             FillDisk => disk::free(&cluster.data(standby)),
         }
     }
+}
+
+/// Adds a rule for the frames that arrive on a switch port, or removes it.
+fn filter_port(port: &str, rule: &str, step: Step) -> Result<()> {
+    let chain = format!("type filter hook ingress device {port} priority 0; {rule};");
+    let script = match step {
+        Step::Make => format!("table netdev mistake {{ chain port {{ {chain} }}; }}"),
+        Step::Undo => "delete table netdev mistake".to_owned(),
+    };
+    loss::nft(&[&script]).map(drop)
 }
 
 /// Makes or undoes [`Change::Stop`] for one node.
