@@ -689,10 +689,12 @@ static __always_inline int receive_core(struct xdp_md *ctx, bool is_linear)
 
 	if ((void *)(eth + 1) > (void *)(long)ctx->data_end)
 		return XDP_PASS;
-	if (!is_reinjected(eth))
+	if (!is_reinjected(eth)) {
+		count_core_arrival(eth);
 		count_xdp(ctx, ctx->ingress_ifindex, false);
-	else if (eth->h_dest[0] & MAC_GROUP_BIT)
+	} else if (eth->h_dest[0] & MAC_GROUP_BIT) {
 		return XDP_PASS; /* a firewall probe, which must take the stack's path */
+	}
 
 	/* A source with the group bit could forge a handoff. */
 	if (eth->h_source[0] & MAC_GROUP_BIT)
