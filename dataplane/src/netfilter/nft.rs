@@ -432,6 +432,8 @@ fn tunnels(s: &mut String, t: &str, endpoint: &VpnEndpoint, core: Option<&str>) 
     let ports = port_set(ports);
     if !endpoint.protected.is_empty() {
         let _ = writeln!(s, "{input} meta l4proto esp accept");
+        // The node's own requests to a site, such as RADIUS, have this address as their source.
+        let _ = writeln!(s, "{input} ct state established,related accept");
         protect_ipsec(s, t, endpoint, core);
     }
     let _ = writeln!(
