@@ -117,6 +117,10 @@ pub(super) async fn run(lab: &mut Lab, checks: &mut Checks, args: &SiteArgs) -> 
         change.apply(lab, nodes, Step::Undo).await.with_context(|| format!("undo {name}"))?;
         healthy(lab).await.with_context(|| format!("after {name}"))?;
     }
+    // This check waits for a hold-down, so it is selected like a mistake, and `--quick` leaves it out.
+    if is_selected("full-core-port", args) {
+        checks.note("mistakes", "full-core-port", super::probes::full_core_port(lab).await);
+    }
     Ok(())
 }
 
