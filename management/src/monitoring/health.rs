@@ -16,7 +16,7 @@ mod snmp;
 mod stored;
 
 use crate::cluster::switchover::STATUS_TIMEOUT;
-use crate::monitoring::view;
+use crate::monitoring::{resources, view};
 use api::types::ClusterStatus;
 use api::types::problem::{HealthCheck, Problem};
 use context::peer::Status;
@@ -46,7 +46,7 @@ pub(crate) fn problems(
     all.extend(mixed_profiles(&state, statuses));
     all.extend(older_release(&state, statuses));
     all.extend(stored::problems(&state, context.store.now()));
-    all.extend(l2tp::idle_lacs(&state));
+    all.extend(resources::cluster_problems(context));
     all.extend(operator_login::problems(&state));
     all.sort_by_key(|problem| (problem.severity, problem.check));
     all
@@ -112,9 +112,13 @@ async fn repeat_passive(member: &Weak<Member>, context: &NodeContext) {
         let Some(own) = member.upgrade() else { return };
         context.health.report("node", node::problems(&own));
         context.health.report("logins", logins.problems(&own));
+        node::record_services(&own, node::SERVICE_HOLD_DOWN);
+        radius::record(&own);
         drop(own);
         context.health.report("l2tp", l2tp::core_problems(context).await);
-        let Some(all) = check_cluster(member, context).await else { return };
+        let Some(mut all) = check_cluster(member, context).await else { return };
+        // Mail, traps and metrics read this list, and an ordinary `commit-confirm` is no reason for an alert.
+        all.retain(|problem| !resources::is_unconfirmed_commit(problem));
         context.health.set_cluster_problems(all);
     }
 }
