@@ -49,6 +49,8 @@ pub enum HealthCheck {
     OperatorLogin,
     /// The flow collectors, and the samples for them.
     FlowExport,
+    /// Who can connect to the web console and the API.
+    ApiAccess,
     /// A check of a newer release.
     #[serde(other)]
     Other,
@@ -80,6 +82,7 @@ impl HealthCheck {
             Self::Snmp => "snmp",
             Self::OperatorLogin => "operator_login",
             Self::FlowExport => "flow_export",
+            Self::ApiAccess => "api_access",
             Self::Other => "other",
         }
     }
@@ -278,6 +281,7 @@ impl Affected {
 
 /// What a check has found out about one service.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::large_enum_variant, reason = "a node has a few dozen results")]
 pub enum CheckResult {
     /// The service works. The text says what was tested.
     Good(String),

@@ -67,7 +67,7 @@ fn judge_open(node: &str, sockets: &[SocketAddr]) -> Option<CheckResult> {
                  `bngctl config set api.allowed NETWORK,NETWORK`, and commit. If a firewall in front restricts access, \
                  list 0.0.0.0/0 and ::/0."
             );
-            CheckResult::Bad(HealthCheck::OperatorLogin.warning(cause, next_step))
+            CheckResult::Bad(HealthCheck::ApiAccess.warning(cause, next_step))
         }
     })
 }
