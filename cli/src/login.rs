@@ -5,11 +5,13 @@ use crate::global::Global;
 use crate::profile::{Profile, Refresh};
 use crate::{format, output};
 use api::model::Secret;
+use api::types::config::OperatorLoginConfig;
 use api::types::{LoginRequest, TokenAnswer, TotpLoginRequest};
 use clap::Args;
 use client::{Answer, Client, ClientError, TlsTrust};
 use std::io::{BufRead, IsTerminal};
 use std::path::PathBuf;
+use std::time::Duration;
 
 /// Maximum length of a password or code read from standard input, in bytes.
 const PASSWORD_BYTES_MAX: u64 = 1024;
@@ -131,6 +133,9 @@ pub(crate) async fn log_in(
     code: Option<String>,
 ) -> Result<(Answer<TokenAnswer>, PathBuf), CliError> {
     let client = global.connect(urls.clone(), None, trust.clone())?;
+    // A RADIUS server may wait for a push approval, which `--timeout` does not count.
+    let timeout = Duration::from_secs(global.timeout) + OperatorLoginConfig::LOGIN_TIME_MAX;
+    let client = client.with_timeout(timeout);
     let request = LoginRequest { username: username.to_owned(), password };
     let answer = match client.login(&request).await {
         Err(ClientError::CodeNeeded { challenge, prompt }) => {
