@@ -235,9 +235,12 @@ pub struct ClusterStatus {
     pub nodes: Vec<NodeStatus>,
     /// All redundancy groups.
     pub groups: Vec<GroupStatus>,
-    /// The problems that the health checks have found, the most urgent first.
+    /// The problems that the health checks have found, the most urgent first, without the acknowledged warnings.
     #[serde(default)]
     pub problems: Vec<super::problem::Problem>,
+    /// The warnings that an operator has acknowledged.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub acknowledged: Vec<super::problem::Problem>,
 }
 
 /// Status of one member.

@@ -361,11 +361,12 @@ pub fn cluster(member: &Member, statuses: &Statuses) -> ClusterStatus {
         nodes,
         groups: state.groups().map(|g| group(member, &state, g, statuses)).collect(),
         problems: Vec::new(),
+        acknowledged: Vec::new(),
     };
-    ClusterStatus {
-        problems: crate::monitoring::health::problems(&member.context, &status, statuses),
-        ..status
-    }
+    let found = crate::monitoring::health::problems(&member.context, &status, statuses);
+    let (acknowledged, problems) =
+        found.into_iter().partition(api::types::problem::Problem::is_acknowledged);
+    ClusterStatus { problems, acknowledged, ..status }
 }
 
 fn raft_state(raft: &raft_store::RaftStatus, id: NodeId, voter: bool, in_raft: bool) -> RaftState {
