@@ -11,6 +11,7 @@ mod error;
 mod fast_path;
 mod flows;
 pub mod host;
+pub mod host_record;
 mod interfaces;
 mod kernel;
 mod nat;
@@ -564,7 +565,11 @@ impl Dataplane {
     /// The first failure, after all steps were attempted.
     pub async fn purge(self) -> Result<(), DataplaneError> {
         match self.inner {
-            Inner::Kernel(k) => k.purge().await,
+            Inner::Kernel(kernel) => {
+                let cfg = kernel.cfg.clone();
+                drop(kernel);
+                host_record::release(&cfg, None).await.map(drop)
+            }
             Inner::Simulated(_) => Ok(()),
         }
     }

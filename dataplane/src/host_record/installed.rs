@@ -8,7 +8,6 @@ use crate::error::DataplaneError;
 use crate::interfaces::settings::{Interfaces, Link};
 use crate::interfaces::setup::Links;
 use crate::interfaces::wireguard;
-use crate::netfilter::nft::Nft;
 use crate::qos::Trees;
 use crate::routing::hairpin::HOP_MAC;
 use crate::routing::host_routes::HostRoutes;
@@ -16,7 +15,7 @@ use crate::routing::pools::{GATEWAY_PROTOCOL, ROUTE_PROTOCOL, Routes};
 use crate::routing::static_routes::INTERGROUP_TABLE;
 use crate::routing::uplinks;
 use crate::sys::rtnl::{dump_routes, failed, ignore_missing};
-use crate::sys::tool::{IP, TC};
+use crate::sys::tool::{IP, NFT, TC};
 use aya::programs::TcAttachType;
 use futures::TryStreamExt as _;
 use netlink_packet_route::address::{AddressAttribute, AddressMessage};
@@ -167,8 +166,18 @@ pub(super) async fn remove_filters(cfg: &Config, links: &[Link]) -> Result<(), D
         loader::remove_pins(&cfg.pin_dir)
             .map_err(|source| DataplaneError::BpfFs { path: cfg.pin_dir.clone(), source }),
     );
-    results.push(Nft::new(cfg).purge().await);
+    results.push(remove_tables().await);
     results.into_iter().collect()
+}
+
+async fn remove_tables() -> Result<(), DataplaneError> {
+    let mut script = String::new();
+    for table in NFT.run(&["list", "tables"], "").await?.lines() {
+        if table.starts_with("table inet tandem_") {
+            script += &format!("delete {table}\n");
+        }
+    }
+    NFT.run(&["-f", "-"], &script).await.map(drop)
 }
 
 /// Removes the WireGuard devices, and the VLAN devices and addresses of the cluster configuration.

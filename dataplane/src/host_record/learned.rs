@@ -46,7 +46,7 @@ pub async fn foreign_config(port: &Link) -> Result<ForeignConfig, DataplaneError
             found.addresses.push(*address);
         }
     }
-    let to_internet = crate::host::route_to(INTERNET_HOST.into()).await;
+    let to_internet = crate::host::lookup_route(INTERNET_HOST.into()).await?;
     let leads_to_internet =
         to_internet.is_some_and(|route| route.interface.as_ref() == Some(&port.name));
     // A listing visits every route, which is slow with a full BGP table. Without any address, not even a link-local
@@ -80,8 +80,8 @@ pub async fn foreign_config(port: &Link) -> Result<ForeignConfig, DataplaneError
 /// # Errors
 /// If `ip` is missing or fails.
 pub async fn leased_addresses(interface: &str) -> Result<Vec<IpAddr>, DataplaneError> {
-    let listed = IP.run(&["-oneline", "-4", "address", "show", "dev", interface, "dynamic"], "");
-    let listed = listed.await?;
+    let args = ["-oneline", "-4", "address", "show", "dev", interface, "dynamic"];
+    let listed = IP.run(&args, "").await?;
     // The address is the fourth word, after the index, the name and `inet`.
     let words = listed.lines().filter_map(|line| line.split_whitespace().nth(3));
     Ok(words.filter_map(|word| word.split('/').next()?.parse().ok()).collect())
