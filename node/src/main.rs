@@ -7,6 +7,7 @@ use clap::builder::FalseyValueParser;
 use clap::{CommandFactory as _, Parser, Subcommand};
 use context::node_config::{Config, ConfigError};
 use dataplane::DataplaneError;
+use dataplane::host_record::Released;
 use gateway::member::MemberError;
 use management::monitoring::telemetry::{self, TelemetryError};
 use management::system::build_info::BuildInfo;
@@ -62,6 +63,11 @@ enum Task {
     /// Synthetic subscribers send packets through the real eBPF programs in private namespaces. NICs are only read, so
     /// this is safe beside a running daemon. It needs root, and keeps one CPU busy for less than a minute.
     Selftest(SelftestArgs),
+    /// Give the host back: remove Tandem's programs, rules, routes, addresses and devices from the kernel.
+    ///
+    /// It also restores the sysctls and the ports' flags, MTU and offloads. The node's data stays, and the next start sets
+    /// everything up again. It needs root, and the daemon must be stopped. Removing the package runs this.
+    Release,
     /// Write the man pages (roff) to a directory.
     #[command(hide = true)]
     Man {
@@ -194,9 +200,29 @@ fn run(args: Args) -> anyhow::Result<()> {
             })
         }
         Task::Selftest(test) => selftest::run(&test, &args.config),
+        Task::Release => {
+            let config = Config::load(&args.config)?;
+            on_runtime(&telemetry, release(&config))
+        }
         Task::Man { dir } => man(&dir),
         Task::Dev(dev) => on_runtime(&telemetry, node::dev::run(dev)),
     }
+}
+
+/// Gives the host back.
+async fn release(config: &Config) -> anyhow::Result<()> {
+    // A running daemon would repair what this removes, after its subscribers have lost their service.
+    let listener = std::net::TcpListener::bind(config.api_listen);
+    if listener.is_err_and(|error| error.kind() == ErrorKind::AddrInUse) {
+        anyhow::bail!("the daemon is running; stop it first with `systemctl stop bngd`");
+    }
+    match gateway::kernel::host_record::release(config).await? {
+        Released::AsBefore => println!("The host's network settings are as before."),
+        Released::WithoutRecord => println!(
+            "Forwarding is off. An older release set up this host without a record, so reboot to restore its other sysctls, and the ports' MTU and offloads."
+        ),
+    }
+    Ok(())
 }
 
 fn role(config: &Config) -> &'static str {

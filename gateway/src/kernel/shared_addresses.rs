@@ -4,6 +4,7 @@
 //! Internet. A pool's `nat.public` are the addresses to which CGNAT translates its subscribers, each with a block of
 //! ports up to `nat.last_port`.
 
+use super::own_addresses::OwnAddresses;
 use config::firewall::NatType;
 use config::{Configuration, FieldError, RadiusConfig, RadiusSource, path};
 use context::node_config::Config;
@@ -13,12 +14,14 @@ use dataplane::host::{self, sockets::EphemeralPorts};
 use ipnet::IpNet;
 use model::{Ipv6Net, NodeRole, Pool};
 use raft_store::State;
-use status::problem::{HealthCheck, Problem};
+use status::problem::{Affected, HealthCheck, Problem};
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 use tracing::warn;
 
 const INTERVAL: Duration = Duration::from_secs(2);
+/// Time that a DHCP client gets to obtain its address again.
+const LOST_ADDRESS_HOLD_DOWN: Duration = Duration::from_secs(10);
 
 /// The host's addresses and ports.
 pub struct Host<'a> {
@@ -143,9 +146,16 @@ impl<'a> Host<'a> {
             let cause = format!("{} does not fit the addresses of {name}", error.path);
             // The host keeps its ephemeral ports even if `last_port` reaches into them. Subscribers whose port blocks
             // are among them have no Internet, so this error is critical.
-            let loses_ports = error.path.ends_with("last_port");
-            let problem = HealthCheck::Forwarding.warning(cause, format!("It {}.", error.message));
-            problems.push(problem.critical_if(loses_ports));
+            let loses_ports = state
+                .pools()
+                .find(|pool| error.path == path(&["pools", &pool.name, "nat", "last_port"]));
+            let mut problem =
+                HealthCheck::Forwarding.warning(cause, format!("It {}.", error.message));
+            if let Some(pool) = loses_ports {
+                problem =
+                    problem.critical_if(true).affecting(Affected::Pool { pool: pool.name.clone() });
+            }
+            problems.push(problem);
         }
 
         // CGNAT on the host's own address is a problem only if there is a standby, which cannot take that address over.
@@ -179,22 +189,31 @@ impl<'a> Host<'a> {
 fn immovable_groups(context: &NodeContext, state: &State) -> Vec<Problem> {
     let mut problems = Vec::new();
     for group in state.groups() {
-        let Some(why) = context.tie(group, context.me, state) else { continue };
+        let address = group.core_address;
+        let Some(holder) = context.holder(address, state) else { continue };
+        if holder.id == context.me {
+            continue;
+        }
         let name = &group.name;
-        let cause = format!("Group {name} cannot fail over: {why}");
+        let cause = format!(
+            "Group {name} cannot fail over: the core address {address} is the own address of {}",
+            holder.name
+        );
         let next_step =
             format!("Give it a spare one with `bngctl group set-address {name} ADDRESS`.");
-        let is_active = group.owner == Some(context.me);
-        problems.push(HealthCheck::Redundancy.warning(cause, next_step).critical_if(is_active));
+        let mut problem = HealthCheck::Redundancy.warning(cause, next_step);
+        if group.owner == Some(context.me) {
+            problem = problem.critical_if(true).affecting(Affected::Group { group: name.clone() });
+        }
+        problems.push(problem);
     }
     problems
 }
 
 /// Publishes the host's core addresses, and reports what does not fit them.
-fn check(context: &NodeContext) {
+fn check(context: &NodeContext, own: &OwnAddresses) {
     let Some(host) = Host::read(&context.config) else { return };
-    let on_core = host.ipv4().filter(|(_, is_on_core)| *is_on_core).map(|(address, _)| address);
-    context.eligibility.update_probe_results(|results| results.core_addresses = on_core.collect());
+    context.eligibility.update_probe_results(|results| results.core_addresses = own.all());
     let state = context.store.state();
     let problems = [host.problems(&state), immovable_groups(context, &state)].concat();
     context.health.report("shared addresses", problems);
@@ -203,16 +222,21 @@ fn check(context: &NodeContext) {
 /// Checks the host before any group is announced, and keeps following it.
 pub(crate) fn start(context: &NodeContext) {
     if context.has_kernel() {
-        check(context);
+        check(context, &OwnAddresses::load(context));
         context.supervise("shared addresses", run);
     }
 }
 
 async fn run(context: NodeContext) {
+    let mut own = OwnAddresses::load(&context);
     while context.store.status().has_changed().is_ok() {
+        own.follow(&context).await;
+        let lost = own.lost(&context, &context.store.state());
+        context.health.record("lost addresses", LOST_ADDRESS_HOLD_DOWN, lost);
         let context = context.clone();
+        let own = own.clone();
         let _ = platform::spawn_blocking(move || {
-            check(&context);
+            check(&context, &own);
             if let Some(plane) = &context.dataplane
                 && let Err(error) = plane.follow_host()
             {
