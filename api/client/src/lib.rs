@@ -22,6 +22,7 @@ mod opnsense;
 mod past;
 mod plugin;
 mod policy;
+mod problems;
 mod radius;
 mod s3_backup;
 mod services;
@@ -60,7 +61,7 @@ const STARTUP_RETRY_DELAY: Duration = Duration::from_millis(200);
 /// Method of verifying a node's TLS certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TlsTrust {
-    /// Trust the operating system's CAs.
+    /// Trust the operating system's CAs and, for root on a member, the cluster's CA.
     System,
     /// Trust this CA, and check the host name or address in the URL.
     Ca {

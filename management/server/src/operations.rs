@@ -34,6 +34,7 @@ pub mod opnsense;
 pub mod plugins;
 pub mod policy;
 pub mod pools;
+pub mod problems;
 pub mod proxy;
 pub mod radius;
 pub mod s3_backup;
@@ -74,6 +75,7 @@ pub(crate) fn ordinary() -> Routes {
         cluster::routes(),
         clock::routes(),
         maintenance::routes(),
+        problems::routes(),
         pools::routes(),
         groups::routes(),
         system::routes(),

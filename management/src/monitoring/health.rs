@@ -3,6 +3,7 @@
 //! Each node checks itself in the background ([`node`]). The rest is derived on request, from the members' statuses
 //! ([`cluster`]) and from the replicated state ([`stored`]). A task can also report to `NodeContext::health` directly.
 
+pub mod acknowledgements;
 mod api_access;
 mod cluster;
 pub mod doctor;
@@ -34,7 +35,7 @@ const INTERVAL: Duration = Duration::from_secs(5);
 /// The pause between two runs of the active checks.
 const ACTIVE_INTERVAL: Duration = Duration::from_secs(15);
 
-/// Returns all problems, the most urgent first.
+/// Returns all problems, the most urgent first, with their IDs and acknowledgements.
 pub(crate) fn problems(
     context: &NodeContext,
     status: &ClusterStatus,
@@ -49,6 +50,7 @@ pub(crate) fn problems(
     all.extend(resources::cluster_problems(context));
     all.extend(operator_login::problems(&state));
     all.sort_by_key(|problem| (problem.severity, problem.check));
+    acknowledgements::attach(&mut all, &acknowledgements::in_force(&state, context.store.now()));
     all
 }
 
@@ -82,11 +84,16 @@ fn older_release(state: &State, statuses: &BTreeMap<NodeId, Status>) -> Option<P
     Some(HealthCheck::Redundancy.warning(cause, "Finish the upgrade."))
 }
 
-/// Queries the members and returns the cluster's problems; `None` once the node has stopped.
-async fn check_cluster(member: &Weak<Member>, context: &NodeContext) -> Option<Vec<Problem>> {
+/// Requests the status of every member.
+async fn statuses(context: &NodeContext) -> BTreeMap<NodeId, Status> {
     let nodes = context.store.state().nodes().map(|node| node.id).collect();
-    let statuses = ownership::statuses(context, nodes, STATUS_TIMEOUT).await;
-    Some(view::cluster(&*member.upgrade()?, &statuses).problems)
+    ownership::statuses(context, nodes, STATUS_TIMEOUT).await
+}
+
+/// Returns the cluster's problems, the most urgent first, and then its acknowledged warnings.
+fn of_cluster(member: &Member, statuses: &BTreeMap<NodeId, Status>) -> Vec<Problem> {
+    let status = view::cluster(member, statuses);
+    [status.problems, status.acknowledged].concat()
 }
 
 /// Repeats the checks until the node stops.
@@ -116,7 +123,9 @@ async fn repeat_passive(member: &Weak<Member>, context: &NodeContext) {
         radius::record(&own);
         drop(own);
         context.health.report("l2tp", l2tp::core_problems(context).await);
-        let Some(mut all) = check_cluster(member, context).await else { return };
+        let statuses = statuses(context).await;
+        let Some(own) = member.upgrade() else { return };
+        let mut all = of_cluster(&own, &statuses);
         // Mail, traps and metrics read this list, and an ordinary `commit-confirm` is no reason for an alert.
         all.retain(|problem| !resources::is_unconfirmed_commit(problem));
         context.health.set_cluster_problems(all);

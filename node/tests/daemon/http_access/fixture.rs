@@ -309,6 +309,7 @@ impl Fixture {
             ("PUT", "interfaces/config/{name}") => json!({ "description": "x" }),
             ("PUT", "interfaces/{name}/role") => json!({ "role": "management" }),
             ("PUT", "cluster/members/{id}/drain") => json!({ "drained": false }),
+            ("PUT", "cluster/acknowledgements/{id}") => json!({ "reason": "x", "duration_s": 60 }),
             ("PUT", "groups/{name}/hold") => json!({ "duration_s": 60 }),
             ("POST", "cluster/backup" | "cluster/backup/assignments") => {
                 json!({ "key": BACKUP_KEY })

@@ -32,7 +32,7 @@ const ANY_USER: [&str; 6] = [
 ];
 
 /// Operations that a freshly started single node refuses even to an authorised caller, with status and message.
-const REFUSED: [(&str, u16, &str); 36] = [
+const REFUSED: [(&str, u16, &str); 38] = [
     ("POST /api/v1/cluster/restore/assignments", 400, "Tandem-Backup-Key"),
     ("PUT /api/v1/settings/ids-alerts", 403, "section ids needs"),
     ("POST /api/v1/auth/oauth/providers", 403, "section oauth needs"),
@@ -67,6 +67,8 @@ const REFUSED: [(&str, u16, &str); 36] = [
     ("PUT /api/v1/groups/{name}/hold", 409, "has a quorum"),
     ("DELETE /api/v1/groups/{name}/hold", 409, "has no hold"),
     ("POST /api/v1/cluster/leader", 409, "no other voting member"),
+    ("PUT /api/v1/cluster/acknowledgements/{id}", 404, "current problem 1"),
+    ("DELETE /api/v1/cluster/acknowledgements/{id}", 404, "acknowledgement 1"),
     ("DELETE /api/v1/cluster/members/{id}", 409, ""),
     ("GET /api/v1/ws", 400, "WebSocket"),
 ];
