@@ -204,10 +204,13 @@ pub(crate) enum Command {
     /// Run all health checks now, and test the core router, RADIUS, mail and the NICs from every node.
     ///
     /// Also prints the routes that the core router needs. Each RADIUS server sees a failed login of the user tandem-doctor.
-    /// Exits with 1 if there is any problem.
+    /// Exits with 1 if there is any problem, other than an acknowledged warning.
     ///
     /// Example: bngctl doctor
     Doctor,
+    /// Acknowledge the warnings of `status` and `doctor`.
+    #[command(subcommand)]
+    Problem(crate::problem::ProblemCommand),
     Top(TopArgs),
     SupportBundle(BundleArgs),
     /// Print a shell completion script.

@@ -34,6 +34,7 @@ mod plan;
 mod plugin;
 mod policy;
 mod pool;
+mod problem;
 mod profile;
 mod radius;
 #[cfg(test)]
@@ -140,6 +141,7 @@ async fn run(cli: Cli, version: &'static str) -> Result<(), CliError> {
         Command::S3(command) => s3::run(&cli.global, command).await,
         Command::Status => status::run(&cli.global).await,
         Command::Doctor => status::doctor(&cli.global).await,
+        Command::Problem(command) => problem::run(&cli.global, command).await,
         Command::Top(args) => top::run(&cli.global, args).await,
         Command::SupportBundle(args) => bundle::run(&cli.global, args).await,
         Command::Version => system::version(&cli.global, version).await,

@@ -73,7 +73,7 @@ pub(crate) async fn logout(global: &Global) -> Result<(), CliError> {
     clippy::disallowed_methods,
     reason = "the CLI has no clock module and only needs the wall time"
 )]
-fn now_s() -> u64 {
+pub(crate) fn now_s() -> u64 {
     let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
     since.map_or(0, |since| since.as_secs())
 }

@@ -307,6 +307,50 @@ No problems found.",
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn doctor_fails_neither_on_an_acknowledged_warning_nor_on_what_is_unknown() {
+    let acknowledgement = json!({
+        "id": "3fa85f64", "cause": "It is full", "reason": "Ordered", "by": "ann", "at": 0, "until": 86_400
+    });
+    let warning = json!({
+        "id": "3fa85f64", "check": "pools", "severity": "warning", "cause": "It is full", "next_step": "Look.",
+        "affects": { "kind": "pool", "pool": "home" }, "runs_out_at": 1, "acknowledgement": acknowledgement
+    });
+    let found = json!({
+        "problems": [], "acknowledged": [warning], "unknown": ["bng1: no call yet"], "notes": [], "routes": []
+    });
+    let (site, _mock) = MockServer::start([
+        ("POST cluster/doctor", found),
+        ("PUT cluster/acknowledgements/3fa85f64", acknowledgement),
+        ("DELETE cluster/acknowledgements/3fa85f64", json!({ "id": "3fa85f64" })),
+    ])
+    .await;
+    assert_output(
+        &site.ok(&["doctor"]),
+        "
+Could not be judged:
+  bng1: no call yet
+
+Acknowledged:
+warning: It is full [3fa85f64]
+  Affects the subscribers of pool home. No time is left.
+  By ann until 1970-01-02T00:00:00Z: Ordered
+
+No other problems found.",
+    );
+    let acknowledge =
+        |duration| ["problem", "acknowledge", "3fa85f64", "--reason", "Ordered", "--for", duration];
+    assert_eq!(
+        site.ok(&acknowledge("1d")),
+        "acknowledged until 1970-01-02T00:00:00Z: It is full\n"
+    );
+    assert!(site.fails(2, &acknowledge("7")).contains("such as 30m, 12h or 7d"));
+    assert_eq!(
+        site.ok(&["problem", "withdraw", "3fa85f64"]),
+        "3fa85f64 is no longer acknowledged\n"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn l2tp_tunnels_are_listed_drained_and_closed() {
     let tunnel = |state: &str| {
         json!({

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 /// Commands not run here: they print a script, or need an outside server, Suricata, a GeoIP database, a real host, a new or damaged
 /// node, or a dead letter.
-const SKIPPED: [&str; 30] = [
+const SKIPPED: [&str; 33] = [
     "acme publish",
     "acme renew",
     "acme test",
@@ -32,6 +32,9 @@ const SKIPPED: [&str; 30] = [
     "machine reboot",
     "mail test",
     "node rejoin",
+    // These two need a warning, and are tested in `answers`.
+    "problem acknowledge",
+    "problem withdraw",
     "radius test",
     "s3 backup",
     "s3 import",
@@ -40,6 +43,8 @@ const SKIPPED: [&str; 30] = [
     "setup",
     "time restart",
     "time start",
+    // It needs the node's data directory, and is tested in `access`.
+    "user reset",
     "webhook dismiss",
 ];
 
@@ -72,9 +77,12 @@ const COMMANDS: &[(&str, &str)] = &[
     ("cluster clock", ""),
     ("cluster status", ""),
     ("status", ""),
+    ("problem acknowledgements", ""),
     ("cluster members", ""),
     ("cluster paths", ""),
     ("cluster token", ""),
+    ("cluster revoke-token", "ID"),
+    ("cluster tokens", ""),
     ("cluster promote", "bng2"),
     ("cluster transfer-leader", "--to bng1"),
     ("cluster backup", "DIR/backup --key-file DIR/backup.key"),
