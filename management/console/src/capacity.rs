@@ -12,6 +12,7 @@ use crate::verdict::{Severity, Verdict};
 use api::Permission;
 use api::types::address::{PoolInfo, PoolList};
 use api::types::interface::{InterfaceDetail, InterfaceDetailList};
+use api::types::problem::{HealthCheck, Problem, ProblemSeverity};
 use api::types::routing::RoutingStatus;
 use api::types::status::Series;
 use api::types::{ClusterStatus, NodeStatus};
@@ -26,8 +27,6 @@ use serde::Deserialize;
 use std::cmp::Reverse;
 use usage::Usage;
 
-/// Number of other nearly full pools that the summary names.
-const POOLS_NAMED: usize = 5;
 /// Cache lifetime of the growth rate, in seconds.
 const GROWTH_TTL_S: u64 = 600;
 
@@ -66,29 +65,27 @@ fn sorted(mut usages: Vec<Usage>) -> Vec<Usage> {
     usages
 }
 
-/// Describes the fullest pool and when it will be exhausted.
-fn fullest(usages: &[Usage], growth: Option<f64>) -> Option<(Severity, String)> {
-    let top = usages.first()?;
-    let others = usages.iter().skip(1).filter(|usage| usage.is_almost_full());
-    let others: Vec<_> = others.take(POOLS_NAMED).map(|other| other.pool.as_str()).collect();
-    let others = if others.is_empty() {
-        String::new()
-    } else {
-        format!(" Also nearly full: {}.", others.join(", "))
-    };
-    let Usage { pool, resource, .. } = top;
-    if top.free() == 0 {
-        return Some((Severity::Critical, format!("Pool {pool} has no {resource} left.{others}")));
+/// Returns the health checks' findings about the pools, or else names the fullest one. A full pool is no finding by
+/// itself, since other pools may take its subscribers.
+fn pools(usages: &[Usage], problems: &[Problem]) -> Vec<(Severity, String)> {
+    let mut findings = Vec::new();
+    for problem in problems.iter().filter(|problem| problem.check == HealthCheck::Pools) {
+        let severity = match problem.severity {
+            ProblemSeverity::Critical => Severity::Critical,
+            ProblemSeverity::Warning => Severity::Warning,
+        };
+        findings.push((severity, format!("{}.", problem.cause)));
     }
-    if top.is_almost_full() {
-        let full_in = top.full_in(growth);
-        let when = if full_in.is_empty() { full_in } else { format!(", full in {full_in}") };
-        let free = text::count(top.free());
-        let finding = format!("Pool {pool} has {free} {resource} left{when}.{others}");
-        return Some((Severity::Warning, finding));
+    if findings.is_empty()
+        && let Some(top) = usages.first()
+    {
+        let Usage { pool, resource, .. } = top;
+        let percent = top.percent();
+        let text =
+            format!("The fullest pool is {pool}, with {percent} % of its {resource} in use.");
+        findings.push((Severity::Ok, text));
     }
-    let top = format!("the fullest is {pool} with {} % of its {resource} in use", top.percent());
-    Some((Severity::Ok, format!("No pool is near exhaustion: {top}.")))
+    findings
 }
 
 fn links(ports: &[Port]) -> Option<(Severity, String)> {
@@ -143,23 +140,13 @@ async fn usages(user: &User) -> Option<Vec<Usage>> {
 }
 
 /// Returns the daily growth of the session count as a fraction. Cached, because it reads a month of samples.
-pub(crate) async fn growth(user: &User) -> Option<f64> {
+async fn growth(user: &User) -> Option<f64> {
     let read = async {
         let path = "/api/v1/metrics/series?name=sessions.total&range_secs=2592000";
         let sessions = user.get::<Series>(path).await?;
         Ok::<_, RequestError>(usage::growth(&sessions.points, now().as_secs()))
     };
     user.console.growth.get(user.permissions(), GROWTH_TTL_S, read).await.ok().flatten()
-}
-
-/// Returns an alert text if a pool is nearly full.
-pub(crate) fn almost_full(pools: &[PoolInfo], growth: Option<f64>) -> Option<String> {
-    let usages = sorted(pools.iter().flat_map(usage::of_pool).collect());
-    let (severity, text) = fullest(&usages, growth)?;
-    if severity == Severity::Ok {
-        return None;
-    }
-    Some(text.trim_end_matches('.').to_owned())
 }
 
 /// Fetches the interfaces of a node. The error is the node's name.
@@ -169,12 +156,11 @@ async fn interfaces_of(user: &User, node: &NodeStatus) -> Result<InterfaceDetail
 }
 
 /// Returns the ports of all reachable data nodes, and the names of the nodes that did not respond.
-async fn ports(user: &User) -> Option<(Vec<Port>, Vec<String>)> {
+async fn ports(user: &User, status: Option<&ClusterStatus>) -> Option<(Vec<Port>, Vec<String>)> {
     if !user.permissions().contains(Permission::InterfacesRead) {
         return None;
     }
-    let status = user.get::<ClusterStatus>("/api/v1/cluster").await.ok()?;
-    let data = status.nodes.iter().filter(|node| node.role == NodeRole::Data);
+    let data = status?.nodes.iter().filter(|node| node.role == NodeRole::Data);
     let (reachable, unreachable): (Vec<_>, Vec<_>) = data.partition(|node| node.reachable);
     let mut unresponsive: Vec<_> = unreachable.iter().map(|node| node.name.clone()).collect();
     let mut ports = Vec::new();
@@ -203,23 +189,23 @@ struct Params {
 }
 
 async fn show(user: User, Query(params): Query<Params>) -> Result<Response, RequestError> {
+    let status = user.get::<ClusterStatus>("/api/v1/cluster").await.ok();
     let (layout, usages, growth, ports, routing) = tokio::join!(
         Layout::of(&user, "/capacity", "Capacity"),
         usages(&user),
         growth(&user),
-        ports(&user),
+        ports(&user, status.as_ref()),
         Neighbours::of(&user),
     );
     let (ports, unresponsive) = ports.unzip();
-    let findings = [
-        usages.as_ref().and_then(|usages| fullest(usages, growth)),
-        ports.as_ref().and_then(|ports| links(ports)),
-        routing.as_ref().and_then(|routing| neighbours(&routing.status)),
-    ];
+    let problems = status.map(|status| status.problems).unwrap_or_default();
+    let mut findings = pools(usages.as_deref().unwrap_or_default(), &problems);
+    findings.extend(ports.as_deref().and_then(links));
+    findings.extend(routing.as_ref().and_then(|routing| neighbours(&routing.status)));
     let page = params.page.and_then(|page| page.parse().ok());
     Ok(html(&Page {
         layout,
-        verdict: verdict(findings.into_iter().flatten().collect()),
+        verdict: verdict(findings),
         usages: usages.map(|usages| Paged::of(usages, page)),
         growth,
         ports,
@@ -237,7 +223,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_summary_names_the_fullest_pool_and_its_free_count() {
+    fn the_summary_follows_the_health_checks_and_not_the_fullest_pool() {
         let usage = |pool: &str, used, total| Usage {
             pool: pool.to_owned(),
             group: String::new(),
@@ -246,18 +232,13 @@ mod tests {
             used,
             total,
         };
-        let describe = |usages| fullest(&sorted(usages), Some(0.01));
-        assert_eq!(describe(vec![]), None);
-        let (severity, text) = describe(vec![usage("a", 1, 10), usage("b", 5, 10)]).unwrap();
-        assert_eq!(
-            (severity, text.ends_with("the fullest is b with 50 % of its addresses in use.")),
-            (Severity::Ok, true)
-        );
-        let (severity, text) = describe(vec![usage("a", 95, 100), usage("b", 100, 110)]).unwrap();
-        assert_eq!(severity, Severity::Warning);
-        assert_eq!(text, "Pool a has 5 addresses left, full in about 5 days. Also nearly full: b.");
-        let (severity, text) = describe(vec![usage("a", 10, 10), usage("b", 1, 10)]).unwrap();
-        assert_eq!((severity, &*text), (Severity::Critical, "Pool a has no addresses left."));
+        assert_eq!(pools(&[], &[]), []);
+        let usages = sorted(vec![usage("a", 1, 10), usage("b", 10, 10)]);
+        let fullest = "The fullest pool is b, with 100 % of its addresses in use.".to_owned();
+        let other = HealthCheck::Disk.warning("Slow", "");
+        assert_eq!(pools(&usages, &[other]), [(Severity::Ok, fullest)]);
+        let short = HealthCheck::Pools.warning("Short", "");
+        assert_eq!(pools(&usages, &[short]), [(Severity::Warning, "Short.".to_owned())]);
     }
 
     #[test]

@@ -26,6 +26,7 @@ mod login;
 mod neighbours;
 mod outages;
 mod overview;
+mod problems;
 mod settings;
 mod sorting;
 mod subscriber;
@@ -55,6 +56,7 @@ pub fn over(api: Router, others: Router) -> Router {
         .merge(settings::routes())
         .merge(outages::routes())
         .merge(cluster::routes())
+        .merge(problems::routes())
         .merge(l2tp::routes())
         .merge(capacity::routes())
         .merge(limits::routes())

@@ -5,7 +5,6 @@ mod alerts;
 mod setup;
 mod websocket;
 
-use crate::capacity::{almost_full, growth};
 use crate::chart::{Axis, Chart, PERIODS, PeriodParam};
 use crate::client::{Console, RequestError, User};
 use crate::clock::Clock;
@@ -15,12 +14,10 @@ use crate::live::{Fragment, LiveView};
 use crate::topology::{Diagram, draw};
 use crate::verdict::{Severity, verdict};
 use activity::{Activity, activity};
-use alerts::{Alert, commit_alert, outage_alerts, problem_alert};
+use alerts::{Alert, acknowledged_text, outage_alerts, problem_alert};
 use api::Permission;
-use api::types::address::PoolList;
-use api::types::history::Pending;
 use api::types::past::DisturbanceList;
-use api::types::problem::HealthCheck;
+use api::types::problem::ProblemSeverity;
 use api::types::{AuditList, ClusterStatus, SubscriberTotals};
 use askama::Template;
 use axum::Router;
@@ -54,6 +51,9 @@ struct Alerts {
     alerts: Vec<Alert>,
     /// Whether the headline already reports a problem.
     has_problem: bool,
+    acknowledged: Vec<String>,
+    /// Whether there is a warning, acknowledged or not.
+    has_warnings: bool,
 }
 
 #[derive(Template)]
@@ -74,13 +74,10 @@ struct Overview<'a> {
 
 /// Renders the live content of the page with the user's permissions.
 async fn render_live(user: &User) -> Result<Arc<LiveView>, RequestError> {
-    let (status, takeovers, totals, pools, growth, pending, audit, disturbances, clock) = tokio::join!(
+    let (status, takeovers, totals, audit, disturbances, clock) = tokio::join!(
         user.get::<ClusterStatus>("/api/v1/cluster"),
         takeovers(user),
         user.get::<SubscriberTotals>("/api/v1/subscribers/summary?consistency=local"),
-        user.get::<PoolList>("/api/v1/pools?consistency=local"),
-        growth(user),
-        user.get::<Pending>("/api/v1/pending?consistency=local"),
         user.get::<AuditList>(
             "/api/v1/auth/audit?consistency=local&kind=change,subscriber&limit=100"
         ),
@@ -91,26 +88,24 @@ async fn render_live(user: &User) -> Result<Arc<LiveView>, RequestError> {
     let takeovers = takeovers?;
     let now = clock.now;
     let verdict = verdict(&status);
-    let full = pools.ok().and_then(|list| almost_full(&list.pools, growth));
     // Render the page without the data that the role may not read.
     let audit = audit.map(|list| list.audit).unwrap_or_default();
     let disturbances = disturbances.map(|list| list.disturbances).unwrap_or_default();
     let mut alerts = outage_alerts(&disturbances, &clock);
-    if let Some(alert) = commit_alert(pending.ok().as_ref(), now) {
-        alerts.push(alert);
-    }
-    alerts.extend(status.problems.iter().map(problem_alert));
-    // The forecast can warn earlier than the health check.
-    let is_reported = status.problems.iter().any(|problem| problem.check == HealthCheck::Pools);
-    if !is_reported && let Some(text) = full {
-        alerts.push(Alert { text, link: "/capacity" });
-    }
+    alerts.extend(status.problems.iter().map(|problem| problem_alert(problem, &clock)));
+    let found = Vec::from_iter(status.problems.iter().chain(&status.acknowledged));
+    let alerts = Alerts {
+        alerts,
+        has_problem: verdict.severity != Severity::Ok,
+        acknowledged: found.iter().filter_map(|one| acknowledged_text(one, &clock)).collect(),
+        has_warnings: found.iter().any(|problem| problem.severity == ProblemSeverity::Warning),
+    };
     let activity = activity(audit, disturbances, &takeovers);
     let mut parts = vec![
         Fragment::of("verdict", &verdict)?,
         Fragment::of("takeover", &LastTakeover { last: last(&takeovers, now) })?,
         Fragment::of("drawing", &Topology { diagram: draw(&status, &takeovers, now) })?,
-        Fragment::of("needs", &Alerts { alerts, has_problem: verdict.severity != Severity::Ok })?,
+        Fragment::of("needs", &alerts)?,
         Fragment::of("recent", &RecentActivity { activity, clock: &clock })?,
     ];
     if let Ok(totals) = totals {

@@ -2,11 +2,9 @@
 
 use crate::clock::Clock;
 use crate::outages::WINDOW_S;
-use crate::text;
-use api::types::history::Pending;
+use crate::{problems, text};
 use api::types::past::Disturbance;
-use api::types::problem::{HealthCheck, Problem};
-use model::UnixMs;
+use api::types::problem::{Acknowledgement, HealthCheck, Problem};
 
 /// A condition that needs an operator.
 pub(super) struct Alert {
@@ -16,9 +14,23 @@ pub(super) struct Alert {
 }
 
 /// Returns the alert for a problem that a health check has found.
-pub(super) fn problem_alert(problem: &Problem) -> Alert {
-    let link = if problem.check == HealthCheck::Pools { "/capacity" } else { "/cluster" };
-    Alert { text: format!("{}. {}", problem.cause, problem.next_step), link }
+pub(super) fn problem_alert(problem: &Problem, clock: &Clock) -> Alert {
+    // The only deadline among the services is that of a commit that awaits confirmation.
+    let is_commit = problem.check == HealthCheck::Services && problem.runs_out_at.is_some();
+    let link = if is_commit {
+        "/configuration"
+    } else if problem.check == HealthCheck::Pools {
+        "/capacity"
+    } else {
+        "/cluster"
+    };
+    Alert { text: problems::describe(problem, clock), link }
+}
+
+/// Says who has acknowledged a warning, until when and why.
+pub(super) fn acknowledged_text(warning: &Problem, clock: &Clock) -> Option<String> {
+    let Acknowledgement { cause, by, until, reason, .. } = warning.acknowledgement.as_ref()?;
+    Some(format!("{cause}. By {by} until {}: {reason}", clock.when(*until)))
 }
 
 /// Returns an alert for each recent outage in which most subscribers are still offline.
@@ -38,16 +50,10 @@ pub(super) fn outage_alerts(disturbances: &[Disturbance], clock: &Clock) -> Vec<
     alerts
 }
 
-/// Returns an alert if a commit awaits confirmation.
-pub(super) fn commit_alert(pending: Option<&Pending>, now: UnixMs) -> Option<Alert> {
-    let left = text::countdown(pending?.confirm_deadline?.saturating_sub(now.as_secs()));
-    let text = format!("A commit awaits confirmation, {left} left");
-    Some(Alert { text, link: "/configuration" })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use model::UnixMs;
 
     #[test]
     fn an_outage_raises_an_alert_while_most_subscribers_are_offline() {
