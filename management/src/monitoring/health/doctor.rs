@@ -6,7 +6,7 @@ use crate::{monitoring::mail, monitoring::view};
 use api::types::config::{MailConfig, OperatorLoginConfig, RadiusConfig};
 use api::types::problem::{CheckResult, CoreRoute, Diagnosis, HealthCheck};
 use context::peer::{RequestError, request};
-use context::settings::running;
+use context::settings::{lacks_tunnel_to, running};
 use context::verdict::FAILOVER_CHECKS;
 use failover::ownership;
 use futures::future::{join, join_all, join3};
@@ -53,6 +53,7 @@ pub async fn diagnose(member: &Member) -> Diagnosis {
             Err(_) => {}
         }
     }
+    all.unknown.extend(l2tp::lacs_without_tunnel(&state));
     all.problems.sort_by_key(|problem| (problem.severity, problem.check));
     all
 }
@@ -89,7 +90,7 @@ impl ActiveCheck {
     fn source(self) -> &'static str {
         match self {
             Self::Forwarding => "forwarding test",
-            Self::Radius => "RADIUS test",
+            Self::Radius => radius::SOURCE,
             Self::OperatorLogin => "operator login test",
             Self::Mail => "mail test",
             Self::Nics => "NICs",
@@ -104,12 +105,13 @@ impl ActiveCheck {
     /// Returns for how long the check must fail in the background before that is a problem.
     fn hold_down(self) -> Duration {
         match self {
-            // A server may be restarting. Logins that fail meanwhile are reported at once, by another check.
-            Self::Radius | Self::OperatorLogin | Self::Mail => Duration::from_secs(25),
+            // A server may be restarting.
+            Self::OperatorLogin | Self::Mail => Duration::from_secs(25),
             // A certificate's files may be being replaced.
             Self::Resources => Duration::from_secs(25),
-            // These repeat their own probes, or only read settings.
-            Self::Forwarding
+            // These judge by several probes or failures themselves, or only read settings.
+            Self::Radius
+            | Self::Forwarding
             | Self::Nics
             | Self::Snmp
             | Self::Limits
@@ -204,6 +206,8 @@ pub(crate) async fn check_here(member: &Member, checks: request::Checks) -> Diag
     // After a timeout, the earlier results stand.
     let _ = join(routes::check(context), refreshed).await;
     context.health.report("node", node::problems(member));
+    // A failover should not go to a node whose service is down at this moment, whatever the reason.
+    node::record_services(member, Duration::ZERO);
     context.health.report("l2tp", l2tp::core_problems(context).await);
     if checks.is_active {
         all.routes = join_all(ActiveCheck::ALL.map(|check| check.run(member, true))).await.concat();
@@ -245,6 +249,15 @@ async fn mail(member: &Member) -> Option<CheckResult> {
     let Err(error) = mail::connect(config, TIMEOUT / 2).await else {
         return Some(CheckResult::Good("the mail server accepts its connection".to_owned()));
     };
+    let addresses = tokio::net::lookup_host((config.host.as_str(), config.port));
+    if let Ok(Ok(mut addresses)) = tokio::time::timeout(TIMEOUT / 4, addresses).await
+        && addresses.any(|address| lacks_tunnel_to(&member.context, address.ip()))
+    {
+        let why = node::behind_tunnel("mail server");
+        return Some(CheckResult::Unknown(format!(
+            "{why}; no email is sent while this node is the leader"
+        )));
+    }
     let next_step = format!(
         "{error}. The Raft leader sends the notices, so every member must reach the server."
     );
