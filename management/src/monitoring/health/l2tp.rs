@@ -25,23 +25,6 @@ pub(super) fn lacs_without_tunnel(state: &State) -> Vec<String> {
     .collect()
 }
 
-/// Names the configured LACs that have no tunnel.
-pub(super) fn idle_lacs(state: &State) -> Vec<Problem> {
-    let config = &running(state).config.l2tp;
-    let Some(address) = config.address else { return Vec::new() };
-    let peers = BTreeSet::from_iter(open_tunnels(state).map(|tunnel| tunnel.saved.head.peer.ip()));
-    let connected =
-        BTreeSet::from_iter(peers.into_iter().filter_map(|peer| Some(config.lac(peer)?.0)));
-    let next_step = format!(
-        "Many LACs open one only for a call. Otherwise check that it reaches {address} on UDP port {PORT}, that no pool or routed network of a subscriber covers it, and look for TANDEM-L2TP-REFUSED in the active node's log."
-    );
-    let idle = config.lacs.keys().filter(|name| !connected.contains(name));
-    idle.map(|name| {
-        HealthCheck::L2tp.warning(format!("The LAC {name} has no L2TP tunnel"), &next_step)
-    })
-    .collect()
-}
-
 fn mtu_problem(node: &str, port: &str, port_mtu: u32, session_mtu: u16) -> Option<Problem> {
     let needed = u32::from(session_mtu) + u32::from(OVERHEAD_BYTES);
     if port_mtu >= needed {

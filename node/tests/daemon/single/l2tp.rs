@@ -56,9 +56,10 @@ async fn tunnels_and_their_sessions_are_listed_counted_and_found() {
     ] {
         assert!(metrics.contains(line), "{line}");
     }
-    let problems = client.cluster().await.unwrap().data.problems.into_iter();
-    let causes = problems.filter(|one| one.check == HealthCheck::L2tp).map(|one| one.cause);
-    assert_eq!(Vec::from_iter(causes), ["The LAC idle has no L2TP tunnel"]);
+    let found = client.diagnose().await.unwrap().data;
+    assert!(found.problems.iter().all(|one| one.check != HealthCheck::L2tp), "{found:?}");
+    let lacs = Vec::from_iter(found.unknown.iter().filter(|why| why.contains("LAC")));
+    assert!(matches!(lacs[..], [why] if why.contains("the LAC idle has no")), "{found:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
