@@ -154,7 +154,14 @@ async fn scenario(checks: &mut Checks, quiet: bool) -> Result<()> {
         .wait("the cluster is healthy again", TIMEOUT, |s| site.cluster.is_ready(s))
         .await?;
     site.check_running(checks, "after the restart of a node").await;
+    let through_tunnel = site.reaches_radius_through_tunnel().await;
+    checks.note(
+        "vpn",
+        "a RADIUS server behind the tunnel works, and is no fault of the standby",
+        through_tunnel,
+    );
     site.cluster.planned().await?;
+    site.set("radius", json!({})).await?;
     site.check_answers(checks, "after the failback").await;
     site.check_tunnel_ends(checks, peer).await;
     site.check_geoip(checks).await;

@@ -3,13 +3,22 @@
 use super::{Site, TIMEOUT};
 use crate::access::checks::{Checks, until};
 use crate::lab::cluster::{DATA_NODES, eventually};
-use crate::lab::netns::run;
+use crate::lab::netns::{run, within};
 use crate::lab::topology::node_ns;
 use crate::lab::vpn::{CORE, TUNNEL_GATEWAY, VPN_ADDRESS, WireGuardPeer};
 use anyhow::{Result, ensure};
 use api::types::config::{PeerConfig, TunnelConfig};
+use api::types::problem::HealthCheck;
 use dataplane::boottime_now;
+use model::Secret;
+use radius::server::Received;
+use radius::{Attributes, Code, PACKET_OCTETS_MAX};
 use serde_json::json;
+use tokio::net::UdpSocket;
+
+/// The peer's address inside the tunnel.
+const PEER_ADDRESS: &str = "10.10.0.2";
+const RADIUS_SECRET: &str = "shared-with-billing";
 
 /// A peer that is up. Dropping it takes it down.
 pub(super) struct Peer {
@@ -38,7 +47,51 @@ fn devices() -> usize {
         .count()
 }
 
+/// Rejects the logins that come from the cluster's address inside the tunnel, and ignores others. Returns only an error.
+async fn reject_logins(socket: UdpSocket) -> Result<String> {
+    let secret = Secret::new(RADIUS_SECRET);
+    let mut octets = vec![0; PACKET_OCTETS_MAX];
+    loop {
+        let (len, from) = socket.recv_from(&mut octets).await?;
+        if from.ip().to_string() == TUNNEL_GATEWAY {
+            let request = Received::open(&octets[..len], &secret)?;
+            let reject = request.answer(Code::AccessReject, &Attributes::default(), &secret)?;
+            socket.send_to(&reject, from).await?;
+        }
+    }
+}
+
 impl Site {
+    /// Runs a RADIUS server on the peer, and has `doctor` test it from the NAS address.
+    pub(super) async fn reaches_radius_through_tunnel(&self) -> Result<String> {
+        let socket = within("tdm-core", || Ok(std::net::UdpSocket::bind((PEER_ADDRESS, 1812))?))?;
+        socket.set_nonblocking(true)?;
+        let server = json!({ "address": PEER_ADDRESS, "secret": RADIUS_SECRET });
+        let radius = json!({
+            "nas_address": TUNNEL_GATEWAY, "source": "nas-address",
+            "authentication": { "servers": { "billing": server } },
+        });
+        let tested = async {
+            self.set("radius", radius).await?;
+            eventually("the active node reaches the server", TIMEOUT, || async {
+                let found = self
+                    .cluster
+                    .request(async |c| c.with_timeout(TIMEOUT).diagnose().await)
+                    .await?;
+                let answers = found.notes.iter().any(|note| note.contains("billing answers"));
+                let is_unknown = found.unknown.iter().any(|why| why.contains("billing is behind"));
+                let has_problem = found.problems.iter().any(|one| one.check == HealthCheck::Radius);
+                ensure!(answers && is_unknown && !has_problem, "{found:?}");
+                Ok(String::new())
+            })
+            .await
+        };
+        tokio::select! {
+            result = tested => result,
+            error = reject_logins(UdpSocket::from_std(socket)?) => error,
+        }
+    }
+
     pub(super) async fn check_tunnel(&self, checks: &mut Checks) -> Result<Peer> {
         self.set("vpn.address", json!(VPN_ADDRESS)).await?;
         let subscriber = self.address_of(&self.client).await?.to_string();

@@ -8,6 +8,7 @@ use ::radius::{
     Action, Answer, AttributeId, Attributes, Client, Code, Config, Event, Request, Server, Token,
     Value as _, attr,
 };
+use api::types::problem::HealthCheck;
 use context::clock;
 use model::{Secret, Session};
 use serde_json::json;
@@ -48,6 +49,27 @@ async fn send_dynamic(port: u16, code: Code, attributes: &[(AttributeId, Vec<u8>
             }
             () = clock::until(client.deadline()) => client.step(Event::Deadline, clock::now()),
         };
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_server_that_has_returned_is_up_although_no_request_has_needed_it() {
+    let backup = AccountingServer::start().await;
+    let server = json!({"address": "127.0.0.1", "port": backup.address.port(), "secret": SECRET});
+    let radius = json!({
+        "nas_address": "192.0.2.1",
+        "accounting": {"servers": {"b": server}, "status_server": true},
+    });
+    let site = Site::start(&[("radius", radius)]).await;
+    let client = site.client().await;
+    let member = site.daemon.member.get().unwrap();
+    eventually("the node has the server", || member.radius.status().pop()).await;
+    for is_up in [false, true] {
+        backup.is_up.store(is_up, Ordering::Release);
+        let mut problems = client.diagnose().await.unwrap().data.problems;
+        problems.retain(|problem| problem.check == HealthCheck::Radius);
+        assert_eq!(problems.len(), usize::from(!is_up), "{problems:?}");
+        assert_eq!(member.radius.status()[0].up, is_up);
     }
 }
 

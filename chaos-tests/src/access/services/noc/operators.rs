@@ -16,7 +16,7 @@ use std::fs;
 pub(crate) const SECRET: &str = "shared-with-staff";
 const WITNESS: usize = DATA_NODES;
 
-/// The user `otto` is asked for a code after the password.
+/// The user `otto` is asked for a code after the password. The section `post-auth` is the manual's.
 const SITE: &str = r#"server staff {
 	listen {
 		type = auth
@@ -25,9 +25,6 @@ const SITE: &str = r#"server staff {
 	}
 	authorize {
 		files
-		update reply {
-			&Message-Authenticator := 0x00
-		}
 		if (&State == 0x0102) {
 			update control {
 				&Cleartext-Password := "424242"
@@ -46,6 +43,21 @@ const SITE: &str = r#"server staff {
 	authenticate {
 		Auth-Type PAP {
 			pap
+		}
+	}
+	post-auth {
+		update reply {
+			&Message-Authenticator := 0x00
+		}
+		Post-Auth-Type REJECT {
+			update reply {
+				&Message-Authenticator := 0x00
+			}
+		}
+		Post-Auth-Type Challenge {
+			update reply {
+				&Message-Authenticator := 0x00
+			}
 		}
 	}
 }
