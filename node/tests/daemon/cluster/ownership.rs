@@ -1,10 +1,15 @@
 //! Selection of the active node, and its separation from the Raft leader.
 
+use super::events::connect_pppoe;
 use crate::support::trio::{Trio, eventually};
+use api::types::FailoverRequest;
+use api::types::problem::HealthCheck;
 use context::clock;
 use context::eligibility::Fault;
 use failover::ownership::SwitchError;
+use management::monitoring::view;
 use model::MoveReason;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -18,7 +23,7 @@ async fn an_ineligible_active_node_fails_over_but_serves_as_a_last_resort() {
     trio.wait_for_active("the other one takes over", |owner| owner == second).await;
     let revision = trio.any().context.store.state().applied();
     let answer = trio.member(first).context.candidate(trio.group(), revision).await;
-    assert_eq!(answer.refusal.as_deref(), Some("its disk is slow"));
+    assert_eq!(answer.obstacle.as_deref(), Some("its disk is slow"));
 
     trio.set(second, Fault::Kernel, Some("its kernel refuses a session"));
     let kept = trio.member(second).manager.move_away(trio.group(), MoveReason::BetterFound).await;
@@ -31,6 +36,45 @@ async fn an_ineligible_active_node_fails_over_but_serves_as_a_last_resort() {
     trio.set(second, Fault::Carrier, None);
     trio.set(second, Fault::Kernel, None);
     trio.wait_for_active("the group moves to the eligible node", |owner| owner == second).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_standby_is_eligible_exactly_if_a_failover_to_it_is_accepted() {
+    let dir = tempfile::tempdir().unwrap();
+    let trio = Trio::start(dir.path()).await;
+    let owner = trio.wait_for_active("the group is served", |_| true).await;
+    let standby = trio.standby_of(owner);
+    // The standby is eligible a lease after it has learned of the last voter.
+    connect_pppoe(&trio, 1..2).await;
+    trio.member(standby).context.store.read_index().await.unwrap();
+    trio.wait_until_settled(standby).await;
+    let state = trio.any().context.store.state();
+    let group = &state.group(trio.group()).unwrap().name;
+    let request = FailoverRequest { to: Some(state.node_name(standby)), force: false };
+    let statuses = || trio.members().map(|m| (m.context.me, m.context.status())).collect();
+    let reason = |statuses| {
+        let status = view::cluster(trio.member(owner), &statuses);
+        let mut nodes = status.groups[0].nodes.iter();
+        nodes.find(|node| Some(&node.name) == request.to.as_ref()).unwrap().reason.clone()
+    };
+    eventually("the standby is eligible", || reason(statuses()).is_none().then_some(())).await;
+
+    // On a busy site, a status is always older than the latest login. Only a lasting lag counts.
+    let before_login: BTreeMap<_, _> = statuses();
+    connect_pppoe(&trio, 2..3).await;
+    assert_eq!(reason(before_login.clone()), None);
+    let lag = eventually("the lag has lasted", || reason(before_login.clone())).await;
+    assert!(lag.contains("kernel"), "{lag}");
+
+    let problem = HealthCheck::Routing.warning("A neighbour is down", "Repair it.");
+    trio.member(standby).context.health.report("test", [problem.clone()]);
+    let why = reason(statuses()).unwrap();
+    let refused = trio.client(0).failover(group, &request).await.unwrap_err().to_string();
+    assert!(why.starts_with("A neighbour is down") && refused.contains(&why), "{why}: {refused}");
+
+    trio.member(owner).context.health.report("test", [problem]);
+    assert_eq!(reason(statuses()), None, "the active node is no better");
+    trio.client(0).failover(group, &request).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
