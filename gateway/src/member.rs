@@ -12,7 +12,9 @@ use crate::kernel::firewall_log::FirewallLog;
 use crate::kernel::nat_sync::{self, NatSync};
 use crate::kernel::programmer::Programmer;
 use crate::kernel::vrid_conflicts::{self, VridConflicts};
-use crate::kernel::{carrier, fenced_queues, geoip, intergroup_routes, links, nic_monitor, repair};
+use crate::kernel::{
+    carrier, fenced_queues, geoip, host_record, intergroup_routes, links, nic_monitor, repair,
+};
 use crate::probes;
 use context::eligibility::Eligibility;
 use context::node_config::{Config, DataplaneConfig, WithoutQuorum};
@@ -35,7 +37,6 @@ use services::vpn::wireguard::Tunnels;
 use status::resource_history::ResourceHistory;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 use subscribers::access::{Access, EventCounters, Ports, follow_tags};
@@ -454,15 +455,9 @@ async fn open_dataplane(
     node_config: &Config,
     cfg: &DataplaneConfig,
 ) -> Result<Dataplane, DataplaneError> {
-    let config = dataplane::Config {
-        access: cfg.access_ports(),
-        core: cfg.core.clone(),
-        management: management(node_config, cfg).await?,
-        xdp: cfg.xdp,
-        fast: cfg.fast,
-        shaper: cfg.shaper,
-        pin_dir: Path::new("/sys/fs/bpf/tandem").join(&node_config.name),
-    };
+    let management = management(node_config, cfg).await?;
+    let config = dataplane::Config { management, ..host_record::plane_config(node_config) };
+    host_record::before_open(node_config).await?;
     Dataplane::open(config).await.inspect(nic_monitor::trace_drops)
 }
 
