@@ -25,6 +25,12 @@ const FORMER_PACKAGE: &str = "mkdir -p /root/old/DEBIAN /root/old/etc/tandem && 
 const INSTALL_FORMER: &str = "dpkg --install /root/old.deb
     printf '[node]\\nname = \"edited\"\\n[cluster]\\naddress = \"10.255.0.3\"\\n' > /etc/tandem/bngd.toml";
 
+/// Prints what a purge must restore. The management interface is left out, since the test changes its address.
+const HOST_STATE: &str = "cd /proc/sys/net; grep -r . ipv4/ip_forward ipv4/ip_local_reserved_ports ipv4/conf ipv6/conf/*/forwarding \\
+        ipv6/conf/*/accept_ra ipv6/conf/*/disable_ipv6
+    nft list tables; ip rule; ip -4 route show table all | grep -v mgmt; ip -brief address show lo
+    ip neighbour show nud permanent; tc qdisc; ip link show acc; ip link show core";
+
 /// The operator, who types each command.
 pub(super) struct Operator<'a> {
     site: &'a Site,
@@ -141,6 +147,27 @@ fn check_uplink_ipv6_refused(first: &Machine) -> Result<()> {
     Ok(())
 }
 
+/// Gives the access port a lease, as a customer's router would, and checks that `doctor` reports it.
+fn check_lease_on_access_port_reported(first: &Machine) -> Result<()> {
+    shell(first, "ip address add 192.168.1.7/24 dev acc valid_lft 600 preferred_lft 600")?;
+    let said = shell(first, "! bngctl doctor")?;
+    ensure!(said.contains("192.168.1.7/24") && said.contains("setup --access acc"), "{said}");
+    Ok(())
+}
+
+/// Purges the package, and checks that the host has its former state.
+async fn check_purge(machine: &Machine, before: &str) -> Result<()> {
+    shell(machine, "dpkg --no-triggers --purge tandem")?;
+    // The kernel detaches an XDP program a moment after its pin is gone.
+    eventually("the host is as before", TIMEOUT, || async {
+        let after = shell(machine, HOST_STATE)?;
+        let left = Vec::from_iter(after.lines().filter(|line| !before.contains(line)));
+        ensure!(after == before, "a purge leaves {left:#?}");
+        Ok(())
+    })
+    .await
+}
+
 /// Installs the former package, and edits its `bngd.toml`.
 fn install_former(machine: &Machine, deb: Option<&Path>) -> Result<()> {
     match deb {
@@ -172,6 +199,7 @@ impl Site {
     pub(super) async fn one_server(&self, deb: &Path, former: Option<&Path>) -> Result<usize> {
         let (mut operator, first) = (self.provide_package(deb)?, &self.machines[0]);
         operator.run(0, INSTALL)?;
+        let before = shell(first, HOST_STATE)?;
         let refused = shell(first, "! bngctl setup --access mgmt; ! systemctl is-enabled bngd")?;
         ensure!(refused.contains("mgmt has the address 10.255.0.1/24"), "{refused}");
         let setup = format!(
@@ -180,6 +208,7 @@ impl Site {
         );
         let said = operator.run(0, &setup)?;
         ensure!(said.contains("Console: https://10.255.0.1:8443/"), "{said}");
+        ensure!(said.contains("accept connections only from 10.255.0.0/24"), "{said}");
 
         let subscribers =
             Subscribers::start(Plan { private: 1, is_dhcp_private: true, ..Plan::light(1, 1) })?;
@@ -215,7 +244,9 @@ impl Site {
         let masquerade = r#"bngctl config set firewall.nat.all '{"nat_type": "masquerade"}'; ! bngctl config commit"#;
         ensure!(shell(first, masquerade)?.contains("would take the ports of pool"));
         ctl(first, &["config", "discard"])?;
+        check_lease_on_access_port_reported(first)?;
         self.show(&shell(first, &setup)?);
+        ensure!(!shell(first, "ip address show acc")?.contains("192.168.1.7"), "the lease stays");
         ensure!(first.property("bngd", "MainPID")? == daemon, "a second run restarted the daemon");
         first.run("systemctl", &["stop", "bngd"])?;
         check_host(first).context("without the daemon")?;
@@ -240,6 +271,8 @@ impl Site {
         flowing(&subscribers).await?;
         let kept = subscribers.kept(&mark);
         ensure!(kept.kept == kept.sessions, "{kept:?}");
+        check_purge(first, &before).await?;
+        self.passed("a purge gives the host back");
         Ok(kept.kept)
     }
 
