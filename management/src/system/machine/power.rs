@@ -7,6 +7,7 @@ use crate::cluster::switchover::STATUS_TIMEOUT;
 use crate::errors::propose_error;
 use api::ApiError;
 use context::settings::document;
+use context::verdict::{Candidate, Move, Purpose};
 use context::{NodeContext, clock};
 use failover::ownership::statuses;
 use model::{Collection, GroupId, NodeId, NodeRole, Revision};
@@ -90,16 +91,17 @@ async fn wait_for_candidate(
 ) -> Result<(), String> {
     let deadline = clock::now() + CANDIDATE_TIMEOUT;
     loop {
+        // The drain before the reboot gets the same verdicts.
+        let own = context.candidate_now(group, Revision(0));
+        let drain = Move { state, group, purpose: Purpose::Maintenance, active: Some(&own) };
         let mut reasons = Vec::new();
         for node in
             state.nodes().filter(|node| node.id != context.me && node.role == NodeRole::Data)
         {
             let response = context.query_candidate(node.id, group, state.applied()).await;
-            let refusal = match response {
-                Ok(candidate) => candidate.obstacle,
-                Err(error) => Some(error.to_string()),
-            };
-            match refusal {
+            let candidate =
+                response.unwrap_or_else(|error| Candidate::unreachable(error.to_string()));
+            match drain.verdict(&candidate).reason() {
                 Some(why) => reasons.push(format!("{}: {why}", node.name)),
                 None => return Ok(()),
             }
