@@ -5,6 +5,7 @@ use crate::access::checks::Checks;
 use crate::lab::cluster::{GROUP, eventually, pause};
 use crate::lab::faults::Fault;
 use crate::lab::loss;
+use crate::lab::narrow_port::NarrowPort;
 use crate::lab::netns::{self, ip_batch};
 use crate::scenario::Lab;
 use anyhow::{Context as _, Result, ensure};
@@ -95,10 +96,7 @@ pub(super) async fn full_core_port(lab: &Lab) -> Result<String> {
     let Roles { active, .. } = roles(lab).await?;
     let before = epoch(lab).await?;
     let router = netns::within("tdm-core", || Ok(UdpSocket::bind("0.0.0.0:0")?))?;
-    let port = format!("dev core-{active} root");
-    switch_tc(&format!("qdisc add {port} handle 1: tbf rate 3mbit burst 4kb limit 24kb"))?;
-    // A queue that counts packets drops small frames as often as large ones.
-    switch_tc(&format!("qdisc add dev core-{active} parent 1:1 pfifo limit 20"))?;
+    let port = NarrowPort::begin(active)?;
     let flood = async {
         loop {
             for _ in 0..2 {
@@ -118,17 +116,11 @@ pub(super) async fn full_core_port(lab: &Lab) -> Result<String> {
         () = flood => Ok(()),
         reported = reported => reported,
     };
-    switch_tc(&format!("qdisc del {port}"))?;
+    port.end()?;
     reported?;
     let moves = epoch(lab).await? - before;
     ensure!(moves == 0, "{moves} moves");
     healthy(lab).await
-}
-
-fn switch_tc(command: &str) -> Result<()> {
-    let mut args = vec!["-n", "tdm-sw"];
-    args.extend(command.split(' '));
-    netns::run("tc", &args).map(drop)
 }
 
 /// Checks that only the active node is named when its port drops a VLAN, and that the group can then be moved.
