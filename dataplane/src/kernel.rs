@@ -35,7 +35,6 @@ mod shared_addresses;
 mod slots;
 mod steering;
 
-use crate::config::core::RoutedGroups;
 use crate::config::{
     Config, Counters, Drift, GroupConfig, RemoteSubscribers, Services, SessionChange, SessionEntry,
 };
@@ -591,50 +590,6 @@ impl Kernel {
             down.extend(self.cfg.core.interfaces().map(str::to_owned));
         }
         down
-    }
-
-    /// Removes everything that the data plane has installed. A failure skips at most the rest of one group's removal,
-    /// and the first failure is returned at the end.
-    pub(crate) async fn purge(self) -> Result<(), DataplaneError> {
-        let groups: Vec<GroupConfig> = lock(&self.groups).values().cloned().collect();
-        let mut results = vec![self.remove_host_routes().await];
-        for group in &groups {
-            let removed = async {
-                self.set_fence(group.id, Tick::ZERO)?;
-                self.change_ipv6(&group.ipv6, &[]).await?;
-                self.routes.remove(&group.gateways, &self.vias(group)?).await
-            };
-            results.push(removed.await);
-        }
-
-        // Each of these calls replaces what is installed, so with no groups and empty arguments it removes it. The NAS
-        // stand-in (for RADIUS) and the service addresses are on the loopback interface.
-        lock(&self.groups).clear();
-        self.put_hairpin_routes().await;
-        results.push(self.routes.set_nas_stand_in(false).await);
-        for service in ["proxy", "l2tp"] {
-            results.push(self.routes.set_service_address(service, None).await);
-        }
-        results.push(self.set_routed_groups(&RoutedGroups::default()).await);
-        results.push(self.nft.purge().await);
-
-        let mut script = String::new();
-        for name in self.interfaces() {
-            // The root qdisc is ours only if sessions are shaped. Deleting `clsact` detaches the tc programs.
-            if self.htb.is_some() {
-                script.push_str(&format!("qdisc del dev {name} root\n"));
-            }
-            script.push_str(&format!("qdisc del dev {name} clsact\n"));
-            results.push(self.links.restore(name));
-        }
-        results.push(Htb::run(&script).await);
-
-        // Removing the last pin of an XDP link detaches it.
-        results.push(
-            loader::remove_pins(&self.cfg.pin_dir)
-                .map_err(|source| DataplaneError::BpfFs { path: self.cfg.pin_dir.clone(), source }),
-        );
-        results.into_iter().collect()
     }
 }
 

@@ -150,12 +150,6 @@ impl Links {
         })
     }
 
-    /// Clears the flags that were set on an access or core interface.
-    pub(crate) fn restore(&self, name: &str) -> Result<(), DataplaneError> {
-        syscall::clear_interface_flags(&self.control, name, libc::IFF_NOARP | libc::IFF_PROMISC)
-            .map_err(|source| interface_error(name, "clear flags", source))
-    }
-
     /// Returns the MAC address.
     pub(crate) fn mac(&self, name: &str) -> Result<[u8; 6], DataplaneError> {
         syscall::interface_mac(&self.control, name)

@@ -203,12 +203,6 @@ impl Kernel {
         Ok(drift)
     }
 
-    /// Removes all host routes.
-    pub(crate) async fn remove_host_routes(&self) -> Result<(), DataplaneError> {
-        let installed = self.owned_host_routes(self.routes.list_host_routes().await?);
-        self.routes.change_host_routes(&installed, &HostRoutes::new()).await
-    }
-
     /// Updates the routes of the public CGNAT networks on a shared segment. A failure, such as with the core port down,
     /// is left to the reconciler.
     pub(crate) async fn put_hairpin_routes(&self) {

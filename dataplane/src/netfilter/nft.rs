@@ -250,12 +250,6 @@ impl Nft {
         }
         s
     }
-
-    /// Removes both tables.
-    pub(crate) async fn purge(&self) -> Result<(), DataplaneError> {
-        let gone = |t: &str| format!("add table inet {t}\ndelete table inet {t}\n");
-        self.run(&(gone(&self.table) + &gone(&self.firewall_table()))).await
-    }
 }
 
 /// Lets the firewall probes pass, so that only another program's rules can drop them.
