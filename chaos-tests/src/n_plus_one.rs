@@ -19,8 +19,11 @@ const NODES: usize = 3;
 const EACH: usize = 6;
 /// A takeover may last this much longer than the quorum lease of the killed node.
 const TAKEOVER_MAX: Duration = Duration::from_millis(300);
-/// Timeout for a restarted node to become the spare.
-const REJOIN_MAX: Duration = Duration::from_secs(30);
+/// Timeout for a restarted node to become eligible and lead. After transfers that failed while the node was down, the
+/// leader waits for up to 30 s.
+const REJOIN_MAX: Duration = Duration::from_secs(75);
+/// Timeout for a group to be forwarded again.
+const RESUME_MAX: Duration = Duration::from_secs(15);
 /// Timeout for the holds, which begin when a voter has been silent for a minute.
 const HOLDS_MAX: Duration = Duration::from_secs(90);
 
@@ -208,7 +211,7 @@ impl Run {
     async fn flowing(&self, group: Group, delay: Duration) -> Result<()> {
         let since = boottime_now() + delay;
         let what = format!("{} carries traffic", group.name());
-        eventually(&what, delay + REJOIN_MAX, || async {
+        eventually(&what, delay + RESUME_MAX, || async {
             let silent = self.lab.subscribers.silent(since);
             ensure!(!group.subscribers().any(|i| silent.contains(&i)), "{silent:?} are silent");
             Ok(())
@@ -263,9 +266,9 @@ impl Run {
     /// Runs `bngctl group hold extend` for the first group on the last node.
     async fn resume_first(&self) -> Result<String> {
         let mark = self.lab.subscribers.mark();
-        let client = self.lab.cluster.client(self.roles.second).with_timeout(REJOIN_MAX);
+        let client = self.lab.cluster.client(self.roles.second).with_timeout(RESUME_MAX);
         // The node refuses until it has missed the port probes of the killed node.
-        eventually("the last node accepts the hold", REJOIN_MAX, || async {
+        eventually("the last node accepts the hold", RESUME_MAX, || async {
             Ok(client.extend_hold(GROUP, ExtendHoldRequest { duration_s: 600 }).await?)
         })
         .await?;
