@@ -33,7 +33,9 @@ impl Incident {
         let cause = &problem.cause;
         match self {
             Self::ServerDown(server) => {
-                problem.check == HealthCheck::Radius && cause.contains(server.address())
+                let names_server =
+                    cause.contains(server.name()) || cause.contains(server.address());
+                problem.check == HealthCheck::Radius && names_server
             }
             Self::PortFull => {
                 problem.check == HealthCheck::Ports
