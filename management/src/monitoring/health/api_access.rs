@@ -53,11 +53,11 @@ fn sockets(listener: SocketAddr, own: &[IpAddr]) -> Vec<SocketAddr> {
 fn judge_open(node: &str, sockets: &[SocketAddr]) -> Option<CheckResult> {
     let widest = sockets.iter().max_by_key(|socket| Scope::of(socket.ip()))?;
     Some(match Scope::of(widest.ip()) {
-        Scope::Private => CheckResult::Good(format!(
-            "{node}: the web console and the API listen on private addresses only"
-        )),
+        Scope::Private => CheckResult::Good(
+            "the web console and the API listen on private addresses only".to_owned(),
+        ),
         Scope::Reserved => CheckResult::Unknown(format!(
-            "{node}: any host that reaches {widest} can connect to the web console and the API, since api.allowed is \
+            "any host that reaches {widest} can connect to the web console and the API, since api.allowed is \
              empty. Whether the Internet does is not known"
         )),
         Scope::Public => {
@@ -76,13 +76,13 @@ pub(super) async fn check(context: &NodeContext) -> Vec<CheckResult> {
     let node = &context.config.name;
     let api = running(&context.store.state()).config.api.clone();
     if !api.allowed.is_empty() {
-        return vec![CheckResult::Good(format!(
-            "{node}: the web console and the API answer only the networks in api.allowed"
-        ))];
+        return vec![CheckResult::Good(
+            "the web console and the API answer only the networks in api.allowed".to_owned(),
+        )];
     }
 
     let Ok(own) = tokio::task::spawn_blocking(dataplane::host::addresses).await else {
-        return vec![CheckResult::Unknown(format!("{node}: cannot list the host's addresses"))];
+        return vec![CheckResult::Unknown("cannot list the host's addresses".to_owned())];
     };
     let own: Vec<IpAddr> = own.iter().map(|(_, network)| network.addr()).collect();
     let mut all = sockets(context.config.api_listen, &own);
