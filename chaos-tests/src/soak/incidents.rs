@@ -7,7 +7,7 @@ use crate::lab::narrow_port::{self, NarrowPort};
 use crate::lab::subscribers::Load;
 use crate::scenario::Lab;
 use anyhow::{Result, ensure};
-use api::types::problem::{HealthCheck, Problem};
+use api::types::problem::{HealthCheck, Problem, ProblemSeverity};
 use dataplane::boottime_now;
 use model::Tick;
 use std::cell::RefCell;
@@ -35,7 +35,9 @@ impl Incident {
             Self::ServerDown(server) => {
                 let names_server =
                     cause.contains(server.name()) || cause.contains(server.address());
-                problem.check == HealthCheck::Radius && names_server
+                // The other server runs, so it would be false to report that subscribers cannot log in.
+                let is_warning = problem.severity == ProblemSeverity::Warning;
+                problem.check == HealthCheck::Radius && names_server && is_warning
             }
             Self::PortFull => {
                 problem.check == HealthCheck::Ports
@@ -151,6 +153,7 @@ mod tests {
         excuses.set(Incident::ServerDown(Server::Main), State::Ongoing);
         assert!(excuses.cover(&dead(Server::Main), end));
         assert!(!excuses.cover(&dead(Server::Backup), end));
+        assert!(!excuses.cover(&dead(Server::Main).critical_if(true), end));
 
         excuses.set(Incident::ServerDown(Server::Main), State::EndedAt(end));
         assert!(excuses.cover(&dead(Server::Main), end + CLEARED_WITHIN));
