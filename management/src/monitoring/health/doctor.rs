@@ -31,8 +31,12 @@ pub async fn diagnose(member: &Member) -> Diagnosis {
     let responses = join_all(ids.iter().map(|node| context.request(*node, checks, TIMEOUT))).await;
     // Each node's status now has its fresh results.
     let statuses = ownership::statuses(context, ids, STATUS_TIMEOUT).await;
-    let mut all =
-        Diagnosis { problems: view::cluster(member, &statuses).problems, ..Diagnosis::default() };
+    let status = view::cluster(member, &statuses);
+    let mut all = Diagnosis {
+        problems: status.problems,
+        acknowledged: status.acknowledged,
+        ..Diagnosis::default()
+    };
     for (node, response) in state.nodes().zip(responses) {
         match response {
             Ok(own) => {
