@@ -164,13 +164,6 @@ impl NodeContext {
         })
     }
 
-    /// Returns why `node` cannot serve a group, if its core address is another member's own.
-    #[must_use]
-    pub fn tie(&self, group: &Group, node: NodeId, state: &State) -> Option<String> {
-        let holder = self.holder(group.core_address, state).filter(|holder| holder.id != node)?;
-        Some(Obstacle::CoreAddressTaken(group.core_address, holder.name.clone()).to_string())
-    }
-
     /// Collects the facts about this node that are the same for all groups.
     #[must_use]
     pub fn node_facts(&self) -> NodeFacts {
