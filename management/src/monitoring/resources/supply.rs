@@ -105,7 +105,15 @@ impl<'a> Supply<'a> {
 impl Capacity<'_> {
     /// Returns the public addresses of its CGNAT.
     pub(super) fn public_addresses(&self) -> String {
-        Vec::from_iter(self.nats.iter().map(|nat| nat.public.to_string())).join(", ")
+        let mut ranges = Vec::new();
+        for nat in &self.nats {
+            if nat.public.count() == 1 {
+                ranges.push(nat.public.first.to_string());
+            } else {
+                ranges.push(nat.public.to_string());
+            }
+        }
+        ranges.join(", ")
     }
 }
 
