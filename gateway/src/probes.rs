@@ -246,8 +246,10 @@ impl Probes {
             ports.iter().find(|port| port.is_core() && port.evidence() == Some(Evidence::Silent));
         context.eligibility.update_probe_results(|results| {
             results.silent_core = silent_core.map(|port| port.interface.clone());
+            // A standby sees no traffic, but may share the full link to the router with the active node.
+            let core = ports.iter().find(|port| port.is_core());
             results.is_core_congested =
-                ports.iter().any(|port| port.is_core() && port.is_congested());
+                core.is_some_and(|port| port.is_congested() || port.is_peer_impaired());
             results.ports = ports.iter().filter_map(Port::finding).collect();
             results.active_peers.clone_from(&self.active_peers);
             results.once_confirmed = ports.iter().filter_map(Port::once_confirmed).collect();
