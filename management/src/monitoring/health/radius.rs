@@ -18,6 +18,9 @@ pub(super) const SOURCE: &str = "RADIUS test";
 /// For how long requests to a server must fail before it is taken for down, and not for restarting. The failures
 /// themselves must span this time. A hold-down by the clock would also count the wait for the next request.
 const RESTART_TIME: Duration = Duration::from_secs(30);
+/// The same on a standby that still has a server for logins. A problem that the active node does not share makes a
+/// standby ineligible, so the active node must be the first to report a server that is down for all.
+const STANDBY_RESTART_TIME: Duration = Duration::from_secs(90);
 /// Failures that are less than this apart count as simultaneous.
 const SIMULTANEOUS: Duration = Duration::from_secs(1);
 
@@ -191,6 +194,14 @@ impl Facts {
         self.has_logins && silences.iter().all(|(_, latest)| last_began <= *latest + SIMULTANEOUS)
     }
 
+    fn restart_time(&self) -> Duration {
+        if self.is_active || self.lacks_login_server() {
+            RESTART_TIME
+        } else {
+            STANDBY_RESTART_TIME
+        }
+    }
+
     fn verdict(&self, server: &Server, occasion: Occasion) -> CheckResult {
         let name = &server.state.name;
         let what = match server.state.purpose {
@@ -214,7 +225,7 @@ impl Facts {
             (_, Reachability::Silent { since, latest }) => {
                 let problem = self.silence_problem(&server.state, &what);
                 let is_reported = self.reported.iter().any(|other| other.cause == problem.cause);
-                let stays_down = latest >= since + RESTART_TIME;
+                let stays_down = latest >= since + self.restart_time();
                 let stops_logins = problem.affects == Affected::RadiusLogins;
                 if stops_logins || stays_down || is_reported || occasion == Occasion::Doctor {
                     CheckResult::Bad(problem)

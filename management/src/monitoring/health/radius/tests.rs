@@ -80,6 +80,17 @@ fn a_server_that_stays_down_is_one_warning_until_anything_reaches_it() {
 }
 
 #[test]
+fn a_standby_reports_one_silent_server_later_than_the_active_node() {
+    let mut facts = site(Purpose::Authentication, Sight::Tests);
+    facts.is_active = false;
+    facts.fail_test(A, 100);
+    facts.fail_test(A, 163);
+    assert_eq!(facts.severities(), []);
+    facts.fail_test(A, 205);
+    assert_eq!(facts.severities(), [ProblemSeverity::Warning]);
+}
+
+#[test]
 fn what_doctor_has_found_stays_reported() {
     let mut facts = site(Purpose::Authentication, Sight::Tests);
     facts.fail_test(A, 100);
