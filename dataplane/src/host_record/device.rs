@@ -68,9 +68,10 @@ impl DeviceRecord {
         if self.role == Role::BelowPort {
             return offloads;
         }
+        // Enabling IPv6 creates a link-local address, which goes again if the link is then lowered.
+        let sysctls = sysctls::restore_port(&self.sysctls, name);
         let flags = self.restore_flags(links, link, all).map_err(failed);
         let mtu = self.restore_mtu(links, name).map_err(failed);
-        let sysctls = sysctls::restore_port(&self.sysctls, name);
         offloads.and(flags).and(mtu).and(sysctls)
     }
 

@@ -10,12 +10,13 @@ use std::collections::BTreeMap;
 pub(super) type Sysctls = BTreeMap<String, String>;
 
 /// The host-wide sysctls, in the order of their restoration: a change of forwarding changes others too.
-const HOST: [&str; 17] = [
+const HOST: [&str; 18] = [
     "net/ipv4/ip_forward",
     "net/ipv6/conf/all/forwarding",
     "net/ipv4/conf/all/accept_redirects",
     "net/ipv4/conf/all/rp_filter",
     "net/ipv4/conf/all/send_redirects",
+    "net/ipv6/conf/all/accept_ra",
     "net/ipv6/conf/lo/disable_ipv6",
     "net/ipv4/ip_local_reserved_ports",
     "net/ipv4/fib_multipath_hash_policy",
