@@ -295,11 +295,6 @@ pub async fn lookup_route(address: IpAddr) -> Result<Option<HostRoute>, Dataplan
     }
 }
 
-/// Like [`lookup_route`], for a caller that treats a failed lookup as no route.
-pub async fn route_to(address: IpAddr) -> Option<HostRoute> {
-    lookup_route(address).await.ok()?
-}
-
 /// Returns whether an error of `ip route get` is the kernel's result of the lookup. Each type of route that discards
 /// packets has an error of its own, and so has a kernel without IPv6.
 fn means_no_route(error: &str) -> bool {
