@@ -14,6 +14,8 @@ use std::time::Duration;
 
 /// Polling interval while a node joins.
 const POLL: Duration = Duration::from_millis(500);
+/// Number of polls after which a new node that has not answered is reported.
+const SILENT_POLLS: u32 = 40;
 
 #[derive(clap::Args)]
 pub(crate) struct AddArgs {
@@ -124,6 +126,7 @@ pub(super) async fn run(global: &Global, args: AddArgs) -> Result<(), CliError> 
     // A member that is being replaced has the same name, so the new node is recognised by its new ID.
     let old_ids: Vec<NodeId> = before.nodes.iter().map(|node| node.id).collect();
     let mut last_step = "";
+    let mut silent_polls = 0;
     let wait = async {
         loop {
             // Ignore errors: nodes may be briefly unreachable during a join.
@@ -140,6 +143,15 @@ pub(super) async fn run(global: &Global, args: AddArgs) -> Result<(), CliError> 
                 if step != last_step {
                     output::notice(format!("{name}: {step} ..."));
                     last_step = step;
+                }
+                if !n.reachable {
+                    silent_polls += 1;
+                    if silent_polls == SILENT_POLLS {
+                        output::notice(format!(
+                            "{name} does not answer at {}. Check that bngd runs there, and that no firewall on it or on the way blocks its cluster ports (by default TCP 7400, UDP 7401 and TCP 8443).",
+                            n.api_addr.ip()
+                        ));
+                    }
                 }
             }
             tokio::time::sleep(POLL).await;
