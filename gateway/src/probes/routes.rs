@@ -108,7 +108,13 @@ async fn check_forwarding(context: &NodeContext) {
     let (router, firewall) =
         tokio::join!(check_ipv6_router(context), firewall::check(context, dataplane));
     let mut results = firewall.forwarding;
+    let is_congested = context.eligibility.probe_results().borrow().is_core_congested;
     match router {
+        // A full port loses neighbour discovery too.
+        Ok(Some(_)) if is_congested => {
+            let why = "the IPv6 router is not tested while the core port is congested";
+            results.push(CheckResult::Unknown(why.to_owned()));
+        }
         Ok(problem) => results.extend(problem.map(CheckResult::Bad)),
         Err(error) => {
             results.push(CheckResult::Unknown(format!("the IPv6 router is not tested: {error}")));
