@@ -243,16 +243,21 @@ impl<'a> List<'a> {
             self.add(Function::Coa, to.map(|to| request(&interface, Udp, sender, to)).collect());
         }
 
-        if services.nas.is_none() || radius.source != config::radius::RadiusSource::NasAddress {
+        let Some(nas) = &services.nas else { return Ok(()) };
+        if radius.source != config::radius::RadiusSource::NasAddress {
             return Ok(());
         }
         for server in radius.authentication.servers.values().take(CLIENTS_MAX) {
-            let Some(address) = server.address.unicast() else { continue };
-            let Some(interface) = self.interface_to(address).await? else { continue };
+            let Some(IpAddr::V4(address)) = server.address.unicast() else { continue };
+            // Conntrack does see the requests that go through a tunnel, so a stateful firewall admits their responses.
+            if nas.tunnel_servers.contains(&address) {
+                continue;
+            }
+            let Some(interface) = self.interface_to(address.into()).await? else { continue };
             let response = FirewallProbe {
                 interface,
                 transport: Udp,
-                source: SocketAddr::new(address, server.port.unwrap_or(RADIUS_PORT)),
+                source: (address, server.port.unwrap_or(RADIUS_PORT)).into(),
                 destination: (NasAddress::LOCAL, CLIENT_PORT).into(),
             };
             self.add(Function::RadiusResponses, vec![response]);
