@@ -166,7 +166,8 @@ fn allow_forwarding(firewall: &HostFirewall, access: &BTreeSet<&str>, iptables: 
         let policy = "firewall-cmd --permanent --policy=tandem";
         commands.extend([
             format!("({policy} --get-target || firewall-cmd --permanent --new-policy=tandem)"),
-            format!("{policy} --add-ingress-zone=ANY --add-egress-zone=trusted"),
+            format!("{policy} --add-ingress-zone=ANY"),
+            format!("{policy} --add-egress-zone=trusted"),
             format!("{policy} --set-target=ACCEPT"),
         ]);
     }
