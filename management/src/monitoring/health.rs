@@ -24,6 +24,7 @@ use context::peer::Status;
 use context::{NodeContext, clock};
 use failover::ownership;
 use failover::raft_membership::has_one_voter;
+use futures::future::join_all;
 use gateway::member::Member;
 use model::NodeId;
 use raft_store::State;
@@ -32,6 +33,8 @@ use std::sync::Weak;
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_secs(5);
+/// Timeout of a status request to a member that is known to run.
+const BUSY_TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause between two runs of the active checks.
 const ACTIVE_INTERVAL: Duration = Duration::from_secs(15);
 
@@ -84,10 +87,16 @@ fn older_release(state: &State, statuses: &BTreeMap<NodeId, Status>) -> Option<P
     Some(HealthCheck::Redundancy.warning(cause, "Finish the upgrade."))
 }
 
-/// Requests the status of every member.
-async fn statuses(context: &NodeContext) -> BTreeMap<NodeId, Status> {
-    let nodes = context.store.state().nodes().map(|node| node.id).collect();
-    ownership::statuses(context, nodes, STATUS_TIMEOUT).await
+/// Requests the status of every member. Omits those that do not respond.
+pub async fn statuses(context: &NodeContext) -> BTreeMap<NodeId, Status> {
+    let nodes: Vec<NodeId> = context.store.state().nodes().map(|node| node.id).collect();
+    let requests = nodes.into_iter().map(|node| {
+        // A member whose lease connection is open is only busy. It would be reported as dead, and its groups as down.
+        let is_alive = context.lease.paths().is_connected(node);
+        let timeout = if is_alive { BUSY_TIMEOUT } else { STATUS_TIMEOUT };
+        ownership::statuses(context, vec![node], timeout)
+    });
+    join_all(requests).await.into_iter().flatten().collect()
 }
 
 /// Returns the cluster's problems, the most urgent first, and then its acknowledged warnings.

@@ -29,7 +29,7 @@ use std::sync::Arc;
 use subscribers::forwarding_status::ForwardingStatus;
 
 /// The time that a failover waits for a kernel, plus the age of a node's status.
-const KERNEL_LAG_MAX_MS: u64 = 1_000;
+const KERNEL_LAG_MAX_MS: u64 = 1_500;
 /// Longer than the heartbeat interval of every timer profile.
 const CONFIRMED_WITHIN: std::time::Duration = std::time::Duration::from_secs(1);
 

@@ -11,13 +11,12 @@ use api::types::{
 };
 use api::{ApiError, JoinTicket, Permission, ReadLevel};
 use axum::extract::{DefaultBodyLimit, State};
-use failover::ownership;
 use management::audit::AuditEvent;
 use management::auth::caller::{BootstrapAuth, Caller, Meta};
 use management::cluster::join::{self, TokenScope};
-use management::cluster::switchover::{STATUS_TIMEOUT, evacuate};
+use management::cluster::switchover::evacuate;
 use management::errors::{host_error, internal};
-use management::monitoring::view;
+use management::monitoring::{health, view};
 use management::service::Api;
 use management::system::wall_clock;
 use model::NodeId;
@@ -32,8 +31,7 @@ const INIT_BODY_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Returns this node's view of all members and groups.
 pub(crate) async fn status_of_all(api: &Api) -> Result<ClusterStatus, ApiError> {
     let member = api.member()?;
-    let nodes = member.context.store.state().nodes().map(|n| n.id).collect();
-    let statuses = ownership::statuses(&member.context, nodes, STATUS_TIMEOUT).await;
+    let statuses = health::statuses(&member.context).await;
     Ok(view::cluster(member, &statuses))
 }
 

@@ -1,14 +1,12 @@
 //! The active checks, which send packets, and `doctor`, which runs all checks at once.
 
 use super::{api_access, forwarding, host, l2tp, node, operator_login, radius, snmp};
-use crate::cluster::switchover::STATUS_TIMEOUT;
 use crate::{monitoring::mail, monitoring::view};
 use api::types::config::{MailConfig, OperatorLoginConfig, RadiusConfig};
 use api::types::problem::{CheckResult, CoreRoute, Diagnosis, HealthCheck};
 use context::peer::{RequestError, request};
 use context::settings::{lacks_tunnel_to, running};
 use context::verdict::FAILOVER_CHECKS;
-use failover::ownership;
 use futures::future::{join, join_all, join3};
 use gateway::member::Member;
 use gateway::probes::routes;
@@ -30,7 +28,7 @@ pub async fn diagnose(member: &Member) -> Diagnosis {
     let checks = &request::Checks { is_active: true };
     let responses = join_all(ids.iter().map(|node| context.request(*node, checks, TIMEOUT))).await;
     // Each node's status now has its fresh results.
-    let statuses = ownership::statuses(context, ids, STATUS_TIMEOUT).await;
+    let statuses = super::statuses(context).await;
     let status = view::cluster(member, &statuses);
     let mut all = Diagnosis {
         problems: status.problems,
