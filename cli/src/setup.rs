@@ -4,6 +4,7 @@ mod change;
 mod console_access;
 pub(crate) mod error;
 pub(crate) mod host;
+mod host_firewall;
 mod managers;
 mod operator;
 mod plan;
@@ -205,6 +206,9 @@ async fn join(
 ) -> Result<(), CliError> {
     let request = JoinRequest { token: Secret::new(token.trim()) };
     let answer = client.cluster_join(&request, &file.bootstrap_token()?).await?;
+    if let Some(advice) = host_firewall::advice() {
+        output::notice(advice);
+    }
     output::answer(global.json, &answer, |done| {
         format!(
             "{} has joined the cluster {}. Its console is at {}",
