@@ -2,9 +2,12 @@
 //! containers.
 
 mod addons;
+mod dhcp_server;
 mod first_day;
+mod host_kind;
 mod host_management;
 mod noc;
+mod operator;
 mod services;
 mod vpn;
 
@@ -16,6 +19,7 @@ use crate::scenario::DATA_NODES;
 use anyhow::{Context as _, Result, ensure};
 use api::types::ClusterStatus;
 use dataplane::boottime_now;
+use host_kind::HostKind;
 use serde_json::{Value, json};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -58,6 +62,12 @@ pub struct InstallArgs {
     /// The way through the manual.
     #[arg(long, value_enum, default_value_t = Guide::ByHand)]
     pub guide: Guide,
+    /// With `--guide one-server`: the kind of host.
+    #[arg(long, value_enum, default_value_t = HostKind::TwoNics)]
+    pub host: HostKind,
+    /// The machines' root file system, as `cargo xtask test --all` makes it in `target/roots`. Default: this host's.
+    #[arg(long, value_name = "DIR")]
+    pub root: Option<PathBuf>,
     /// Print only a final line of JSON.
     #[arg(long)]
     pub json: bool,
@@ -68,7 +78,8 @@ pub struct InstallArgs {
 /// # Errors
 /// Fails if `/proc` cannot be read.
 pub fn skip(args: &InstallArgs) -> Result<bool> {
-    let Some(reason) = machine::missing()? else { return Ok(false) };
+    let reason = machine::missing()?.or_else(|| args.host.missing(args.root.as_deref()));
+    let Some(reason) = reason else { return Ok(false) };
     if args.json {
         println!("{}", json!({ "skipped": reason }));
     } else {
@@ -90,6 +101,9 @@ struct Site {
 pub async fn run(args: InstallArgs) -> Result<()> {
     // Remove cgroups left by a killed run.
     machine::clean();
+    if let Some(root) = &args.root {
+        machine::use_root(root)?;
+    }
     let machines = (0..=DATA_NODES).map(Machine::start).collect::<Result<_>>()?;
     let mut site = Site { machines, quiet: args.json };
     let outcome = site.all(&args).await;
@@ -112,7 +126,7 @@ impl Site {
     async fn all(&mut self, args: &InstallArgs) -> Result<usize> {
         self.boot().await?;
         match args.guide {
-            Guide::OneServer => self.one_server(&args.deb, args.former_deb.as_deref()).await,
+            Guide::OneServer => self.one_server(args).await,
             Guide::ThreeNodes => self.three_nodes(&args.deb).await,
             Guide::ByHand => self.by_hand(args).await,
             Guide::None => self.keep(&args.deb).await,
@@ -452,6 +466,11 @@ impl Site {
 /// Skips triggers: rebuilding the man page index takes longer than everything else.
 fn dpkg_install(machine: &Machine) -> Result<String> {
     machine.run("dpkg", &["--no-triggers", "--install", "/root/tandem.deb"])
+}
+
+/// Runs a script, and returns both of its outputs.
+fn shell(machine: &Machine, script: &str) -> Result<String> {
+    machine.run("sh", &["-ec", &format!("exec 2>&1; {script}")])
 }
 
 /// Runs `bngctl --json` and returns the `data` of the response.

@@ -1,6 +1,8 @@
 //! Follows the install guide with `bngctl setup`, and counts the commands.
 
-use super::{Site, TIMEOUT, ctl, flowing};
+use super::host_kind::{CUSTOMER_LAN, HostKind, REMOTE_OPERATOR};
+use super::operator::{INSTALL, Operator};
+use super::{InstallArgs, Site, TIMEOUT, ctl, flowing, shell};
 use crate::aaa::server::SITE;
 use crate::lab::cluster::{PASSWORD, eventually, user_name};
 use crate::lab::freeradius::FreeRadius;
@@ -15,7 +17,6 @@ use std::path::Path;
 
 /// The first node's own address on the core.
 const OWN: Ipv4Addr = Ipv4Addr::new(10, 254, 0, 11);
-const INSTALL: &str = "apt-get install --yes /root/tandem.deb";
 const SECRET: &str = "first-day-secret";
 /// The package of release 0.3.0, reduced to what an upgrade depends on: its version, and `bngd.toml` as a conffile.
 const FORMER_PACKAGE: &str = "mkdir -p /root/old/DEBIAN /root/old/etc/tandem && cd /root/old
@@ -29,60 +30,14 @@ const INSTALL_FORMER: &str = "dpkg --install /root/old.deb
 const HOST_STATE: &str = "cd /proc/sys/net; grep -r . ipv4/ip_forward ipv4/ip_local_reserved_ports ipv4/conf ipv6/conf/*/forwarding \\
         ipv6/conf/*/accept_ra ipv6/conf/*/disable_ipv6
     nft list tables; ip rule; ip -4 route show table all | grep -v mgmt; ip -brief address show lo
-    ip neighbour show nud permanent; tc qdisc; ip link show acc; ip link show core";
+    ip neighbour show nud permanent; tc qdisc; ip link show acc; ip link show core
+    grep -rs . /etc/netplan /etc/systemd/network /run/systemd/network | sort";
 
-/// The operator, who types each command.
-pub(super) struct Operator<'a> {
-    site: &'a Site,
-    commands: usize,
-}
-
-fn shell(machine: &Machine, command: &str) -> Result<String> {
-    machine.run("sh", &["-ec", &format!("exec 2>&1; {command}")])
-}
-
-impl Operator<'_> {
-    fn run(&mut self, node: usize, command: &str) -> Result<String> {
-        self.commands += 1;
-        let output = shell(&self.site.machines[node], command)?;
-        if command != INSTALL {
-            self.site.show(&format!("n{}# {command}\n{output}", node + 1));
-        }
-        Ok(output)
-    }
-
-    /// Runs `cluster add` on the first node, and what it prints on the new one.
-    async fn grow(&mut self, node: usize, flags: &str, answers: &str) -> Result<()> {
-        let first = &self.site.machines[0];
-        self.run(0, &format!("bngctl cluster add n{} {flags} > /root/add.out 2>&1 &", node + 1))?;
-        let said = || Ok::<_, anyhow::Error>(fs::read_to_string(first.path("root/add.out"))?);
-        let command = eventually("the first node prints a command", TIMEOUT, || async {
-            let said = said()?;
-            let line = said.lines().map(str::trim).find(|line| line.contains("setup --name"));
-            line.map(str::to_owned).with_context(|| said.clone())
-        });
-        let command = command.await?;
-        self.run(node, &format!("{command} {answers}"))?;
-        eventually("the node has joined", TIMEOUT, || async {
-            ensure!(said()?.contains(") joined"), "{}", said()?);
-            Ok(())
-        })
-        .await?;
-        self.site.show(&said()?);
-        Ok(())
-    }
-
-    /// Adds the standby and the witness, and fails over. `flags` are for the standby's `cluster add`.
-    async fn grow_to_three(&mut self, flags: &str) -> Result<()> {
-        self.run(1, INSTALL)?;
-        self.grow(1, flags, "--access acc").await?;
-        self.run(2, INSTALL)?;
-        self.grow(2, "--role witness", "").await?;
-        self.site.wait("the standby is ready", |_| true).await?;
-        self.run(0, "bngctl group failover main --to n2 --wait")?;
-        self.site.show(&shell(&self.site.machines[0], "bngctl cluster status")?);
-        Ok(())
-    }
+/// Returns the host's state, without the lease from a customer's router, which `setup` gives up.
+fn host_state(machine: &Machine) -> Result<String> {
+    let state = shell(machine, HOST_STATE)?;
+    let lines = state.lines().filter(|line| !line.contains(CUSTOMER_LAN));
+    Ok(Vec::from_iter(lines).join("\n"))
 }
 
 async fn await_up(subscribers: &Subscribers, want: (usize, usize)) -> Result<()> {
@@ -129,6 +84,42 @@ fn check_host(first: &Machine) -> Result<()> {
     first.run("bash", &["-c", &format!("exec 3<> /dev/tcp/{TARGET}/{port}")]).map(drop)
 }
 
+/// Checks that the console answers the operator's network.
+fn check_console(kind: HostKind) -> Result<()> {
+    let (namespace, source) = if kind == HostKind::ManagementNic {
+        ("tdm-ops", "10.255.0.254".to_owned())
+    } else if kind == HostKind::Sudo {
+        ("tdm-core", REMOTE_OPERATOR.to_string())
+    } else {
+        ("tdm-core", "10.254.0.254".to_owned())
+    };
+    let curl = format!(
+        "netns exec {namespace} curl --fail --silent --show-error --insecure --noproxy * --max-time 20 \
+         --interface {source} https://{}:8443/",
+        kind.address(0)
+    );
+    netns::run("ip", &Vec::from_iter(curl.split_whitespace())).map(drop)
+}
+
+/// Checks that a boot would not wait for the access port, on which no DHCP server answers any more.
+fn check_boot_does_not_wait(first: &Machine) -> Result<()> {
+    let script =
+        "systemctl daemon-reload; timeout 30 systemctl restart systemd-networkd-wait-online";
+    shell(first, script).map(drop)
+}
+
+/// Checks that mistakes in the configuration are refused.
+fn check_mistakes_refused(first: &Machine) -> Result<()> {
+    // A record without settings admits a DHCP client, so it outlasts a suspension.
+    shell(
+        first,
+        "for verb in add suspend enable show; do bngctl customer $verb 02:00:00:00:00:09; done",
+    )?;
+    let masquerade = r#"bngctl config set firewall.nat.all '{"nat_type": "masquerade"}'; ! bngctl config commit"#;
+    ensure!(shell(first, masquerade)?.contains("would take the ports of pool"));
+    ctl(first, &["config", "discard"]).map(drop)
+}
+
 /// Checks that the first node drops what the router sends to the management network.
 fn check_management_isolated(first: &Machine) -> Result<()> {
     ip_batch(Some("tdm-core"), &format!("route add 10.255.0.99/32 via {OWN}\n"))?;
@@ -160,9 +151,10 @@ async fn check_purge(machine: &Machine, before: &str) -> Result<()> {
     shell(machine, "dpkg --no-triggers --purge tandem")?;
     // The kernel detaches an XDP program a moment after its pin is gone.
     eventually("the host is as before", TIMEOUT, || async {
-        let after = shell(machine, HOST_STATE)?;
+        let after = host_state(machine)?;
         let left = Vec::from_iter(after.lines().filter(|line| !before.contains(line)));
-        ensure!(after == before, "a purge leaves {left:#?}");
+        let lost = Vec::from_iter(before.lines().filter(|line| !after.contains(line)));
+        ensure!(after == before, "a purge leaves {left:#?} in place of {lost:#?}");
         Ok(())
     })
     .await
@@ -184,32 +176,146 @@ fn change_address(site: &Site, node: usize, address: &str) -> Result<()> {
     Ok(())
 }
 
+/// Returns the command that sets up the first node.
+fn first_setup(kind: HostKind) -> String {
+    // One kind tests the default timers. The slow ones let the others run beside another lab.
+    let profile = if kind == HostKind::TwoNics { "" } else { " --profile wan" };
+    let customer = user_name(0);
+    format!("bngctl setup --access acc --dns {TARGET} --customer {customer}={PASSWORD}{profile}")
+}
+
+/// Adds the standby and the witness, and gives the group an address that can fail over.
+async fn grow_to_three(operator: &mut Operator<'_>, kind: HostKind) -> Result<()> {
+    if kind == HostKind::ManagementNic {
+        operator.grow(1, &format!("--core-address {CORE_VIP}"), "--access acc").await?;
+        return operator.grow(2, "--role witness", "").await.map(drop);
+    }
+    // With the default answer, the first node's cluster address stays the address of CGNAT while the others join.
+    let said = operator.grow(1, "", "--access acc").await?;
+    let advice = "bngctl group set-address main ADDRESS";
+    ensure!(said.contains(advice), "{said}");
+    operator.grow(2, "--role witness", "").await?;
+    operator.run(0, &advice.replace("ADDRESS", &CORE_VIP.to_string())).map(drop)
+}
+
 impl Site {
-    pub(super) fn provide_package(&self, deb: &Path) -> Result<Operator<'_>> {
+    pub(super) fn provide_package(&self, deb: &Path) -> Result<()> {
         for machine in &self.machines {
             fs::copy(deb, machine.path("root/tandem.deb"))
                 .with_context(|| deb.display().to_string())?;
             // Rebuilding the man page index takes longer than everything else.
             machine.run("rm", &["-f", "/var/lib/man-db/auto-update"])?;
         }
-        Ok(Operator { site: self, commands: 0 })
+        Ok(())
     }
 
     /// One server with CGNAT on its own address, which then grows to three. Returns the number of sessions kept.
-    pub(super) async fn one_server(&self, deb: &Path, former: Option<&Path>) -> Result<usize> {
-        let (mut operator, first) = (self.provide_package(deb)?, &self.machines[0]);
+    pub(super) async fn one_server(&self, args: &InstallArgs) -> Result<usize> {
+        let kind = args.host;
+        let first = &self.machines[0];
+        self.provide_package(&args.deb)?;
+        let _uplink_dhcp = kind.prepare(&self.machines).await?;
+        let mut operator = Operator::new(self, kind);
         operator.run(0, INSTALL)?;
-        let before = shell(first, HOST_STATE)?;
-        let refused = shell(first, "! bngctl setup --access mgmt; ! systemctl is-enabled bngd")?;
-        ensure!(refused.contains("mgmt has the address 10.255.0.1/24"), "{refused}");
-        let setup = format!(
-            "bngctl setup --access acc --dns {TARGET} --customer {}={PASSWORD}",
-            user_name(0)
-        );
-        let said = operator.run(0, &setup)?;
-        ensure!(said.contains("Console: https://10.255.0.1:8443/"), "{said}");
-        ensure!(said.contains("accept connections only from 10.255.0.0/24"), "{said}");
+        let before = self.set_up_first(&mut operator, kind)?;
+        let subscribers = self.admit_subscribers(&mut operator).await?;
+        let mark = subscribers.mark();
+        operator.satisfy_doctor().await?;
+        check_console(kind)?;
+        check_host(first)?;
+        check_mistakes_refused(first)?;
+        if kind == HostKind::Netplan {
+            check_boot_does_not_wait(first)?;
+        }
+        self.set_up_again(kind)?;
+        first.run("systemctl", &["stop", "bngd"])?;
+        check_host(first).context("without the daemon")?;
+        if kind == HostKind::ManagementNic {
+            change_address(self, 0, "10.255.0.21")?;
+        } else {
+            first.run("systemctl", &["start", "bngd"])?;
+        }
+        flowing(&subscribers).await?;
 
+        install_former(&self.machines[2], args.former_deb.as_deref())?;
+        grow_to_three(&mut operator, kind).await?;
+        let former =
+            fs::read_to_string(self.machines[2].path("etc/tandem/bngd.toml.before-setup"))?;
+        ensure!(former.contains("edited"), "the upgrade replaced the operator's file: {former}");
+        operator.satisfy_doctor().await?;
+        operator.fail_over().await?;
+        // A MAC address filter shows only on the active node.
+        operator.satisfy_doctor().await?;
+        await_translated(first, &subscribers, CORE_VIP).await?;
+        check_host(first)?;
+        self.passed("the site has grown to three nodes, and the second serves the subscribers");
+        if kind == HostKind::ManagementNic {
+            self.change_addresses().await?;
+            flowing(&subscribers).await?;
+        }
+        let kept = subscribers.kept(&mark);
+        ensure!(kept.kept == kept.sessions, "{kept:?}");
+        check_purge(first, &before).await?;
+        self.passed("a purge gives the host back");
+        Ok(kept.kept)
+    }
+
+    /// Runs `setup` on the first node. Returns the state that a purge must restore.
+    fn set_up_first(&self, operator: &mut Operator, kind: HostKind) -> Result<String> {
+        let first = &self.machines[0];
+        if kind == HostKind::ManagementNic {
+            let refused =
+                shell(first, "! bngctl setup --access mgmt; ! systemctl is-enabled bngd")?;
+            ensure!(refused.contains("mgmt has the address 10.255.0.1/24"), "{refused}");
+        }
+        // The advice for ifupdown changes the host, and a purge does not undo what the operator did.
+        let mut said = String::new();
+        if kind == HostKind::Ifupdown {
+            said = operator.follow_refusal(0, &first_setup(kind))?;
+        }
+        let before = host_state(first)?;
+        said += &operator.set_up(0, &first_setup(kind))?;
+        if let Some(obstacle) = kind.obstacle() {
+            ensure!(said.contains(obstacle), "setup does not say `{obstacle}`: {said}");
+        }
+        let address = kind.address(0);
+        ensure!(said.contains(&format!("Console: https://{address}:8443/")), "{said}");
+        let [a, b, c, _] = address.octets();
+        ensure!(said.contains(&format!("connections only from {a}.{b}.{c}.0/24")), "{said}");
+        Ok(before)
+    }
+
+    /// Checks that a second run of `setup` takes a lease from the access port, and leaves the daemon alone.
+    fn set_up_again(&self, kind: HostKind) -> Result<()> {
+        let first = &self.machines[0];
+        let daemon = first.property("bngd", "MainPID")?;
+        if kind == HostKind::ManagementNic {
+            check_management_isolated(first)?;
+        }
+        if !kind.uses_dhcp() {
+            check_uplink_ipv6_refused(first)?;
+        }
+        check_lease_on_access_port_reported(first)?;
+        self.show(&shell(first, &first_setup(kind))?);
+        ensure!(!shell(first, "ip address show acc")?.contains(CUSTOMER_LAN), "the lease stays");
+        ensure!(first.property("bngd", "MainPID")? == daemon, "a second run restarted the daemon");
+        Ok(())
+    }
+
+    /// Moves the standby and the witness to other management addresses.
+    async fn change_addresses(&self) -> Result<()> {
+        change_address(self, 1, "10.255.0.22")?;
+        change_address(self, 2, "10.255.0.23")?;
+        self.wait("all nodes work at their new addresses", |status| {
+            status.nodes.iter().all(|node| node.api_addr.to_string().starts_with("10.255.0.2"))
+        })
+        .await
+        .map(drop)
+    }
+
+    /// Connects a PPPoE and a DHCP subscriber, and waits until both have Internet.
+    async fn admit_subscribers(&self, operator: &mut Operator<'_>) -> Result<Subscribers> {
+        let first = &self.machines[0];
         let subscribers =
             Subscribers::start(Plan { private: 1, is_dhcp_private: true, ..Plan::light(1, 1) })?;
         subscribers.connect_all();
@@ -231,56 +337,16 @@ impl Site {
             "{} commands gave a PPPoE and a DHCP subscriber Internet",
             operator.commands
         ));
-
-        let (mark, daemon) = (subscribers.mark(), first.property("bngd", "MainPID")?);
-        check_host(first)?;
-        check_management_isolated(first)?;
-        check_uplink_ipv6_refused(first)?;
-        // A record without settings admits a DHCP client, so it outlasts a suspension.
-        shell(
-            first,
-            "for verb in add suspend enable show; do bngctl customer $verb 02:00:00:00:00:09; done",
-        )?;
-        let masquerade = r#"bngctl config set firewall.nat.all '{"nat_type": "masquerade"}'; ! bngctl config commit"#;
-        ensure!(shell(first, masquerade)?.contains("would take the ports of pool"));
-        ctl(first, &["config", "discard"])?;
-        check_lease_on_access_port_reported(first)?;
-        self.show(&shell(first, &setup)?);
-        ensure!(!shell(first, "ip address show acc")?.contains("192.168.1.7"), "the lease stays");
-        ensure!(first.property("bngd", "MainPID")? == daemon, "a second run restarted the daemon");
-        first.run("systemctl", &["stop", "bngd"])?;
-        check_host(first).context("without the daemon")?;
-        change_address(self, 0, "10.255.0.21")?;
-        flowing(&subscribers).await?;
-
-        install_former(&self.machines[2], former)?;
-        operator.grow_to_three(&format!("--core-address {CORE_VIP}")).await?;
-        let former =
-            fs::read_to_string(self.machines[2].path("etc/tandem/bngd.toml.before-setup"))?;
-        ensure!(former.contains("edited"), "the upgrade replaced the operator's file: {former}");
-        await_translated(first, &subscribers, CORE_VIP).await?;
-        check_host(first)?;
-        change_address(self, 1, "10.255.0.22")?;
-        change_address(self, 2, "10.255.0.23")?;
-        let is_moved =
-            |node: &api::types::NodeStatus| node.api_addr.to_string().starts_with("10.255.0.2");
-        self.wait("all nodes work at their new addresses", |status| {
-            status.nodes.iter().all(is_moved)
-        })
-        .await?;
-        flowing(&subscribers).await?;
-        let kept = subscribers.kept(&mark);
-        ensure!(kept.kept == kept.sessions, "{kept:?}");
-        check_purge(first, &before).await?;
-        self.passed("a purge gives the host back");
-        Ok(kept.kept)
+        Ok(subscribers)
     }
 
     /// Three nodes with RADIUS and IPv6, through a failover. Returns the number of sessions kept.
     pub(super) async fn three_nodes(&self, deb: &Path) -> Result<usize> {
         let radius = netns::within("tdm-core", start_radius)?;
         eventually("FreeRADIUS runs", TIMEOUT, || async { radius.ready() }).await?;
-        let (mut operator, first) = (self.provide_package(deb)?, &self.machines[0]);
+        let first = &self.machines[0];
+        self.provide_package(deb)?;
+        let mut operator = Operator::new(self, HostKind::ManagementNic);
         operator.run(0, INSTALL)?;
         let flags = format!(
             "--vrid {VRID} --core-address {CORE_VIP} --ipv6 2001:db8:6000::/36 --radius {TARGET} --radius-secret {SECRET}"
@@ -297,7 +363,9 @@ impl Site {
         subscribers.probe(true);
         flowing(&subscribers).await?;
         let mark = subscribers.mark();
-        operator.grow_to_three("").await?;
+        operator.grow(1, "", "--access acc").await?;
+        operator.grow(2, "--role witness", "").await?;
+        operator.fail_over().await?;
         await_translated(first, &subscribers, CORE_VIP).await?;
         let since = dataplane::boottime_now();
         eventually("IPv6 flows both ways", TIMEOUT, || async {

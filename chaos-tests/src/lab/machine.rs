@@ -1,4 +1,4 @@
-//! A Debian container for each node: an overlay on the host's root file system, with systemd as PID 1.
+//! A Debian container for each node: an overlay on a root file system, by default the host's, with systemd as PID 1.
 //!
 //! Installed packages vanish with the lab. The real systemd applies the real unit: user, capabilities, system call
 //! filter, read-only paths, watchdog and restarts.
@@ -20,7 +20,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 const SYSTEMD: &str = "/lib/systemd/systemd";
-/// Name prefix of the containers' cgroups.
+/// Name prefix of the containers' cgroups. The lab's process ID follows, since isolated labs share the cgroups.
 const CGROUP: &str = "tandem-lab-";
 /// Masked units: devices belong to the host, and all timers would fire at once.
 const MASKED: &[&str] = &[
@@ -64,9 +64,23 @@ fn cgroup_root() -> Result<Option<PathBuf>> {
     Ok(None)
 }
 
-fn cgroup_of(node: usize) -> Result<PathBuf> {
+fn cgroup_of(lab: Pid, node: usize) -> Result<PathBuf> {
     let root = cgroup_root()?.context("cgroup v2 is not mounted")?;
-    Ok(root.join(format!("{CGROUP}n{}", node + 1)))
+    Ok(root.join(format!("{CGROUP}{lab}-n{}", node + 1)))
+}
+
+/// Returns the path of the link to the containers' root file system. Without the link, they use the host's.
+fn root_link() -> PathBuf {
+    Path::new(WORK_DIR).join("root")
+}
+
+/// Makes the containers that start from now on use this root file system, which they do not change.
+///
+/// # Errors
+/// Fails if the directory does not exist.
+pub fn use_root(dir: &Path) -> Result<()> {
+    let dir = dir.canonicalize().with_context(|| dir.display().to_string())?;
+    Ok(symlink(dir, root_link())?)
 }
 
 /// A running container. Dropping it kills all its processes.
@@ -83,7 +97,7 @@ impl Machine {
     /// # Errors
     /// Returns an error if a namespace, a mount or systemd fails.
     pub fn start(node: usize) -> Result<Self> {
-        fs::create_dir_all(cgroup_of(node)?)?;
+        fs::create_dir_all(cgroup_of(Pid::this(), node)?)?;
         let mut outer = Command::new(std::env::current_exe()?)
             .args(["machine", &node.to_string()])
             .stdin(Stdio::null())
@@ -182,17 +196,20 @@ impl Drop for Machine {
             let _ = kill(self.init, Signal::SIGKILL);
         }
         let _ = self.outer.wait();
-        if let Ok(cgroup) = cgroup_of(self.node) {
+        if let Ok(cgroup) = cgroup_of(Pid::this(), self.node) {
             remove_cgroup(&cgroup);
         }
     }
 }
 
-/// Removes the control groups that machines left behind.
+/// Removes the control groups of labs that have ended.
 pub fn clean() {
     let Ok(Some(root)) = cgroup_root() else { return };
     for entry in fs::read_dir(root).into_iter().flatten().flatten() {
-        if entry.file_name().to_string_lossy().starts_with(CGROUP) {
+        let name = entry.file_name().to_string_lossy().into_owned();
+        let Some(rest) = name.strip_prefix(CGROUP) else { continue };
+        let lab = rest.split('-').next().unwrap_or(rest);
+        if !Path::new("/proc").join(lab).exists() {
             remove_cgroup(&entry.path());
         }
     }
@@ -223,7 +240,7 @@ fn remove_cgroup(dir: &Path) {
 /// # Errors
 /// Fails without root or on a kernel error.
 pub fn outer(node: usize) -> Result<()> {
-    fs::write(cgroup_of(node)?.join("cgroup.procs"), "0")?;
+    fs::write(cgroup_of(Pid::parent(), node)?.join("cgroup.procs"), "0")?;
     netns::enter(&node_ns(node))?;
     unshare(
         CloneFlags::CLONE_NEWNS
@@ -255,13 +272,17 @@ pub fn init(node: usize) -> Result<()> {
         fs::create_dir_all(base.join(dir))?;
     }
     let root = base.join("root");
-    let layers = format!(
-        "lowerdir=/,upperdir={0}/upper,workdir={0}/work",
-        base.to_str().context("the work directory is not UTF-8")?
-    );
+    let lower = fs::read_link(root_link()).unwrap_or_else(|_| PathBuf::from("/"));
+    let layers =
+        format!("lowerdir={},upperdir={1}/upper,workdir={1}/work", lower.display(), base.display());
     mount_new("overlay", &root, &layers)?;
     mount_system_dirs(&root)?;
     fs::write(root.join("etc/hostname"), format!("n{}\n", node + 1))?;
+    // Container images have this script, which keeps packages from starting and stopping their services.
+    let policy = root.join("usr/sbin/policy-rc.d");
+    if policy.exists() {
+        fs::remove_file(policy)?;
+    }
     for unit in MASKED {
         // After a reboot the link already exists in the upper layer.
         if let Err(error) = symlink("/dev/null", root.join("etc/systemd/system").join(unit))
