@@ -11,6 +11,12 @@ pub(crate) const BOOKWORM_SUITES: [&str; 2] = ["bookworm", "bookworm-backports"]
 /// Metapackage that depends on the newest kernel.
 const KERNEL: &str = "linux-image-amd64";
 
+/// Returns the line of `sources.list` for a suite.
+pub(crate) fn source(suite: &str) -> String {
+    let keys = "/usr/share/keyrings/debian-archive-keyring.gpg";
+    format!("deb [signed-by={keys}] http://deb.debian.org/debian {suite} main")
+}
+
 /// A private apt configuration and package lists, kept in one directory.
 pub(crate) struct Archive {
     home: PathBuf,
@@ -23,10 +29,8 @@ impl Archive {
     /// When the directory cannot be written.
     pub(crate) fn new(suites: &[&str], home: &Path) -> Result<Self> {
         std::fs::create_dir_all(home.join("lists/partial"))?;
-        let keys = "/usr/share/keyrings/debian-archive-keyring.gpg";
-        let line =
-            |suite| format!("deb [signed-by={keys}] http://deb.debian.org/debian {suite} main\n");
-        std::fs::write(home.join("sources.list"), suites.iter().map(line).collect::<String>())?;
+        let lines: String = suites.iter().map(|suite| source(suite) + "\n").collect();
+        std::fs::write(home.join("sources.list"), lines)?;
         Ok(Self { home: home.to_owned() })
     }
 

@@ -35,6 +35,12 @@ pub(crate) const PACKAGE: PackageSet = PackageSet {
     packages: &["dpkg-dev", "binutils", "man-db", "conntrack"],
 };
 
+/// `mmdebstrap`, and BusyBox for its DHCP server.
+pub(crate) const BOOTSTRAP: PackageSet = PackageSet {
+    reason: "to test the package on fresh Debian hosts",
+    packages: &["mmdebstrap", "busybox"],
+};
+
 /// Per-node file systems and fake clocks, for disk and clock fault injection.
 pub(crate) const CHAOS: PackageSet = PackageSet {
     reason: "to inject disk and clock faults",

@@ -17,6 +17,7 @@ mod model;
 mod openapi;
 mod package;
 mod programs;
+mod root_fs;
 mod sim;
 mod test;
 mod tidy;

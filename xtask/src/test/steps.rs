@@ -22,7 +22,26 @@ pub(super) const HARDWARE_PARTS: [&str; 5] =
 /// As an input of a step, this stands for every file of the checkout.
 const EVERYTHING: &[&str] = &[""];
 /// The files of the Debian package, apart from the programs and the manual.
-const PACKAGING: &[&str] = &["deploy/", "xtask/src/package"];
+const PACKAGING: &[&str] = &["deploy/", "xtask/src/package", "xtask/src/root_fs.rs"];
+/// The step's name, the kind of host and the Debian release of each further package test. The step `package` has two NICs
+/// and this host's release.
+const HOSTS: [(&str, &str, &str); 15] = [
+    ("package-12-management-nic", "management-nic", "bookworm"),
+    ("package-12-ifupdown", "ifupdown", "bookworm"),
+    ("package-12-netplan", "netplan", "bookworm"),
+    ("package-12-ufw", "ufw", "bookworm"),
+    ("package-12-firewalld", "firewalld", "bookworm"),
+    ("package-12-sudo", "sudo", "bookworm"),
+    ("package-12-mac-filter", "mac-filter", "bookworm"),
+    ("package-13-management-nic", "management-nic", "trixie"),
+    ("package-13-two-nics", "two-nics", "trixie"),
+    ("package-13-ifupdown", "ifupdown", "trixie"),
+    ("package-13-netplan", "netplan", "trixie"),
+    ("package-13-ufw", "ufw", "trixie"),
+    ("package-13-firewalld", "firewalld", "trixie"),
+    ("package-13-sudo", "sudo", "trixie"),
+    ("package-13-mac-filter", "mac-filter", "trixie"),
+];
 
 /// The runs that include a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,6 +82,11 @@ enum Work {
     Part(fn(usize, &Site, &mut Notes) -> Result<Done>, usize),
     /// The part of the power cut lab with this name.
     Powercut(&'static str),
+    /// The package test on a kind of host with a Debian release.
+    Host {
+        kind: &'static str,
+        release: &'static str,
+    },
 }
 
 /// A named part of the test run.
@@ -93,6 +117,7 @@ impl Step {
             Work::Function(function) => function(site, notes),
             Work::Part(function, part) => function(part, site, notes),
             Work::Powercut(part) => work::powercut(part, site, notes),
+            Work::Host { kind, release } => work::one_server_on(kind, release, site, notes),
         }
     }
 
@@ -242,6 +267,10 @@ fn paired() -> Vec<Step> {
         Paired.lab("policy", 1, "policy", verdicts::policy),
         Paired.lab("radius", 1, "radius", verdicts::radius),
     ];
+    for (name, kind, release) in HOSTS {
+        let step = Paired.with_work(name, 2, Work::Host { kind, release });
+        steps.push(step.runs_lab("install").reads(PACKAGING).long());
+    }
     for (part, name) in HARDWARE_PARTS.into_iter().enumerate() {
         steps.push(
             Paired.with_work(name, 9, Work::Part(work::hardware_part, part)).runs(GUESTS).long(),

@@ -6,7 +6,7 @@ use super::steps::{HARDWARE_PARTS, KERNEL_PARTS};
 use super::verdicts::{self, check_counts};
 use crate::host::{self, LogTarget};
 use crate::programs::Program;
-use crate::{console, debian, guests, hardware, sim, tidy, tools, upgrade, vm};
+use crate::{console, debian, guests, hardware, root_fs, sim, tidy, tools, upgrade, vm};
 use anyhow::{Result, ensure};
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -260,24 +260,42 @@ pub(super) fn upgrade(site: &Site, notes: &mut Notes) -> Result<Done> {
 }
 
 pub(super) fn one_server(site: &Site, notes: &mut Notes) -> Result<Done> {
-    follow_guide("one-server", site, notes)
+    install(&["--guide", "one-server", "--host", "two-nics"], site, notes)
+}
+
+/// Follows the guide for one server on a kind of host, with a fresh system of a Debian release.
+pub(super) fn one_server_on(
+    kind: &str,
+    release: &str,
+    site: &Site,
+    notes: &mut Notes,
+) -> Result<Done> {
+    if !host::is_root() {
+        return Ok(Done::Skipped(NEEDS_ROOT.into()));
+    }
+    // The package needs at least the C library that it was built with.
+    if release == "bookworm" && !debian::is_bookworm() {
+        return Ok(Done::Skipped("only a package built on Debian 12 runs on Debian 12".into()));
+    }
+    let root = fetch(|log| root_fs::of_release(release, log))?.display().to_string();
+    install(&["--guide", "one-server", "--host", kind, "--root", &root], site, notes)
 }
 
 pub(super) fn three_nodes(site: &Site, notes: &mut Notes) -> Result<Done> {
-    follow_guide("three-nodes", site, notes)
+    install(&["--guide", "three-nodes"], site, notes)
 }
 
 pub(super) fn by_hand(site: &Site, notes: &mut Notes) -> Result<Done> {
-    follow_guide("by-hand", site, notes)
+    install(&["--guide", "by-hand"], site, notes)
 }
 
 /// Installs the package on lab machines, as an installation guide describes it.
-fn follow_guide(guide: &str, site: &Site, notes: &mut Notes) -> Result<Done> {
+fn install(arguments: &[&str], site: &Site, notes: &mut Notes) -> Result<Done> {
     if !host::succeeds(Command::new("dpkg-deb").arg("--version")) {
         return Ok(Done::Skipped("dpkg-deb is not installed".into()));
     }
     let deb = site.deb()?.display().to_string();
-    site.lab(&["install", "--guide", guide, "--deb", &deb], notes, verdicts::install)
+    site.lab(&[&["install", "--deb", &deb], arguments].concat(), notes, verdicts::install)
 }
 
 pub(super) fn lintian(site: &Site, notes: &mut Notes) -> Result<Done> {
