@@ -269,7 +269,10 @@ impl NodeContext {
             }
         }
 
+        let is_core_congested = self.eligibility.probe_results().borrow().is_core_congested;
+
         Status {
+            is_core_congested,
             candidates,
             connectivity,
             profile: Some(self.config.profile.to_string()),

@@ -276,6 +276,9 @@ pub struct Status {
     /// A data node's report on itself for each group, whatever the lag of its kernel. Release 0.4.0 omits this.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub candidates: BTreeMap<GroupId, Candidate>,
+    /// Whether its core port is congested. Release 0.4.0 omits this.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_core_congested: bool,
     /// Its timer profile. Older builds omit this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub profile: Option<String>,

@@ -46,6 +46,8 @@ pub(crate) fn problems(
 ) -> Vec<Problem> {
     let state = context.store.state();
     let mut all = cluster::problems(status, has_one_voter(&state));
+    let is_core_congested = statuses.values().any(|status| status.is_core_congested);
+    all.extend(cluster::failed_paths(status, is_core_congested));
     all.extend(statuses.values().flat_map(|status| status.problems.iter().cloned()));
     all.extend(mixed_profiles(&state, statuses));
     all.extend(older_release(&state, statuses));

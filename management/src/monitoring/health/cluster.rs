@@ -1,5 +1,6 @@
 //! The checks of the members and groups.
 
+use api::types::cluster_path::PathKind;
 use api::types::problem::{Affected, HealthCheck, Problem};
 use api::types::{ClusterStatus, GroupNodeStatus, GroupStatus, NodeStatus};
 use model::{Fence, NodeRole};
@@ -13,7 +14,7 @@ pub(super) fn problems(status: &ClusterStatus, has_one_voter: bool) -> Vec<Probl
     });
     let nodes = status.nodes.iter().filter_map(|node| member(status, node));
     let whole = [no_quorum(status), two_voters(status, has_one_voter)].into_iter().flatten();
-    whole.chain(nodes).chain(groups).chain(failed_paths(status)).collect()
+    whole.chain(nodes).chain(groups).collect()
 }
 
 fn no_quorum(status: &ClusterStatus) -> Option<Problem> {
@@ -168,11 +169,18 @@ fn vrid_conflict(group: &GroupStatus) -> Option<Problem> {
 }
 
 /// Reports the paths that are down between reachable nodes, once for both directions.
-fn failed_paths(status: &ClusterStatus) -> impl Iterator<Item = Problem> {
+pub(super) fn failed_paths(
+    status: &ClusterStatus,
+    is_core_congested: bool,
+) -> impl Iterator<Item = Problem> {
     let is_reachable = |name: &str| status.nodes.iter().any(|n| n.name == name && n.reachable);
     let mut all = BTreeSet::new();
     for node in &status.nodes {
         for path in node.paths.iter().filter(|path| !path.up && is_reachable(&path.to)) {
+            // An additional path usually crosses the core, where a full port drops its packets like any others.
+            if is_core_congested && path.kind == PathKind::Additional {
+                continue;
+            }
             let first = (&node.name).min(&path.to);
             let second = (&node.name).max(&path.to);
             all.insert(format!("The {} path between {first} and {second} is down", path.kind));
@@ -212,7 +220,9 @@ mod tests {
         for (pointer, value) in changes {
             *status.pointer_mut(pointer).unwrap() = value.clone();
         }
-        let all = problems(&serde_json::from_value(status).unwrap(), false);
+        let status = serde_json::from_value(status).unwrap();
+        let mut all = problems(&status, false);
+        all.extend(failed_paths(&status, false));
         all.iter()
             .map(|p| format!("{}: {}. {}", p.severity.label(), p.cause, p.next_step))
             .collect()
@@ -275,6 +285,20 @@ mod tests {
         let all = problems(&serde_json::from_value(status).unwrap(), false);
         assert_eq!(all.len(), 1);
         assert_eq!(all[0].affects, Affected::Group { group: "g".to_owned() });
+    }
+
+    #[test]
+    fn a_full_core_port_excuses_only_the_additional_path() {
+        for (kind, want) in [("primary", 1), ("additional", 0)] {
+            let mut status = healthy();
+            status["nodes"][0]["paths"] = json!([{
+                "to": "n2", "kind": kind, "local_address": "192.0.2.1", "remote_address": "192.0.2.2",
+                "up": false, "carries_raft": false
+            }]);
+            let status = serde_json::from_value(status).unwrap();
+            assert_eq!(failed_paths(&status, false).count(), 1, "{kind}");
+            assert_eq!(failed_paths(&status, true).count(), want, "{kind}");
+        }
     }
 
     #[test]
