@@ -137,11 +137,6 @@ pub fn totals(state: &State) -> SubscriberTotals {
     totals
 }
 
-/// Returns the name of a session's group, or its ID if the group is unknown.
-pub fn group_name(state: &State, session: &Session) -> String {
-    state.group(session.group).map_or_else(|| session.group.to_string(), |g| g.name.clone())
-}
-
 /// Returns the API's name for an access line.
 pub fn interface(line: Line) -> String {
     line.to_string()
@@ -165,7 +160,7 @@ fn summary(state: &State, member: &Member, s: &Session) -> SubscriberSummary {
         ip_address: s.address,
         mac_address: s.attachment.mac,
         interface: s.line_name(),
-        group: group_name(state, s),
+        group: state.group_name(s.group),
         rate_down: s.rate.down_bps,
         rate_up: s.rate.up_bps,
         state: state_name(s).into(),
@@ -222,7 +217,7 @@ pub fn subscriber(
         packets_out: counters.packets_down,
         dropped_in: counters.dropped_up,
         dropped_out: counters.dropped_down,
-        group: group_name(state, s),
+        group: state.group_name(s.group),
         node: owner.map(|n| n.name.clone()),
         pool: s.pool.clone(),
         vlan_outer: s.attachment.vlans.outer,

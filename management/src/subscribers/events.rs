@@ -1,7 +1,6 @@
 //! Subscriber events, derived from the Raft log so that they are identical on every node.
 
 use crate::errors::propose_error;
-use crate::monitoring::view::group_name;
 use api::ApiError;
 use api::types::event::{
     EventData, EventFilter, EventId, EventKind, Resync, StreamItem, SubscriberEvent,
@@ -78,7 +77,7 @@ fn data(
         username: session.username.clone(),
         ip_address: session.address,
         interface: session.line_name(),
-        group: group_name(state, session),
+        group: state.group_name(session.group),
         rate_down: session.rate.down_bps,
         rate_up: session.rate.up_bps,
         reason: reason.map(str::to_owned),

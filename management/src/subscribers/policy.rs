@@ -1,6 +1,6 @@
 //! IPoE access policy: views of IPoE subscribers and of unknown hosts that await approval.
 
-use crate::monitoring::view::{group_name, interface, state_name};
+use crate::monitoring::view::{interface, state_name};
 use api::ApiError;
 use api::types::SessionType;
 use api::types::policy::{IpoeSubscriber, WaitingSource};
@@ -86,7 +86,7 @@ pub fn view(state: &State, session: &Session, traffic: Counters) -> Option<IpoeS
         ip_address: session.address,
         session_type: (&session.kind).into(),
         id: Some(session.id),
-        group: group_name(state, session),
+        group: state.group_name(session.group),
         allowed: session.kind.is_allowed(),
         bound_mac,
         bound_interface: bound_line.map(|line| line.to_string()),

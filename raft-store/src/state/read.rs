@@ -84,6 +84,12 @@ impl State {
         self.node(id).map_or_else(|| id.to_string(), |node| node.name.clone())
     }
 
+    /// Returns a group's name, or the ID of a group that does not exist.
+    #[must_use]
+    pub fn group_name(&self, id: GroupId) -> String {
+        self.group(id).map_or_else(|| id.to_string(), |group| group.name.clone())
+    }
+
     /// Returns whether a member is drained for maintenance.
     #[must_use]
     pub fn is_drained(&self, id: NodeId) -> bool {

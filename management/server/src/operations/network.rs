@@ -23,7 +23,7 @@ use futures::StreamExt as _;
 use management::audit::{AuditEvent, WriteError};
 use management::auth::caller::{Caller, Meta};
 use management::errors::internal;
-use management::monitoring::view::{group_name, interface};
+use management::monitoring::view::interface;
 use management::service::Api;
 use management::system::interfaces::to_info;
 use model::{DownReason, Revision, Session, SessionId};
@@ -129,7 +129,7 @@ pub async fn list_vlans(
             trunk_interface: trunk_interface(plane, at.port.0),
             outer: at.vlans.outer,
             inner: at.vlans.inner,
-            group: group_name(&state, session),
+            group: state.group_name(session.group),
             sessions: 0,
         });
         vlan.sessions += 1;

@@ -11,7 +11,6 @@ use api::types::{Envelope, ErrorBody};
 use axum::extract::State;
 use management::audit::AuditEvent;
 use management::auth::caller::{Caller, Meta};
-use management::monitoring::view::group_name;
 use management::service::Api;
 use model::{Pool, Session, SessionKind};
 use serde_json::json;
@@ -67,7 +66,7 @@ fn lease(state: &raft_store::State, session: &Session) -> Option<LeaseInfo> {
         hostname: dhcp.hostname.clone(),
         expires_at: dhcp.expires_at.as_secs(),
         interface: session.line_name(),
-        group: group_name(state, session),
+        group: state.group_name(session.group),
         pool: session.pool.clone(),
     })
 }
