@@ -180,6 +180,8 @@ pub(super) fn give_back(name: &str) -> Result<(), CliError> {
         }
     }
     if is_changed {
+        // This makes netplan generate the port's former settings.
+        tool("systemctl", &["daemon-reload"])?;
         tool("networkctl", &["reload"])?;
     }
     Ok(())
