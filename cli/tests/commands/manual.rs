@@ -11,8 +11,9 @@ const SAMPLE: &str = include_str!("../../../deploy/config/cluster.toml");
 const COUNTRIES: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/../gateway/src/kernel/geoip/sample.mmdb");
 /// Pages, each with the one whose examples it continues.
-const CONTINUES: [(&str, &str); 3] = [
+const CONTINUES: [(&str, &str); 4] = [
     ("network/reverse-proxy.md", "operate/certificates.md"),
+    ("operate/more-data-nodes.md", "operate/active-active.md"),
     ("subscribers/ipv6.md", "subscribers/dhcp.md"),
     ("subscribers/static-ipoe.md", "subscribers/radius.md"),
 ];
