@@ -121,8 +121,9 @@ impl HostKind {
 
     /// Makes the machines hosts of this kind. Returns the uplink's DHCP server, which must outlive the test.
     pub(super) async fn prepare(self, machines: &[Machine]) -> Result<Option<DhcpServer>> {
-        // The machines do not boot far enough to start the enabled services, but a purge would start some of them.
-        run_on_all(machines, "rm -f /etc/systemd/system/multi-user.target.wants/*")?;
+        // The machines do not boot far enough to start strongSwan. If it is enabled, a purge starts it, and it adds a
+        // routing rule. A fresh root file system has no such unit.
+        run_on_all(machines, "systemctl disable strongswan.service || true")?;
         if self == Self::ManagementNic {
             return Ok(None);
         }
