@@ -176,7 +176,7 @@ impl Site {
                 .map(|unit| node.machine.property(unit, "MainPID").ok())
         };
         let before = (pids(), peers.bgp()?);
-        let script = "rm -f /usr/sbin/policy-rc.d; systemctl enable frr unbound; dpkg-reconfigure frr unbound; systemctl start frr unbound";
+        let script = "systemctl enable frr unbound; dpkg-reconfigure frr unbound; systemctl start frr unbound";
         node.machine.run("sh", &["-ec", script])?;
         for unit in ["frr", "unbound"] {
             ensure!(
