@@ -231,7 +231,8 @@ impl ConfigStore {
                 ops.push(op);
             }
             ops.push(candidate);
-            let plan = Plan { tree, actor, comment, ops, attempt, subject };
+            let plan =
+                Plan { tree, actor, comment, ops, attempt, subject, needs_confirmation: false };
             match self.execute(&state, plan).await {
                 Err(ApiError::Conflict { .. }) => {}
                 done => return done,

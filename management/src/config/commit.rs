@@ -175,6 +175,8 @@ pub(super) struct Plan<'a> {
     pub(super) attempt: u64,
     /// The resource that `If-Match` refers to.
     pub(super) subject: Subject,
+    /// Whether this change is rolled back unless an operator confirms it.
+    pub(super) needs_confirmation: bool,
 }
 
 /// Returns the audit event for a change of the running configuration.
@@ -259,7 +261,9 @@ impl ConfigStore {
             },
         };
         let tree = candidate.tree.clone();
-        let plan = Plan { tree, actor, comment: &request.comment, ops, attempt: 0, subject };
+        let comment = &request.comment;
+        let needs_confirmation = request.confirm_s.is_some();
+        let plan = Plan { tree, actor, comment, ops, attempt: 0, subject, needs_confirmation };
         let (mut response, meta) = self.execute(&state, plan).await?;
         response.confirm_deadline = deadline_ms.map(|ms| ms / 1000);
         Ok((response, meta))
@@ -302,7 +306,7 @@ impl ConfigStore {
         let compiled =
             compiled(&plan.tree, state).map_err(|errors| ApiError::Invalid { errors })?;
         // A commit that rolls back unless it is confirmed cannot lock anybody out for good.
-        if !plan.ops.iter().any(schedules_rollback) {
+        if !plan.needs_confirmation {
             check_not_locked_out(plan.actor, &compiled.config.api, state)?;
         }
         let is_rollback = back_to.is_some();
@@ -488,12 +492,6 @@ fn running_text(tree: &Tree) -> Vec<u8> {
 fn is_host_specific(path: &str) -> bool {
     let key = path.split('.').next();
     Section::all().any(|section| section.is_host_specific && Some(section.key) == key)
-}
-
-/// Returns whether an operation stores a pending confirmation.
-fn schedules_rollback(op: &DocumentOp) -> bool {
-    let (DocumentOp::Put { key, .. } | DocumentOp::Patch { key, .. }) = op else { return false };
-    op.collection() == Collection::Config && matches!(key, DocKey::Named(name) if name == CONFIRM)
 }
 
 pub(super) fn delete_confirm(expect: Expect) -> DocumentOp {

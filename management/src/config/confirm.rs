@@ -238,7 +238,15 @@ impl ConfigStore {
         if let Some(op) = rebased_candidate(&state, &running, &tree)? {
             ops.push(op);
         }
-        let plan = Plan { tree, actor: &actor, comment: &comment, ops, attempt: 0, subject };
+        let plan = Plan {
+            tree,
+            actor: &actor,
+            comment: &comment,
+            ops,
+            attempt: 0,
+            subject,
+            needs_confirmation: false,
+        };
         let (response, _) = self.execute_with_rollback(&state, plan, back_to).await?;
         Ok(Some(response.version))
     }

@@ -162,7 +162,8 @@ impl ConfigStore {
             }
             Some(_) | None => vec![without_candidate(expect)],
         };
-        let plan = Plan { tree, actor, comment, ops, attempt: 0, subject };
+        let plan =
+            Plan { tree, actor, comment, ops, attempt: 0, subject, needs_confirmation: false };
         let (response, meta) = self.execute(&state, plan).await?;
         Ok((self.with_deadline(&state, response)?, meta))
     }

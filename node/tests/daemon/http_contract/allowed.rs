@@ -46,6 +46,10 @@ async fn only_allowed_networks_connect_and_no_commit_locks_out_its_author() {
         let refused = admin.call("POST", "system/config/apply", &apply.to_string()).await;
         assert!(refused.status == 422 && refused.refusal().2.contains(wrong), "{}", refused.body);
     }
+    // The rollback of this commit would keep a direct change, so it is no safety net for one.
+    let other = json!({ "path": "archive.versions", "value": 40 });
+    admin.data("POST", "system/config/set", &other).await;
+    admin.data("POST", COMMIT, &json!({ "confirm_s": 600 })).await;
     let list = json!({ "path": "api.allowed", "value": ["192.0.2.0/28"] });
     admin.data("POST", "system/config/set", &list).await;
     let apply = json!({ "changes": [list] }).to_string();
