@@ -179,9 +179,10 @@ pub async fn follow(member: &Member, connections: &Connections) {
     let mut applied = store.applied();
 
     // A node that replays its log, or has rejoined with an empty store, passes through older configurations. Those may
-    // allow more than the saved list.
+    // allow more than the saved list. The log's position counts, not the configuration's version: a forced recovery can
+    // lose the saved version for good, but continues at a higher revision.
     let newest = saved.as_ref().and_then(|saved| saved.version);
-    if applied.wait_for(|_| version(&store.state()) >= newest).await.is_err() {
+    if applied.wait_for(|_| Some(store.state().applied()) >= newest).await.is_err() {
         return;
     }
 
