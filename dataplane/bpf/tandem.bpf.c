@@ -466,8 +466,10 @@ int core_ingress(struct __sk_buff *skb)
 		return follow_core_xdp(skb, &handoff);
 
 	/* core_xdp counts the port's frames if it is attached. */
-	if (!is_set(CORE_XDP) && !is_reinjected(&eth))
+	if (!is_set(CORE_XDP) && !is_reinjected(&eth)) {
+		count_core_arrival(&eth);
 		count_skb(skb, false);
+	}
 
 	/* The daemon's socket has already seen the probe, which must not reach a subscriber. */
 	if (is_return_probe(skb))
