@@ -5,8 +5,8 @@
 //! the firewall rules.
 //!
 //! A group is the set of subscribers that fails over together. Its owner forwards while the fence, a deadline in the
-//! kernel, is open. That needs a majority of the voters to keep promising it a short lease. A planted `Bug` is a deliberate fault with which the simulation tests
-//! its own checks; `bngd` never has one.
+//! kernel, is open. That needs a majority of the voters to keep promising it a short lease. A planted `Bug` is a
+//! deliberate fault with which the simulation tests its own checks; `bngd` never has one.
 
 use crate::ownership::Manager;
 use context::eligibility::Fault;
@@ -116,7 +116,10 @@ fn defect(context: &NodeContext, state: &State, group: GroupId) -> Option<Defect
 /// Returns whether the leader would find a better node. Asking the leader itself would make other moves wait.
 async fn has_better_node(context: &NodeContext, group: GroupId) -> bool {
     let state = context.store.state();
-    let own = context.candidate_now(group, Revision(0));
+    let mut own = context.candidate_now(group, Revision(0));
+    // Only the ports and routes are compared. A change of the members is an obstacle for a moment, which would make an
+    // equal node seem better.
+    own.obstacle = None;
     let repair = Move { state: &state, group, purpose: Purpose::Repair, active: Some(&own) };
     let others = state.nodes().filter(|node| node.role == NodeRole::Data && node.id != context.me);
     let responses =
