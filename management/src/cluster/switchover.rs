@@ -16,17 +16,19 @@ const SWITCH_TIMEOUT: Duration = Duration::from_secs(5);
 /// A member that responds to no status request for this long counts as down.
 const DOWN_AFTER: Duration = Duration::from_secs(2);
 
-/// Moves a group to the node `to`, or to the best candidate.
+/// Moves a group to the node `to`, or to the best candidate, before work that would interrupt its active node.
+///
+/// As in a drain, a failed health check does not rule a standby out: the group would be worse off where it is.
 pub async fn switch(
     member: &Member,
     group: GroupId,
     to: Option<NodeId>,
 ) -> Result<peer::Failover, ApiError> {
-    perform(member, request::Failover { group, to, reason: MoveReason::Operator, force: false })
+    perform(member, request::Failover { group, to, reason: MoveReason::Drained, force: false })
         .await
 }
 
-/// Like [`switch`], at an operator's request, who may have just repaired the target or may force the move.
+/// Moves a group at the request of an operator, who may have just repaired the target or may force the move.
 pub async fn fail_over(
     member: &Member,
     group: &Group,
