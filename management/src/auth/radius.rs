@@ -32,8 +32,9 @@ use tracing::warn;
 /// Longer than the usual reject delay of one second. It does not grow: a server keeps its response for only a few
 /// seconds, and would take a later retransmission for a new login, with another push notification.
 const RETRANSMIT_INTERVAL: Duration = Duration::from_millis(1500);
-/// From this timeout on, the server is taken to wait for a person, who may never respond.
-const APPROVAL_TIMEOUT_MIN: Duration = Duration::from_secs(10);
+/// From this timeout on, the server is taken to wait for a person, who may never respond. Release 0.4.0 allowed up to
+/// 20 s, and sites with such a timeout rely on the next server when one hangs only on real users.
+const APPROVAL_TIMEOUT_MIN: Duration = Duration::from_secs(21);
 /// Timeout of the test that tells such a server from a dead one.
 const LIVENESS_TIMEOUT: Duration = Duration::from_secs(3);
 /// Logins that wait for a dead server must leave request slots for the others.
@@ -410,7 +411,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_login_that_nobody_approves_is_one_request_and_no_dead_server() {
-        for is_alive in [true, false] {
+        for (timeout_s, is_alive, is_unapproved) in
+            [(60, true, true), (60, false, false), (20, true, false)]
+        {
             let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
             let server = RadiusServerConfig {
                 address: "127.0.0.1".into(),
@@ -425,12 +428,12 @@ mod tests {
             };
             let mut pushes = BTreeSet::new();
             let error = tokio::select! {
-                response = ask(&server, &login, Duration::from_secs(60)) => response.err().unwrap(),
+                response = ask(&server, &login, Duration::from_secs(timeout_s)) => response.err().unwrap(),
                 () = serve(&socket, is_alive, &mut pushes) => panic!("the server has stopped"),
                 // Paused time jumps to the next timer, so short timers let the datagrams arrive in between.
                 () = async { loop { tokio::time::sleep(Duration::from_millis(50)).await } } => unreachable!(),
             };
-            assert_eq!(matches!(error, ServerError::NotApproved), is_alive, "{error}");
+            assert_eq!(matches!(error, ServerError::NotApproved), is_unapproved, "{error}");
             assert_eq!(pushes.len(), 1);
         }
     }
