@@ -89,7 +89,7 @@ pub struct Challenge {
     state: Vec<u8>,
 }
 
-/// The result of a login that has not failed.
+/// The result of a login that a working server has not rejected.
 pub enum Step {
     /// The operator has a role.
     Accepted(Identity),
@@ -97,6 +97,8 @@ pub enum Step {
     WithoutRole,
     /// The server asks for more, with this prompt.
     Challenged(Challenge, String),
+    /// The server works, but nobody has approved the login in time. The client gets this error.
+    NotApproved(ApiError),
 }
 
 /// Whether a login with this name goes to the servers. Another spelling of a user's name does not, since it would escape
@@ -283,7 +285,7 @@ pub async fn log_in(
                     "The RADIUS server has not confirmed the login within {} s. Log in again, and approve its request",
                     config.timeout_s
                 );
-                return Err(ApiError::Upstream { message });
+                return Ok(Step::NotApproved(ApiError::Upstream { message }));
             }
             Err(error) => {
                 warn!(event = "TANDEM-LOGIN-SERVER-DOWN", server = name, %error, "a RADIUS server for operators has failed");

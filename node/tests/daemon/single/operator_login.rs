@@ -39,6 +39,10 @@ async fn site() -> (Site, Arc<AtomicUsize>) {
                 usize::from(request.packet.attributes.get(attr::CALLING_STATION_ID).is_some()),
                 SeqCst,
             );
+            // This password sends a push notification that nobody approves.
+            if request.password(&secret).unwrap() == b"push" {
+                continue;
+            }
             let (code, reply) = respond(&request, &secret);
             socket.send_to(&request.answer(code, &reply, &secret).unwrap(), from).await.unwrap();
         }
@@ -91,6 +95,29 @@ async fn only_an_operators_account_with_a_name_of_its_own_gets_in() {
     assert_eq!(limit(3).await, 200);
     let before = requests.load(SeqCst);
     assert_eq!((log_in(&site, "bob", "full").await.status, requests.load(SeqCst)), (429, before));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_unapproved_push_counts_towards_the_lockout_but_a_dead_server_does_not() {
+    let (site, _) = site().await;
+    let admin = site.token("admin", "tandem-dev").await;
+    let limit = json!({ "max_login_attempts": 3 });
+    assert_eq!(site.call(&admin, "PUT", "auth/settings", &[], &limit).await.status, 200);
+    let fail_three_times = async || {
+        let logins = (0..3).map(|_| log_in(&site, "ann", "push"));
+        for reply in futures::future::join_all(logins).await {
+            assert_eq!(reply.status, 502);
+        }
+    };
+
+    // After a short timeout, a silent server counts as dead.
+    site.set(&[("operator_login.timeout_s", json!(2))]).await;
+    fail_three_times().await;
+    assert_eq!(log_in(&site, "ann", "full").await.status, 200);
+
+    site.set(&[("operator_login.timeout_s", json!(21))]).await;
+    fail_three_times().await;
+    assert_eq!(log_in(&site, "ann", "full").await.status, 429);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -32,6 +32,8 @@ pub(super) struct Attempt<'a> {
     name: String,
     origin: Origin,
     outcome: Outcome,
+    /// Whether a RADIUS server has waited in vain for the operator's approval.
+    is_unapproved: bool,
 }
 
 impl<'a> Attempt<'a> {
@@ -93,7 +95,7 @@ impl<'a> Attempt<'a> {
         lockout.attempt(name, origin.address, now, limits);
         let name = truncate(name).to_owned();
         let origin = origin.clone();
-        Ok(Some(Self { shared, name, origin, outcome: Outcome::Failed }))
+        Ok(Some(Self { shared, name, origin, outcome: Outcome::Failed, is_unapproved: false }))
     }
 
     /// Records the outcome according to `result`, and passes it through.
@@ -104,19 +106,28 @@ impl<'a> Attempt<'a> {
                 Outcome::Succeeded
             }
             Err(ApiError::BadCredentials | ApiError::BadCode) => {
-                self.shared.counters.logins_failed.add();
-                let address = self.origin.address.map(tracing::field::display);
-                tracing::info!(
-                    event = "TANDEM-LOGIN-FAILED",
-                    user = self.name,
-                    address,
-                    "wrong name, password or code"
-                );
+                self.report_failure("wrong name, password or code");
+                Outcome::Failed
+            }
+            Err(_) if self.is_unapproved => {
+                self.report_failure("the login was not approved");
                 Outcome::Failed
             }
             Err(_) => Outcome::NotChecked,
         };
         result
+    }
+
+    fn report_failure(&self, why: &str) {
+        self.shared.counters.logins_failed.add();
+        let address = self.origin.address.map(tracing::field::display);
+        tracing::info!(event = "TANDEM-LOGIN-FAILED", user = self.name, address, "{why}");
+    }
+
+    /// Makes the attempt's error count as a failure. Otherwise somebody with the password could send push notifications
+    /// until the operator approves one.
+    pub(super) fn mark_unapproved(&mut self) {
+        self.is_unapproved = true;
     }
 
     /// Waits for work that tests no guess, such as a Raft write. A client that gives up meanwhile has not failed.

@@ -57,6 +57,10 @@ async fn check_password(
                 Err(ApiError::BadCredentials)
             }
             Step::Challenged(challenge, prompt) => Ok(Checked::Challenged(challenge, prompt)),
+            Step::NotApproved(error) => {
+                attempt.mark_unapproved();
+                Err(error)
+            }
         };
     }
     let user = state.api_user(&request.username).cloned();
@@ -192,6 +196,10 @@ async fn answer_radius(
         Ok(Step::WithoutRole) => {
             withdraw_role(api, name, origin).await;
             return Err(ApiError::BadCode);
+        }
+        Ok(Step::NotApproved(error)) => {
+            attempt.mark_unapproved();
+            return Err(error);
         }
         // Some servers repeat their challenge after a wrong code.
         Ok(Step::Challenged(..)) | Err(ApiError::BadCredentials) => return Err(ApiError::BadCode),
