@@ -21,6 +21,11 @@ const KEY_IN_USE_S: u64 = 7 * DAY_S;
 /// An expired key is a problem for this long after a client has tried it.
 const KEY_REFUSED_S: u64 = HOUR_S;
 
+/// Returns the notice for a credential that is replaced regularly. A short-lived one would otherwise always warn.
+fn notice_for_life_s(start: u64, end: u64) -> u64 {
+    NOTICE_S.min(end.saturating_sub(start) / 4)
+}
+
 /// Returns a credential that ends at a fixed time. Its expiry is a new problem, so that an acknowledgement of the
 /// warning does not hide it.
 fn expiring(
@@ -81,7 +86,7 @@ pub(super) fn of_file(node: &str, path: &Path, file: CertificateFile, now: u64) 
     let mut notice_s = NOTICE_S;
     // Some CAs issue certificates for a few days, and their clients renew them when a third of that time is left.
     if file.is_renewed {
-        notice_s = notice_s.min(file.not_after.saturating_sub(file.not_before) / 4);
+        notice_s = notice_for_life_s(file.not_before, file.not_after);
     }
     let path = path.display().to_string();
     let subject = format!("The certificate {path} on {node}");
@@ -94,6 +99,7 @@ pub(super) fn of_file(node: &str, path: &Path, file: CertificateFile, now: u64) 
 struct Key {
     name: String,
     owner: String,
+    created_at_s: u64,
     expires_at_s: Option<u64>,
 }
 
@@ -136,7 +142,7 @@ pub(super) fn api_keys(
         }
         let subject = format!("The API key {} ({id}), which is used on {node},", key.name);
         let advice = format!("Give its client a new key, and run `bngctl key revoke {id}`.");
-        let deadline = Deadline::fixed(expires_at, NOTICE_S);
+        let deadline = Deadline::fixed(expires_at, notice_for_life_s(key.created_at_s, expires_at));
         all.push(expiring(Kind::ApiKey, (*id).clone(), &subject, deadline, &advice, now));
     }
     all

@@ -173,18 +173,22 @@ fn a_short_lived_certificate_is_no_problem_while_it_is_renewed() {
 #[test]
 fn an_api_key_is_a_problem_only_while_a_client_depends_on_it() {
     let mut state = cluster();
-    for (id, end_day) in [("old", 30), ("new", 300)] {
-        let key = json!({ "name": "billing", "owner": "admin", "expires_at_s": end_day * DAY_S });
+    for (id, end_day) in [("weekly", 8), ("old", 30), ("new", 300)] {
+        let key = json!({
+            "name": "billing", "owner": "admin", "created_at_s": 0, "expires_at_s": end_day * DAY_S,
+        });
         let op = document::put(Collection::ApiKey, id, &key, Expect::Any);
         run(&mut state, Command::Documents(vec![op].into()));
     }
     let accepted = |day: u64| KeyUse { accepted_at: Some(day * DAY_S), refused_at: None };
     let refused = |day: u64| KeyUse { refused_at: Some(day * DAY_S), ..accepted(29) };
     for (what, day, used, count) in [
-        ("far from its end", 15, vec![("old", accepted(15))], 0),
-        ("near its end", 20, vec![("old", accepted(20))], 1),
-        ("idle", 20, vec![("old", accepted(12))], 0),
-        ("replaced", 20, vec![("old", accepted(20)), ("new", accepted(20))], 0),
+        ("far from its end", 285, vec![("new", accepted(285))], 0),
+        ("near its end", 286, vec![("new", accepted(286))], 1),
+        ("short-lived", 5, vec![("weekly", accepted(5))], 0),
+        ("in its last quarter", 6, vec![("weekly", accepted(6))], 1),
+        ("idle", 25, vec![("old", accepted(17))], 0),
+        ("replaced", 25, vec![("old", accepted(25)), ("new", accepted(25))], 0),
         ("expired", 31, vec![("old", accepted(29))], 0),
         ("expired, and still tried", 31, vec![("old", refused(31))], 1),
         ("no longer tried", 32, vec![("old", refused(31))], 0),

@@ -65,11 +65,13 @@ async fn a_commit_a_key_and_a_backup_have_deadlines() {
     let expires_at = Some(now + 3600);
     let request = ApiKeyRequest { name: "billing".into(), permissions: None, expires_at };
     let key = client.create_api_key(&request).await.unwrap().data;
-    assert_eq!(found(&client, HealthCheck::Certificates).await, [], "nobody uses it");
+    let series = format!(r#"tandem_resource_left_seconds{{kind="api_key",name="{}"}}"#, key.id);
+    assert!(!client.metrics().await.unwrap().contains(&series), "nobody uses it");
     client.with_token(key.key).cluster().await.unwrap();
-    assert_eq!(found(&client, HealthCheck::Certificates).await[0].runs_out_at, expires_at);
+    assert_eq!(found(&client, HealthCheck::Certificates).await, [], "most of its life is left");
+    assert!((3400..=3600).contains(&metric(&client, &series).await));
     client.delete_api_key(&key.id).await.unwrap();
-    assert_eq!(found(&client, HealthCheck::Certificates).await, []);
+    assert!(!client.metrics().await.unwrap().contains(&series));
 
     let series = r#"tandem_resource_left_seconds{kind="backup",name="cluster"}"#;
     assert!((86_400..=2 * 86_400).contains(&metric(&client, series).await));
