@@ -30,9 +30,25 @@ fn on_core(context: &NodeContext) -> BTreeSet<Ipv4Addr> {
     all.into_iter().filter(|address| !address.is_link_local()).collect()
 }
 
+/// Returns the origin of an address that the kernel has not been asked about. An unknown address counts as leased,
+/// because a new static one would give a lost lease to the group.
+fn presumed_origin(known: &Addresses, address: Ipv4Addr) -> AddressOrigin {
+    known.get(&address).copied().unwrap_or(AddressOrigin::Leased)
+}
+
+/// Returns whether the operator has replaced DHCP by a static address. One that was there beside the lease says nothing.
+fn has_left_dhcp(before: &Addresses, present: &Addresses) -> bool {
+    let has_lease = present.values().any(|origin| *origin == AddressOrigin::Leased);
+    let has_new = present.iter().any(|(address, origin)| before.get(address) != Some(origin));
+    has_new && !has_lease
+}
+
 /// Returns the addresses that are the host's now. `groups` are the groups' core addresses.
 fn still_own(before: &Addresses, present: &Addresses, groups: &BTreeSet<Ipv4Addr>) -> Addresses {
     let mut own = present.clone();
+    if has_left_dhcp(before, present) {
+        return own;
+    }
     for (address, origin) in before {
         // A port without any address is down, or waits for its lease.
         let is_interrupted = present.is_empty();
@@ -55,7 +71,9 @@ impl OwnAddresses {
     /// Reads the host record and the core port. [`Self::follow`] finds out the origin of new addresses.
     pub(super) fn load(context: &NodeContext) -> Self {
         let recorded = HostRecord::load(&context.config.data_dir).core_addresses;
-        let on_port = on_core(context).into_iter().map(|address| (address, AddressOrigin::Static));
+        let on_port = on_core(context)
+            .into_iter()
+            .map(|address| (address, presumed_origin(&recorded, address)));
         let own = still_own(&recorded, &on_port.collect(), &group_addresses(context));
         Self { present: Addresses::new(), own }
     }
@@ -66,11 +84,14 @@ impl OwnAddresses {
         let on_port = on_core(context);
         let is_changed = !self.present.keys().eq(&on_port);
         if is_changed {
-            let leased = leased_addresses(core).await.unwrap_or_default();
+            let leased = leased_addresses(core).await;
             self.present.clear();
             for address in on_port {
-                let is_leased = leased.contains(&address.into());
-                let origin = if is_leased { AddressOrigin::Leased } else { AddressOrigin::Static };
+                let origin = match &leased {
+                    Ok(leased) if leased.contains(&address.into()) => AddressOrigin::Leased,
+                    Ok(_) => AddressOrigin::Static,
+                    Err(_) => presumed_origin(&self.own, address),
+                };
                 self.present.insert(address, origin);
             }
         }
@@ -102,7 +123,7 @@ impl OwnAddresses {
             let name = &group.name;
             let cause = format!("{node} has lost its address {address}, which group {name} shares");
             let next_step = format!(
-                "Give the host its address back, and reserve it if it comes from a DHCP server. Or give the group a spare one with `bngctl group set-address {name} ADDRESS`."
+                "Give the host its address back, and reserve it if it comes from a DHCP server. Or give the group a spare one with `bngctl group set-address {name} ADDRESS`. To leave {address} to the group, give the host a new static address; if it has one already, give the group a spare one until this problem ends, and then {address} again."
             );
             let problem = HealthCheck::Forwarding.warning(cause, next_step).critical_if(true);
             let affected = Affected::Group { group: name.clone() };
@@ -132,5 +153,22 @@ mod tests {
             let own = still_own(&[(old, origin)].into(), &present, &[group].into());
             assert_eq!(own.contains_key(&old), stays, "{what}");
         }
+    }
+
+    #[test]
+    fn only_a_new_static_address_leaves_a_leased_one_to_the_group() {
+        let leased = Ipv4Addr::new(192, 0, 2, 11);
+        let other = Ipv4Addr::new(192, 0, 2, 12);
+        let present = Addresses::from([(other, Static)]);
+        let groups = BTreeSet::from([leased]);
+
+        let only_lease = Addresses::from([(leased, Leased)]);
+        assert_eq!(still_own(&only_lease, &present, &groups), present);
+
+        let both = Addresses::from([(leased, Leased), (other, Static)]);
+        assert_eq!(still_own(&both, &present, &groups), both, "the lease has only lapsed");
+
+        let after_restart = Addresses::from([(other, presumed_origin(&only_lease, other))]);
+        assert!(still_own(&only_lease, &after_restart, &groups).contains_key(&leased));
     }
 }
