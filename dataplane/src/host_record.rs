@@ -13,6 +13,7 @@ mod sysctls;
 pub use learned::{ForeignConfig, foreign_config, leased_addresses};
 
 use crate::config::Config;
+use crate::ebpf::loader;
 use crate::error::DataplaneError;
 use crate::interfaces::settings::{Interfaces, Link};
 use crate::interfaces::setup::Links;
@@ -94,7 +95,7 @@ enum History {
     Lost,
 }
 
-/// Returns whether the data plane has been opened since the last boot or release, which both remove its pins.
+/// Returns whether the data plane has been opened since the last boot or complete release. Both remove its pin directory.
 fn is_in_kernel(cfg: &Config) -> bool {
     cfg.pin_dir.exists()
 }
@@ -216,6 +217,9 @@ pub async fn release(
     results.push(sysctls::restore_host(&settings.sysctls, &links));
     results.push(installed::remove_devices().await);
     results.into_iter().collect::<Result<(), _>>()?;
+    // The directory goes last, so that the next release repeats all steps after a failure.
+    loader::remove_pins(&cfg.pin_dir)
+        .map_err(|source| DataplaneError::BpfFs { path: cfg.pin_dir.clone(), source })?;
     Ok(match settings.history {
         History::Known => Released::AsBefore,
         History::Lost => Released::WithoutRecord,

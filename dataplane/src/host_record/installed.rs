@@ -160,14 +160,26 @@ pub(super) async fn remove_filters(cfg: &Config, links: &[Link]) -> Result<(), D
     let mut results = Vec::new();
     for link in links {
         results.push(remove_from_port(&link.name).await);
+        // A release that failed may have detached the programs, and left the shaper.
+        if cfg.access_interfaces().any(|name| name == link.name) {
+            results.push(Trees::remove(&link.name).await);
+        }
     }
     // Removing the last pin of an XDP link detaches it.
     results.push(
-        loader::remove_pins(&cfg.pin_dir)
+        empty_pin_dir(&cfg.pin_dir)
             .map_err(|source| DataplaneError::BpfFs { path: cfg.pin_dir.clone(), source }),
     );
     results.push(remove_tables().await);
     results.into_iter().collect()
+}
+
+/// Removes the pins, but not their directory, which shows that the release is not complete.
+fn empty_pin_dir(pin_dir: &Path) -> std::io::Result<()> {
+    for layout in std::fs::read_dir(pin_dir)? {
+        loader::remove_pins(&layout?.path())?;
+    }
+    Ok(())
 }
 
 async fn remove_tables() -> Result<(), DataplaneError> {

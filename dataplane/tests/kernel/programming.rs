@@ -4,6 +4,7 @@ use crate::frame::{Encap, read_udp, udp};
 use crate::lab::{
     ADDRESS, CLIENT_MAC, GROUP, Lab, SERVER, Setup, VMAC, group, receive, run, session,
 };
+use dataplane::host_record::{KernelSettings, release};
 use dataplane::{
     Counters, Dataplane, DataplaneError, Drift, GroupConfig, RemoteSubscribers, SessionChange,
     SessionEntry, Shaper,
@@ -218,6 +219,20 @@ fn purge_takes_everything_out_of_the_kernel() {
         }
         assert!(!lab.node_command("ip", "route").contains("100.64"));
         assert!(!lab.node_command("ip", "addr show dev lo").contains("100.64"));
+        assert!(!lab.cfg.pin_dir.exists());
+
+        // The kernel refuses this value, so each release fails until the record is left out.
+        lab.reopen().await;
+        lab.dp = None;
+        let record = serde_json::json!({
+            "history": "known", "sysctls": { "net/ipv4/ip_forward": "neither" },
+            "loopback_addresses": [], "devices": {},
+        });
+        let record: KernelSettings = serde_json::from_value(record).unwrap();
+        for _ in 0..2 {
+            release(&lab.cfg, Some(record.clone())).await.unwrap_err();
+        }
+        release(&lab.cfg, None).await.unwrap();
         assert!(!lab.cfg.pin_dir.exists());
     });
 }
