@@ -43,6 +43,7 @@ pub struct Evidence {
     /// The time of the latest evidence. The failure of an earlier request changes nothing.
     as_of: Tick,
     last_test: Option<TestResult>,
+    has_responded: bool,
     has_answered_test: bool,
     failed_tests: u32,
 }
@@ -52,6 +53,12 @@ impl Evidence {
     #[must_use]
     pub fn reachability(&self) -> Reachability {
         self.reachability
+    }
+
+    /// Returns whether the server has ever responded to this daemon.
+    #[must_use]
+    pub fn has_responded(&self) -> bool {
+        self.has_responded
     }
 
     /// Returns the result of the last test.
@@ -73,6 +80,7 @@ impl Evidence {
     /// Records a valid response.
     pub fn on_response(&mut self, now: Tick) {
         self.reachability = Reachability::Responds;
+        self.has_responded = true;
         self.as_of = now;
     }
 

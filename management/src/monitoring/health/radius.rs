@@ -225,7 +225,8 @@ impl Facts {
             (_, Reachability::Silent { since, latest }) => {
                 let problem = self.silence_problem(&server.state, &what);
                 let is_reported = self.reported.iter().any(|other| other.cause == problem.cause);
-                let stays_down = latest >= since + self.restart_time();
+                // A server that has never responded is more likely misconfigured than restarting.
+                let stays_down = !evidence.has_responded() || latest >= since + self.restart_time();
                 let stops_logins = problem.affects == Affected::RadiusLogins;
                 if stops_logins || stays_down || is_reported || occasion == Occasion::Doctor {
                     CheckResult::Bad(problem)

@@ -91,6 +91,14 @@ fn a_standby_reports_one_silent_server_later_than_the_active_node() {
 }
 
 #[test]
+fn a_new_server_that_fails_its_first_test_is_a_warning_at_once() {
+    let mut facts = site(Purpose::Authentication, Sight::Tests);
+    *facts.evidence(B) = Evidence::default();
+    facts.fail_test(B, 100);
+    assert_eq!(facts.severities(), [ProblemSeverity::Warning]);
+}
+
+#[test]
 fn what_doctor_has_found_stays_reported() {
     let mut facts = site(Purpose::Authentication, Sight::Tests);
     facts.fail_test(A, 100);
