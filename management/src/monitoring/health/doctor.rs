@@ -107,12 +107,13 @@ impl ActiveCheck {
     /// Returns for how long the check must fail in the background before that is a problem.
     fn hold_down(self) -> Duration {
         match self {
-            // A server may be restarting.
-            Self::OperatorLogin | Self::Mail => Duration::from_secs(25),
             // A certificate's files may be being replaced.
             Self::Resources => Duration::from_secs(25),
-            // These judge by several probes or failures themselves, or only read settings.
-            Self::Radius
+            // The first two run after a change of their settings, when a failure usually means a mistake. The rest
+            // judge by several probes or failures themselves, or only read settings.
+            Self::OperatorLogin
+            | Self::Mail
+            | Self::Radius
             | Self::Forwarding
             | Self::Nics
             | Self::Snmp
