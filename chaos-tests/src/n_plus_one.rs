@@ -150,6 +150,8 @@ impl Run {
         let roles = Roles { first: NodeName(0), second: NodeName(1), spare: NodeName(2) };
         two_groups::set(&cluster, "hold_down_s", json!(HOLD_DOWN_S)).await?;
         owned(&cluster, [roles.first, roles.second]).await?;
+        // Once the roles have rotated, a preferred node may be busy with the other group.
+        two_groups::set(&cluster, "preferred", json!([])).await?;
 
         let watcher = Watcher::start_for(NODES, Scope::OneOfSeveral { slot: 0 })?;
         let second_watcher = Watcher::start_for(NODES, Scope::OneOfSeveral { slot: 1 })?;
