@@ -22,7 +22,7 @@ const LAYERS: [&str; 11] = [
 /// The crates that may use less than their layer allows. `protocols` stands for all crates in that directory.
 const ONLY: &[(&str, &[&str])] = &[
     ("protocols", &["model", "ether"]),
-    ("dataplane", &["model"]),
+    ("dataplane", &["model", "ether"]),
     ("raft-store", &["model", "platform"]),
     // Failover, subscriber access and the managed services do not know each other.
     (

@@ -1,7 +1,8 @@
 //! The frame of a firewall probe, and the nftables expressions that find its tag.
 
 use super::{FirewallProbe, Transport};
-use model::MacAddr;
+use ether::{Frame, Ipv4, Ipv6, checksum, ethertype};
+use model::{MacAddr, Vlans};
 use std::net::IpAddr;
 
 /// The tag follows the first 8 bytes of the transport header: it is the payload of UDP, and the acknowledgment number
@@ -26,36 +27,33 @@ pub(super) fn frame(
     probe: &FirewallProbe,
     tag: u32,
 ) -> Option<Vec<u8>> {
-    let mut frame = [destination.0, source.0].concat();
     let protocol = match probe.transport {
         Transport::Tcp => TCP,
         Transport::Udp => UDP,
     };
-    match (probe.source.ip(), probe.destination.ip()) {
-        (IpAddr::V4(from), IpAddr::V4(to)) => {
-            let addresses = [from.octets(), to.octets()].concat();
-            let segment = segment(probe, protocol, &addresses, tag);
-            let length = u8::try_from(20 + segment.len()).ok()?;
-            let mut header = vec![0x45, 0, 0, length, 0, 0, 0, 0, HOP_LIMIT, protocol, 0, 0];
-            header.extend(addresses);
-            let sum = checksum(&header);
-            header[10..12].copy_from_slice(&sum);
-            frame.extend([0x08, 0x00]);
-            frame.extend(header);
-            frame.extend(segment);
+    let (ethertype, packet) = match (probe.source.ip(), probe.destination.ip()) {
+        (IpAddr::V4(src), IpAddr::V4(dst)) => {
+            let addresses = [src.octets(), dst.octets()].concat();
+            let payload = &segment(probe, protocol, &addresses, tag);
+            (ethertype::IPV4, Ipv4 { src, dst, protocol, ttl: HOP_LIMIT, payload }.emit())
         }
-        (IpAddr::V6(from), IpAddr::V6(to)) => {
-            let addresses = [from.octets(), to.octets()].concat();
-            let segment = segment(probe, protocol, &addresses, tag);
-            let length = u8::try_from(segment.len()).ok()?;
-            frame.extend([0x86, 0xdd]);
-            frame.extend([0x60, 0, 0, 0, 0, length, protocol, HOP_LIMIT]);
-            frame.extend(addresses);
-            frame.extend(segment);
+        (IpAddr::V6(src), IpAddr::V6(dst)) => {
+            let addresses = [src.octets(), dst.octets()].concat();
+            let payload = &segment(probe, protocol, &addresses, tag);
+            let packet = Ipv6 { src, dst, next_header: protocol, hop_limit: HOP_LIMIT, payload };
+            (ethertype::IPV6, packet.emit())
         }
         (IpAddr::V4(_) | IpAddr::V6(_), _) => return None,
-    }
-    Some(frame)
+    };
+    let frame = Frame {
+        dst: destination,
+        src: source,
+        vlans: Vlans::default(),
+        s_tag: false,
+        ethertype,
+        payload: &packet,
+    };
+    Some(frame.emit())
 }
 
 /// Returns the TCP segment or UDP datagram. Its checksum must be right, or conntrack would call the packet invalid.
@@ -79,17 +77,11 @@ fn segment(probe: &FirewallProbe, protocol: u8, addresses: &[u8], tag: u32) -> V
         }
     };
     // The pseudo-headers of both IP versions have the same sum.
-    let sum = checksum(&[addresses, &[0, protocol, 0, length], &segment].concat());
-    segment[checksum_at..checksum_at + 2].copy_from_slice(&sum);
+    let sum = match checksum(&[addresses, &[0, protocol, 0, length], &segment]) {
+        // In UDP, zero means that there is no checksum. All ones is the same number in ones' complement.
+        0 => u16::MAX,
+        sum => sum,
+    };
+    segment[checksum_at..checksum_at + 2].copy_from_slice(&sum.to_be_bytes());
     segment
-}
-
-/// Returns the Internet checksum (RFC 1071) of an even number of bytes. It is never zero, which in UDP means none.
-fn checksum(bytes: &[u8]) -> [u8; 2] {
-    let mut sum: u16 = 0;
-    for word in bytes.chunks(2) {
-        let (low, has_carry) = sum.overflowing_add(u16::from_be_bytes([word[0], word[1]]));
-        sum = low + u16::from(has_carry);
-    }
-    if sum == u16::MAX { sum.to_be_bytes() } else { (!sum).to_be_bytes() }
 }
