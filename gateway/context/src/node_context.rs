@@ -208,7 +208,12 @@ impl NodeContext {
     /// Returns this node's report on itself for a group, at this moment.
     #[must_use]
     pub fn candidate_now(&self, group: GroupId, needed: Revision) -> Candidate {
-        let mut candidate = Candidate::of(&self.node_facts(), self.group_facts(group, needed));
+        self.candidate_of(&self.node_facts(), self.group_facts(group, needed))
+    }
+
+    /// Returns the report that follows from these facts and from the health checks.
+    fn candidate_of(&self, node: &NodeFacts, group: GroupFacts) -> Candidate {
+        let mut candidate = Candidate::of(node, group);
         // The leader moves a group back to a node only after that node has been eligible for a while.
         if candidate.obstacle.is_none() {
             candidate.eligible_ms = self.eligibility.fault_free_ms();
@@ -252,6 +257,7 @@ impl NodeContext {
         let lease = self.lease.status().borrow().clone();
         let now = clock::now();
         let state = self.store.state();
+        let node_facts = self.node_facts();
 
         // A witness has no ports.
         let mut candidates = BTreeMap::new();
@@ -260,8 +266,9 @@ impl NodeContext {
         if let Some(plane) = &self.config.dataplane {
             for group in state.groups() {
                 // Only the reader can judge the kernel's lag, since this node may not know the latest revision.
-                candidates.insert(group.id, self.candidate_now(group.id, Revision(0)));
-                connectivity.insert(group.id, self.connectivity(group));
+                let group_facts = self.group_facts(group.id, Revision(0));
+                connectivity.insert(group.id, group_facts.connectivity.clone());
+                candidates.insert(group.id, self.candidate_of(&node_facts, group_facts));
             }
             // In the simulation, the host's interface counters have nothing to do with this node.
             if !plane.access.is_empty() && platform::simulated().is_none() {
@@ -287,7 +294,7 @@ impl NodeContext {
             extended: lease.forced.keys().copied().collect(),
             holds: lease.holds.iter().map(|(g, end)| (*g, end.since(now).as_secs())).collect(),
             no_quorum_since: *self.no_quorum_since.borrow(),
-            ineligible: self.node_facts().obstacles().first().map(ToString::to_string),
+            ineligible: node_facts.obstacles().first().map(ToString::to_string),
             bytes,
             store_failure: self.store.failure().map(|failure| failure.reason),
             disk_fault: self.eligibility.has(Fault::Disk),
