@@ -1,7 +1,7 @@
 //! Checks of a well-formed `bngd.toml` against this machine, for `bngd check-config` and at startup.
 //!
-//! They catch mistakes that would leave the node unreachable or exposed. Most are warnings, since the file may be meant
-//! for another machine.
+//! They catch mistakes that would leave the node unreachable. Most are warnings, since the file may be meant for another
+//! machine.
 
 pub mod interfaces;
 
@@ -17,14 +17,6 @@ pub fn warnings(config: &Config) -> Vec<String> {
     if !is_local(address) {
         warnings.push(format!(
             "cluster.address: {address} is not an address of this machine (`ip address` lists them)"
-        ));
-    }
-    let core = Vec::from_iter(config.core().interfaces()).join(", ");
-    // A listener on all addresses also accepts connections on the core interfaces.
-    if config.api_listen.ip().is_unspecified() && !core.is_empty() {
-        warnings.push(format!(
-            "api.listen: the API is reachable from the core on {core}; set it to \"{}\", or filter it with a firewall rule",
-            config.api_addr
         ));
     }
     if let Some((cert, key)) = &config.api_tls {
@@ -107,11 +99,8 @@ group = "g1"
             // TEST-NET-1 is assigned to no host.
             ("127.0.0.1", "192.0.2.1", &["api.listen: other nodes", "cluster.address: 192.0.2.1"]),
             (":8443", ":7400", &["api.listen: TCP port 7400"]),
-            (
-                "127.0.0.1:8443",
-                "0.0.0.0:8443",
-                &["api.listen: the API is reachable from the core on eth2"],
-            ),
+            // The health check `api_access` judges who can connect, because only it knows `api.allowed`.
+            ("127.0.0.1:8443", "0.0.0.0:8443", &[]),
             ("eth2", "eth1", &["dataplane.core: eth1 is an access port"]),
             (
                 "[dataplane]",
