@@ -87,7 +87,7 @@ impl Roles {
     }
 }
 
-/// What the subscribers of one group have noticed.
+/// The effect of a fault on the subscribers of one group.
 #[derive(Default)]
 struct Outage {
     longest_gap: Duration,

@@ -1,6 +1,6 @@
 //! The host record: what was the host's before Tandem changed it, and the release that gives it back.
 //!
-//! What Tandem *adds* to the kernel carries a mark, such as a route's protocol number, and needs no record
+//! Anything that Tandem *adds* to the kernel carries a mark, such as a route's protocol number, and needs no record
 //! (`installed`). What it *changes* is recorded first: sysctls, and the flags, MTU and offloads of the ports.
 //!
 //! The unprivileged daemon writes the record, and root reads it. So the record supplies only values, never a path.
@@ -28,7 +28,7 @@ use sysctls::Sysctls;
 /// The record's name in the data directory.
 const FILE: &str = "host.json";
 
-/// What was the host's before Tandem changed it.
+/// The host's settings from before Tandem changed them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct HostRecord {

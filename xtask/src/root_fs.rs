@@ -7,7 +7,7 @@ use anyhow::Result;
 use std::path::PathBuf;
 use std::process::Command;
 
-/// What every server has: an init system, basic tools, and what Tandem's package depends on and recommends.
+/// The packages of every server: an init system, basic tools, and those that Tandem's package depends on and recommends.
 const INSTALLED: &str = "systemd-sysv,udev,dbus,netbase,procps,python3,\
     ca-certificates,iproute2,nftables,tzdata,conntrack,ethtool,polkitd";
 /// The arguments of `apt-get install` with which the lab makes its kinds of host. The machines have no Internet, so the

@@ -1,4 +1,4 @@
-//! What happens around the cluster in each minute: a RADIUS server restarts, and an attack on one subscriber fills the
+//! The incidents of each minute around the cluster: a RADIUS server restarts, and an attack on one subscriber fills the
 //! core port. The cluster may report both, and nothing else.
 
 use super::servers::{Server, Servers, wait_ready};

@@ -13,7 +13,7 @@ use std::io;
 /// The flags that the data plane sets on a port, besides `IFF_UP`.
 const PORT_FLAGS: i32 = libc::IFF_NOARP | libc::IFF_PROMISC;
 
-/// What the data plane uses a device for.
+/// A device's role in the data plane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Role {

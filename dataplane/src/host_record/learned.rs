@@ -11,7 +11,7 @@ use std::net::IpAddr;
 /// An address on the Internet, for a route lookup. Nothing is sent to it.
 const INTERNET_HOST: [u8; 4] = [9, 9, 9, 9];
 
-/// What other programs have configured on an access port.
+/// The addresses and routes that other programs have configured on an access port.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ForeignConfig {
     /// The addresses, without link-local ones.

@@ -40,7 +40,7 @@ pub(super) fn commands<'a>(
     if !nas.tunnel_servers.is_empty() {
         // Towards a tunnel, conntrack translates instead. The rules for tunnels admit only tracked responses, IPsec
         // looks up its policy again only after such a translation, and the NAS address may be the tunnel's own, whose
-        // other traffic must stay as it is. The state is no loss, since a failover starts the tunnel anew.
+        // other traffic must stay as it is. The state is no loss, since a failover restarts the tunnel.
         let servers: Vec<String> = nas.tunnel_servers.iter().map(ToString::to_string).collect();
         let request = format!("ip saddr {local} ip daddr {{ {} }}", servers.join(", "));
         chains.push(

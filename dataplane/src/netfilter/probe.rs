@@ -52,7 +52,7 @@ pub struct FirewallProbe {
     pub destination: SocketAddr,
 }
 
-/// What became of a probe.
+/// The outcome of a probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProbeOutcome {
     /// Every chain has accepted it.

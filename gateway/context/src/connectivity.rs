@@ -37,10 +37,10 @@ pub enum PortState {
     Working(WorkingPort),
 }
 
-/// What is known about a port that seems to work.
+/// The details of a port that seems to work.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WorkingPort {
-    /// What the probes say.
+    /// The evidence from its probes.
     pub proof: Proof,
     /// Whether it has only just come up.
     pub is_new: bool,
@@ -48,7 +48,7 @@ pub struct WorkingPort {
     pub was_confirmed: bool,
 }
 
-/// What the probes say about a port that seems to work.
+/// The probes' evidence for a port that seems to work.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Proof {
     /// The other data nodes reply; for a standby, the active one.

@@ -154,7 +154,7 @@ fn has_any(arrivals: &Arrivals) -> bool {
     arrivals.values().any(Option::is_some)
 }
 
-/// What the tests of all groups share.
+/// The state that the tests of all groups share.
 struct Test<'a> {
     context: &'a NodeContext,
     routers: Routers,

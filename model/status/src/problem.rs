@@ -49,7 +49,7 @@ pub enum HealthCheck {
     OperatorLogin,
     /// The flow collectors, and the samples for them.
     FlowExport,
-    /// Who can connect to the web console and the API.
+    /// Access to the web console and the API.
     ApiAccess,
     /// A check of a newer release.
     #[serde(other)]
@@ -279,7 +279,7 @@ impl Affected {
     }
 }
 
-/// What a check has found out about one service.
+/// The result of a check for one service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(clippy::large_enum_variant, reason = "a node has a few dozen results")]
 pub enum CheckResult {
@@ -301,7 +301,7 @@ pub struct Diagnosis {
     pub acknowledged: Vec<Problem>,
     /// The active checks that passed.
     pub notes: Vec<String>,
-    /// What could not be judged, for lack of evidence.
+    /// The checks that could not be judged, for lack of evidence.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unknown: Vec<String>,
     /// The routes that the core router needs for the groups that have an active node.

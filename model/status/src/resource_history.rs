@@ -1,4 +1,4 @@
-//! What a node has observed since its start about the things that run out on it. Times are Unix seconds.
+//! A node's observations, since its start, of the things that run out on it. Times are Unix seconds.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;

@@ -27,7 +27,7 @@ pub struct EventCounters {
     pub tracer: Tracer,
     /// Completed LCP echoes that have not been reported yet.
     echoes: Mutex<Vec<Echo>>,
-    /// What refused subscribers have lacked since the last health check.
+    /// The shortages that have refused subscribers since the last health check.
     shortages: Mutex<BTreeSet<Shortage>>,
 }
 

@@ -1,4 +1,4 @@
-//! What was lacking when a subscriber was refused.
+//! The shortage for which a subscriber was refused.
 
 use raft_store::Refusal;
 

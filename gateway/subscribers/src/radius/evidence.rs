@@ -1,4 +1,4 @@
-//! What this node knows about each RADIUS server. Real requests and tests both report here, and the latest one counts.
+//! This node's evidence on each RADIUS server. Real requests and tests both report here, and the latest one counts.
 
 use model::Tick;
 use std::collections::BTreeMap;

@@ -18,7 +18,7 @@ struct Record {
     is_downloaded: bool,
 }
 
-/// What is known about the latest backup. Times are Unix seconds.
+/// The record of the latest backup. Times are Unix seconds.
 pub(crate) enum Latest {
     At(u64),
     NoneSince(u64),

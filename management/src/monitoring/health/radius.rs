@@ -24,7 +24,7 @@ const STANDBY_RESTART_TIME: Duration = Duration::from_secs(90);
 /// Failures that are less than this apart count as simultaneous.
 const SIMULTANEOUS: Duration = Duration::from_secs(1);
 
-/// Who wants the verdict.
+/// The occasion of a verdict.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Occasion {
     Background,

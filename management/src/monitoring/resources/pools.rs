@@ -1,4 +1,4 @@
-//! What a new subscriber needs: a session, an address, a port block and IPv6 prefixes.
+//! The resources that a new subscriber needs: a session, an address, a port block and IPv6 prefixes.
 
 use super::supply::{self, Supply};
 use super::{Amount, Kind, Resource};

@@ -29,7 +29,7 @@ impl Count {
     }
 }
 
-/// What a [`Supply`] has for subscribers.
+/// The resource that a [`Supply`] has for subscribers.
 #[derive(Debug, Default)]
 pub(super) struct Capacity<'a> {
     pub(super) addresses: Count,
