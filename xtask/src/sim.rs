@@ -13,13 +13,15 @@ const SEEDS_DEFAULT: u64 = 100;
 /// This many consecutive seeds include every scenario. A time limit does not cut them off.
 const SEEDS_MIN: u64 = 22;
 /// Seeds with rare faults, which `cargo xtask test` would not reach.
-const REGRESSION_SEEDS: [u64; 6] = [
-    979,  // The active node has lost links, and the leader does not reach the standby.
-    2655, // The same.
-    2053, // The voters change while the active node is cut off from Raft.
-    6449, // Of five voters, the active node reaches the leader but no majority.
-    8315, // Leadership is due to move to a node whose connection for votes has stalled.
-    2459, // A group moves twice before its final counters arrive.
+const REGRESSION_SEEDS: [u64; 8] = [
+    979,     // The active node has lost links, and the leader does not reach the standby.
+    2655,    // The same.
+    2053,    // The voters change while the active node is cut off from Raft.
+    6449,    // Of five voters, the active node reaches the leader but no majority.
+    8315,    // Leadership is due to move to a node whose connection for votes has stalled.
+    2459,    // A group moves twice before its final counters arrive.
+    700_789, // A learner is added while the active node is cut off from Raft.
+    700_999, // A learner is due to vote while all disks are read-only.
 ];
 /// One seed in this many runs twice, and must send the same packets both times.
 const REPEAT_EVERY: u64 = 101;

@@ -14,7 +14,7 @@ use crate::voters::VoterWatch;
 use context::{NodeContext, clock};
 use model::{NodeId, Tick};
 use quorum_lease::Timing;
-use raft_store::{MemberError, Membership, RaftStatus, State};
+use raft_store::{DiskProblem, MemberError, Membership, RaftStatus, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -44,6 +44,16 @@ impl Step {
             Self::Remove(id) => !status.membership.learners.contains(&id),
         }
     }
+
+    /// Returns whether the step waits until every active node can learn of it. An active node discounts the promises of
+    /// voters whose membership is newer than its own, even if that only adds a learner.
+    fn awaits_active_nodes(self) -> bool {
+        match self {
+            Self::AddLearner(_) | Self::Promote(_) | Self::Remove(_) | Self::Demote(_) => true,
+            // The new address may be the only way to reach an active node, and a transfer writes no membership.
+            Self::SetAddress(..) | Self::TransferLeadership(_) => false,
+        }
+    }
 }
 
 /// Runs until the store stops.
@@ -58,7 +68,10 @@ pub async fn run(context: NodeContext) {
         let mut status = context.store.status().borrow().clone();
         // Followers observe too, so that a new leader knows how long ago the voters changed.
         voters.observe(&status.membership, status.committed, clock::now());
-        if !may_change_members(&status) {
+        // If the stores fail at a membership, the voters know it but nobody commits it. The active node would then
+        // discount all promises until a store works again.
+        let is_read_only = context.store.disk_problem() == Some(DiskProblem::ReadOnly);
+        if !may_change_members(&status) || is_read_only {
             continue;
         }
 
@@ -82,14 +95,12 @@ pub async fn run(context: NodeContext) {
         let step =
             moved_member(&state, &status).or_else(|| next_step(&desired, only_voter, &status));
         let Some(step) = step else { continue };
-        // Leases rest on the voters' promises. So the promises from before the last change must have expired, and
-        // every active node must be able to learn of the new voters.
-        if step.changes_voters(&status) {
-            let may_change = is_settled(&context, &voters, &status).await
-                && active_nodes_follow(&context, &state).await;
-            if !may_change {
-                continue;
-            }
+        // Leases rest on the voters' promises, so the promises from before the last change must have expired.
+        if step.changes_voters(&status) && !is_settled(&context, &voters, &status).await {
+            continue;
+        }
+        if step.awaits_active_nodes() && !active_nodes_follow(&context, &state).await {
+            continue;
         }
 
         let result = match step {
@@ -195,7 +206,7 @@ async fn is_settled(context: &NodeContext, voters: &VoterWatch, status: &RaftSta
     statuses.values().filter(|status| status.profile == own).count() == count
 }
 
-/// Returns whether every node that renews a lease can learn of new voters. Otherwise it would have to stop forwarding.
+/// Returns whether every node that renews a lease can store a new membership. Otherwise it would have to stop forwarding.
 async fn active_nodes_follow(context: &NodeContext, state: &State) -> bool {
     let lease = context.lease.status().borrow().clone();
     let renewed = state.groups().filter(|group| lease.has_promised(group.id, group.epoch));
