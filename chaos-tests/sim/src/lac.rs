@@ -40,7 +40,9 @@ pub(crate) struct Lac {
     /// The source of all random values for L2TP, apart from that of the faults.
     pub(crate) rng: Pcg64,
     /// Whether a node has acknowledged a message that was not committed. A failover may then have lost it.
-    pub(crate) has_uncommitted_ack: bool,
+    has_uncommitted_ack: bool,
+    /// Whether the network has lost a control message of the LAC.
+    has_lost_control: bool,
     first_fault_at: Option<Duration>,
     /// Datagrams with their times of arrival.
     in_flight: Vec<(Duration, Direction, Vec<u8>)>,
@@ -52,6 +54,7 @@ impl Lac {
             relay: Relay::new(TUNNELS, true),
             rng: Pcg64::seed_from_u64(!seed),
             has_uncommitted_ack: false,
+            has_lost_control: false,
             first_fault_at: None,
             in_flight: Vec::new(),
         }
@@ -59,6 +62,14 @@ impl Lac {
 
     pub(crate) fn on_fault(&mut self, now: Duration) {
         self.first_fault_at.get_or_insert(now);
+    }
+
+    /// Returns whether the cluster has acknowledged a message that it may never handle. ADR 0018 has the two ways.
+    pub(crate) fn may_have_lost_message(&self, cluster: &Cluster) -> bool {
+        let has_skipped = cluster.members().any(|(_, member)| {
+            member.counters.all().iter().any(|(_, label, _)| *label == "resynchronised")
+        });
+        self.has_uncommitted_ack || (self.has_lost_control && has_skipped)
     }
 
     /// Exchanges datagrams with the node whose fence is open. Returns the frames for subscribers.
@@ -96,7 +107,10 @@ impl Lac {
     /// Applies the network's faults to a datagram. PPP needs its frames in order, so those are only lost.
     fn send(&mut self, direction: Direction, bytes: &[u8], cluster: &Cluster) -> Result<()> {
         let (loss, jitter_ms) = cluster.network.with_faults(|f| (f.loss_percent, f.jitter_ms));
-        let (copies, jitter_ms) = match Packet::parse(bytes)? {
+        let packet = Packet::parse(bytes)?;
+        let is_control_of_lac =
+            matches!((&packet, direction), (Packet::Control(_), Direction::ToCluster));
+        let (copies, jitter_ms) = match packet {
             Packet::Data { .. } => (1, 0),
             Packet::Control(control @ Control { tunnel, session, ns, nr, body }) => {
                 tracing::debug!(?direction, tunnel, session, ns, nr, kind = body.get(7), "L2TP");
@@ -110,6 +124,8 @@ impl Lac {
             let at = cluster.now + Duration::from_millis(self.rng.random_range(0..=jitter_ms));
             if !self.rng.random_ratio(loss, 100) {
                 self.in_flight.push((at, direction, bytes.to_vec()));
+            } else if is_control_of_lac {
+                self.has_lost_control = true;
             }
         }
         Ok(())

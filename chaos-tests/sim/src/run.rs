@@ -30,8 +30,9 @@ const LOGIN_TIMEOUT: Duration = Duration::from_secs(3);
 const PATIENCE: Duration = Duration::from_secs(20);
 /// The client gives up a request after a minute, and avoids a silent server for half of one.
 const ACCOUNTING_MAX: Duration = Duration::from_secs(90);
-/// A call whose CDN a failover has lost ends when its LCP echoes fail.
-const STALE_CALL_MAX: Duration = Duration::from_secs(140);
+/// A call whose CDN a failover has lost ends when its LCP echoes fail. That takes five intervals of 30 s: one that may
+/// still have traffic, one until the first echo, and one for each of three echoes.
+const STALE_CALL_MAX: Duration = Duration::from_secs(160);
 /// After an action with at least this pause, a random run waits until the service is as good as it can be. Shorter pauses
 /// let the next fault hit a failover in progress.
 const SETTLING_PAUSE_MS: u64 = 300;
@@ -150,8 +151,8 @@ impl Run {
         let since = self.cluster.now;
         self.subscribers.place_calls(&self.cluster, all)?;
         loop {
-            let limit =
-                if self.subscribers.lac.has_uncommitted_ack { STALE_CALL_MAX } else { PATIENCE };
+            let may_be_stale = self.subscribers.lac.may_have_lost_message(&self.cluster);
+            let limit = if may_be_stale { STALE_CALL_MAX } else { PATIENCE };
             let result = self.subscribers.check_calls(&self.cluster, all);
             if result.is_ok() || self.cluster.now >= since + limit {
                 return result.with_context(|| format!("after {limit:?}"));

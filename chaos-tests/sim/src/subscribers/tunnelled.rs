@@ -20,9 +20,10 @@ impl Subscribers {
 
     /// Connects those that are offline. Without `all`, one tunnel is left to open during the faults.
     pub(crate) fn place_calls(&mut self, cluster: &Cluster, all: bool) -> Result<()> {
+        let may_be_stale = self.lac.may_have_lost_message(cluster);
         for i in self.tunnelled().filter(|i| all || !i.is_multiple_of(TUNNELS.into())) {
             let host = &mut self.all[i].host;
-            if host.address.is_none() && self.lac.has_uncommitted_ack {
+            if host.address.is_none() && may_be_stale {
                 // Its ICRQ may be lost, and only a timeout would end the call.
                 host.vanish();
             }
