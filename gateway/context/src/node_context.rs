@@ -189,6 +189,7 @@ impl NodeContext {
         let mut facts = GroupFacts {
             kernel,
             needed,
+            is_forwarding: self.lease.status().borrow().open.contains_key(&group),
             connectivity: Connectivity::default(),
             core_address_holder: None,
         };
@@ -227,7 +228,8 @@ impl NodeContext {
     pub async fn candidate(&self, group: GroupId, needed: Revision) -> Candidate {
         let obstacles = self.node_facts().obstacles_for(&self.group_facts(group, needed));
         // A node that is ineligible anyway responds at once, so that it does not delay a takeover.
-        if obstacles.iter().all(Obstacle::is_transient)
+        if !obstacles.is_empty()
+            && obstacles.iter().all(Obstacle::is_transient)
             && let Some(mut programmed) = self.programmed.clone()
         {
             let mut lease = self.lease.status();

@@ -298,6 +298,7 @@ impl Status {
         let facts = GroupFacts {
             kernel: self.programmed.map_or(Kernel::Failed, Kernel::Programmed),
             needed: Revision(0),
+            is_forwarding: self.open.contains_key(&group),
             connectivity: self.connectivity.get(&group).cloned().unwrap_or_default(),
             core_address_holder: None,
         };

@@ -251,8 +251,8 @@ fn repair_helps(planned: &Move<'_>, candidate: &Candidate) -> Option<Reason> {
     // A port that has only just come up attracts no group, unless the active node serves nobody.
     let offered = if active.is_silent() { own.clone() } else { own.without_new_ports() };
     match disadvantage(&served, &offered, planned.state, planned.group) {
-        Some(_) => None,
-        None => Some(Reason::ServesNoMore),
+        Some(lack) if lack.is_certain() => None,
+        Some(_) | None => Some(Reason::ServesNoMore),
     }
 }
 

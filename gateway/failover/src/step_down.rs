@@ -117,8 +117,7 @@ fn defect(context: &NodeContext, state: &State, group: GroupId) -> Option<Defect
 async fn has_better_node(context: &NodeContext, group: GroupId) -> bool {
     let state = context.store.state();
     let mut own = context.candidate_now(group, Revision(0));
-    // Only the ports and routes are compared. A change of the members is an obstacle for a moment, which would make an
-    // equal node seem better.
+    // Only the ports and routes are compared. An obstacle such as a drain would make an equal node seem better.
     own.obstacle = None;
     let repair = Move { state: &state, group, purpose: Purpose::Repair, active: Some(&own) };
     let others = state.nodes().filter(|node| node.role == NodeRole::Data && node.id != context.me);

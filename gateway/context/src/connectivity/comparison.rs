@@ -28,6 +28,20 @@ pub enum Disadvantage {
     Ipv6Route,
 }
 
+impl Disadvantage {
+    /// Returns whether the node has this lack for certain. Any other keeps a group from moving to the node, but is no
+    /// reason to move a group away.
+    #[must_use]
+    pub fn is_certain(&self) -> bool {
+        match self {
+            // Probes also get lost when a third node stops.
+            Self::Ports { absent, .. } => !absent.is_empty(),
+            Self::Ipv4Route | Self::Router | Self::Ipv6Route => true,
+            Self::PossibleFault(_) | Self::Vlans => false,
+        }
+    }
+}
+
 impl fmt::Display for Disadvantage {
     /// Describes a standby beside the active node.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -128,6 +128,8 @@ pub struct GroupFacts {
     pub kernel: Kernel,
     /// The revision that its kernel needs.
     pub needed: Revision,
+    /// Whether its fence for the group is open.
+    pub is_forwarding: bool,
     /// Its ports and routes.
     pub connectivity: Connectivity,
     /// The group's core address and the name of another member, if it is that member's own address.
@@ -166,6 +168,11 @@ impl NodeFacts {
             Kernel::Programmed(revision) => revision,
         };
         let mut all = self.obstacles();
+        // New members keep only a closed fence from opening. As an obstacle of the active node, they would make an
+        // equal node seem better.
+        if group.is_forwarding {
+            all.retain(|obstacle| *obstacle != Obstacle::Unsettled);
+        }
         if let Some((address, holder)) = &group.core_address_holder {
             all.push(Obstacle::CoreAddressTaken(*address, holder.clone()));
         }

@@ -9,6 +9,7 @@ fn with_port(state: PortState) -> GroupFacts {
     GroupFacts {
         kernel: Kernel::Programmed(Revision(10_000)),
         needed: Revision(10_000),
+        is_forwarding: false,
         connectivity: Connectivity {
             ports: [(PortId(1), state)].into(),
             ..Connectivity::default()
@@ -50,6 +51,14 @@ fn a_node_is_a_last_resort_only_if_each_of_its_obstacles_allows_that() {
         let candidate = Candidate::of(&node, group);
         assert_eq!(takeover.verdict(&candidate).grade(), want, "{what}");
     }
+}
+
+#[test]
+fn new_members_are_no_obstacle_for_a_node_that_forwards() {
+    let node = NodeFacts { is_unsettled: true, ..NodeFacts::default() };
+    let standby = programmed(10_000);
+    assert_eq!(node.obstacles_for(&standby), [Obstacle::Unsettled]);
+    assert_eq!(node.obstacles_for(&GroupFacts { is_forwarding: true, ..standby }), []);
 }
 
 #[test]

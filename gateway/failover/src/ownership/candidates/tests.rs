@@ -113,6 +113,8 @@ fn a_planned_move_never_loses_ports_and_an_eligible_owner_yields_only_to_more() 
     // the owner's report, the standby's, the reason, whether the group moves
     let rows = [
         (Some("1"), "1", BetterFound, false, "both have lost a switch"),
+        (Some("1l"), "1C", BetterFound, false, "and a third node has stopped replying"),
+        (Some("1f"), "1", BetterFound, false, "and the owner has a fault that is not certain"),
         (Some("1"), "12", BetterFound, true, "only the owner has"),
         (Some("1"), "12n", BetterFound, false, "the port has only just come up"),
         (Some("1"), "2", BetterFound, false, "different ports with equally many sessions"),
