@@ -7,12 +7,14 @@ use super::host::Host;
 use super::plan::{access_entry, parse_access, quoted, refused};
 use super::service::NodeFile;
 use crate::error::CliError;
+use std::collections::BTreeMap;
 use toml::de::DeTable;
 
 /// The answers that a later run can change, besides the address.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Answers {
     pub(super) uplink: Option<String>,
+    /// The interfaces, in the order of the file.
     pub(super) access: Vec<String>,
     pub(super) profile: String,
 }
@@ -32,7 +34,9 @@ impl Answers {
         }
         let uplink = answers.uplink.as_deref().unwrap_or_default();
         if let Some(names) = &args.access {
-            answers.access = parse_access(host, uplink, names).map_err(refused("--access"))?;
+            let wanted = parse_access(host, uplink, names).map_err(refused("--access"))?;
+            let AccessChange { successors, added } = AccessChange::of(&answers.access, &wanted);
+            answers.access = successors.into_iter().flatten().chain(added).collect();
         } else if answers.access.iter().any(|name| name == uplink) {
             return Err(refused("--uplink")(format!(
                 "{uplink} is an access port; give --access too"
@@ -55,7 +59,7 @@ impl Answers {
             text = with_value(&text, "cluster", "profile", &self.profile)?;
         }
         if self.access != old.access {
-            text = with_access(text, &old.access, &self.access, file.only_group())?;
+            text = with_access(text, file, &self.access)?;
         }
         if NodeFile::parse(&text).ok()?.answers() == *self { Some(text) } else { None }
     }
@@ -67,33 +71,64 @@ fn with_value(text: &str, table: &str, key: &str, value: &str) -> Option<String>
     Some([&text[..span.start], quoted(value).as_str(), &text[span.end..]].concat())
 }
 
-/// Replaces the access interfaces in their order, so that each port keeps its number and its sessions.
-fn with_access(
-    mut text: String,
-    old: &[String],
-    new: &[String],
-    group: Option<&str>,
-) -> Option<String> {
-    for (port, name) in (1..).zip(old).skip(new.len()) {
-        text = text.replacen(&access_entry(name, group?, port), "", 1);
+/// How one list of access interfaces becomes another. Sessions belong to a port's number, so an interface that stays
+/// keeps its port, and a new one takes over the port of one that goes.
+struct AccessChange {
+    /// For each former interface, the one that now has its port. `None` removes the port.
+    successors: Vec<Option<String>>,
+    /// The interfaces that need a further port.
+    added: Vec<String>,
+}
+
+impl AccessChange {
+    fn of(old: &[String], new: &[String]) -> Self {
+        let mut newcomers = new.iter().filter(|name| !old.contains(name)).cloned();
+        let mut successors = Vec::new();
+        for name in old {
+            if new.contains(name) {
+                successors.push(Some(name.clone()));
+            } else {
+                successors.push(newcomers.next());
+            }
+        }
+        Self { successors, added: newcomers.collect() }
+    }
+}
+
+/// Returns the text of `file` with the access interfaces `new`.
+fn with_access(mut text: String, file: &NodeFile, new: &[String]) -> Option<String> {
+    let old = file.answers().access;
+    let AccessChange { successors, added } = AccessChange::of(&old, new);
+    let successors: BTreeMap<String, Option<String>> = old.into_iter().zip(successors).collect();
+
+    let mut used_ports = Vec::new();
+    for (name, port) in file.port_numbers() {
+        if successors[name].is_some() {
+            used_ports.push(port);
+        } else {
+            text = text.replacen(&access_entry(name, file.only_group()?, port), "", 1);
+        }
     }
 
     let mut replacements = Vec::new();
-    let file = DeTable::parse(&text).ok()?;
-    let entries = file.get_ref().get("dataplane")?.get_ref().get("access")?.get_ref().as_array()?;
+    let table = DeTable::parse(&text).ok()?;
+    let entries =
+        table.get_ref().get("dataplane")?.get_ref().get("access")?.get_ref().as_array()?;
     for entry in entries.iter() {
         let interface = entry.get_ref().get("interface")?;
-        let at = old.iter().position(|name| Some(name.as_str()) == interface.get_ref().as_str())?;
-        replacements.push((interface.span(), quoted(new.get(at)?)));
+        let successor = successors.get(interface.get_ref().as_str()?)?.as_ref()?;
+        replacements.push((interface.span(), quoted(successor)));
     }
-    drop(file);
+    drop(table);
     // The last comes first, so that the positions of the others stay valid.
     for (span, name) in replacements.into_iter().rev() {
         text.replace_range(span, &name);
     }
 
-    for (port, name) in (1..).zip(new).skip(old.len()) {
-        text += &access_entry(name, group?, port);
+    // A port that returns gets its former number, which the other nodes may still use.
+    let free_ports = (1..).filter(|port| !used_ports.contains(port));
+    for (name, port) in added.iter().zip(free_ports) {
+        text += &access_entry(name, file.only_group()?, port);
     }
     Some(text)
 }

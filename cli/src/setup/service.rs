@@ -100,6 +100,7 @@ struct Dataplane {
 struct Access {
     interface: String,
     group: String,
+    port: Option<u16>,
 }
 
 /// Returns the text of a file with another cluster address. An API that listened only there follows it.
@@ -171,6 +172,11 @@ impl NodeFile {
 
     fn ports(&self) -> impl Iterator<Item = &Access> {
         self.dataplane.iter().flat_map(|plane| &plane.access)
+    }
+
+    /// Returns the interface and the number of each access port.
+    pub(super) fn port_numbers(&self) -> Vec<(&str, u16)> {
+        self.ports().map(|entry| (entry.interface.as_str(), entry.port.unwrap_or(1))).collect()
     }
 
     pub(super) fn answers(&self) -> Answers {

@@ -321,13 +321,26 @@ fn changed(text: &str, flags: &str) -> Option<String> {
 
 #[test]
 fn a_second_run_gives_the_file_that_a_first_run_would() {
-    let all = ["--access eth4", "--access eth5", "--access eth5,eth4", "--access eth4,eth5"];
-    for first in all {
-        for second in all.map(|flags| format!("{flags} --profile wan")) {
-            let text = planned(first).unwrap().0.file();
-            let want = planned(&second).unwrap().0.file();
-            assert_eq!(changed(&text, &second), Some(want), "{first}, then {second}");
-        }
+    for first in ["--access eth4", "--access eth5", "--access eth5,eth4"] {
+        let text = planned(first).unwrap().0.file();
+        let second = "--access eth5 --profile wan";
+        assert_eq!(changed(&text, second), Some(planned(second).unwrap().0.file()), "{first}");
+    }
+}
+
+#[test]
+fn an_interface_that_stays_keeps_its_port_number() {
+    let mut text = planned("--access eth4").unwrap().0.file();
+    let runs: [(&str, &[(&str, u16)]); 5] = [
+        ("eth5,eth4", &[("eth4", 1), ("eth5", 2)]),
+        ("eth4,eth5", &[("eth4", 1), ("eth5", 2)]),
+        ("eth5", &[("eth5", 2)]),
+        ("eth4", &[("eth4", 2)]),
+        ("eth4,eth5", &[("eth4", 2), ("eth5", 1)]),
+    ];
+    for (names, want) in runs {
+        text = changed(&text, &format!("--access {names}")).unwrap();
+        assert_eq!(NodeFile::parse(&text).unwrap().port_numbers(), want, "{names}");
     }
 }
 
