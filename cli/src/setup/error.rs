@@ -35,6 +35,10 @@ pub(crate) enum AnswerError {
     )]
     Ifupdown { interface: String, place: String, family: String },
     #[error(
+        "netplan's definition `{id}` matches {interface}, so each boot would wait for it; narrow its `match` or remove it in /etc/netplan, and run `netplan apply`"
+    )]
+    NetplanMatch { interface: String, id: String },
+    #[error(
         "dhcpcd configures {0}; put `denyinterfaces {0}` at the top of /etc/dhcpcd.conf, and run `systemctl restart dhcpcd`"
     )]
     Dhcpcd(String),

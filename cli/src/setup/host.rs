@@ -191,9 +191,11 @@ pub(super) fn resolvers(text: &str) -> Vec<Ipv4Addr> {
 impl Host {
     pub(crate) fn read() -> Result<Self, CliError> {
         let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
+        let links: Vec<Link> = ip(&["-json", "-details", "address"])?;
+        let managers = Managers::read(&links);
         Ok(Self {
             name: read("/proc/sys/kernel/hostname").trim().to_owned(),
-            links: ip(&["-json", "-details", "address"])?,
+            links,
             routes: ip(&["-json", "-4", "route", "show", "table", "all"])?,
             resolvers: RESOLVER_FILES
                 .iter()
@@ -202,7 +204,7 @@ impl Host {
                 .unwrap_or_default(),
             ssh: operator::ssh_connection(),
             connections: operator::established(),
-            managers: Managers::read(),
+            managers,
         })
     }
 

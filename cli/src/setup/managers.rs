@@ -10,6 +10,7 @@ use super::host::Link;
 use super::service::tool;
 use crate::error::CliError;
 use crate::output;
+use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -25,6 +26,8 @@ pub(super) struct Managers {
     /// The ID and the words of each running DHCP client's command line.
     pub(super) dhcp_clients: Vec<(String, Vec<String>)>,
     pub(super) dhcpcd_conf: String,
+    /// The ID of the netplan definition that configures each interface.
+    pub(super) netplan_ids: BTreeMap<String, String>,
 }
 
 fn entries(directory: &str) -> Vec<PathBuf> {
@@ -56,7 +59,7 @@ fn pattern_matches(pattern: &str, name: &str) -> bool {
 }
 
 impl Managers {
-    pub(super) fn read() -> Self {
+    pub(super) fn read(links: &[Link]) -> Self {
         let mut ifupdown = Vec::new();
         // The files outlast a removal of the package.
         if Path::new("/sbin/ifup").exists() || Path::new("/usr/sbin/ifup").exists() {
@@ -67,8 +70,15 @@ impl Managers {
                 ifupdown.push((path, text));
             }
         }
+        let mut netplan_ids = BTreeMap::new();
+        for link in links {
+            if let Some(id) = netplan_id(link) {
+                netplan_ids.insert(link.name.clone(), id);
+            }
+        }
         Self {
             ifupdown,
+            netplan_ids,
             dhcp_clients: entries("/proc").iter().filter_map(|path| dhcp_client(path)).collect(),
             dhcpcd_conf: fs::read_to_string("/etc/dhcpcd.conf").unwrap_or_default(),
         }
@@ -103,6 +113,13 @@ impl Managers {
                     return Err(AnswerError::Ifupdown { interface, place, family });
                 }
             }
+        }
+        // A further file can override only the definition that has the interface's name as its ID. Any other may match
+        // the uplink too.
+        if let Some(id) = self.netplan_ids.get(name)
+            && id != name
+        {
+            return Err(AnswerError::NetplanMatch { interface, id: id.clone() });
         }
         for (process, words) in &self.dhcp_clients {
             // dhcpcd called this mode `master` before version 9.4.
@@ -145,15 +162,20 @@ fn network_file_of(link: &Link) -> Option<String> {
     Some(state.lines().find_map(|line| line.strip_prefix("NETWORK_FILE="))?.to_owned())
 }
 
+/// Returns the ID of the netplan definition from which an interface's `.network` file was generated.
+fn netplan_id(link: &Link) -> Option<String> {
+    let file = network_file_of(link)?;
+    let (_, name) = file.split_once("/10-netplan-")?;
+    Some(name.strip_suffix(".network")?.to_owned())
+}
+
 /// Takes an access port from systemd-networkd and netplan, and removes what it has learned.
 pub(super) fn take(link: &Link) -> Result<(), CliError> {
     let name = &link.name;
-    if let Some(managed_by) = network_file_of(link)
-        && !networkd_file(name).exists()
-    {
+    if network_file_of(link).is_some() && !networkd_file(name).exists() {
         // netplan names its interfaces to `systemd-networkd-wait-online`, which then waits even for an unmanaged one.
         // A bond or VLAN device gets no such file: alone, it would be an invalid definition.
-        if managed_by.ends_with(&format!("/10-netplan-{name}.network")) && link.is_nic() {
+        if netplan_id(link).as_ref() == Some(name) && link.is_nic() {
             let text = format!(
                 "network:\n  version: 2\n  ethernets:\n    {name}:\n      optional: true\n      dhcp4: false\n      dhcp6: false\n      accept-ra: false\n      link-local: []\n"
             );

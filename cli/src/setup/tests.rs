@@ -281,12 +281,23 @@ fn a_port_that_a_dhcp_client_configures_is_refused_with_the_cure() {
             ifupdown: vec![("interfaces".into(), ifupdown.to_owned())],
             dhcp_clients: vec![("7".to_owned(), client.split(' ').map(str::to_owned).collect())],
             dhcpcd_conf: dhcpcd_conf.to_owned(),
+            ..Managers::default()
         };
         let got = refusal_on(&Host { managers, ..host() }, "--access eth5");
         assert!(
             got.contains(want) && got.is_empty() == want.is_empty(),
             "{ifupdown}{client}: {got}"
         );
+    }
+}
+
+#[test]
+fn a_port_that_netplan_matches_under_another_id_is_refused() {
+    for (id, is_refused) in [("eth5", false), ("all-en", true)] {
+        let netplan_ids = [("eth5".to_owned(), id.to_owned())].into();
+        let managers = Managers { netplan_ids, ..Managers::default() };
+        let got = refusal_on(&Host { managers, ..host() }, "--access eth5");
+        assert_eq!(got.contains("definition `all-en` matches eth5"), is_refused, "{id}: {got}");
     }
 }
 
