@@ -190,10 +190,11 @@ async fn start(
     node: &NodePlan,
     former_access: &[String],
 ) -> Result<(NodeFile, Client), CliError> {
+    let client = global.bootstrap_client()?;
+    service::check_api_port(&client, node.address).await?;
     let is_changed = service::install(&node.file())?;
     take_ports(host, node.access())?;
     give_back_ports(former_access, node.access())?;
-    let client = global.bootstrap_client()?;
     service::start(&client, is_changed).await?;
     Ok((NodeFile::parse(&node.file())?, client))
 }

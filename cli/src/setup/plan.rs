@@ -47,7 +47,7 @@ struct Ports {
 /// The settings of this node.
 pub(super) struct NodePlan {
     pub(super) name: String,
-    address: IpAddr,
+    pub(super) address: IpAddr,
     profile: String,
     group: String,
     /// `None` for a witness.

@@ -10,7 +10,7 @@ use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
 use std::io::Write as _;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::ops::Range;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
@@ -425,6 +425,23 @@ pub(super) fn install(text: &str) -> Result<bool, CliError> {
     put(checked)?;
     output::notice(format!("Wrote {FILE}"));
     Ok(true)
+}
+
+/// Refuses a host on which another program has the API's port.
+pub(super) async fn check_api_port(client: &Client, address: IpAddr) -> Result<(), CliError> {
+    let port = api_listen::DEFAULT_PORT;
+    let is_taken = |address: IpAddr| match std::net::TcpListener::bind((address, port)) {
+        Ok(_) => false,
+        Err(error) => error.kind() == std::io::ErrorKind::AddrInUse,
+    };
+    let is_free = !is_taken(address) && !is_taken(Ipv4Addr::LOCALHOST.into());
+    // After an interrupted run, the daemon has the port itself.
+    if is_free || client.health().await.is_ok() {
+        return Ok(());
+    }
+    Err(CliError::Refused(format!(
+        "another program has TCP port {port}, which the console needs; `ss -ltnp` names it. Nothing was changed. Give that program another port, or choose one for Tandem with `api.listen` as in /usr/share/doc/tandem/start/install-by-hand.md."
+    )))
 }
 
 /// Enables the service, and returns when it runs. `restarts` says that a running one has other settings.
