@@ -21,6 +21,7 @@ use api::JoinTicket;
 use api::model::{Fence, Secret};
 use api::types::JoinRequest;
 use api::types::local_user::LocalUserRequest;
+use api::types::operations::RejoinRequest;
 use api::types::problem::ProblemSeverity;
 use change::Answers;
 use client::{Client, TlsTrust};
@@ -29,6 +30,7 @@ use plan::{Customer, GatewayPlan, NodePlan};
 use prompt::Prompt;
 use serde_json::json;
 use service::NodeFile;
+use std::fmt::Display;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
@@ -207,17 +209,26 @@ async fn join(
 ) -> Result<(), CliError> {
     let request = JoinRequest { token: Secret::new(token.trim()) };
     let answer = client.cluster_join(&request, &file.bootstrap_token()?).await?;
-    if let Some(advice) = host_firewall::advice() {
-        output::notice(advice);
-    }
-    output::answer(global.json, &answer, |done| {
-        format!(
-            "{} has joined the cluster {}. Its console is at {}",
-            file.name(),
-            done.cluster_id,
-            console(file)
-        )
-    })
+    output::answer(global.json, &answer, |done| joined(file, &done.cluster_id))?;
+    host_firewall::advise();
+    Ok(())
+}
+
+async fn rejoin(
+    global: &Global,
+    file: &NodeFile,
+    client: &Client,
+    token: &str,
+) -> Result<(), CliError> {
+    let request = RejoinRequest { token: Some(Secret::new(token.trim())) };
+    let answer = client.rejoin(&request, &file.bootstrap_token()?).await?;
+    output::answer(global.json, &answer, |done| joined(file, &done.cluster_id))?;
+    host_firewall::advise();
+    Ok(())
+}
+
+fn joined(file: &NodeFile, cluster: &impl Display) -> String {
+    format!("{} has joined the cluster {cluster}. Its console is at {}", file.name(), console(file))
 }
 
 async fn create(
@@ -284,6 +295,15 @@ async fn resume(
     file.check_same(args)?;
     let customers = plan::customers(&args.customer)
         .map_err(|why| CliError::Usage(format!("--customer: {why}")))?;
+    let client = global.bootstrap_client()?;
+    if let Some(token) = &args.join {
+        service::start(&client, false).await?;
+        // A node that was removed keeps its identity, and so seems to be set up.
+        if client.health().await?.data.out_of_service {
+            let changed = change_answers(args, host, file, &client).await?;
+            return rejoin(global, changed.as_ref().unwrap_or(file), &client, token).await;
+        }
+    }
     output::notice(format!(
         "{} is set up already. --access, --uplink, --address and --profile change those answers.",
         file.name()
@@ -296,7 +316,6 @@ async fn resume(
     if let Some(address) = args.address {
         host.check_address(address).map_err(plan::refused("--address"))?;
     }
-    let client = global.bootstrap_client()?;
     let changed = change_answers(args, host, file, &client).await?;
     let file = changed.as_ref().unwrap_or(file);
     let moved;

@@ -4,6 +4,7 @@
 //! accepts no login.
 
 use super::service::tool;
+use crate::output;
 
 /// The ports of Raft, the leases and the API in the `bngd.toml` that `setup` writes.
 const MEMBER_PORTS: [&str; 3] = ["7400/tcp", "7401/udp", "8443/tcp"];
@@ -45,16 +46,16 @@ fn commands() -> Option<(&'static str, Vec<String>)> {
     Some(("firewalld", commands))
 }
 
-/// Returns the advice, if ufw or firewalld is active and lacks a rule for one of the members' ports.
-pub(super) fn advice() -> Option<String> {
-    let (firewall, commands) = commands()?;
+/// Prints the advice, if ufw or firewalld is active and lacks a rule for one of the members' ports.
+pub(super) fn advise() {
+    let Some((firewall, commands)) = commands() else { return };
     if commands.is_empty() {
-        return None;
+        return;
     }
-    Some(format!(
+    output::notice(format!(
         "warning: {firewall} is active, and this node works only if the other members reach it. Unless another rule admits them, run `{}`.",
         commands.join(" && ")
-    ))
+    ));
 }
 
 #[cfg(test)]
