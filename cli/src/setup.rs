@@ -389,15 +389,20 @@ async fn add_customers<'a>(
     Ok(added)
 }
 
-async fn all_groups_forward(client: &Client) -> bool {
+/// Returns whether every group is served, and this node, unless it is a witness, could serve it.
+async fn is_ready(client: &Client, node: &str) -> bool {
     let Ok(list) = client.groups().await else { return false };
-    list.data.groups.iter().all(|group| group.fence == Some(Fence::Open))
+    list.data.groups.iter().all(|group| {
+        let own = group.nodes.iter().find(|own| own.name == node);
+        let is_ready = own.is_none_or(|own| own.eligible || own.fence == Some(Fence::Open));
+        group.fence == Some(Fence::Open) && is_ready
+    })
 }
 
-/// Waits until every group is served, for at most [`FORWARDING_TIMEOUT`].
-async fn await_forwarding(client: &Client) {
+/// Waits until [`is_ready`], for at most [`FORWARDING_TIMEOUT`]. The checks of a node that is starting prove nothing.
+async fn await_forwarding(client: &Client, node: &str) {
     let wait = async {
-        while !all_groups_forward(client).await {
+        while !is_ready(client, node).await {
             tokio::time::sleep(POLL).await;
         }
     };
@@ -433,7 +438,7 @@ async fn finish(global: &Global, file: &NodeFile, customers: &[Customer]) -> Res
         }
     }
     output::notice("Running the checks ...");
-    await_forwarding(&client).await;
+    await_forwarding(&client, file.name()).await;
     let found = client.diagnose().await?.data;
     if global.json {
         let added = added.iter().map(
