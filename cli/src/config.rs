@@ -5,6 +5,7 @@ use crate::global::Global;
 use crate::output;
 use crate::paths::PathParser;
 use crate::profile::Profile;
+use crate::setup::console_access;
 use api::types::FieldError;
 use api::types::config::{
     self, ApplyRequest, ArchiveList, CommitRequest, CommitResponse, CompareResponse, ConfigChange,
@@ -352,6 +353,11 @@ async fn warn_before_commit(client: &Client) {
     }
     for warning in answer.data.warnings {
         output::notice(format!("warning: {}: {}", warning.path, warning.message));
+    }
+    if let Some(change) = answer.data.changes.iter().find(|change| change.path == "api.allowed")
+        && let Some(warning) = change.after.as_ref().and_then(console_access::commit_warning)
+    {
+        output::notice(warning);
     }
 }
 

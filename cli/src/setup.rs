@@ -1,7 +1,7 @@
 //! `bngctl setup`: from an installed package to a running gateway, or to a new member of one.
 
 mod change;
-mod console_access;
+pub(crate) mod console_access;
 pub(crate) mod error;
 pub(crate) mod host;
 mod host_firewall;

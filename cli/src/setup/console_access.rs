@@ -2,8 +2,10 @@
 
 use super::error::AnswerError;
 use super::host::Host;
+use super::operator::{self, Connection};
 use super::prompt::items;
 use ipnet::IpNet;
+use serde_json::Value;
 use std::net::{IpAddr, Ipv4Addr};
 
 /// Parses the value of `--allow`. An empty list admits everybody.
@@ -50,6 +52,25 @@ pub(super) fn default_networks(host: &Host, uplink: &str, console: IpAddr) -> Ve
         networks.push(IpAddr::from(Ipv4Addr::LOCALHOST).into());
     }
     networks
+}
+
+/// Returns a warning if `networks` leave out the host from which the operator has come by SSH. The daemon cannot tell,
+/// since it sees only `bngctl` on loopback.
+pub(super) fn lockout_warning(networks: &[IpNet], ssh: Option<Connection>) -> Option<String> {
+    let remote = ssh?.remote;
+    let is_allowed = networks.iter().any(|network| network.contains(&remote));
+    if networks.is_empty() || is_allowed || remote.is_loopback() {
+        return None;
+    }
+    Some(format!(
+        "warning: api.allowed: lacks {remote}, from which you are logged in by SSH, so the console is closed to that host"
+    ))
+}
+
+/// Like [`lockout_warning`], for a new value of `api.allowed` in the configuration.
+pub(crate) fn commit_warning(allowed: &Value) -> Option<String> {
+    let list = Vec::from_iter(allowed.as_array()?.iter().filter_map(Value::as_str)).join(",");
+    lockout_warning(&parse(&list).ok()?, operator::ssh_connection())
 }
 
 /// Says who may connect, and how to change that.

@@ -555,6 +555,7 @@ impl GatewayPlan {
             ));
         }
         notes.push(console_access::note(&allowed));
+        notes.extend(console_access::lockout_warning(&allowed, host.ssh));
         let has_dhcp_client = customers.iter().any(|customer| customer.password.is_none());
         if has_dhcp_client && !args.gateway.radius.is_empty() {
             let note = "RADIUS decides about DHCP clients, so add their MAC addresses there too.";

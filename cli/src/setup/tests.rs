@@ -292,6 +292,16 @@ fn a_port_that_a_dhcp_client_configures_is_refused_with_the_cure() {
 }
 
 #[test]
+fn a_list_without_the_operators_ssh_client_gets_a_warning() {
+    let remote = host().ssh.unwrap().remote;
+    for (allow, warns) in [("198.18.0.0/15", true), ("any", false), (&remote.to_string(), false)] {
+        let (_, gateway) = planned(&format!("--yes --allow {allow}")).unwrap();
+        let warning = format!("lacks {remote}");
+        assert_eq!(gateway.notes.iter().any(|note| note.contains(&warning)), warns, "{allow}");
+    }
+}
+
+#[test]
 fn a_port_that_netplan_matches_under_another_id_is_refused() {
     for (id, is_refused) in [("eth5", false), ("all-en", true)] {
         let netplan_ids = [("eth5".to_owned(), id.to_owned())].into();
