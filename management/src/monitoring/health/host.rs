@@ -1,4 +1,4 @@
-//! The audit of the access ports, which are Tandem's alone.
+//! The audit of the host: the node's address, and the access ports, which are Tandem's alone.
 //!
 //! A DHCP client or IPv6 autoconfiguration on an access port lets any customer's router give the host an address and a
 //! default route. The ports are those of `bngd.toml`, so the audit covers a node that was set up by hand too.
@@ -7,18 +7,39 @@ use api::types::problem::{CheckResult, HealthCheck};
 use context::NodeContext;
 use dataplane::host_record::{ForeignConfig, foreign_config};
 use dataplane::{DataplaneError, Interfaces};
+use std::io::ErrorKind;
+use std::net::{IpAddr, UdpSocket};
 
 pub(super) async fn check(context: &NodeContext) -> Vec<CheckResult> {
-    if !context.has_kernel() || context.dataplane.is_none() {
+    if !context.has_kernel() {
         return Vec::new();
     }
+    let config = &context.config;
+    let mut results = Vec::from_iter(missing_address(&config.name, config.raft_addr.ip()));
+    if context.dataplane.is_none() {
+        return results;
+    }
     match audit(context).await {
-        Ok(results) => results,
+        Ok(found) => results.extend(found),
         Err(error) => {
             let why = format!("the access ports' addresses and routes cannot be read: {error}");
-            vec![CheckResult::Unknown(why)]
+            results.push(CheckResult::Unknown(why));
         }
     }
+    results
+}
+
+/// A single server runs on without its `cluster.address`, but would wait for it at the next start.
+fn missing_address(node: &str, address: IpAddr) -> Option<CheckResult> {
+    let error = UdpSocket::bind((address, 0)).err()?;
+    if error.kind() != ErrorKind::AddrNotAvailable {
+        return None;
+    }
+    let cause = format!("{node} cannot restart, since no interface has its address {address}");
+    let next_step = format!(
+        "Give the host that address back, or run `bngctl setup --address ADDRESS` on {node} with its new one."
+    );
+    Some(CheckResult::Bad(HealthCheck::Dataplane.warning(cause, next_step)))
 }
 
 async fn audit(context: &NodeContext) -> Result<Vec<CheckResult>, DataplaneError> {
@@ -61,6 +82,15 @@ fn judge(node: &str, port: &str, all_ports: &[&str], found: &ForeignConfig) -> O
 mod tests {
     use super::*;
     use api::types::problem::ProblemSeverity;
+
+    #[test]
+    fn a_cluster_address_that_the_host_lacks_is_a_problem() {
+        assert_eq!(missing_address("bng1", [127, 0, 0, 1].into()), None);
+        // TEST-NET-2 is assigned to no host.
+        let result = missing_address("bng1", [198, 51, 100, 77].into());
+        let Some(CheckResult::Bad(problem)) = result else { panic!("{result:?}") };
+        assert!(problem.next_step.contains("setup --address"));
+    }
 
     #[test]
     fn a_lease_on_an_access_port_is_critical_once_it_diverts_the_internet() {
