@@ -47,8 +47,9 @@ fn member(status: &ClusterStatus, node: &NodeStatus) -> Option<Problem> {
         let reachable = status.nodes.iter().filter(|node| node.voter && node.reachable).count();
         let is_bare_majority = node.voter && reachable == voters / 2 + 1;
         let risk = if is_bare_majority { "One more node failure loses the quorum. " } else { "" };
-        let next_step =
-            format!("{risk}Check its power, its management link and `systemctl status bngd`.");
+        let next_step = format!(
+            "{risk}Check its power and its management link. If it runs, `bngctl doctor` there names a firewall or a stopped daemon."
+        );
         Some(HealthCheck::Redundancy.warning(format!("{name} is unreachable"), next_step))
     } else if node.drained {
         let cause = format!("{name} is drained for maintenance");
