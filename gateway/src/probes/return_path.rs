@@ -27,9 +27,10 @@ use status::problem::{CoreRoute, ReturnPath};
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// A probe is sent this many times, and each time awaited for this long.
-const ATTEMPTS: usize = 3;
-const TIMEOUT: Duration = Duration::from_millis(400);
+/// A probe is repeated until it returns, at most this often and this far apart. So many attempts tell a missing route
+/// from a port that loses half of its packets.
+const ATTEMPTS: usize = 12;
+const TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The results for a group that is active on this node.
 #[derive(Clone, Debug)]

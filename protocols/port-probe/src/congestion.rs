@@ -15,6 +15,9 @@ const BUSY_PACKETS: u32 = 25;
 const LOST_QUERIES: u32 = 2;
 /// Rounds for which a loss is remembered.
 const LINGER_ROUNDS: u32 = 40;
+/// With this many missed answers in those rounds, a single one counts as loss too. That is a fifth, which no slow router
+/// explains.
+const FREQUENT_MISSES: u32 = LINGER_ROUNDS / 5;
 /// Unanswered rounds of queries after which congestion is no explanation, since even a full port passes some frames.
 pub(crate) const UNANSWERED_MAX: u32 = 150;
 /// Selects the last five rounds in [`Congestion::requests`].
@@ -31,6 +34,8 @@ pub(crate) struct Congestion {
     requests: u8,
     /// Rounds of host queries since the last answer.
     unanswered: u32,
+    /// A bit for each of the last [`LINGER_ROUNDS`] rounds in which the busy port missed an answer.
+    misses: u64,
     /// Whether a frame has arrived in this round after earlier ones were lost.
     has_loss: bool,
     /// Rounds for which the last loss on the busy port is still remembered.
@@ -59,7 +64,9 @@ impl Congestion {
 
     /// Records that the queries have been answered, or need no answer any more.
     pub(crate) fn on_answer(&mut self) {
-        if self.unanswered > LOST_QUERIES {
+        // Under a moderate overload, several answers in a row are seldom lost.
+        let has_missed_again = self.unanswered > 1 && self.misses.count_ones() >= FREQUENT_MISSES;
+        if self.unanswered > LOST_QUERIES || has_missed_again {
             self.on_loss();
         }
         self.unanswered = 0;
@@ -70,6 +77,7 @@ impl Congestion {
     pub(crate) fn round(&mut self, arrivals: u32, expects_requests: bool) {
         self.arrivals = arrivals;
         let is_waiting = self.is_busy() && self.awaits_answer();
+        self.misses = (self.misses << 1 | u64::from(is_waiting)) % (1 << LINGER_ROUNDS);
 
         if self.has_loss && self.is_busy() {
             self.is_lossy |= self.linger > 0;
@@ -102,7 +110,7 @@ impl Congestion {
 
     /// Returns whether to query the hosts in every round, so that some answers get through and show the loss.
     pub(crate) fn needs_queries(&self) -> bool {
-        self.is_busy() && (self.awaits_answer() || self.linger > 0)
+        self.is_busy() && (self.awaits_answer() || self.linger > 0 || self.misses != 0)
     }
 
     /// Returns whether traffic has arrived in the last round.
@@ -112,5 +120,35 @@ impl Congestion {
 
     fn awaits_answer(&self) -> bool {
         (1..=UNANSWERED_MAX).contains(&self.unanswered)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns whether a busy port counts as congested in each round of two minutes. Every `period`th answer is lost.
+    fn verdicts(period: u32) -> Vec<bool> {
+        let mut congestion = Congestion::default();
+        let mut verdicts = Vec::new();
+        for round in 1..=600_u32 {
+            congestion.on_query();
+            if !round.is_multiple_of(period) {
+                congestion.on_answer();
+            }
+            congestion.round(BUSY_PACKETS, false);
+            verdicts.push(congestion.is_congested());
+        }
+        verdicts
+    }
+
+    #[test]
+    fn single_lost_answers_are_congestion_only_if_they_are_frequent() {
+        for period in [2, 3, 4] {
+            assert!(!verdicts(period)[50..].contains(&false), "one in {period}");
+        }
+        for period in [10, 30] {
+            assert!(!verdicts(period).contains(&true), "one in {period}");
+        }
     }
 }
