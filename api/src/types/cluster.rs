@@ -447,7 +447,8 @@ impl GroupStatus {
             }
             (None, _) => format!(
                 "{node} does not respond, and its hold delays the takeover of {group} by {remaining_s} s or more. \
-                 If you know that it is down, run `bngctl group hold end {group}`."
+                 If you know that it is down, run `bngctl group hold end {group}`, \
+                 or `bngctl group hold extend {group}` if the quorum is lost too."
             ),
         })
     }
