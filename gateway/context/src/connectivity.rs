@@ -199,14 +199,20 @@ impl Connectivity {
         self.lacks_ipv4 || self.lacks_ipv6 || self.has_router == Some(false)
     }
 
+    /// Returns whether every port works, hears something and has all VLANs.
+    #[must_use]
+    pub fn has_sound_ports(&self) -> bool {
+        let mut ports = self.ports.keys().map(|port| self.working_port(*port));
+        !self.lacks_vlans && ports.all(|port| port.is_some_and(WorkingPort::hears_anything))
+    }
+
     /// Returns whether no node could serve more of the group's subscribers.
     #[must_use]
     pub fn is_complete(&self, state: &State, group: GroupId) -> bool {
-        if self.lacks_route() || self.lacks_vlans || self.possible_fault.is_some() {
+        if self.lacks_route() || self.possible_fault.is_some() || !self.has_sound_ports() {
             return false;
         }
-        let mut needed = self.ports.keys().copied().chain(state.ports_in_use(group));
-        needed.all(|port| self.working_port(port).is_some_and(WorkingPort::hears_anything))
+        state.ports_in_use(group).all(|port| self.ports.contains_key(&port))
     }
 
     /// Returns this connectivity without the ports that have only just come up.

@@ -11,7 +11,7 @@ use crate::health::Health;
 use crate::node_config::{AccessConfig, Config};
 use crate::peer::{PeerRequest, RequestError, Status, request};
 use crate::supervisor::Tasks;
-use crate::verdict::{Candidate, FAILOVER_CHECKS, GroupFacts, Kernel, NodeFacts, Obstacle};
+use crate::verdict::{Candidate, GroupFacts, Kernel, NodeFacts, Obstacle};
 use crate::{clock, lease};
 use dataplane::Dataplane;
 use model::{Group, GroupId, Node, NodeId, Revision, UnixMs};
@@ -219,8 +219,7 @@ impl NodeContext {
         if candidate.obstacle.is_none() {
             candidate.eligible_ms = self.eligibility.fault_free_ms();
         }
-        candidate.problems = self.health.problems();
-        candidate.problems.retain(|problem| FAILOVER_CHECKS.contains(&problem.check));
+        candidate.set_problems(self.health.problems());
         candidate
     }
 

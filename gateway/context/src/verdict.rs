@@ -64,6 +64,16 @@ impl Candidate {
         candidate
     }
 
+    /// Keeps those of the node's problems that concern a failover of this group.
+    pub fn set_problems(&mut self, mut problems: Vec<Problem>) {
+        problems.retain(|problem| FAILOVER_CHECKS.contains(&problem.check));
+        // If this group's ports are sound, a problem of a port is another group's, or lies behind the switch.
+        if self.connectivity.as_ref().is_some_and(Connectivity::has_sound_ports) {
+            problems.retain(|problem| problem.check != HealthCheck::Ports);
+        }
+        self.problems = problems;
+    }
+
     /// Returns the report that stands for a node that did not respond.
     #[must_use]
     pub fn unreachable(why: String) -> Self {

@@ -1,7 +1,7 @@
 //! The obstacles, and the rule for health checks. The tests of `failover` cover the comparison of ports.
 
 use super::*;
-use crate::connectivity::{PortState, WorkingPort};
+use crate::connectivity::{PortState, Proof, WorkingPort};
 use crate::eligibility::Fault;
 use model::PortId;
 
@@ -86,5 +86,15 @@ fn a_failed_check_refuses_only_an_operators_failover_from_a_node_that_passes_it(
         let planned = Move { state: &state, group: GroupId(1), purpose, active: Some(&active) };
         let verdict = planned.verdict(&failing(HealthCheck::Radius));
         assert_eq!(verdict.grade(), want, "{purpose:?} from {active:?}");
+    }
+}
+
+#[test]
+fn a_problem_of_a_port_counts_only_for_a_group_whose_own_ports_are_in_doubt() {
+    for (proof, count) in [(Proof::Confirmed, 0), (Proof::Unverified, 1)] {
+        let port = PortState::Working(WorkingPort { proof, ..WorkingPort::default() });
+        let mut candidate = Candidate::of(&NodeFacts::default(), with_port(port));
+        candidate.set_problems(vec![HealthCheck::Ports.warning("It fails", "Repair it.")]);
+        assert_eq!(candidate.problems.len(), count, "{proof:?}");
     }
 }
