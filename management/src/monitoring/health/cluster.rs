@@ -3,6 +3,7 @@
 use api::types::cluster_path::PathKind;
 use api::types::problem::{Affected, HealthCheck, Problem};
 use api::types::{ClusterStatus, GroupNodeStatus, GroupStatus, NodeStatus};
+use context::verdict::Obstacle;
 use model::{Fence, NodeRole};
 use std::collections::BTreeSet;
 
@@ -137,6 +138,11 @@ fn no_standby(group: &GroupStatus) -> Option<Problem> {
     }
     // `shortfalls` already says of such a standby what it lacks, and what to do.
     if standbys.iter().all(|node| node.shortfall.is_some()) {
+        return None;
+    }
+    // After each change of the members, every standby waits for one lease.
+    let unsettled = Some(Obstacle::Unsettled.to_string());
+    if standbys.iter().any(|node| node.reason == unsettled) {
         return None;
     }
     let cause = format!("No eligible standby for {}", group.name);
