@@ -24,14 +24,6 @@ const STANDBY_RESTART_TIME: Duration = Duration::from_secs(90);
 /// Failures that are less than this apart count as simultaneous.
 const SIMULTANEOUS: Duration = Duration::from_secs(1);
 
-/// The occasion of a verdict.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Occasion {
-    Background,
-    /// An operator who runs `doctor` asks about this moment, so a server that may be restarting is reported too.
-    Doctor,
-}
-
 /// A server, and whether this node can find out about it.
 struct Server {
     state: ServerState,
@@ -81,12 +73,12 @@ pub(super) async fn check(member: &Member, is_doctor: bool) -> Vec<CheckResult> 
         Sight::BehindTunnel | Sight::IgnoresTests => false,
     });
     join_all(testable.map(|server| member.radius.check(&server.state))).await;
-    judge(member, if is_doctor { Occasion::Doctor } else { Occasion::Background })
+    judge(member)
 }
 
 /// Records the verdicts on the present evidence in the node's health. Sends nothing.
 pub(super) fn record(member: &Member) {
-    member.context.health.record(SOURCE, Duration::ZERO, judge(member, Occasion::Background));
+    member.context.health.record(SOURCE, Duration::ZERO, judge(member));
 }
 
 /// Returns whether a server is not known to work, or another node has a problem with one.
@@ -105,7 +97,7 @@ pub(super) fn needs_test(member: &Member) -> bool {
 }
 
 /// Returns the verdicts, and records for this node's eligibility whether it lacks a server for logins.
-fn judge(member: &Member, occasion: Occasion) -> Vec<CheckResult> {
+fn judge(member: &Member) -> Vec<CheckResult> {
     let facts = Facts::gather(member);
     for server in &facts.servers {
         // This node would not notice the return of a server that it cannot observe.
@@ -117,7 +109,7 @@ fn judge(member: &Member, occasion: Occasion) -> Vec<CheckResult> {
     }
     let lacks_radius = facts.lacks_login_server();
     member.context.eligibility.update_probe_results(|results| results.lacks_radius = lacks_radius);
-    facts.servers.iter().map(|server| facts.verdict(server, occasion)).collect()
+    facts.servers.iter().map(|server| facts.verdict(server)).collect()
 }
 
 /// Returns the cause that an active node reports for such a server. The standbys recognise it.
@@ -202,7 +194,7 @@ impl Facts {
         }
     }
 
-    fn verdict(&self, server: &Server, occasion: Occasion) -> CheckResult {
+    fn verdict(&self, server: &Server) -> CheckResult {
         let name = &server.state.name;
         let what = match server.state.purpose {
             Purpose::Authentication => format!("RADIUS server {name}"),
@@ -228,11 +220,11 @@ impl Facts {
                 // A server that has never responded is more likely misconfigured than restarting.
                 let stays_down = !evidence.has_responded() || latest >= since + self.restart_time();
                 let stops_logins = problem.affects == Affected::RadiusLogins;
-                if stops_logins || stays_down || is_reported || occasion == Occasion::Doctor {
+                if stops_logins || stays_down || is_reported {
                     CheckResult::Bad(problem)
                 } else {
                     CheckResult::Unknown(format!(
-                        "the {what} does not answer, and may be restarting"
+                        "the {what} does not answer. It may be restarting, and is reported if that lasts"
                     ))
                 }
             }

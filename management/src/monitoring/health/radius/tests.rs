@@ -34,10 +34,10 @@ impl Facts {
         self.evidence(server).on_test(result, at(seconds), at(seconds + 6));
     }
 
-    fn problems(&self, occasion: Occasion) -> Vec<Problem> {
+    fn problems(&self) -> Vec<Problem> {
         let mut problems = Vec::new();
         for server in &self.servers {
-            if let CheckResult::Bad(problem) = self.verdict(server, occasion) {
+            if let CheckResult::Bad(problem) = self.verdict(server) {
                 problems.push(problem);
             }
         }
@@ -45,7 +45,7 @@ impl Facts {
     }
 
     fn severities(&self) -> Vec<ProblemSeverity> {
-        self.problems(Occasion::Background).iter().map(|problem| problem.severity).collect()
+        self.problems().iter().map(|problem| problem.severity).collect()
     }
 }
 
@@ -59,7 +59,7 @@ fn servers_that_restart_in_turn_are_no_problem() {
         facts.evidence(A).on_failure(at(115));
         // Server A is back, but no request has shown that yet.
         facts.evidence(B).on_failure(at(118));
-        assert_eq!(facts.problems(Occasion::Background), []);
+        assert_eq!(facts.problems(), []);
         assert!(!facts.lacks_login_server());
     }
 }
@@ -76,7 +76,7 @@ fn a_server_that_stays_down_is_one_warning_until_anything_reaches_it() {
     facts.evidence(B).on_test(TestResult::Passed, at(150), at(151));
     // The client, which has not needed the server since, still holds it for dead.
     facts.evidence(B).on_failure(at(100));
-    assert_eq!(facts.problems(Occasion::Doctor), []);
+    assert_eq!(facts.problems(), []);
 }
 
 #[test]
@@ -99,21 +99,13 @@ fn a_new_server_that_fails_its_first_test_is_a_warning_at_once() {
 }
 
 #[test]
-fn what_doctor_has_found_stays_reported() {
-    let mut facts = site(Purpose::Authentication, Sight::Tests);
-    facts.fail_test(A, 100);
-    facts.reported = facts.problems(Occasion::Doctor);
-    assert_eq!(facts.severities(), [ProblemSeverity::Warning]);
-}
-
-#[test]
 fn no_server_for_logins_is_critical_at_once_on_the_active_node() {
     let mut facts = site(Purpose::Authentication, Sight::Tests);
     facts.evidence(A).on_failure(at(100));
     facts.evidence(B).on_failure(at(104));
     facts.evidence(A).on_failure(at(105));
     assert_eq!(facts.severities(), [ProblemSeverity::Critical; 2]);
-    assert_eq!(facts.problems(Occasion::Background)[A].affects, Affected::RadiusLogins);
+    assert_eq!(facts.problems()[A].affects, Affected::RadiusLogins);
 
     facts.is_active = false;
     assert!(facts.lacks_login_server());
@@ -121,7 +113,6 @@ fn no_server_for_logins_is_critical_at_once_on_the_active_node() {
 
     facts.servers[B].sight = Sight::BehindTunnel;
     assert!(!facts.lacks_login_server());
-    assert_eq!(facts.problems(Occasion::Doctor).len(), 1);
 }
 
 #[test]
@@ -135,5 +126,5 @@ fn a_server_that_ignores_only_the_test_user_is_not_down() {
         facts.fail_test(A, seconds);
     }
     assert!(!facts.lacks_login_server());
-    assert_eq!(facts.problems(Occasion::Background)[A].cause, ignores_tests_cause("a"));
+    assert_eq!(facts.problems()[A].cause, ignores_tests_cause("a"));
 }
