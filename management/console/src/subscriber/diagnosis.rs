@@ -4,7 +4,7 @@
 use super::Snapshot;
 use super::history::{DAY_S, drops, why};
 use super::snapshot::RETRY_WINDOW_S;
-use super::whereabouts::Whereabouts;
+use super::whereabouts::{Whereabouts, may_cut_off};
 use crate::clock::Clock;
 use crate::text;
 use crate::verdict::{Severity, Verdict, is_served};
@@ -155,6 +155,9 @@ fn online(snapshot: &Snapshot, session: &SubscriberDetail, clock: &Clock) -> Ver
     } else if session.state == "disallowed" {
         let detail = format!("An operator blocked {address}, so its traffic is dropped.");
         (Severity::Critical, format!("{name} is online, but blocked."), detail)
+    } else if let Some(problem) = critical_problems(snapshot).find(|p| may_cut_off(p, session)) {
+        let summary = format!("{name} is online, but a fault on our side may stop the traffic.");
+        (Severity::Critical, summary, describe_problem(problem, clock))
     } else if session.state == "unseen" {
         let detail = format!(
             "Check the cable and the router, and that the router is configured with {address}."
@@ -242,12 +245,15 @@ fn recent_refusal<'a>(snapshot: &'a Snapshot, clock: &Clock) -> Option<&'a Refus
     if is_recent && !has_logged_in { Some(last) } else { None }
 }
 
-/// Returns the first critical problem that may affect this subscriber.
-fn own_problem(snapshot: &Snapshot) -> Option<&Problem> {
-    let whereabouts = Whereabouts::of(snapshot);
-    snapshot.cluster.as_ref()?.problems.iter().find(|problem| {
-        problem.severity == ProblemSeverity::Critical && whereabouts.may_be_among(&problem.affects)
-    })
+fn critical_problems(snapshot: &Snapshot) -> impl Iterator<Item = &Problem> {
+    let all = snapshot.cluster.iter().flat_map(|cluster| &cluster.problems);
+    all.filter(|problem| problem.severity == ProblemSeverity::Critical)
+}
+
+fn describe_problem(problem: &Problem, clock: &Clock) -> String {
+    let mut sentences = vec![format!("{}.", problem.cause)];
+    sentences.extend(api::text::impact(problem, clock.now));
+    sentences.join(" ")
 }
 
 /// Diagnoses a subscriber.
@@ -267,13 +273,14 @@ pub(super) fn diagnose(snapshot: &Snapshot, clock: &Clock) -> Verdict {
     if let Some(last) = recent_refusal(snapshot, clock) {
         return refused(name, last, clock);
     }
-    if let Some(problem) = own_problem(snapshot) {
-        let mut sentences = vec![format!("{}.", problem.cause)];
-        sentences.extend(api::text::impact(problem, clock.now));
+    let whereabouts = Whereabouts::of(snapshot);
+    if let Some(problem) =
+        critical_problems(snapshot).find(|p| whereabouts.may_be_among(&p.affects))
+    {
         return Verdict {
             severity: Severity::Critical,
             summary: format!("{name} is offline, and the fault may be on our side."),
-            detail: sentences.join(" "),
+            detail: describe_problem(problem, clock),
         };
     }
     offline(snapshot, clock)
@@ -394,6 +401,21 @@ mod tests {
             cluster: Some(serde_json::from_value(cluster).unwrap()),
             pools: vec![serde_json::from_value(pool).unwrap()],
             ..snapshot(None)
+        }
+    }
+
+    #[test]
+    fn an_online_customer_is_told_of_a_problem_that_may_stop_the_traffic() {
+        let online = session("active", 3600);
+        for (check, pool, want) in [
+            (HealthCheck::Forwarding, online.pool.as_str(), Severity::Critical),
+            (HealthCheck::Forwarding, "another", Severity::Ok),
+            (HealthCheck::Pools, online.pool.as_str(), Severity::Ok),
+        ] {
+            let mut snapshot = during_problem(Affected::Pool { pool: pool.to_owned() });
+            snapshot.cluster.as_mut().unwrap().problems[0].check = check;
+            snapshot.session = Some(online.clone());
+            assert_eq!(describe(&snapshot).0, want, "{check:?} for {pool}");
         }
     }
 

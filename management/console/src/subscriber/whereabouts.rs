@@ -1,8 +1,9 @@
-//! Where an offline subscriber belongs in the network, and hence which problems affect that subscriber.
+//! Where a subscriber belongs in the network, and hence which problems affect that subscriber.
 
 use super::Snapshot;
+use api::types::SubscriberDetail;
 use api::types::address::PoolInfo;
-use api::types::problem::Affected;
+use api::types::problem::{Affected, HealthCheck, Problem};
 use model::{Ipv4Range, Line, PortId};
 use std::net::Ipv4Addr;
 
@@ -42,11 +43,34 @@ fn access(snapshot: &Snapshot) -> Option<Access> {
         Some(session) => &session.interface,
         None => &snapshot.refused.first()?.interface,
     };
+    access_of(interface)
+}
+
+fn access_of(interface: &str) -> Option<Access> {
     if interface.starts_with("l2tp.") {
         return Some(Access::Tunnel);
     }
     let line: Line = interface.parse().ok()?;
     Some(Access::Port(line.port))
+}
+
+/// Returns whether a problem may stop the traffic of a session. Most others only keep subscribers from logging in.
+pub(super) fn may_cut_off(problem: &Problem, session: &SubscriberDetail) -> bool {
+    use HealthCheck::{Dataplane, Forwarding, L2tp, Ports, Routing};
+    if !matches!(problem.check, Forwarding | Ports | Routing | Dataplane | L2tp) {
+        return false;
+    }
+    let access = access_of(&session.access_interface);
+    match &problem.affects {
+        Affected::Nobody | Affected::RadiusLogins => false,
+        Affected::Everybody | Affected::Unknown => true,
+        Affected::Group { group } => *group == session.group,
+        Affected::Port { group, port } => {
+            *group == session.group && access == Some(Access::Port(PortId(*port)))
+        }
+        Affected::Pool { pool } => *pool == session.pool,
+        Affected::Tunnels => access == Some(Access::Tunnel),
+    }
 }
 
 impl<'a> Whereabouts<'a> {
