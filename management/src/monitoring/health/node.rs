@@ -4,11 +4,12 @@ use api::types::problem::{Affected, CheckResult, HealthCheck, Problem};
 use api::types::uplinks::GatewayState;
 use api::types::zone;
 use context::eligibility::Fault;
+use context::settings::running;
 use context::{NodeContext, clock};
 use failover::slowness::Cause;
 use failover::time::WARN_OFFSET_MS;
 use gateway::member::Member;
-use model::{SESSIONS_MAX, Tick};
+use model::{Pool, SESSIONS_MAX, Tick};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use subscribers::access::Shortage;
@@ -195,6 +196,8 @@ fn uplinks(member: &Member) -> Vec<Problem> {
 pub(super) struct Logins {
     /// When each shortage last caused a refusal.
     shortages: BTreeMap<Shortage, Tick>,
+    /// The pools as they were then.
+    pools: Vec<Pool>,
 }
 
 impl Logins {
@@ -202,6 +205,12 @@ impl Logins {
         let now = clock::now();
         for shortage in member.counters.take_shortages() {
             self.shortages.insert(shortage, now);
+        }
+        // A commit may have cured the shortage. If it has not, the next refusal brings the problem back.
+        let pools = Vec::from_iter(member.context.store.state().pools().cloned());
+        if pools != self.pools {
+            self.shortages.clear();
+            self.pools = pools;
         }
         self.shortages.retain(|_, refused_at| now < *refused_at + SHORTAGE_LASTS);
         let name = &member.context.config.name;
@@ -262,8 +271,8 @@ fn panicked_tasks(context: &NodeContext) -> Vec<Problem> {
 
 /// A site that runs in UTC needs no time zone data.
 fn missing_tzdata(context: &NodeContext) -> Option<Problem> {
-    let running = context::settings::running(&context.store.state());
-    if running.config.system.timezone.is_empty() || zone::host_has_rules() {
+    let settings = running(&context.store.state());
+    if settings.config.system.timezone.is_empty() || zone::host_has_rules() {
         return None;
     }
     let name = &context.config.name;
