@@ -37,12 +37,14 @@ const CONNECTS_PER_S: u32 = 100;
 const CONNECTS_PER_S_MIN: u32 = 20;
 /// Half of the shortest DHCP lease.
 const RENEWAL_S_MIN: u32 = 30;
+/// The daemons keep the changes of this many revisions for the event streams, so their memory grows until then.
+const FEED_REVISIONS: u64 = 65_536;
 
 /// Command-line options of the scenario.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub struct SoakArgs {
     /// Duration, from when all subscribers are online.
-    #[arg(long, value_name = "N", default_value_t = 15, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, value_name = "N", default_value_t = 30, value_parser = clap::value_parser!(u32).range(1..))]
     pub minutes: u32,
     /// Number of subscribers; half use PPPoE and half DHCP.
     #[arg(long, value_name = "N", default_value_t = 20_000, value_parser = clap::value_parser!(u32).range(200..=100_000))]
@@ -82,6 +84,7 @@ pub async fn run(args: SoakArgs) -> Result<()> {
     let mut logins = Logins::new(lab.subscribers.plan());
     let mut coas = Coas::default();
     let mut resources = Resources::default();
+    let mut is_memory_warm = false;
     for minute in 1..=args.minutes {
         // An access token lasts only an hour.
         lab.cluster.log_in_again().await?;
@@ -94,7 +97,15 @@ pub async fn run(args: SoakArgs) -> Result<()> {
             result = coas.run(lab.subscribers.plan()) => result?,
             result = resources.sample(&lab.cluster) => result?,
         }
-        eprintln!("minute {minute} of {}: {logins}, {coas}; {resources}", args.minutes);
+        let revision = lab.cluster.status().await?.revision;
+        eprintln!(
+            "minute {minute} of {}: {logins}, {coas}, revision {revision}; {resources}",
+            args.minutes
+        );
+        // The figure with which the end is compared is that of the middle of the run.
+        if 2 * minute <= args.minutes && revision.0 >= FEED_REVISIONS {
+            is_memory_warm = true;
+        }
     }
     logins.finish(&lab.subscribers).await;
 
@@ -120,7 +131,9 @@ pub async fn run(args: SoakArgs) -> Result<()> {
         ("lost".to_owned(), unless(summary.lost == 0, summary.lost)),
     ];
     for trend in &trends {
-        if !trend.levels_off() {
+        if trend.is_memory() && !is_memory_warm {
+            eprintln!("SKIPPED: the run is too short to judge that {trend}");
+        } else if !trend.levels_off() {
             // In a run of this length the host nearly always stalls once, but no stall makes a daemon grow.
             note_violation();
             checks.push(("still growing".to_owned(), Some(trend.to_string())));

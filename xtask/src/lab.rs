@@ -148,7 +148,7 @@ pub(crate) enum LabTask {
         #[arg(long)]
         json: bool,
         /// Duration, from when all subscribers are online.
-        #[arg(long, value_name = "N", default_value_t = 15)]
+        #[arg(long, value_name = "N", default_value_t = 30)]
         minutes: u32,
         /// Number of subscribers; half use PPPoE and half DHCP.
         #[arg(long, value_name = "N", default_value_t = 20_000)]

@@ -128,6 +128,10 @@ impl Trend {
         Self { resource, node, before: median(middle), after: median(last) }
     }
 
+    pub(super) fn is_memory(&self) -> bool {
+        self.resource == Resource::Memory
+    }
+
     pub(super) fn levels_off(&self) -> bool {
         self.after
             <= self.before + self.before * GROWTH_MAX_PERCENT / 100 + self.resource.allowance()
