@@ -12,6 +12,7 @@ mod host;
 mod l2tp;
 mod node;
 mod operator_login;
+mod ports;
 mod radius;
 mod snmp;
 mod stored;
@@ -50,6 +51,7 @@ pub(crate) fn problems(
     all.extend(cluster::failed_paths(status, is_core_congested));
     all.extend(statuses.values().flat_map(|status| status.problems.iter().cloned()));
     all.extend(mixed_profiles(&state, statuses));
+    all.extend(ports::unequal(&state, statuses));
     all.extend(older_release(&state, statuses));
     all.extend(stored::problems(&state, context.store.now()));
     all.extend(resources::cluster_problems(context));

@@ -155,7 +155,8 @@ fn shortfalls(group: &GroupStatus) -> impl Iterator<Item = Problem> + '_ {
         let is_active = node.fence == Some(Fence::Open);
         let shortfall = node.shortfall.as_ref()?;
         let cause = format!("{} cannot serve all of {}: {shortfall}", node.name, group.name);
-        let next_step = "Check the cable and the switch, and that every data node has the same [[dataplane.access]] ports.";
+        let next_step = "Check the cable and the switch, and that every data node has the same [[dataplane.access]] ports. \
+            If you have given up the port, end its sessions with `bngctl session disconnect`.";
         let problem = HealthCheck::Ports.warning(cause, next_step);
         // A port without subscribers may just not be cabled yet.
         if is_active && node.unserved_sessions {
