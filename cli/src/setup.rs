@@ -185,6 +185,19 @@ fn give_back_ports(former: &[String], access: &[String]) -> Result<(), CliError>
     unused.try_for_each(|name| managers::give_back(name))
 }
 
+/// Shows the numbers of several access ports, since each network needs the same number on every node.
+fn show_port_numbers(file: &NodeFile) {
+    let ports = file.port_numbers();
+    if ports.len() > 1 {
+        let each =
+            Vec::from_iter(ports.iter().map(|(name, port)| format!("{name} is port {port}")));
+        output::notice(format!(
+            "{}. Each network needs the same number on every data node. To change one, edit `port` in /etc/tandem/bngd.toml and restart bngd.",
+            each.join(", ")
+        ));
+    }
+}
+
 /// Writes the node's file, and starts a daemon that uses it.
 async fn start(
     global: &Global,
@@ -198,7 +211,9 @@ async fn start(
     take_ports(host, node.access())?;
     give_back_ports(former_access, node.access())?;
     service::start(&client, is_changed).await?;
-    Ok((NodeFile::parse(&node.file())?, client))
+    let file = NodeFile::parse(&node.file())?;
+    show_port_numbers(&file);
+    Ok((file, client))
 }
 
 async fn join(
@@ -318,6 +333,9 @@ async fn resume(
     }
     let changed = change_answers(args, host, file, &client).await?;
     let file = changed.as_ref().unwrap_or(file);
+    if args.access.is_some() {
+        show_port_numbers(file);
+    }
     let moved;
     let address = args.address.or_else(|| file.confirmed_address());
     let file = match address {
