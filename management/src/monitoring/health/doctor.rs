@@ -215,11 +215,16 @@ pub(crate) async fn check_here(member: &Member, checks: request::Checks) -> Diag
     if checks.is_active {
         all.routes = join_all(ActiveCheck::ALL.map(|check| check.run(member, true))).await.concat();
         let name = &context.config.name;
+        let reported = context.health.problems();
         for result in context.health.results() {
             match result {
                 CheckResult::Good(note) => all.notes.push(format!("{name}: {note}")),
                 CheckResult::Unknown(why) => all.unknown.push(format!("{name}: {why}")),
-                CheckResult::Bad(_) => {}
+                CheckResult::Bad(problem) if reported.contains(&problem) => {}
+                // Its hold-down has not ended, as just after a start.
+                CheckResult::Bad(problem) => {
+                    all.unknown.push(format!("{name}: reported if it lasts: {}", problem.cause));
+                }
             }
         }
     }

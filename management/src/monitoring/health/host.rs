@@ -37,7 +37,7 @@ fn missing_address(node: &str, address: IpAddr) -> Option<CheckResult> {
     }
     let cause = format!("{node} cannot restart, since no interface has its address {address}");
     let next_step = format!(
-        "Give the host that address back, or run `bngctl setup --address ADDRESS` on {node} with its new one."
+        "Give the host that address back, or run `bngctl setup --address ADDRESS` on {node} with its new one. A group that shared the address needs `bngctl group set-address` too."
     );
     Some(CheckResult::Bad(HealthCheck::Dataplane.warning(cause, next_step)))
 }
