@@ -4,6 +4,7 @@ use api::types::problem::{Affected, CheckResult, CoreRoute, HealthCheck, Problem
 use context::{NodeContext, clock};
 use gateway::probes::return_path::{self, GroupPath, MacTest};
 use ipnet::IpNet;
+use model::NodeRole;
 use raft_store::State;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -56,9 +57,17 @@ fn mac_filter(context: &NodeContext, path: &GroupPath) -> Problem {
         "A MAC address filter on the core port of {} drops the traffic of {group}",
         context.config.name
     );
+    // The group does not move by itself, because the other nodes probably have the same filter.
+    let data_nodes =
+        context.store.state().nodes().filter(|node| node.role == NodeRole::Data).count();
+    let move_away = if data_nodes > 1 {
+        "If another node has no filter, move the group there first. "
+    } else {
+        ""
+    };
     let next_step = format!(
         "The core router responds to the NIC's own MAC address, but not to {virtual_mac}, which subscribers' packets use. \
-         Allow other MAC addresses on the core and access ports. \
+         {move_away}Allow other MAC addresses on the core and access ports. \
          VMware: accept promiscuous mode and forged transmits on the port group. \
          Hyper-V: enable MAC address spoofing. \
          Proxmox: turn off the MAC filter in the VM's firewall options. \
