@@ -411,6 +411,14 @@ fn candidate(member: &Member, g: &Group, status: Option<&Status>) -> Candidate {
     candidate
 }
 
+/// Returns whether a node responds to this one, while all of the leader's paths to it are down.
+fn is_cut_off_from_leader(member: &Member, node: &model::Node, statuses: &Statuses) -> bool {
+    let leader = member.context.store.status().borrow().leader;
+    let Some(of_leader) = leader.and_then(|leader| statuses.get(&leader)) else { return false };
+    let paths = Vec::from_iter(of_leader.paths.iter().filter(|path| path.to == node.name));
+    statuses.contains_key(&node.id) && !paths.is_empty() && paths.iter().all(|path| !path.up)
+}
+
 /// Returns a data node's status for a group.
 fn group_node(
     member: &Member,
@@ -420,7 +428,15 @@ fn group_node(
     statuses: &Statuses,
 ) -> GroupNodeStatus {
     let status = statuses.get(&node.id);
-    let own = candidate(member, g, status);
+    // The leader moves the groups, so it is not enough that this node reaches a standby.
+    let own = if is_cut_off_from_leader(member, node, statuses) {
+        Candidate {
+            obstacle: Some("the leader does not reach it".to_owned()),
+            ..Candidate::default()
+        }
+    } else {
+        candidate(member, g, status)
+    };
     // A standby is compared with the active node, whose place it would take.
     let active = match g.owner {
         Some(owner) if owner != node.id => {
