@@ -266,7 +266,9 @@ fn default_pool_warnings(before: &State, after: &State) -> Vec<FieldError> {
                 group.name
             );
             let text = match &defaults[..] {
-                [] => format!("{who} will be refused: every pool is on request or has a selector"),
+                [] => format!(
+                    "{who} will be refused: every pool is on request, has a selector or is the `next` of another"
+                ),
                 [only] => format!("{who} use pool {only}"),
                 [first, rest @ ..] => format!(
                     "{who} use pool {first}, then {}; set on_request to exclude a pool",

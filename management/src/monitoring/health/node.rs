@@ -222,7 +222,7 @@ fn shortage_problem(node: &str, shortage: &Shortage) -> Problem {
     let (what, advice, affected) = match shortage {
         Shortage::Addresses { pool } => (
             format!("addresses in pool {pool}"),
-            format!("Enlarge pools.{pool}.range, or name a further pool in pools.{pool}.next."),
+            format!("Enlarge pools.{pool}.range, or add a pool and name it in pools.{pool}.next."),
             Affected::Pool { pool: pool.clone() },
         ),
         Shortage::PortBlocks { pool } => (

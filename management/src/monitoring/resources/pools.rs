@@ -7,7 +7,7 @@ use raft_store::{SID_MAX, State};
 
 /// The next step when addresses are short.
 pub(super) const MORE_ADDRESSES: &str =
-    "Enlarge the pool's `range`, or name another pool in its `next`.";
+    "Enlarge the pool's `range`, or add a pool and name it in its `next`.";
 
 pub(super) fn resources(state: &State) -> Vec<Resource> {
     let mut all = sessions(state);
