@@ -14,6 +14,8 @@ pub struct CustomerClass {
     pub pool: Option<String>,
     /// The plan, which may name pools.
     pub plan: String,
+    /// The part of the name after `@`, in lower case, by which a pool may select the customer.
+    pub realm: String,
 }
 
 impl CustomerClass {
@@ -26,7 +28,9 @@ impl CustomerClass {
         let is_host =
             customer.password.expose().is_empty() && customer.username.parse::<MacAddr>().is_ok();
         let service = if is_host { GroupService::Dhcp } else { GroupService::Pppoe };
-        Some(Self { service, pool: customer.pool.clone(), plan: customer.plan.clone() })
+        let realm =
+            customer.username.rsplit_once('@').map_or("", |(_, realm)| realm).to_lowercase();
+        Some(Self { service, pool: customer.pool.clone(), plan: customer.plan.clone(), realm })
     }
 }
 

@@ -41,15 +41,20 @@ pub(super) fn resources(state: &State) -> Vec<Resource> {
 
 /// Returns the number of customers by the pools that could take them.
 fn demand(state: &State) -> BTreeMap<Supply<'_>, u64> {
+    let realms = state.pools().flat_map(|pool| &pool.options.realms);
+    let realms: BTreeSet<String> = realms.map(|realm| realm.to_lowercase()).collect();
     // Most plans name no pools, and a record's plan may be free text. Such classes are merged first.
-    let mut by_names: BTreeMap<(GroupService, &[String]), u64> = BTreeMap::new();
+    let mut by_names: BTreeMap<(GroupService, Option<&str>, &[String]), u64> = BTreeMap::new();
     let mut by_pool: BTreeMap<(GroupService, &str), u64> = BTreeMap::new();
     for (class, count) in state.customer_counts() {
         if let Some(pool) = &class.pool {
             *by_pool.entry((class.service, pool.as_str())).or_default() += count;
         } else {
             let names = state.plans().get(&class.plan).map(|plan| plan.pools.as_slice());
-            *by_names.entry((class.service, names.unwrap_or_default())).or_default() += count;
+            // Any other name says nothing, since the login may have a realm that the record lacks.
+            let realm = realms.get(&class.realm).map(String::as_str);
+            *by_names.entry((class.service, realm, names.unwrap_or_default())).or_default() +=
+                count;
         }
     }
 
@@ -59,9 +64,10 @@ fn demand(state: &State) -> BTreeMap<Supply<'_>, u64> {
         *demand.entry(Supply::from_named(state, pool, service)).or_default() += count;
     }
     let mut unnamed = BTreeMap::new();
-    for ((service, names), count) in by_names {
-        let unnamed =
-            unnamed.entry(service).or_insert_with(|| supply::by_selection(state, service));
+    for ((service, realm, names), count) in by_names {
+        let unnamed = unnamed
+            .entry((service, realm))
+            .or_insert_with(|| supply::by_selection(state, service, realm));
         *demand.entry(pools_of_plan(state, service, names, unnamed)).or_default() += count;
     }
     // Customers without any pool are on a site that is still being set up.

@@ -117,12 +117,17 @@ impl Capacity<'_> {
     }
 }
 
-/// Returns the pools for each kind of subscriber for whom no pool is named.
-pub(super) fn by_selection(state: &State, service: GroupService) -> BTreeSet<Supply<'_>> {
+/// Returns the pools for each kind of subscriber for whom no pool is named. With a `realm`, only for its subscribers.
+pub(super) fn by_selection<'a>(
+    state: &'a State,
+    service: GroupService,
+    realm: Option<&str>,
+) -> BTreeSet<Supply<'a>> {
+    let username = format!("@{}", realm.unwrap_or_default());
     let mut all = BTreeSet::new();
     for group in state.groups() {
         let scope = (group.id, service);
-        let unselected = PoolSelection { vlan: NO_VLAN, service_name: "", username: "" };
+        let unselected = PoolSelection { vlan: NO_VLAN, service_name: "", username: &username };
         all.extend(split_by_relay(&state.pools_for(scope, None, unselected), service));
         for pool in state.pools_of(group.id, service) {
             let options = &pool.options;
@@ -131,7 +136,8 @@ pub(super) fn by_selection(state: &State, service: GroupService) -> BTreeSet<Sup
             }
             // These subscribers stand for all that the pool selects.
             let service_name = options.service_names.first().map_or("", String::as_str);
-            let username = format!("@{}", options.realms.first().map_or("", String::as_str));
+            let own_realm = options.realms.first().map_or("", String::as_str);
+            let username = format!("@{}", realm.unwrap_or(own_realm));
             for vlan in vlans_to_try(pool) {
                 let selection = PoolSelection { vlan, service_name, username: &username };
                 all.extend(split_by_relay(&state.pools_for(scope, None, selection), service));
@@ -171,8 +177,8 @@ fn split_by_relay<'a>(pools: &[&'a Pool], service: GroupService) -> Vec<Supply<'
 
 /// Returns the pools for every kind of subscriber.
 pub(super) fn all(state: &State) -> BTreeSet<Supply<'_>> {
-    let mut all = by_selection(state, GroupService::Pppoe);
-    all.extend(by_selection(state, GroupService::Dhcp));
+    let mut all = by_selection(state, GroupService::Pppoe, None);
+    all.extend(by_selection(state, GroupService::Dhcp, None));
 
     let mut named = BTreeSet::new();
     for plan in &state.plans().plans {

@@ -104,6 +104,16 @@ fn customers_are_compared_with_the_port_blocks_that_their_pools_share() {
 }
 
 #[test]
+fn customers_of_a_realm_count_against_the_pool_that_selects_it() {
+    let small = json!({ "realms": ["nat"], "range": "100.64.1.2-100.64.1.11" });
+    let mut state =
+        site(&json!({ "home": pool(0, "pppoe", &json!({})), "n": pool(1, "pppoe", &small) }));
+    let named = |n| Subscriber { username: format!("user{n}@NAT"), ..Subscriber::default() };
+    put_customers(&mut state, (0..11).map(named));
+    assert_eq!(causes(found(&state, 0)), ["There are more customers than addresses in pool n"]);
+}
+
+#[test]
 fn a_customer_counts_only_against_the_pools_that_could_take_it() {
     let mut state = site(&json!({
         "home": pool(1, "pppoe", &json!({})),
