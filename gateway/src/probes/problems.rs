@@ -95,13 +95,13 @@ fn describe(port: &Port) -> String {
     }
 }
 
-/// Returns the subscribers whom a fault of the port leaves without service.
-fn affected(port: &Port) -> Affected {
+/// Returns the subscribers whom a fault of the port leaves without service: those of `vlans`, or all if it is empty.
+fn affected(port: &Port, vlans: Vec<u16>) -> Affected {
     if !port.is_active {
         return Affected::Nobody;
     }
     match &port.access {
-        Some(access) => Affected::Port { group: access.group.clone(), port: access.port.0 },
+        Some(access) => Affected::Port { group: access.group.clone(), port: access.port.0, vlans },
         None => Affected::Everybody,
     }
 }
@@ -117,7 +117,7 @@ fn silent(name: &str, port: &Port) -> Problem {
     HealthCheck::Ports
         .warning(cause, CHECK_SWITCH)
         .critical_if(port.is_active)
-        .affecting(affected(port))
+        .affecting(affected(port, Vec::new()))
 }
 
 fn congested(name: &str, port: &Port) -> Problem {
@@ -178,7 +178,8 @@ fn missing_vlans(name: &str, port: &Port) -> Option<Problem> {
         format!("Allow these on its switch port: {missing}.")
     };
     let problem = HealthCheck::Ports.warning(cause, next_step);
-    Some(problem.critical_if(port.is_active).affecting(affected(port)))
+    let vlans = access.liveness.lacking_vlans().collect();
+    Some(problem.critical_if(port.is_active).affecting(affected(port, vlans)))
 }
 
 fn lost_subscribers(name: &str, state: &State, port: &Port) -> Option<Problem> {
@@ -193,7 +194,7 @@ fn lost_subscribers(name: &str, state: &State, port: &Port) -> Option<Problem> {
     };
     let is_outage = has_sessions(state, port, OUTAGE_SUBSCRIBERS);
     let problem = HealthCheck::Ports.warning(cause, next_step);
-    Some(problem.critical_if(is_outage).affecting(affected(port)))
+    Some(problem.critical_if(is_outage).affecting(affected(port, Vec::new())))
 }
 
 fn router(name: &str, port: &Port) -> Option<Problem> {

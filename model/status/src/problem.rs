@@ -241,6 +241,9 @@ pub enum Affected {
         group: String,
         /// The port's number.
         port: u16,
+        /// Only those in these outer VLANs, where 0 is untagged. Absent for the whole port.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        vlans: Vec<u16>,
     },
     /// The subscribers of a pool.
     Pool {
@@ -269,8 +272,9 @@ impl Affected {
             Self::Nobody | Self::Unknown => None,
             Self::Everybody => Some("any subscriber".to_owned()),
             Self::Group { group } => Some(format!("the subscribers of group {group}")),
-            Self::Port { group, port } => {
-                Some(format!("the subscribers on port{port} of group {group}"))
+            Self::Port { group, port, vlans } => {
+                let some = if vlans.is_empty() { "" } else { "of some VLANs " };
+                Some(format!("the subscribers {some}on port{port} of group {group}"))
             }
             Self::Pool { pool } => Some(format!("the subscribers of pool {pool}")),
             Self::RadiusLogins => Some("the subscribers who log in by RADIUS".to_owned()),

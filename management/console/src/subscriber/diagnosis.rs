@@ -422,7 +422,7 @@ mod tests {
     #[test]
     fn only_a_problem_that_may_affect_the_customer_is_offered_as_the_cause() {
         let group = |name: &str| Affected::Group { group: name.to_owned() };
-        let port = |port| Affected::Port { group: "south".to_owned(), port };
+        let port = |port| Affected::Port { group: "south".to_owned(), port, vlans: Vec::new() };
         let pool = |name: &str| Affected::Pool { pool: name.to_owned() };
         // whom it affects; whether it is offered for the known customer, and for a name that was never seen
         let rows = [

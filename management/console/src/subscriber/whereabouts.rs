@@ -65,8 +65,9 @@ pub(super) fn may_cut_off(problem: &Problem, session: &SubscriberDetail) -> bool
         Affected::Nobody | Affected::RadiusLogins => false,
         Affected::Everybody | Affected::Unknown => true,
         Affected::Group { group } => *group == session.group,
-        Affected::Port { group, port } => {
-            *group == session.group && access == Some(Access::Port(PortId(*port)))
+        Affected::Port { group, port, vlans } => {
+            let is_on_port = *group == session.group && access == Some(Access::Port(PortId(*port)));
+            is_on_port && (vlans.is_empty() || vlans.contains(&session.vlan_outer))
         }
         Affected::Pool { pool } => *pool == session.pool,
         Affected::Tunnels => access == Some(Access::Tunnel),
@@ -92,7 +93,7 @@ impl<'a> Whereabouts<'a> {
             // A node of release 0.4.0 does not say whom its problems affect.
             Affected::Everybody | Affected::Unknown => true,
             Affected::Group { group } => self.may_be_in(group),
-            Affected::Port { group, port } => {
+            Affected::Port { group, port, .. } => {
                 let port = Access::Port(PortId(*port));
                 self.may_be_in(group) && self.access.is_none_or(|access| access == port)
             }
