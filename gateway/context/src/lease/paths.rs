@@ -3,6 +3,7 @@
 //! Lease datagrams go over all paths. The Raft transport needs a single one, and takes the first that replies to the
 //! probes of the lease transport.
 
+use crate::clock;
 use model::{NodeId, Tick};
 use raft_store::{AdditionalAddresses, NetworkPath, State};
 use status::cluster_path::{PathKind, PathStatus};
@@ -35,7 +36,8 @@ impl Paths {
                 kind: if i == 0 { PathKind::Primary } else { PathKind::Additional },
                 local_address: one.path.local,
                 remote_address: one.path.remote,
-                up: one.is_up,
+                up: one.down_since.is_none(),
+                down_s: one.down_since.map(|since| clock::now().since(since).as_secs()),
                 carries_raft: i == peer.selected,
             }));
         }
@@ -44,7 +46,10 @@ impl Paths {
 
     /// Returns whether the lease connection to a member is open on some path.
     pub fn is_connected(&self, node: NodeId) -> bool {
-        self.peers.borrow().get(&node).is_some_and(|peer| peer.paths.iter().any(|one| one.is_up))
+        self.peers
+            .borrow()
+            .get(&node)
+            .is_some_and(|peer| peer.paths.iter().any(|one| one.down_since.is_none()))
     }
 
     /// Returns this node's additional addresses.
@@ -66,8 +71,8 @@ struct Replies {
 #[derive(Clone, Copy, Debug)]
 struct PathState {
     path: NetworkPath,
-    /// Whether this node's lease connection over the path is open.
-    is_up: bool,
+    /// Since when this node has had no lease connection over the path; `None` while it has one.
+    down_since: Option<Tick>,
     replies: Option<Replies>,
 }
 
@@ -86,7 +91,11 @@ impl PeerPaths {
         let before = std::mem::take(&mut self.paths);
         for &path in paths {
             let known = before.iter().find(|one| one.path == path).copied();
-            self.paths.push(known.unwrap_or(PathState { path, is_up: false, replies: None }));
+            self.paths.push(known.unwrap_or(PathState {
+                path,
+                down_since: Some(clock::now()),
+                replies: None,
+            }));
         }
         self.selected = paths.iter().position(|path| Some(*path) == selected).unwrap_or(0);
     }
@@ -107,7 +116,11 @@ impl PeerPaths {
     /// Records that the connection over `path` opened or closed.
     pub fn set_up(&mut self, path: NetworkPath, is_up: bool) {
         for one in self.paths.iter_mut().filter(|one| one.path == path) {
-            one.is_up = is_up;
+            if is_up {
+                one.down_since = None;
+            } else if one.down_since.is_none() {
+                one.down_since = Some(clock::now());
+            }
         }
     }
 

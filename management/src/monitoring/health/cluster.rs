@@ -7,6 +7,9 @@ use context::verdict::Obstacle;
 use model::{Fence, NodeRole};
 use std::collections::BTreeSet;
 
+/// Longer than it takes to reconnect, or to recognise that a full core port is the cause.
+const PATH_HOLD_DOWN_S: u64 = 5;
+
 /// `has_one_voter` says that the cluster is a pair in which only the active node votes.
 pub(super) fn problems(status: &ClusterStatus, has_one_voter: bool) -> Vec<Problem> {
     let groups = status.groups.iter().flat_map(|group| {
@@ -185,6 +188,9 @@ pub(super) fn failed_paths(
     let mut all = BTreeSet::new();
     for node in &status.nodes {
         for path in node.paths.iter().filter(|path| !path.up && is_reachable(&path.to)) {
+            if path.down_s.is_some_and(|down_s| down_s < PATH_HOLD_DOWN_S) {
+                continue;
+            }
             // An additional path usually crosses the core, where a full port drops its packets like any others.
             if is_core_congested && path.kind == PathKind::Additional {
                 continue;
@@ -293,6 +299,19 @@ mod tests {
         let all = problems(&serde_json::from_value(status).unwrap(), false);
         assert_eq!(all.len(), 1);
         assert_eq!(all[0].affects, Affected::Group { group: "g".to_owned() });
+    }
+
+    #[test]
+    fn a_path_is_reported_once_it_has_been_down_for_a_while() {
+        for (down_s, want) in [(1, 0), (PATH_HOLD_DOWN_S, 1)] {
+            let mut status = healthy();
+            status["nodes"][0]["paths"] = json!([{
+                "to": "n2", "kind": "additional", "local_address": "192.0.2.1", "remote_address": "192.0.2.2",
+                "up": false, "down_s": down_s, "carries_raft": false
+            }]);
+            let status = serde_json::from_value(status).unwrap();
+            assert_eq!(failed_paths(&status, false).count(), want, "{down_s} s");
+        }
     }
 
     #[test]
