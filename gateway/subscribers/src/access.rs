@@ -207,7 +207,8 @@ async fn announce_adopted(ports: Ports, vmac: MacAddr, gateways: Vec<(Ipv4Addr, 
             let own = match ports.vlans.get(port) {
                 Some(own) if vlans.is_empty() => own.clone(),
                 Some(own) if own.common(&vlans).is_empty() => continue,
-                Some(_) | None => vlans.clone(),
+                Some(own) => own.common(&vlans),
+                None => vlans.clone(),
             };
             let mut frames = adoption_frames(vmac, gateway, &own).peekable();
             while frames.peek().is_some() {
