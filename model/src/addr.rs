@@ -11,6 +11,19 @@ pub fn link_local(interface_id: u64) -> Ipv6Addr {
     Ipv6Addr::from(0xfe80_u128 << 112 | u128::from(interface_id))
 }
 
+/// Returns the block of private (RFC 1918) or shared (RFC 6598) addresses that contains an address.
+#[must_use]
+pub fn private_block(address: Ipv4Addr) -> Option<ipnet::Ipv4Net> {
+    let prefix_len = match address.octets() {
+        [10, ..] => 8,
+        [100, 64..=127, ..] => 10,
+        [172, 16..=31, ..] => 12,
+        [192, 168, ..] => 16,
+        _ => return None,
+    };
+    Some(ipnet::Ipv4Net::new_assert(address, prefix_len).trunc())
+}
+
 /// An Ethernet MAC address.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MacAddr(pub [u8; 6]);

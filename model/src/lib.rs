@@ -36,7 +36,9 @@ mod terms_patch;
 mod time;
 mod vlans;
 
-pub use addr::{Ipv4Range, MacAddr, ParseMacError, ParseRangeError, PortId, Vlans, link_local};
+pub use addr::{
+    Ipv4Range, MacAddr, ParseMacError, ParseRangeError, PortId, Vlans, link_local, private_block,
+};
 pub use api_user::{ApiRole, ApiUser, Totp};
 pub use authorisation::{
     Authorisation, DhcpSettings, EarlyId, LoginResult, Rechallenge, StationIds, Terms, Usage,

@@ -19,7 +19,6 @@ use status::rehearsal::{
     CapturedExchange, CapturedLogin, LoginKind, RehearsalResponse, RehearsedOutcome,
     RehearsedResult,
 };
-use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 /// Returns the outcomes of `exchanges` in a state without sessions.
@@ -64,6 +63,8 @@ struct Rehearsal<'a> {
     radius: ::radius::coa::Config,
     admission: Admission,
     response: RehearsalResponse,
+    /// Whether the reply to the present login names a pool that does not fit.
+    lacks_pool: bool,
 }
 
 fn add_once(texts: &mut Vec<String>, text: &str) {
@@ -97,11 +98,6 @@ fn set_terms(outcome: &mut RehearsedOutcome, session: &Session) {
     outcome.filters = session.radius_filters().to_vec();
 }
 
-/// Returns whether an address is in the ranges of RFC 1918 or RFC 6598.
-fn is_private(address: Ipv4Addr) -> bool {
-    address.is_private() || matches!(address.octets(), [100, 64..128, ..])
-}
-
 /// Says where a session would be online, but its addresses might not work.
 fn add_address_problems(
     outcome: &mut RehearsedOutcome,
@@ -111,7 +107,7 @@ fn add_address_problems(
 ) {
     let Some(pool) = state.pool(&session.pool) else { return };
     if !pool.contains(session.address) {
-        if pool.nat.is_some() && is_private(session.address) {
+        if pool.nat.is_some() && model::private_block(session.address).is_some() {
             outcome
                 .problems
                 .push("its private address is outside the pools, and so gets no CGNAT".to_owned());
@@ -151,6 +147,7 @@ impl<'a> Rehearsal<'a> {
             admission: Admission::new(group, state, &shared),
             response: RehearsalResponse { mapped_attributes, ..RehearsalResponse::default() },
             settings,
+            lacks_pool: false,
         }
     }
 
@@ -177,6 +174,7 @@ impl<'a> Rehearsal<'a> {
         reply: &Packet,
     ) -> (RehearsedOutcome, Option<Started>) {
         let mut outcome = RehearsedOutcome::default();
+        self.lacks_pool = false;
         let host = requests::host(login, self.group, self.state);
         let started = match self.admit(login, host, reply, &mut outcome) {
             Ok(Some(grant)) => self.start(login, host, &grant, &mut outcome),
@@ -193,8 +191,7 @@ impl<'a> Rehearsal<'a> {
             }
             Err(reason) => {
                 // A pool that does not fit is the attribute's own problem. Other attributes need not be the cause.
-                if !outcome.problems.iter().any(|problem| problem.contains("no pool of this name"))
-                {
+                if !self.lacks_pool {
                     outcome.problems.insert(0, reason);
                 }
                 (outcome, None)
@@ -232,6 +229,7 @@ impl<'a> Rehearsal<'a> {
         let answer = match Answer::read(Code::AccessRequest, reply, &self.radius.table) {
             Some(Answer::Accept(accept)) => {
                 let (answer, problems) = accept::outcome(*accept, &request, state);
+                self.lacks_pool = problems.iter().any(|problem| problem.why == BadValue::NoPool);
                 add_problems(outcome, problems);
                 answer
             }

@@ -1,9 +1,10 @@
 //! The pool of a PPP server whose subscribers all get their addresses from RADIUS or their customer records.
 
-use super::pools::{private_block, whole};
+use super::pools::whole;
 use super::site::Site;
 use ipnet::Ipv4Net;
 use model::Ipv4Range;
+use model::private_block;
 use std::net::Ipv4Addr;
 
 pub(super) const POOL_NAME: &str = "assigned";

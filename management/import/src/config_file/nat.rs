@@ -5,13 +5,14 @@
 //! concerns access.
 
 use super::assigned;
-use super::pools::{Pool, is_within, merged, private_block, range, whole};
+use super::pools::{Pool, is_within, merged, range, whole};
 use super::site::Reason::{Access, Other};
 use super::site::{Origin, Reason, Site, parse};
 use super::subscribers::Subscribers;
 use api::types::config::{AddressRange, NatConfig, PoolConfig};
 use ipnet::Ipv4Subnets;
 use model::Ipv4Range;
+use model::private_block;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 

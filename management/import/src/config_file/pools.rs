@@ -6,6 +6,7 @@ pub(super) use api::types::config::addressing::POOLS_MAX;
 use api::types::config::addressing::{DNS_MAX, EXTRA_RANGES_MAX};
 use api::types::config::{Ipv6Config, ServiceName, rate_text};
 use ipnet::{Ipv4Net, Ipv6Net};
+use model::private_block;
 use model::{Ipv4Range, Rate};
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -100,14 +101,6 @@ fn without(ranges: &[Ipv4Range], hole: Ipv4Range) -> Vec<Ipv4Range> {
 pub(super) fn is_within(ranges: &[Ipv4Range], part: Ipv4Range) -> bool {
     let at = ranges.partition_point(|range| range.last < part.last);
     ranges.get(at).is_some_and(|range| range.first <= part.first)
-}
-
-/// Returns the block of private or shared addresses that has this one.
-pub(super) fn private_block(address: Ipv4Addr) -> Option<Ipv4Net> {
-    let blocks = [([10, 0], 8), ([100, 64], 10), ([172, 16], 12), ([192, 168], 16)];
-    let mut blocks =
-        blocks.into_iter().filter_map(|([a, b], len)| Ipv4Net::new([a, b, 0, 0].into(), len).ok());
-    blocks.find(|block| block.contains(&address))
 }
 
 /// Refuses a DNS server that only the old gateway itself can reach.

@@ -1,9 +1,10 @@
 //! Tells whom a rule's addresses single out. A rule that treats all subscribers alike blocks no debtor.
 
-use super::pools::{Pool, is_within, merged, private_block, whole};
+use super::pools::{Pool, is_within, merged, whole};
 use super::site::Site;
 use api::types::config::ServiceName;
 use model::Ipv4Range;
+use model::private_block;
 
 /// Whether a range has a whole block of private addresses. Such a rule is against spoofing, not against debtors.
 pub(super) fn is_bogon(range: Ipv4Range) -> bool {

@@ -18,13 +18,15 @@ enum Scope {
 impl Scope {
     fn of(address: IpAddr) -> Self {
         match address.to_canonical() {
-            IpAddr::V4(v4) if v4.is_private() || v4.is_loopback() || v4.is_link_local() => {
+            IpAddr::V4(v4)
+                if model::private_block(v4).is_some() || v4.is_loopback() || v4.is_link_local() =>
+            {
                 Self::Private
             }
             IpAddr::V4(v4) if v4.is_documentation() => Self::Reserved,
             IpAddr::V4(v4) => match v4.octets() {
-                // Shared address space (RFC 6598), and the ranges above unicast.
-                [100, 64..=127, ..] | [224..=255, ..] => Self::Private,
+                // The ranges above unicast.
+                [224..=255, ..] => Self::Private,
                 // RFC 2544.
                 [198, 18 | 19, ..] => Self::Reserved,
                 _ => Self::Public,

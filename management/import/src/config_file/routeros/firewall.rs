@@ -12,7 +12,7 @@ mod marks;
 mod rule;
 mod uplinks;
 
-use super::super::pools::{POOLS_MAX, is_within, merged, private_block};
+use super::super::pools::{POOLS_MAX, is_within, merged};
 use super::super::site::Reason::{Access, Other};
 use super::super::site::{FIREWALL, ROUTING, Reason, Site};
 use super::super::subscribers::{Subscribers, is_bogon};
@@ -21,6 +21,7 @@ use accepted::{Accepted, Share};
 use chains::{Chains, Effect, combined};
 pub(super) use lists::Lists;
 use model::Ipv4Range;
+use model::private_block;
 pub(super) use rule::Table;
 use rule::{Action, Chain, Hosts, Rule, Selector, Traffic};
 use std::collections::{BTreeMap, BTreeSet};
