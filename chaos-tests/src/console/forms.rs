@@ -224,12 +224,12 @@ impl Site {
             ("Accept CoA", ""),
         ];
         self.browser.submit(&fields).await?;
-        let row = "server1 10.255.0.254:1645 10.255.0.254:1646 10.255.0.254";
+        let row = "radius1 10.255.0.254:1645 10.255.0.254:1646 10.255.0.254";
         self.browser.wait_for_text(row).await?;
         let added = [
-            "radius.authentication.servers.server1",
-            "radius.accounting.servers.server1",
-            "radius.coa.senders.server1",
+            "radius.authentication.servers.radius1",
+            "radius.accounting.servers.radius1",
+            "radius.coa.senders.radius1",
         ];
         let changes = added.map(|path| SetRequest { path: path.to_owned(), value: Value::Null });
         let removal = ApplyRequest { changes: changes.into(), comment: String::new() };

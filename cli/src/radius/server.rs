@@ -8,23 +8,22 @@ use crate::group::address::tied_groups;
 use crate::{config, login, output};
 use api::types::Configuration;
 use api::types::config::{
-    DhcpLogin, LoginOrder, NOT_A_NAME, RadiusConfig, RadiusSource, is_plain_name, path,
+    DhcpLogin, LoginOrder, NOT_A_NAME, RadiusConfig, RadiusEndpoint, RadiusSource, is_plain_name,
+    next_radius_name, path,
 };
 use client::Client;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr};
 
 const AUTHENTICATION_PORT: u16 = 1812;
 const ACCOUNTING_PORT: u16 = 1813;
-/// Servers without `--name` are numbered after this word, as `bngctl setup` does.
-const NAME_PREFIX: &str = "radius";
 
 #[derive(clap::Args)]
 pub(crate) struct AddArgs {
     /// IP address of the server, with its authentication port unless that is 1812.
-    #[arg(value_name = "ADDRESS[:PORT]", value_parser = Endpoint::parse)]
-    server: Endpoint,
+    #[arg(value_name = "ADDRESS[:PORT]")]
+    server: RadiusEndpoint,
     /// Name of the server. Servers are tried in name order. Default: radius1, radius2 and so on.
     #[arg(long)]
     name: Option<String>,
@@ -47,29 +46,6 @@ pub(crate) struct AddArgs {
     /// The cluster's NAS-IP-Address. Default: unchanged, or else the first group's core address.
     #[arg(long, value_name = "ADDRESS")]
     nas_address: Option<Ipv4Addr>,
-}
-
-/// An address with an optional port, as an operator types it.
-#[derive(Clone, Copy)]
-struct Endpoint {
-    address: IpAddr,
-    port: Option<u16>,
-}
-
-impl Endpoint {
-    fn parse(text: &str) -> Result<Self, &'static str> {
-        if let Ok(address) = text.parse() {
-            return Ok(Self { address, port: None });
-        }
-        match text.parse::<SocketAddr>() {
-            Ok(socket) if socket.port() != 0 => {
-                Ok(Self { address: socket.ip(), port: Some(socket.port()) })
-            }
-            Ok(_) | Err(_) => {
-                Err("type an IP address, such as 192.0.2.10, 192.0.2.10:1645 or [2001:db8::a]:1645")
-            }
-        }
-    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -167,23 +143,17 @@ fn new_name(args: &AddArgs, entries: &[Entry<'_>]) -> Result<String, CliError> {
     match &args.name {
         Some(name) if is_plain_name(name) => Ok(name.clone()),
         Some(name) => Err(CliError::Usage(format!("{name:?} {NOT_A_NAME}"))),
-        None => {
-            // A gap in the numbers stays empty, because a server there would be tried before the existing ones.
-            let suffixes = entries.iter().filter_map(|entry| entry.name.strip_prefix(NAME_PREFIX));
-            let highest = suffixes.filter_map(|suffix| suffix.parse::<u16>().ok()).max();
-            Ok(format!("{NAME_PREFIX}{}", u32::from(highest.unwrap_or(0)) + 1))
-        }
+        None => Ok(next_radius_name(entries.iter().map(|entry| entry.name))),
     }
 }
 
 /// Returns the paths and values of the new server's entries.
 fn server_entries(args: &AddArgs, name: &str, secret: &str) -> Vec<(String, Value)> {
-    let Endpoint { address, port } = args.server;
+    let RadiusEndpoint { address, port } = args.server;
     let mut purposes = vec![(Purpose::Authentication, port)];
     if !args.no_accounting {
-        // Both customary pairs are adjacent: 1812 and 1813, and the older 1645 and 1646.
-        let next_port = port.map(|port| port.saturating_add(1));
-        purposes.push((Purpose::Accounting, args.accounting_port.or(next_port)));
+        let port = args.accounting_port.or(args.server.accounting_port());
+        purposes.push((Purpose::Accounting, port));
     }
     if !args.no_coa {
         purposes.push((Purpose::Coa, None));
@@ -286,7 +256,7 @@ fn find_name<'a>(entries: &[Entry<'a>], server: &str) -> Result<&'a str, CliErro
         return Ok(entry.name);
     }
     let mut names = BTreeSet::new();
-    if let Ok(Endpoint { address, port }) = Endpoint::parse(server) {
+    if let Ok(RadiusEndpoint { address, port }) = server.parse() {
         for entry in entries {
             if entry.address == Some(address) && (port.is_none() || entry.port == port) {
                 names.insert(entry.name);

@@ -106,7 +106,7 @@ async fn a_radius_server_is_added_and_removed_in_one_commit_each() {
         &site,
         &[
             (6, &add, "radius1 exists already"),
-            (2, "radius add localhost", "type an IP address"),
+            (2, "radius add localhost", "is not an IP address"),
             (2, "radius add ::1", "--no-accounting"),
             (2, "radius remove-server 127.0.0.1", "radius1, radius2"),
             (5, "radius remove-server radius3", "there is no RADIUS server"),

@@ -43,6 +43,7 @@ mod pppoe;
 mod problems;
 mod proxy;
 pub mod radius;
+mod radius_endpoint;
 mod radius_formats;
 mod relay;
 mod reservation;
@@ -123,6 +124,7 @@ pub use radius::{
     AccountingConfig, AuthenticationConfig, CoaConfig, CoaSenderConfig, DhcpLogin, LoginOrder,
     OnQuota, OnReject, OnTimeout, OnUnusable, RadiusConfig, RadiusServerConfig, RadiusSource,
 };
+pub use radius_endpoint::{RadiusEndpoint, RadiusEndpointError, next_radius_name};
 pub use radius_formats::{AttributeConfig, AttributeMeaning, RadiusFormats, TemplateValues};
 pub use relay::RelayConfig;
 pub use reservation::ReservationConfig;

@@ -4,9 +4,8 @@ use super::{Kind, entries, new_entry};
 use crate::client::RequestError;
 use crate::form::{FormData, invalid};
 use crate::settings::form::text;
-use api::types::config::{SetRequest, path};
+use api::types::config::{RadiusEndpoint, SetRequest, next_radius_name, path};
 use serde_json::{Value, json};
-use std::net::{IpAddr, SocketAddr};
 
 /// Options of `radius.login`.
 pub(super) const PPPOE_LOGINS: &[(&str, &str)] = &[
@@ -23,55 +22,15 @@ pub(super) const DHCP_LOGINS: &[(&str, &str)] = &[
     ("circuit-id", "Ask RADIUS, by circuit ID"),
 ];
 
-/// The standard accounting port (RFC 2866), and the one that was in use before it.
-const ACCOUNTING_PORTS: [u16; 2] = [1813, 1646];
-
-/// A server's address, and its authentication port if one was typed.
-#[derive(Debug, PartialEq, Eq)]
-struct Endpoint {
-    address: IpAddr,
-    port: Option<u16>,
-}
-
-impl Endpoint {
-    /// Reads `192.0.2.10`, `192.0.2.10:1812`, `2001:db8::10` or `[2001:db8::10]:1812`.
-    fn parse(text: &str) -> Result<Self, RequestError> {
-        if let Ok(address) = text.parse() {
-            return Ok(Self { address, port: None });
-        }
-        let Ok(socket) = text.parse::<SocketAddr>() else {
-            let why = "is not an IP address; type one such as 192.0.2.10 or 192.0.2.10:1812";
-            return Err(invalid("address", why));
-        };
-        let port = socket.port();
-        if ACCOUNTING_PORTS.contains(&port) {
-            let why =
-                format!("has the accounting port; type the authentication port, {}", port - 1);
-            return Err(invalid("address", why));
-        }
-        // The accounting port is the next one, so the last port cannot be used either.
-        if port == 0 || port == u16::MAX {
-            return Err(invalid("address", "must have a port from 1 to 65534"));
-        }
-        Ok(Self { address: socket.ip(), port: Some(port) })
-    }
-}
-
-/// Returns the first of `server1`, `server2` and so on that no server or CoA sender has.
+/// Returns a name that no server or CoA sender has.
 fn free_name(radius: &Value) -> String {
     let maps = [
         &radius["authentication"]["servers"],
         &radius["accounting"]["servers"],
         &radius["coa"]["senders"],
     ];
-    let mut number = 1;
-    loop {
-        let name = format!("server{number}");
-        if maps.iter().all(|map| map.get(&name).is_none()) {
-            return name;
-        }
-        number += 1;
-    }
+    let names = maps.into_iter().filter_map(Value::as_object).flat_map(|map| map.keys());
+    next_radius_name(names.map(String::as_str))
 }
 
 /// Returns the NAS address, or else the core address of the first group.
@@ -110,16 +69,16 @@ pub(super) fn changes(
     sent: &FormData,
     tree: &Value,
 ) -> Result<Vec<SetRequest>, RequestError> {
-    let Endpoint { address, port } = Endpoint::parse(sent.text("address"))?;
+    let typed = sent.text("address").parse::<RadiusEndpoint>();
+    let server = typed.map_err(|error| invalid("address", error.to_string()))?;
     let Some(secret) = sent.secret("secret") else { return Err(invalid("secret", "is required")) };
-    let host = json!({ "address": address, "secret": secret.expose() });
+    let host = json!({ "address": server.address, "secret": secret.expose() });
 
     let mut authentication = host.clone();
     let mut accounting = host.clone();
-    if let Some(port) = port {
+    if let Some(port) = server.port {
         authentication["port"] = port.into();
-        // Servers listen for accounting on the next port, as with 1812 and 1813, or 1645 and 1646.
-        accounting["port"] = (port + 1).into();
+        accounting["port"] = server.accounting_port().into();
     }
     let mut changes = vec![new_entry(tree, Kind::RadiusServer.map(), name, authentication)?];
     if sent.has("has_accounting", "yes") {
@@ -142,31 +101,15 @@ mod tests {
     use crate::settings::add::tests::sent;
 
     #[test]
-    fn an_address_may_have_the_authentication_port() {
-        for (text, address, port) in [
-            ("192.0.2.10", "192.0.2.10", None),
-            ("192.0.2.10:1645", "192.0.2.10", Some(1645)),
-            ("2001:db8::10", "2001:db8::10", None),
-            ("[2001:db8::10]:1812", "2001:db8::10", Some(1812)),
-        ] {
-            let address = address.parse().unwrap();
-            assert_eq!(Endpoint::parse(text).unwrap(), Endpoint { address, port });
-        }
-        for text in ["", "aaa.example.net", "192.0.2.10:1813", "192.0.2.10:0", "192.0.2.10:65535"] {
-            assert!(Endpoint::parse(text).is_err(), "{text}");
-        }
-    }
-
-    #[test]
     fn the_first_server_is_set_up_for_everything() {
         let tree = json!({ "groups": { "south": { "core_address": "192.0.2.1/24" } } });
         let form = defaults(&tree).with("address", "192.0.2.10:1645").with("secret", "shared");
         let server =
             |port: u16| json!({ "address": "192.0.2.10", "port": port, "secret": "shared" });
         let want = json!([
-            { "path": "radius.authentication.servers.server1", "value": server(1645) },
-            { "path": "radius.accounting.servers.server1", "value": server(1646) },
-            { "path": "radius.coa.senders.server1", "value": { "address": "192.0.2.10", "secret": "shared" } },
+            { "path": "radius.authentication.servers.radius1", "value": server(1645) },
+            { "path": "radius.accounting.servers.radius1", "value": server(1646) },
+            { "path": "radius.coa.senders.radius1", "value": { "address": "192.0.2.10", "secret": "shared" } },
             { "path": "radius.login", "value": "local-then-radius" },
             { "path": "radius.nas_address", "value": "192.0.2.1" },
         ]);
@@ -175,12 +118,12 @@ mod tests {
 
     #[test]
     fn a_further_server_is_used_like_the_others() {
-        let servers = json!({ "servers": { "server1": {} } });
+        let servers = json!({ "servers": { "radius1": {} } });
         let tree = json!({ "radius": { "login": "radius", "authentication": servers } });
         let form = defaults(&tree);
-        assert_eq!([form.text("name"), form.text("login")], ["server2", "radius"]);
+        assert_eq!([form.text("name"), form.text("login")], ["radius2", "radius"]);
         assert!(!form.has("has_accounting", "yes") && !form.has("has_coa", "yes"));
         let taken = sent(&[("address", "192.0.2.10"), ("secret", "shared")]);
-        assert!(changes("server1", &taken, &tree).is_err());
+        assert!(changes("radius1", &taken, &tree).is_err());
     }
 }
