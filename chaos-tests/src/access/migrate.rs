@@ -9,7 +9,7 @@ use super::checks::{Checks, until};
 use super::clients::{Program, RealClient, is_installed};
 use super::services::{ServicesArgs, commit};
 use crate::lab::cluster::{Cluster, DATA_NODES, GROUP, Profile, Settings, eventually, user_name};
-use crate::lab::faults::Fault;
+use crate::lab::faults;
 use crate::lab::subscribers::{Plan, Subscribers, index_of, mac_of};
 use crate::lab::topology::{TARGET, Topology, VRID, WORK_DIR};
 use crate::lab::wholesale::Process;
@@ -260,18 +260,8 @@ impl Site {
     }
 
     async fn fail_over(&mut self) -> Result<()> {
-        let cluster = &mut self.cluster;
-        let owner = cluster.owner().await?;
-        Fault::Kill.inject(cluster, owner).await?;
-        eventually("the standby takes over", TIMEOUT, || async {
-            ensure!(cluster.owner().await? != owner, "not yet");
-            Ok(())
-        })
-        .await?;
-        Fault::Kill.heal(cluster, owner)?;
-        cluster
-            .wait("the cluster is healthy again", TIMEOUT, |status| cluster.is_ready(status))
-            .await?;
+        let killed = faults::kill_active(&mut self.cluster, TIMEOUT).await?;
+        faults::restart(&mut self.cluster, killed, TIMEOUT).await?;
         self.wait_for_traffic().await
     }
 

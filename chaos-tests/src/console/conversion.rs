@@ -26,7 +26,8 @@ impl Site {
 
     /// Opens the rehearsal page, and shows the result for a login whose reply has an unknown filter.
     pub(super) async fn rehearses(&self) -> Result<()> {
-        let (gateway, server) = (Ipv4Addr::new(192, 0, 2, 1), Ipv4Addr::new(192, 0, 2, 10));
+        let gateway = Ipv4Addr::new(192, 0, 2, 1);
+        let server = Ipv4Addr::new(192, 0, 2, 10);
         // The header of a pcap file with raw IP packets.
         let mut capture =
             [0xa1b2_c3d4, 0x0004_0002, 0, 0, 65_535, 101].map(u32::to_le_bytes).concat();

@@ -7,6 +7,7 @@ use anyhow::Result;
 use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 use std::fmt;
+use std::time::Duration;
 
 /// A fault of one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -128,4 +129,31 @@ pub fn links(node: NodeName, cables: &[&str], up: bool) -> Result<()> {
     let state = if up { "up" } else { "down" };
     let lines: String = cables.iter().map(|c| format!("link set {c}-{node} {state}\n")).collect();
     ip_batch(Some("tdm-sw"), &lines)
+}
+
+/// Kills the active node, and waits until another has taken over. Returns the killed node.
+///
+/// # Errors
+/// If no node takes over in time.
+pub async fn kill_active(cluster: &mut Cluster, timeout: Duration) -> Result<NodeName> {
+    let active = cluster.owner().await?;
+    cluster.kill(active)?;
+    super::cluster::eventually("the standby takes over", timeout, || async {
+        anyhow::ensure!(cluster.owner().await? != active, "not yet");
+        Ok(())
+    })
+    .await?;
+    Ok(active)
+}
+
+/// Starts a killed node again, and waits until the cluster is healthy.
+///
+/// # Errors
+/// If that takes longer than `timeout`.
+pub async fn restart(cluster: &mut Cluster, node: NodeName, timeout: Duration) -> Result<()> {
+    cluster.spawn(node)?;
+    cluster
+        .wait("the cluster is healthy again", timeout, |status| cluster.is_ready(status))
+        .await?;
+    Ok(())
 }

@@ -13,7 +13,7 @@ use super::{LEASE_S, ServicesArgs, Site, TIMEOUT, judge};
 use crate::access::checks::{Checks, until};
 use crate::access::clients::{Program, RealClient, inside};
 use crate::lab::cluster::{Cluster, DATA_NODES, Profile, Settings, eventually};
-use crate::lab::faults::Fault;
+use crate::lab::faults;
 use crate::lab::freeradius::radclient;
 use crate::lab::topology::{CORE_VIP, Topology};
 use anyhow::{Context as _, Result, ensure};
@@ -199,18 +199,8 @@ impl Billing {
     /// Kills the active node, waits until the other has taken over, and starts it again.
     async fn fail_over(&mut self) -> Result<()> {
         let cluster = &mut self.site.cluster;
-        let owner = cluster.owner().await?;
-        Fault::Kill.inject(cluster, owner).await?;
-        eventually("the standby takes over", TIMEOUT, || async {
-            ensure!(cluster.owner().await? != owner, "not yet");
-            Ok(())
-        })
-        .await?;
+        let killed = faults::kill_active(cluster, TIMEOUT).await?;
         until("the NAS address answers pings", TIMEOUT, servers::ping_nas).await?;
-        Fault::Kill.heal(cluster, owner)?;
-        cluster
-            .wait("the cluster is healthy again", TIMEOUT, |status| cluster.is_ready(status))
-            .await
-            .map(drop)
+        faults::restart(cluster, killed, TIMEOUT).await
     }
 }
