@@ -171,7 +171,11 @@ async fn start(args: SoakArgs) -> Result<Lab> {
         "gateway": "100.70.0.1",
         "next": "pppoe",
     });
-    for (path, value) in [("pools.first", first_pool), ("radius", servers::configuration())] {
+    for (path, value) in [
+        ("pools.first", first_pool),
+        ("radius", servers::configuration()),
+        ("line_probes.interval_s", json!(10)),
+    ] {
         let request = SetRequest { path: path.into(), value };
         lab.cluster.request(async |c| c.config_set(&request).await).await?;
     }
