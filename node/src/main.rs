@@ -162,7 +162,10 @@ fn man(dir: &Path) -> anyhow::Result<()> {
     command.build();
     let visible = command.get_subcommands().filter(|sub| !sub.is_hide_set());
     for page in visible.chain([&command]) {
-        clap_mangen::Man::new(page.clone()).section("8").generate_to(dir)?;
+        // The synopsis of `clap_mangen` lists the options without their values, so take that of `--help`.
+        let usage = page.clone().render_usage().to_string();
+        let page = page.clone().override_usage(usage.trim_start_matches("Usage: ").to_owned());
+        clap_mangen::Man::new(page).section("8").generate_to(dir)?;
     }
     Ok(())
 }
