@@ -27,7 +27,7 @@ pub(crate) enum SubscriberCommand {
     ///   bngctl subscriber list gold --state suspended
     #[command(verbatim_doc_comment)]
     List {
-        /// Search text for the username, name, phone number, address, plan or note.
+        /// Search text for the username, name, contact details, address, plan or note.
         #[arg(value_name = "TEXT")]
         search: Option<String>,
         /// Only customers in this state: `active`, `suspended` or `restricted`.
@@ -205,6 +205,12 @@ pub(crate) struct SetArgs {
     /// Phone number; an empty text removes it.
     #[arg(long, value_name = "NUMBER")]
     phone: Option<String>,
+    /// Email address; an empty text removes it.
+    #[arg(long, value_name = "WORDS")]
+    email: Option<String>,
+    /// Street address; an empty text removes it.
+    #[arg(long, value_name = "WORDS")]
+    street_address: Option<String>,
     /// Clear these settings; comma-separated.
     #[arg(long, value_name = "PART", value_delimiter = ',')]
     without: Vec<Part>,
@@ -324,6 +330,8 @@ async fn set(json: bool, client: &Client, args: SetArgs) -> Result<(), CliError>
         note,
         full_name: args.full_name,
         phone: args.phone,
+        email: args.email,
+        street_address: args.street_address,
     };
     let answer = client.put_local_user(&args.name, &request).await?;
     if let Some(plan) = &request.plan
@@ -387,6 +395,8 @@ fn show(user: &LocalUser) -> String {
         ("plan", &user.plan),
         ("name", &user.full_name),
         ("phone", &user.phone),
+        ("email", &user.email),
+        ("street", &user.street_address),
         ("note", &user.note),
     ];
     for (what, text) in labels {

@@ -262,6 +262,12 @@ pub struct Subscriber {
     /// A phone number, as free text.
     #[serde(default)]
     pub phone: String,
+    /// An email address, as free text.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub email: String,
+    /// Where the line ends, as free text.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub street_address: String,
 }
 
 /// Maximum number of sessions in a cluster. Every data node programs all of them into its kernel.

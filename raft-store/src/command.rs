@@ -346,6 +346,12 @@ impl Command {
         if let Self::EditPool { pool, .. } = self {
             return has_newest_options(pool);
         }
+        if let Self::PutSubscriber(customer) = self {
+            return has_newest_fields(customer);
+        }
+        if let Self::PutSubscribers(customers) = self {
+            return customers.iter().any(has_newest_fields);
+        }
         matches!(self, Self::PutJoinToken { issuer: Some(_), .. } | Self::RevokeJoinToken { .. })
     }
 
@@ -372,6 +378,10 @@ impl Command {
 
 fn has_newest_options(pool: &Pool) -> bool {
     pool.options.is_beside || pool.options.first_packet == Some(model::FirstPacketLogin::Dhcp)
+}
+
+fn has_newest_fields(customer: &Subscriber) -> bool {
+    !customer.email.is_empty() || !customer.street_address.is_empty()
 }
 
 /// A Raft log entry: a command and its metadata.

@@ -25,7 +25,7 @@ pub struct LocalUserQuery {
     /// Return only names after this one; use `next` of the previous page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
-    /// Case-insensitive text to find in the username, name, phone number, address, plan or note.
+    /// Case-insensitive text to find in the username, name, contact details, address, plan or note.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub search: Option<String>,
     /// Only users in this state.
@@ -161,6 +161,12 @@ pub struct LocalUser {
     /// Phone number.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub phone: String,
+    /// Email address.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub email: String,
+    /// Street address.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub street_address: String,
     /// The FreeRADIUS dialect batch that created the user.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub batch: Option<String>,
@@ -172,7 +178,7 @@ pub struct LocalUser {
 
 impl LocalUser {
     /// The columns of an export, which an import reads again.
-    pub const EXPORT_TITLES: [&str; 13] = [
+    pub const EXPORT_TITLES: [&str; 15] = [
         "username",
         "password",
         "rate_down",
@@ -186,10 +192,12 @@ impl LocalUser {
         "phone",
         "prefix",
         "routes",
+        "email",
+        "street_address",
     ];
 
     /// Returns the cells for [`Self::EXPORT_TITLES`]. The password is empty.
-    pub fn export_row(&self, format_rate: impl Fn(u64) -> String) -> [String; 13] {
+    pub fn export_row(&self, format_rate: impl Fn(u64) -> String) -> [String; 15] {
         [
             self.username.clone(),
             String::new(),
@@ -204,6 +212,8 @@ impl LocalUser {
             self.phone.clone(),
             self.prefix.clone().unwrap_or_default(),
             self.routes.join(", "),
+            self.email.clone(),
+            self.street_address.clone(),
         ]
     }
 }
@@ -227,6 +237,8 @@ impl From<&Subscriber> for LocalUser {
             note: user.note.clone(),
             full_name: user.full_name.clone(),
             phone: user.phone.clone(),
+            email: user.email.clone(),
+            street_address: user.street_address.clone(),
             batch: None,
             last_day: None,
         }
@@ -307,6 +319,14 @@ pub struct LocalUserRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(max_length = 1024)]
     pub phone: Option<String>,
+    /// Email address, as free text; at most 1024 bytes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(max_length = 1024)]
+    pub email: Option<String>,
+    /// Street address, as free text; at most 1024 bytes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(max_length = 1024)]
+    pub street_address: Option<String>,
 }
 
 impl LocalUserRequest {
@@ -324,8 +344,15 @@ impl LocalUserRequest {
         let mut errors = Vec::new();
         let rate = self.rate(&mut errors);
         let (prefix, routes) = self.networks(existing, &mut errors);
-        let Self { plan, note, full_name, phone, .. } = self;
-        let texts = [("plan", plan), ("note", note), ("full_name", full_name), ("phone", phone)];
+        let Self { plan, note, full_name, phone, email, street_address, .. } = self;
+        let texts = [
+            ("plan", plan),
+            ("note", note),
+            ("full_name", full_name),
+            ("phone", phone),
+            ("email", email),
+            ("street_address", street_address),
+        ];
         for (field, text) in texts {
             if text.as_ref().is_some_and(|text| text.len() > TEXT_BYTES_MAX) {
                 errors.push(FieldError::new(
@@ -373,6 +400,8 @@ impl LocalUserRequest {
                     note: text(note, |old| &old.note),
                     full_name: text(full_name, |old| &old.full_name),
                     phone: text(phone, |old| &old.phone),
+                    email: text(email, |old| &old.email),
+                    street_address: text(street_address, |old| &old.street_address),
                     ..user
                 })
             }

@@ -122,6 +122,8 @@ fn matches_search(user: &LocalUser, needle: &Needle) -> bool {
     let address = user.address.map(|address| address.to_string()).unwrap_or_default();
     [&user.username, &address, &user.plan, &user.note].iter().any(|text| needle.is_in(text))
         || needle.is_in_contact(&user.full_name, &user.phone)
+        || needle.is_in(&user.email)
+        || needle.is_in(&user.street_address)
         || user.username.parse().is_ok_and(|mac| needle.is_in_mac(mac))
 }
 

@@ -1586,6 +1586,11 @@ pub struct Subscriber {
     pub full_name: ::prost::alloc::string::String,
     #[prost(string, tag = "13")]
     pub phone: ::prost::alloc::string::String,
+    /// Since level 14.
+    #[prost(string, tag = "14")]
+    pub email: ::prost::alloc::string::String,
+    #[prost(string, tag = "15")]
+    pub street_address: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Subscribers {

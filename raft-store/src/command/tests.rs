@@ -523,6 +523,19 @@ fn the_issuer_and_the_revocation_of_a_join_token_wait_for_their_level() {
 }
 
 #[test]
+fn the_addresses_of_a_customer_survive_the_log_and_wait_for_their_level() {
+    let with_email = Subscriber { email: "ann@example.net".into(), ..Subscriber::default() };
+    let with_street = Subscriber { street_address: "2 Mill Lane".into(), ..Subscriber::default() };
+    let mut samples = Vec::new();
+    for command in [Command::PutSubscriber(with_email), Command::PutSubscribers(vec![with_street])]
+    {
+        assert!(command.fits_level(LEVEL_SUPPORTED) && !command.fits_level(LEVEL_OLDEST));
+        samples.push((format!("with_addresses.{}", command.label()), command));
+    }
+    assert_frozen(samples, Command::encode, Command::decode);
+}
+
+#[test]
 fn a_share_and_its_pools_survive_the_log_and_wait_for_their_level() {
     let share = model::ServedHosts {
         percent: 10,

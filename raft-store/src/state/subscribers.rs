@@ -65,10 +65,16 @@ impl State {
     ) -> Result<(), Refusal> {
         let username = &subscriber.username;
         check_name(username, "the user name")?;
-        let Subscriber { plan, note, full_name, phone, .. } = subscriber;
+        let Subscriber { plan, note, full_name, phone, email, street_address, .. } = subscriber;
         // Every node keeps all records in memory and in each snapshot, so their size and number are limited.
-        let texts =
-            [(plan, "a plan"), (note, "a note"), (full_name, "a name"), (phone, "a phone number")];
+        let texts = [
+            (plan, "a plan"),
+            (note, "a note"),
+            (full_name, "a name"),
+            (phone, "a phone number"),
+            (email, "an email address"),
+            (street_address, "a street address"),
+        ];
         for (text, what) in texts {
             if text.len() > TEXT_MAX {
                 return invalid(format!("{what} has at most {TEXT_MAX} octets"));

@@ -131,6 +131,8 @@ fn request(form: &FormData) -> Result<LocalUserRequest, RequestError> {
         note: Some(form.text("note").to_owned()),
         full_name: Some(form.text("full_name").to_owned()),
         phone: Some(form.text("phone").to_owned()),
+        email: Some(form.text("email").to_owned()),
+        street_address: Some(form.text("street_address").to_owned()),
     })
 }
 

@@ -159,6 +159,8 @@ pub(super) fn customer_details(customer: &LocalUser) -> Vec<Detail> {
     details([
         ("Name", Some(customer.full_name.clone())),
         ("Phone", Some(customer.phone.clone())),
+        ("Email", Some(customer.email.clone())),
+        ("Street address", Some(customer.street_address.clone())),
         ("Plan", Some(customer.plan.clone())),
         ("Rate limit", Some(plan_rate(customer))),
         ("Static address", to_text(customer.address)),

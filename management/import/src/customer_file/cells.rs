@@ -394,6 +394,8 @@ impl Draft {
             }
             Field::FullName => join(&mut request.full_name, " ", text),
             Field::Phone => request.phone = Some(text.to_owned()),
+            Field::Email => request.email = Some(text.to_owned()),
+            Field::StreetAddress => join(&mut request.street_address, ", ", text),
             Field::Note => join(&mut request.note, ", ", text),
             Field::StateNote => {
                 join(&mut request.note, ", ", text);

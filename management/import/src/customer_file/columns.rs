@@ -1,7 +1,7 @@
 //! Gives each column of a customer file a field: by an option, or else by its title. All others are skipped.
 
 use super::dates::{self, DateOrder};
-use super::fields::{Field, LAST_NAMES, split_unit};
+use super::fields::{ADDRESS_PARTS, Field, LAST_NAMES, split_unit};
 use super::options::Options;
 use super::sheet::Sheet;
 use super::titles::{Meaning, Strength, Title};
@@ -199,6 +199,7 @@ impl Columns {
 
         this.assign(Field::Password, sheet);
         this.assign_login(sheet);
+        this.assign_postal_address(sheet);
         // The plan and the state come early, because they decide whether a doubtful rate or date is needed.
         for &field in [Field::Plan, Field::State, Field::Suspended].iter().chain(Field::ALL) {
             if field != Field::Username {
@@ -242,6 +243,18 @@ impl Columns {
         self.0[at].field = Field::Username;
     }
 
+    /// Takes a plain "Address" as the street address, if it has text and no IP address.
+    fn assign_postal_address(&mut self, sheet: &Sheet) {
+        let Some(column) = self.free().find(|column| column.parsed.key == "address") else {
+            return;
+        };
+        let values = sheet.values(column.at);
+        if mostly(&values, |cell| cell.contains(' ')) && !values.iter().any(|cell| is_ip(cell)) {
+            let at = column.at;
+            self.0[at].field = Field::StreetAddress;
+        }
+    }
+
     /// Gives a field to the free column with its surest title. States and the parts of a name may have several.
     fn assign(&mut self, field: Field, sheet: &Sheet) {
         let titled = self.free().filter_map(|column| Some((column.parsed.meaning?, column.at)));
@@ -254,7 +267,9 @@ impl Columns {
         });
         for (meaning, at) in titled {
             // Both parts of a name are used, but not in addition to the whole.
-            let joins = field.is_state() || is_among(LAST_NAMES, meaning.name);
+            let joins = field.is_state()
+                || is_among(LAST_NAMES, meaning.name)
+                || is_among(ADDRESS_PARTS, meaning.name);
             if (joins || !self.has(field)) && self.fits(&self.0[at], meaning, sheet) {
                 self.0[at].field = field;
             }
@@ -292,6 +307,9 @@ impl Columns {
         // "Address" may also be the postal address.
         if field == Field::Address && (name == "address" || !is_exact) {
             return values.iter().any(|cell| is_ip(cell));
+        }
+        if field == Field::StreetAddress {
+            return !values.iter().any(|cell| is_ip(cell) || is_mac(cell));
         }
         if field == Field::Service {
             return mostly(&values, cells::is_service);

@@ -65,6 +65,12 @@ fields! {
     Phone "phone" "Phone"
         "phone phonenumber telephone tel mobile mobilephone telefono movil celular telefone fone telepon nohp notelp hp \
          whatsapp телефон portable telefon mobil cell cellphone cellulare telefoon telefonnummer handy 电话"
+    Email "email" "Email"
+        "email emailaddress mail customeremail clientemail contactemail correo correoelectronico courriel emailadresse почта"
+    StreetAddress "street_address" "Street address"
+        "streetaddress installationaddress installaddress street street1 postaladdress direccion endereco alamat адрес adresse \
+         anschrift strasse indirizzo adres diachi \
+         street2 housenumber hausnummer zip zipcode postcode plz codepostal city town ciudad cidade kota город ville ort stadt"
     RateDown "rate_down" "Download rate"
         "ratedown down download downstream downloadrate downloadspeed speeddownload downloadmax maxdown \
          maxdownload wisprbandwidthmaxdown pppddownstreamspeedlimit downrate bajada descarga velocidadbajada \
@@ -133,6 +139,10 @@ fields! {
 pub(super) const LAST_NAMES: &str = "lastname surname apellido apellidos sobrenome фамилия nom nachname cognome achternaam \
     nazwisko prijmeni";
 
+/// Titles of the further parts of a street address.
+pub(super) const ADDRESS_PARTS: &str = "street2 housenumber hausnummer zip zipcode postcode plz codepostal city town ciudad \
+    cidade kota город ville ort stadt";
+
 impl FromStr for Field {
     type Err = String;
 
@@ -163,7 +173,7 @@ impl Field {
     pub(super) fn may_repeat(self) -> bool {
         self.is_state()
             || self.is_expiry()
-            || matches!(self, Self::Note | Self::FullName | Self::Skip)
+            || matches!(self, Self::Note | Self::FullName | Self::StreetAddress | Self::Skip)
     }
 
     /// Whether a column with this field says who is blocked. An expiry date does so only by inference.

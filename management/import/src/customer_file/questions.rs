@@ -136,7 +136,15 @@ fn read_as(column: &Column, field: Field, meaning: impl Into<String>) -> ImportA
 fn is_harmless(column: &Column) -> bool {
     let is_spare = matches!(
         column.parsed.field(),
-        Some(Field::Username | Field::Mac | Field::FullName | Field::Phone | Field::Note)
+        Some(
+            Field::Username
+                | Field::Mac
+                | Field::FullName
+                | Field::Phone
+                | Field::Email
+                | Field::StreetAddress
+                | Field::Note
+        )
     );
     is_spare || is_among(HARMLESS, &column.parsed.key)
 }

@@ -40,6 +40,8 @@ fn read_with(bytes: &[u8], query: &ImportQuery) -> Vec<String> {
             ("state", r.state.map(|state| state.to_string())),
             ("name", r.full_name.clone()),
             ("phone", r.phone.clone()),
+            ("email", r.email.clone()),
+            ("street", r.street_address.clone()),
             ("note", r.note.clone()),
         ];
         let set = fields.into_iter().filter_map(|(name, value)| {
@@ -102,8 +104,8 @@ const TABLES: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "username~first name~last name~phone~address\na~Ann~Hart~555 0100~2 Mill Lane",
-        &["a name=Ann Hart phone=555 0100"],
+        "username~first name~last name~phone~address~E-Mail~City\na~Ann~Hart~555 0100~2 Mill Lane~ann@example.net~Leeds",
+        &["a name=Ann Hart phone=555 0100 email=ann@example.net street=2 Mill Lane, Leeds"],
     ),
     (
         "username~password\na~\" edge \"\nb~ plain \nc~'-x\nd~007\ne~cleartext$y\nf~*",

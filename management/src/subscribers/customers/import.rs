@@ -20,6 +20,8 @@ use std::net::Ipv4Addr;
 
 /// Rows between two reports of progress.
 const PROGRESS_ROWS: usize = 1000;
+/// The cluster level from which a customer has an email address and a street address.
+const CONTACT_LEVEL: u32 = 14;
 /// Maximum number of plans to ask about.
 const DEBTORS_PLANS_MAX: usize = 20;
 
@@ -94,6 +96,8 @@ fn differences(state: &State, old: &Subscriber, new: &Subscriber) -> String {
         ("routes", old.routes != new.routes),
         ("name", old.full_name != new.full_name),
         ("phone", old.phone != new.phone),
+        ("email", old.email != new.email),
+        ("street address", old.street_address != new.street_address),
         ("note", old.note != new.note),
     ];
     let differing = fields.into_iter().filter_map(|(name, differs)| differs.then_some(name));
@@ -104,7 +108,7 @@ impl ImportPlan {
     /// Plans an import. `on_progress` gets the number of rows checked so far, and of all rows.
     pub fn new(state: &State, file: CustomerFile, on_progress: impl Fn(usize, usize)) -> Self {
         let CustomerFile {
-            rows,
+            mut rows,
             questions,
             password_question,
             errors,
@@ -142,6 +146,11 @@ impl ImportPlan {
             ..Self::default()
         };
 
+        // A billing system's nightly import must still work during an upgrade.
+        if state.level() < CONTACT_LEVEL {
+            plan.leave_out_new_fields(&mut rows);
+        }
+
         let total = rows.len();
         for (done, mut row) in rows.into_iter().enumerate() {
             if done % PROGRESS_ROWS == 0 {
@@ -178,6 +187,18 @@ impl ImportPlan {
         let questions = plan.report.questions.iter().map(ImportQuestion::to_error);
         plan.report.errors = questions.chain(plan.errors.to_list()).collect();
         plan
+    }
+
+    fn leave_out_new_fields(&mut self, rows: &mut [CustomerRow]) {
+        let mut had_any = false;
+        for row in rows {
+            had_any |= row.request.email.take().is_some();
+            had_any |= row.request.street_address.take().is_some();
+        }
+        if had_any {
+            let why = "email and street addresses are left out until all nodes are upgraded";
+            self.report.warnings.push(|| why.to_owned());
+        }
     }
 
     fn leave_out(&mut self, line: u64, reason: &str) {

@@ -23,8 +23,8 @@ fn has_letters(cell: &str) -> bool {
 /// Returns the columns whose values could be logins, the likeliest first.
 fn possible_logins<'a>(view: &View<'a>) -> Vec<&'a Column> {
     let mut columns = Vec::from_iter(view.columns.0.iter().filter(|column| {
-        let is_available =
-            !column.is_given && matches!(column.field, Field::Skip | Field::FullName);
+        let is_available = !column.is_given
+            && matches!(column.field, Field::Skip | Field::FullName | Field::Email);
         // RouterOS calls an account a secret. No other possible password is offered, since a preview shows the logins.
         let is_account = column.parsed.key == "secret" && view.columns.has(Field::Password);
         let is_showable = is_account || !column.parsed.may_be_secret();

@@ -30,7 +30,7 @@ pub(super) const FILES: &[(&str, &[&str])] = &[
     ),
     (
         "a,cleartext$x,a@example.net,Ann,Hart\nb,cleartext$y,,,",
-        &["a password=x name=Ann Hart", "b password=y"],
+        &["a password=x name=Ann Hart email=a@example.net", "b password=y"],
     ),
     (
         "username,groupname,priority\na,home,1\nb,gold,1\nb,daloRADIUS-Disabled-Users,0",
