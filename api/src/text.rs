@@ -1,5 +1,7 @@
 //! Text that people type, read, search for, put into a URL or open in a spreadsheet.
 
+pub use status::duration;
+
 use crate::types::problem::Problem;
 use model::UnixMs;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -64,18 +66,6 @@ pub fn url_encode(text: &str) -> String {
     const RESERVED: &AsciiSet =
         &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
     utf8_percent_encode(text, RESERVED).to_string()
-}
-
-/// Formats a duration in its largest unit, such as `3 days`.
-#[must_use]
-pub fn duration(seconds: u64) -> String {
-    let (n, unit) = match seconds {
-        0..60 => (seconds, "second"),
-        60..3600 => (seconds / 60, "minute"),
-        3600..86_400 => (seconds / 3600, "hour"),
-        _ => (seconds / 86_400, "day"),
-    };
-    format!("{n} {unit}{}", if n == 1 { "" } else { "s" })
 }
 
 /// Says whom a problem affects and how much time is left; `None` if neither applies.

@@ -55,6 +55,27 @@ impl Attachment {
             None => self.line().to_string(),
         }
     }
+
+    /// Returns the name of its outer VLAN, such as `port1.100`, or that of its tunnel, such as `l2tp.7`.
+    #[must_use]
+    pub fn segment_name(&self) -> String {
+        match self.l2tp_call() {
+            Some(call) => format!("l2tp.{}", call.tunnel),
+            None => {
+                let vlans = Vlans { outer: self.vlans.outer, inner: 0 };
+                crate::Line { port: self.port, vlans }.to_string()
+            }
+        }
+    }
+
+    /// Returns the name of its port, such as `port1`, or `l2tp` for a call.
+    #[must_use]
+    pub fn port_name(&self) -> String {
+        match self.l2tp_call() {
+            Some(_) => "l2tp".to_owned(),
+            None => crate::Line { port: self.port, vlans: Vlans::NONE }.to_string(),
+        }
+    }
 }
 
 /// The subscriber's line. Fields that the LAC leaves out are empty or 0.

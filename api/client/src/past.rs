@@ -34,6 +34,13 @@ impl Client {
         self.enveloped(call.level(level)).await
     }
 
+    /// `GET /api/v1/subscribers/place`.
+    pub async fn place(&self, name: &str) -> Result<Answer<LineHistory>, ClientError> {
+        let mut call = Call::new(Method::GET, &["api", "v1", "subscribers", "place"]);
+        call.query = query_string(&[("name", Some(name.to_owned()))]);
+        self.enveloped(call).await
+    }
+
     /// `GET /api/v1/subscribers/quality`.
     pub async fn quality(&self) -> Result<Answer<api::types::quality::QualityReport>, ClientError> {
         self.enveloped(Call::new(Method::GET, &["api", "v1", "subscribers", "quality"])).await

@@ -182,6 +182,16 @@ pub struct LineQuery {
     pub username: String,
 }
 
+/// Place history query.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub struct PlaceQuery {
+    /// The place's name, as the ranking has it.
+    #[param(example = "tower1/north")]
+    pub name: String,
+}
+
 /// One interval of a line's history. Rates and times are accurate to 5 %.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LineStep {
@@ -193,11 +203,17 @@ pub struct LineStep {
     pub bps_out: u64,
     /// Average round-trip time of probes, in milliseconds.
     pub echo_ms: Option<u64>,
+    /// The lowest round-trip time, which is that of the line without queues. Absent for a place.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub echo_lowest_ms: Option<u64>,
+    /// The highest round-trip time. Absent for a place.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub echo_highest_ms: Option<u64>,
     /// Unanswered probes in percent; null if none were sent, or if the line is not measurable.
     pub echoes_lost_percent: Option<u8>,
 }
 
-/// The last 24 hours of a customer's line, across all sessions.
+/// The last 24 hours of a place, or of a customer's line across all sessions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LineHistory {
     /// Length of an interval in seconds.

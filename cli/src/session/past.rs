@@ -52,17 +52,29 @@ pub(super) async fn line(global: &Global, username: &str) -> Result<(), CliError
     output::answer(global.json, &answer, |history| steps(&history.steps))
 }
 
+/// Returns the cells that the steps of lines and places have in common.
+pub(super) fn step_cells(step: &LineStep) -> Vec<String> {
+    vec![
+        time(step.at),
+        measured_rate(step.bps_out),
+        measured_rate(step.bps_in),
+        milliseconds(step.echo_ms),
+        or_dash(step.echoes_lost_percent.map(|percent| format!("{percent} %"))),
+    ]
+}
+
+pub(super) fn milliseconds(ms: Option<impl std::fmt::Display>) -> String {
+    or_dash(ms.map(|ms| format!("{ms} ms")))
+}
+
 fn steps(steps: &[LineStep]) -> String {
-    let mut table = output::table(&["FROM", "DOWN", "UP", "ECHO RTT", "ECHOES LOST"])
-        .csv_title("ECHO RTT", "ECHO");
+    let titles = ["FROM", "DOWN", "UP", "ECHO RTT", "ECHOES LOST", "LOWEST", "HIGHEST"];
+    let mut table = output::table(&titles).csv_title("ECHO RTT", "ECHO");
     for step in steps {
-        table.add_row([
-            time(step.at),
-            measured_rate(step.bps_out),
-            measured_rate(step.bps_in),
-            or_dash(step.echo_ms.map(|ms| format!("{ms} ms"))),
-            or_dash(step.echoes_lost_percent.map(|percent| format!("{percent} %"))),
-        ]);
+        let mut cells = step_cells(step);
+        cells.push(milliseconds(step.echo_lowest_ms));
+        cells.push(milliseconds(step.echo_highest_ms));
+        table.add_row(cells);
     }
     output::rows(&table)
 }

@@ -1,5 +1,6 @@
 //! `bngctl session quality`: the worst places and lines.
 
+use super::past::{milliseconds, step_cells};
 use crate::error::CliError;
 use crate::format::{or_dash, time};
 use crate::global::Global;
@@ -8,12 +9,18 @@ use api::types::quality::{LineQuality, PlaceQuality, percent};
 
 #[derive(clap::Args)]
 pub(crate) struct QualityArgs {
+    /// Show the last 24 hours of this place.
+    #[arg(conflicts_with = "lines")]
+    place: Option<String>,
     /// List the lines that lose the most, instead of the places.
     #[arg(long)]
     lines: bool,
 }
 
 pub(super) async fn run(global: &Global, args: QualityArgs) -> Result<(), CliError> {
+    if let Some(place) = &args.place {
+        return history(global, place).await;
+    }
     let answer = global.client()?.quality().await?;
     output::answer(global.json, &answer, |report| {
         if args.lines { lines(&report.lines) } else { places(&report.places) }
@@ -26,8 +33,19 @@ pub(super) async fn run(global: &Global, args: QualityArgs) -> Result<(), CliErr
     Ok(())
 }
 
-fn milliseconds(rtt_ms: Option<u16>) -> String {
-    or_dash(rtt_ms.map(|ms| format!("{ms} ms")))
+async fn history(global: &Global, place: &str) -> Result<(), CliError> {
+    let answer = global.client()?.place(place).await?;
+    if answer.data.steps.is_empty() {
+        let why = format!("{place:?} has no history; `bngctl session quality` lists the places");
+        return Err(CliError::NotFound(why));
+    }
+    output::answer(global.json, &answer, |history| {
+        let mut table = output::table(&["FROM", "DOWN", "UP", "RTT", "LOSS"]);
+        for step in &history.steps {
+            table.add_row(step_cells(step));
+        }
+        output::rows(&table)
+    })
 }
 
 fn places(places: &[PlaceQuality]) -> String {

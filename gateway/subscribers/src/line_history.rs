@@ -1,4 +1,4 @@
-//! 24-hour history of each subscriber line: traffic, latency and loss.
+//! 24-hour history of each subscriber line and each place: traffic, latency and loss.
 //!
 //! The history bypasses the Raft log. Every node, including the witness, builds it from the owners' counter and echo
 //! reports, so a failover loses nothing. A starting node copies its peers' history, and a read merges that of all
@@ -7,6 +7,7 @@
 mod history;
 
 pub use context::peer::line_history::{Day, STEP_S, Step};
+pub use history::place_key;
 
 use crate::counters::INTERVAL;
 use crate::quality::{Activity, Lines, Survey};
@@ -38,6 +39,8 @@ const COPY_DELAY: Duration = Duration::from_secs(5);
 const COPY_PAGE_DELAY: Duration = Duration::from_millis(20);
 /// Interval between surveys of the places.
 const SURVEY_INTERVAL: Duration = Duration::from_secs(5);
+/// The cluster level from which every node can read the lowest and highest times of a history.
+const RANGES_LEVEL: u32 = 14;
 /// A session that uses this share of its rate is full.
 const FULL_PERCENT: u64 = 70;
 /// Interval between sweeps for expired histories.
@@ -138,10 +141,20 @@ impl LineHistory {
         let mut lines = self.lines();
         for &Echo(id, answered_ms) in echoes.iter().take(ECHOES_PER_MESSAGE) {
             let Some(session) = state.session(id) else { continue };
-            let activity = activity(session, history.rate(id, now));
-            if lines.add(id, answered_ms, activity, now) {
-                history.add_echo(session.account(), answered_ms, now);
+            let bps = history.rate(id, now);
+            let is_measurable = lines.add(id, answered_ms, activity(session, bps), now);
+            if !is_measurable {
+                continue;
             }
+            lines.set_rate(id, bps);
+            history.change(session.account(), |day| {
+                day.add_echo(answered_ms, now);
+                if let Some(rtt_ms) = answered_ms
+                    && state.level() >= RANGES_LEVEL
+                {
+                    day.add_to_range(rtt_ms, now);
+                }
+            });
         }
     }
 
@@ -174,7 +187,16 @@ impl LineHistory {
                     );
                 }
             }
+            self.add_to_history(&survey);
             *self.survey.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(survey);
+        }
+    }
+
+    fn add_to_history(&self, survey: &Survey) {
+        let now = self.context.store.now();
+        let mut history = self.history();
+        for place in survey.places.values() {
+            history.add_survey(place, SURVEY_INTERVAL.as_secs(), now);
         }
     }
 
@@ -266,7 +288,7 @@ impl LineHistory {
         self.history().day(name).cloned()
     }
 
-    /// Returns the merged history of a customer, by accounting name. With `local_only`, queries no peers.
+    /// Returns the merged history of an accounting name or a [`place_key`]. With `local_only`, queries no peers.
     pub async fn steps(&self, name: &str, local_only: bool) -> Vec<Step> {
         let request = request::Line { name: name.to_owned() };
         let others = if local_only { Vec::new() } else { self.others() };

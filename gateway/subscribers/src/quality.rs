@@ -7,11 +7,12 @@ mod line;
 mod places;
 
 pub(crate) use line::Activity;
+pub use places::places_of;
 
 use config::LimitTree;
 use line::{Line, Reach};
-use model::{Session, SessionId, UnixMs};
-use places::{Places, places_of};
+use model::{DownAndUp, Session, SessionId, UnixMs};
+use places::Places;
 use status::quality::{LineFault, LineQuality, PlaceQuality, percent};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -74,6 +75,13 @@ impl Lines {
         let line = Arc::make_mut(self.0.entry(session).or_default());
         line.add(rtt_ms, activity, now);
         line.reach() != Reach::NotMeasurable
+    }
+
+    /// Notes a session's present traffic in bit/s, for the sums of its places.
+    pub(crate) fn set_rate(&mut self, session: SessionId, bps: DownAndUp<u64>) {
+        if let Some(line) = self.0.get_mut(&session) {
+            Arc::make_mut(line).bps = bps;
+        }
     }
 
     pub(crate) fn retain(&mut self, exists: impl Fn(SessionId) -> bool) {
@@ -145,11 +153,7 @@ impl Lines {
 
 /// Formats the time since `since_s`.
 fn duration(since_s: u64, now: UnixMs) -> String {
-    match now.as_secs().saturating_sub(since_s) {
-        seconds @ 0..120 => format!("{seconds} seconds"),
-        seconds @ 120..7200 => format!("{} minutes", seconds / 60),
-        seconds => format!("{} hours", seconds / 3600),
-    }
+    status::duration(now.as_secs().saturating_sub(since_s))
 }
 
 /// Returns the place that a fault belongs to. `affected` counts the lines that have it, and is 0 for a sound place.

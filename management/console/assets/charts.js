@@ -92,7 +92,7 @@
 
   function drawAll() {
     for (const plot of plots) plot.destroy();
-    const colours = { soft: colour("--soft"), line: colour("--line"), bad: colour("--bad"), lines: ["--first", "--second"].map(colour) };
+    const colours = { soft: colour("--soft"), line: colour("--line"), bad: colour("--bad"), lines: ["--first", "--second", "--soft"].map(colour) };
     plots = Array.from(container.querySelectorAll("[data-chart]"), (element) => draw(element, colours));
   }
 

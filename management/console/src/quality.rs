@@ -1,12 +1,18 @@
-//! The page of the worst places and lines.
+//! The page of the worst places and lines, and that of one place's last day.
 
+use crate::chart::{Axis, Chart, PeriodParam};
 use crate::client::{Console, RequestError, User};
 use crate::layout::{Layout, html};
+use crate::subscriber::charts;
+use crate::text::url_encode;
+use api::types::past::LineHistory;
 use api::types::quality::{QualityReport, percent};
 use askama::Template;
 use axum::Router;
+use axum::extract::Query;
 use axum::response::Response;
 use axum::routing::get;
+use serde::Deserialize;
 
 #[derive(Template)]
 #[template(path = "quality.html")]
@@ -23,6 +29,41 @@ async fn show(user: User) -> Result<Response, RequestError> {
     Ok(html(&Page { layout, report: report? }))
 }
 
+#[derive(Deserialize)]
+struct PlaceParams {
+    #[serde(default)]
+    name: String,
+    period: Option<u64>,
+}
+
+#[derive(Template)]
+#[template(path = "place.html")]
+struct PlacePage {
+    layout: Layout,
+    /// This page's URL up to a further query parameter.
+    link: String,
+    period_s: u64,
+    charts: Vec<Chart>,
+}
+
+async fn show_place(
+    user: User,
+    Query(PlaceParams { name, period }): Query<PlaceParams>,
+) -> Result<Response, RequestError> {
+    let path = format!("/api/v1/subscribers/place?name={}", url_encode(&name));
+    let link = format!("/quality/place?name={}&", url_encode(&name));
+    let (layout, history) = tokio::join!(
+        Layout::of(&user, "/quality", format!("Place {name}")),
+        user.get::<LineHistory>(&path)
+    );
+    let history = history?;
+    let now_s = layout.clock.now.as_secs();
+    let recorded_s = history.steps.first().map_or(0, |first| now_s.saturating_sub(first.at));
+    let period_s = PeriodParam { period }.or_default(charts::PERIODS, recorded_s);
+    let charts = charts::charts(&history, &Axis::of(&user, &layout.clock, period_s).await);
+    Ok(html(&PlacePage { layout, link, period_s, charts }))
+}
+
 pub(crate) fn routes() -> Router<Console> {
-    Router::new().route("/quality", get(show))
+    Router::new().route("/quality", get(show)).route("/quality/place", get(show_place))
 }

@@ -4,7 +4,7 @@
 
 mod actions;
 mod changes;
-mod charts;
+pub(crate) mod charts;
 mod details;
 mod diagnosis;
 mod history;

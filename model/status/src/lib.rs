@@ -25,3 +25,15 @@ pub mod uplinks;
 pub mod vpn;
 
 pub use read_level::ReadLevel;
+
+/// Formats a duration in its largest unit, such as `3 days`.
+#[must_use]
+pub fn duration(seconds: u64) -> String {
+    let (n, unit) = match seconds {
+        0..60 => (seconds, "second"),
+        60..3600 => (seconds / 60, "minute"),
+        3600..86_400 => (seconds / 3600, "hour"),
+        _ => (seconds / 86_400, "day"),
+    };
+    format!("{n} {unit}{}", if n == 1 { "" } else { "s" })
+}

@@ -4,7 +4,7 @@ use model::SessionId;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// What the probes say about a line. The first that applies is given.
+/// The finding about a line. The first that applies is given.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum LineFault {
@@ -62,6 +62,10 @@ pub struct PlaceQuality {
     pub loss_permille: u16,
     /// Since when most of its lines have been silent (Unix seconds).
     pub outage_since: Option<u64>,
+    /// Upload rate of the lines that answer, in bits per second.
+    pub bps_in: u64,
+    /// Download rate of the lines that answer, in bits per second.
+    pub bps_out: u64,
 }
 
 impl PlaceQuality {

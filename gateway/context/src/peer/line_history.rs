@@ -1,4 +1,4 @@
-//! One line's 24-hour history, in four bytes per five-minute step.
+//! The 24-hour history of one line or place, in six bytes per five-minute step.
 
 use model::{Direction, DownAndUp, UnixMs};
 use serde::{Deserialize, Serialize};
@@ -14,6 +14,17 @@ const ELAPSED_MIN_S: u64 = 15;
 
 /// Download rate, upload rate, echo latency and echo loss. Zero means no data.
 type Sample = [u8; 4];
+
+/// The lowest and the highest round-trip time of a step. Zero means no data.
+type Range = [u8; 2];
+
+/// Returns the range that covers two others.
+fn widen(one: Range, other: Range) -> Range {
+    match (one, other) {
+        ([0, _], range) | (range, [0, _]) => range,
+        ([low, high], [other_low, other_high]) => [low.min(other_low), high.max(other_high)],
+    }
+}
 
 /// Returns the position of a direction's rate in a [`Sample`].
 fn rate_position(direction: Direction) -> usize {
@@ -51,6 +62,10 @@ pub struct Step {
     pub bps: DownAndUp<u64>,
     /// Mean round-trip time of the answered echoes.
     pub echo_ms: Option<u64>,
+    /// The lowest of those times, which is that of the line itself.
+    pub lowest_ms: Option<u64>,
+    /// The highest of those times.
+    pub highest_ms: Option<u64>,
     /// Echo loss in percent; `None` if no echo was sent.
     pub lost_percent: Option<u8>,
 }
@@ -63,31 +78,47 @@ pub struct Day {
     step: u64,
     sums: Sums,
     samples: Box<[Sample; STEPS]>,
+    ranges: Box<[Range; STEPS]>,
 }
 
-/// Wire format of a [`Day`]: the newest step and the ring in hexadecimal.
+/// Wire format of a [`Day`]: the newest step, and the samples and ranges in hexadecimal. Release 0.4.0 cannot read
+/// ranges, so a day without any omits them.
 #[derive(Serialize, Deserialize)]
-struct WireDay(u64, String);
+struct WireDay(
+    u64,
+    String,
+    #[serde(default, skip_serializing_if = "Option::is_none")] Option<String>,
+);
 
 impl From<Day> for WireDay {
     fn from(day: Day) -> Self {
-        Self(day.step, hex::encode(day.samples.as_flattened()))
+        let has_ranges = day.ranges.iter().any(|range| *range != Range::default());
+        let ranges = if has_ranges { Some(hex::encode(day.ranges.as_flattened())) } else { None };
+        Self(day.step, hex::encode(day.samples.as_flattened()), ranges)
     }
 }
 
 impl TryFrom<WireDay> for Day {
     type Error = hex::FromHexError;
 
-    fn try_from(WireDay(step, digits): WireDay) -> Result<Self, Self::Error> {
+    fn try_from(WireDay(step, samples, ranges): WireDay) -> Result<Self, Self::Error> {
         let mut day = Self { step, ..Self::default() };
-        hex::decode_to_slice(digits, day.samples.as_flattened_mut())?;
+        hex::decode_to_slice(samples, day.samples.as_flattened_mut())?;
+        if let Some(ranges) = ranges {
+            hex::decode_to_slice(ranges, day.ranges.as_flattened_mut())?;
+        }
         Ok(day)
     }
 }
 
 impl Default for Day {
     fn default() -> Self {
-        Self { step: 0, sums: Sums::default(), samples: Box::new([[0; 4]; STEPS]) }
+        Self {
+            step: 0,
+            sums: Sums::default(),
+            samples: Box::new([Sample::default(); STEPS]),
+            ranges: Box::new([Range::default(); STEPS]),
+        }
     }
 }
 
@@ -113,6 +144,7 @@ impl Day {
         let before = day_until(self.step);
         for other in day_until(step).filter(|other| !before.contains(other)) {
             self.samples[slot(other)] = Sample::default();
+            self.ranges[slot(other)] = Range::default();
         }
         self.step = step;
         self.sums = Sums::default();
@@ -133,19 +165,31 @@ impl Day {
 
     /// Adds an echo with its round-trip time, or `None` if it was lost.
     pub fn add_echo(&mut self, answered_ms: Option<u32>, now: UnixMs) {
+        match answered_ms {
+            Some(ms) => self.add_echoes(1, ms, 0, now),
+            None => self.add_echoes(0, 0, 1, now),
+        }
+    }
+
+    /// Adds some echoes that were answered after `rtt_ms`, and some that were lost.
+    pub fn add_echoes(&mut self, answered: u64, rtt_ms: u32, lost: u64, now: UnixMs) {
         self.advance_to(step_of(now));
         let sums = &mut self.sums;
-        match answered_ms {
-            Some(ms) => {
-                sums.answered += 1;
-                sums.answered_ms += u64::from(ms.max(1));
-            }
-            None => sums.lost += 1,
-        }
-        let percent = (sums.lost * 100).div_ceil(sums.lost + sums.answered);
+        sums.answered += answered;
+        sums.answered_ms += answered * u64::from(rtt_ms.max(1));
+        sums.lost += lost;
+        let percent = (sums.lost * 100).div_ceil((sums.lost + sums.answered).max(1));
         let [_, _, time, loss] = &mut self.samples[slot(self.step)];
         *time = pack(sums.answered_ms.checked_div(sums.answered).unwrap_or(0));
         *loss = u8::try_from(percent + 1).unwrap_or(u8::MAX);
+    }
+
+    /// Takes a round-trip time into account for the lowest and the highest of its step.
+    pub fn add_to_range(&mut self, rtt_ms: u32, now: UnixMs) {
+        self.advance_to(step_of(now));
+        let code = pack(rtt_ms.max(1).into());
+        let range = &mut self.ranges[slot(self.step)];
+        *range = widen(*range, [code, code]);
     }
 
     /// Merges a peer's history by taking the maximum, since a node that was down can only have less.
@@ -155,6 +199,9 @@ impl Day {
         let theirs = other.samples.as_flattened();
         for (mine, theirs) in self.samples.as_flattened_mut().iter_mut().zip(theirs) {
             *mine = (*mine).max(*theirs);
+        }
+        for (mine, theirs) in self.ranges.iter_mut().zip(other.ranges.iter()) {
+            *mine = widen(*mine, *theirs);
         }
     }
 
@@ -174,6 +221,7 @@ impl Day {
                 continue;
             }
             let [_, _, time, loss] = sample;
+            let [lowest, highest] = self.ranges[slot(step)];
             let at_s = step * STEP_S;
             let elapsed_s = (now.as_secs() - at_s).clamp(ELAPSED_MIN_S, STEP_S);
             let codes = DownAndUp::from_fn(|direction| sample[rate_position(direction)]);
@@ -182,6 +230,8 @@ impl Day {
                 at_s,
                 bps,
                 echo_ms: unpack(time),
+                lowest_ms: unpack(lowest),
+                highest_ms: unpack(highest),
                 lost_percent: loss.checked_sub(1),
             });
         }
@@ -226,11 +276,27 @@ mod tests {
             at_s: at(n, 0).as_secs(),
             bps,
             echo_ms,
+            lowest_ms: None,
+            highest_ms: None,
             lost_percent: Some(lost),
         };
         let whole = step(0, DownAndUp { down: 1024, up: 128 }, Some(8), 25);
         let running = step(1, DownAndUp { down: 5120, up: 0 }, None, 100);
         assert_eq!(day.steps(at(1, 30)), [whole, running]);
+    }
+
+    #[test]
+    fn the_range_covers_the_times_of_all_nodes_and_is_sent_only_if_there_is_one() {
+        let mut one = Day::default();
+        one.add_echo(Some(8), at(0, 0));
+        let former: (u64, String) = serde_json::from_value(serde_json::json!(one)).unwrap();
+        let mut other: Day = serde_json::from_value(serde_json::json!(former)).unwrap();
+        one.add_to_range(8, at(0, 0));
+        other.add_to_range(4, at(0, 1));
+        other.add_to_range(128, at(0, 2));
+        one.merge(serde_json::from_value(serde_json::json!(other)).unwrap(), at(1, 0));
+        let step = one.steps(at(1, 0))[0];
+        assert_eq!([step.lowest_ms, step.echo_ms, step.highest_ms], [Some(4), Some(8), Some(128)]);
     }
 
     #[test]

@@ -4,10 +4,11 @@
 
 use context::peer::line_history::Day;
 use model::{DownAndUp, GroupId, SessionId, UnixMs};
+use status::quality::PlaceQuality;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-/// Maximum number of histories, 1.3 kB each. At the limit, a new line gets a history only when another expires.
+/// Maximum number of histories, 1.9 kB each. At the limit, a new line gets a history only when another expires.
 const LINES_MAX: usize = 200_000;
 /// After a reporting gap this long, the next increment cannot be attributed to a time.
 const GAP_MS: u64 = 30_000;
@@ -15,6 +16,12 @@ const GAP_MS: u64 = 30_000;
 const SAMPLE_SPACING_MS: u64 = 1000;
 /// A session without a report for this long is idle, since owners report changes every three seconds.
 const IDLE_MS: u64 = 8000;
+
+/// Returns the name under which a place's history is kept. No accounting name has a control character.
+#[must_use]
+pub fn place_key(place: &str) -> String {
+    format!("\u{1}{place}")
+}
 
 /// One session's entry in a report.
 #[derive(Clone, Copy, Debug)]
@@ -48,7 +55,7 @@ struct Coverage {
 pub(crate) struct History {
     coverage: BTreeMap<GroupId, Coverage>,
     counts: BTreeMap<SessionId, Count>,
-    /// Keyed by accounting name, so that the history continues across reconnects.
+    /// Keyed by accounting name, so that the history continues across reconnects, or by [`place_key`].
     days: BTreeMap<String, Day>,
 }
 
@@ -99,7 +106,7 @@ impl History {
     }
 
     /// Changes a customer's history. A missing history is created, unless there are [`LINES_MAX`] already.
-    fn change(&mut self, name: &str, change: impl FnOnce(&mut Day)) {
+    pub(super) fn change(&mut self, name: &str, change: impl FnOnce(&mut Day)) {
         if let Some(day) = self.days.get_mut(name) {
             change(day);
         } else if self.days.len() < LINES_MAX {
@@ -107,8 +114,16 @@ impl History {
         }
     }
 
-    pub(super) fn add_echo(&mut self, name: &str, answered_ms: Option<u32>, now: UnixMs) {
-        self.change(name, |day| day.add_echo(answered_ms, now));
+    /// Adds a survey's figures of a place, which stand for the last `seconds`.
+    pub(super) fn add_survey(&mut self, place: &PlaceQuality, seconds: u64, now: UnixMs) {
+        let bps = DownAndUp { down: place.bps_out, up: place.bps_in };
+        // The loss of a place leaves out its silent lines, so an outage would look sound.
+        let lost = if place.outage_since.is_some() { 1000 } else { place.loss_permille };
+        let rtt_ms = place.rtt_ms.unwrap_or(0);
+        self.change(&place_key(&place.name), |day| {
+            day.add_traffic(bps.map(|bps| bps / 8 * seconds), now);
+            day.add_echoes((1000 - lost).into(), rtt_ms.into(), lost.into(), now);
+        });
     }
 
     pub(super) fn merge(&mut self, name: &str, other: Day, now: UnixMs) {
@@ -214,6 +229,26 @@ mod tests {
         assert_eq!(mean(&history, &second), Some(1024));
         history.sweep(at(86_400));
         assert!(history.day(first.account).is_none());
+    }
+
+    #[test]
+    fn a_place_has_the_mean_of_its_surveys_and_an_outage_counts_as_loss() {
+        let mut history = History::default();
+        let sound = PlaceQuality {
+            name: "ann".to_owned(),
+            rtt_ms: Some(16),
+            bps_out: 2048,
+            ..PlaceQuality::default()
+        };
+        history.add_survey(&sound, 150, at(0));
+        history.add_survey(
+            &PlaceQuality { outage_since: Some(1), bps_out: 0, ..sound },
+            150,
+            at(150),
+        );
+        let step = history.day(&place_key("ann")).unwrap().clone().steps(at(300))[0];
+        assert_eq!((step.bps.down, step.echo_ms, step.lost_percent), (1024, Some(16), Some(50)));
+        assert!(history.day("ann").is_none(), "a customer of the same name has its own history");
     }
 
     #[test]

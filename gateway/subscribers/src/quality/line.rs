@@ -1,6 +1,6 @@
-//! What one session's probes have shown.
+//! The results of one session's recent probes.
 
-use model::UnixMs;
+use model::{DownAndUp, UnixMs};
 use std::collections::VecDeque;
 use std::num::NonZeroU16;
 
@@ -82,6 +82,8 @@ pub(super) struct Line {
     /// The start of the last silence that has ended.
     former_silence: Option<UnixMs>,
     loaded: VecDeque<(UnixMs, u16)>,
+    /// The traffic at the last probe, in bit/s.
+    pub(super) bps: DownAndUp<u64>,
 }
 
 impl Line {

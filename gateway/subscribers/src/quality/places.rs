@@ -2,7 +2,7 @@
 
 use super::line::{Figures, Line, PROBES_FOR_PLACE, Reach, median};
 use config::LimitTree;
-use model::{Session, UnixMs, Vlans};
+use model::{DownAndUp, Session, UnixMs};
 use status::quality::PlaceQuality;
 use std::collections::BTreeMap;
 
@@ -11,21 +11,18 @@ const LINES_MIN: u32 = 5;
 const PLACES_MAX: usize = 8191;
 
 /// Returns the names of a session's places, nearest first.
-pub(super) fn places_of(session: &Session, limits: &LimitTree) -> Vec<String> {
+#[must_use]
+pub fn places_of(session: &Session, limits: &LimitTree) -> Vec<String> {
     if let Some((limit, _)) = limits.of_session(session) {
         let mut path = Vec::from_iter(limits.upwards(limit).map(|limit| limit.name.as_str()));
         path.reverse();
         return (1..=path.len()).rev().map(|length| path[..length].join("/")).collect();
     }
-    if let Some(call) = session.attachment.l2tp_call() {
-        return vec![format!("l2tp.{}", call.tunnel)];
+    let attachment = session.attachment;
+    if attachment.l2tp_call().is_some() || attachment.vlans.outer == 0 {
+        return vec![attachment.segment_name()];
     }
-    let port = session.attachment.port;
-    let name = |outer| model::Line { port, vlans: Vlans { outer, inner: 0 } }.to_string();
-    match session.attachment.vlans.outer {
-        0 => vec![name(0)],
-        outer => vec![name(outer), name(0)],
-    }
+    vec![attachment.segment_name(), attachment.port_name()]
 }
 
 /// The lines of one place so far.
@@ -36,6 +33,7 @@ struct Sums {
     probes: Figures,
     times: Vec<u16>,
     silent_since: Vec<UnixMs>,
+    bps: DownAndUp<u64>,
 }
 
 /// The places while they are summed.
@@ -54,6 +52,7 @@ impl Places {
                 sums.silent_since.push(since);
                 continue;
             }
+            sums.bps = sums.bps.saturating_add(line.bps);
             sums.lossy += u32::from(figures.is_lossy());
             sums.probes.probes += figures.probes;
             sums.probes.lost += figures.lost;
@@ -85,6 +84,8 @@ impl Sums {
             rtt_ms: median(self.times),
             loss_permille: self.probes.loss_permille(),
             outage_since,
+            bps_in: self.bps.up,
+            bps_out: self.bps.down,
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Charts of a subscriber's last 24 hours: traffic, LCP echo round-trip time and echo loss.
+//! Charts of the last 24 hours of a line or a place: traffic, round-trip time and loss.
 
 use crate::chart::{Axis, Chart, Line, PERIODS as ALL_PERIODS, Period, Unit};
 use crate::client::User;
@@ -6,7 +6,7 @@ use crate::text::url_encode;
 use api::types::past::{LineHistory, LineStep};
 
 /// The periods that a line's history covers: from 1 hour to 24 hours.
-pub(super) const PERIODS: &[Period] = ALL_PERIODS.split_at(4).0.split_at(1).1;
+pub(crate) const PERIODS: &[Period] = ALL_PERIODS.split_at(4).0.split_at(1).1;
 
 /// Returns the line of one value, without the steps that lack the value.
 fn line_of(history: &LineHistory, name: &'static str, value: fn(&LineStep) -> Option<u64>) -> Line {
@@ -15,14 +15,18 @@ fn line_of(history: &LineHistory, name: &'static str, value: fn(&LineStep) -> Op
 }
 
 /// Returns the charts that have data.
-pub(super) fn charts(history: &LineHistory, axis: &Axis) -> Vec<Chart> {
+pub(crate) fn charts(history: &LineHistory, axis: &Axis) -> Vec<Chart> {
     let download = line_of(history, "Download", |step| Some(step.bps_out));
     let upload = line_of(history, "Upload", |step| Some(step.bps_in));
     let round_trip = line_of(history, "Round trip", |step| step.echo_ms);
+    let highest = line_of(history, "Highest", |step| step.echo_highest_ms);
+    let lowest = line_of(history, "Lowest", |step| step.echo_lowest_ms);
+    let mut times = vec![round_trip, highest, lowest];
+    times.retain(|line| !line.points.is_empty());
     let loss = line_of(history, "Loss", |step| step.echoes_lost_percent.map(u64::from));
     let charts = [
         Chart::new("Traffic", Unit::Rate, &[download, upload], axis),
-        Chart::new("Latency", Unit::Milliseconds, &[round_trip], axis),
+        Chart::new("Latency", Unit::Milliseconds, &times, axis),
         Chart::new("Packet loss", Unit::Percent, &[loss], axis),
     ];
     charts.into_iter().flatten().collect()
@@ -46,6 +50,8 @@ mod tests {
             bps_in: 0,
             bps_out,
             echo_ms: None,
+            echo_lowest_ms: None,
+            echo_highest_ms: None,
             echoes_lost_percent: None,
         };
         let steps = vec![step(300, 2_000_000), step(43_200, 1_000_000)];

@@ -2,7 +2,7 @@
 
 mod past;
 
-pub use past::{disturbances, line_history, line_quality, past_sessions};
+pub use past::{disturbances, line_history, line_quality, past_sessions, place_history};
 
 use crate::http::extract::{ApiResult, Body, Enveloped, NoQuery, PathArg, Read, check_limit};
 use crate::http::routes::{Routes, routes};

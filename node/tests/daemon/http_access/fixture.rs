@@ -156,6 +156,7 @@ impl Fixture {
             "/api/v1/metrics/series" => return format!("{path}?name=traffic.bps_in"),
             "/api/v1/config/diff" => return format!("{path}?v1={}", self.version),
             "/api/v1/subscribers/line" => return format!("{path}?username=alice"),
+            "/api/v1/subscribers/place" => return format!("{path}?name=port1"),
             _ => {}
         }
         let (list, _) = path.split_once("/{").unwrap_or((path, ""));

@@ -39,6 +39,7 @@ async fn sessions(https: &HttpsClient) {
         ("GET", "subscribers?search=port1.10", NONE, "/count", json!(0)),
         ("GET", "subscribers?order=rate&limit=2", NONE, "/count", json!(2)),
         ("GET", "subscribers/line?username=nobody", NONE, "/steps", json!([])),
+        ("GET", "subscribers/place?name=nowhere", NONE, "/steps", json!([])),
         ("PUT", &rate, text_rates.clone(), "/rate_down", json!(5_000_000)),
         ("PUT", &rate, text_rates, "/rate_up", json!(0)),
         ("GET", "leases?limit=1", NONE, "/next", id(1)),

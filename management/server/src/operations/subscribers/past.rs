@@ -6,20 +6,19 @@ use api::types::Envelope;
 use api::types::local_user::customer_name;
 use api::types::past::{
     Disturbance, DisturbanceList, DisturbanceQuery, LineHistory, LineQuery, LineStep, PastList,
-    PastQuery, PastSession,
+    PastQuery, PastSession, PlaceQuery,
 };
 use api::types::quality::QualityReport;
 use api::{ApiError, ReadLevel};
 use axum::extract::State;
 use management::auth::caller::Meta;
-use management::monitoring::view;
 use management::scan;
 use management::service::Api;
-use model::{Attachment, DownReason, Line, SessionId, UnixMs, Vlans};
+use model::{Attachment, DownReason, SessionId, UnixMs};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use subscribers::line_history::{STEP_S, Step};
+use subscribers::line_history::{STEP_S, Step, place_key};
 
 /// Default time range of a listing.
 const HOUR_MS: u64 = 3_600_000;
@@ -111,6 +110,8 @@ fn line_step(step: &Step) -> LineStep {
         bps_in: step.bps.up,
         bps_out: step.bps.down,
         echo_ms: step.echo_ms,
+        echo_lowest_ms: step.lowest_ms,
+        echo_highest_ms: step.highest_ms,
         echoes_lost_percent: step.lost_percent,
     }
 }
@@ -128,9 +129,27 @@ pub async fn line_history(
     State(api): State<Arc<Api>>,
     Read { level, query }: Read<LineQuery>,
 ) -> ApiResult<LineHistory> {
+    read_history(&api, &customer_name(&query.username), level).await
+}
+
+/// Show the last 24 hours of a place
+///
+/// The traffic, median round-trip time and loss of its measurable lines, in five-minute steps. An outage counts as loss.
+#[utoipa::path(
+    get, path = "/api/v1/subscribers/place", tag = "subscribers", params(PlaceQuery),
+    responses((status = 200, description = "The history; empty for an unknown name", body = Envelope<LineHistory>)),
+    security(("jwt" = ["subscribers:read"])),
+)]
+pub async fn place_history(
+    State(api): State<Arc<Api>>,
+    Read { level, query }: Read<PlaceQuery>,
+) -> ApiResult<LineHistory> {
+    read_history(&api, &place_key(query.name.trim()), level).await
+}
+
+async fn read_history(api: &Api, key: &str, level: ReadLevel) -> ApiResult<LineHistory> {
     let member = api.member()?;
-    let name = customer_name(&query.username);
-    let steps = member.line_history.steps(&name, level == ReadLevel::Local).await;
+    let steps = member.line_history.steps(key, level == ReadLevel::Local).await;
     let history = LineHistory { step_s: STEP_S, steps: steps.iter().map(line_step).collect() };
     Ok(Enveloped(history, Meta::at(member.context.store.state().applied())))
 }
@@ -198,18 +217,6 @@ impl<'a> Subscriber<'a> {
 /// The time, place and account of a lost session.
 type Loss<'a> = (UnixMs, Attachment, &'a str);
 
-/// Returns the name of an attachment's outer VLAN or tunnel if `is_narrow`, and otherwise that of its port.
-fn location(attachment: &Attachment, is_narrow: bool) -> String {
-    match attachment.l2tp_call() {
-        Some(call) if is_narrow => format!("l2tp.{}", call.tunnel),
-        Some(_) => "l2tp".to_owned(),
-        None => {
-            let outer = if is_narrow { attachment.vlans.outer } else { 0 };
-            view::interface(Line { port: attachment.port, vlans: Vlans { outer, inner: 0 } })
-        }
-    }
-}
-
 /// Groups session losses into outages, by port and outer VLAN, or by tunnel.
 fn find_outages(
     mut lost: Vec<Loss<'_>>,
@@ -217,9 +224,8 @@ fn find_outages(
 ) -> Vec<Disturbance> {
     let mut found = Vec::new();
     // A second pass groups by port only: a few losses in each VLAN may add up to an outage.
-    for is_narrow in [true, false] {
-        let mut all: Vec<_> =
-            lost.drain(..).map(|loss| (location(&loss.1, is_narrow), loss)).collect();
+    for name_of in [Attachment::segment_name, Attachment::port_name] {
+        let mut all: Vec<_> = lost.drain(..).map(|loss| (name_of(&loss.1), loss)).collect();
         all.sort_unstable();
         let bursts = all.chunk_by(|(here, (earlier, ..)), (there, (later, ..))| {
             here == there && later.0 - earlier.0 <= GAP_MAX_MS
@@ -293,12 +299,13 @@ pub async fn disturbances(
 }
 
 pub(super) fn routes() -> Routes {
-    routes![past_sessions, line_history, line_quality, disturbances]
+    routes![past_sessions, line_history, place_history, line_quality, disturbances]
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use model::Vlans;
     use model::{MacAddr, PortId};
 
     fn subscriber(outer: u16, n: u8) -> Attachment {
