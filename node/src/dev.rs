@@ -26,7 +26,7 @@ const GROUP: &str = "dev";
 /// Number of simulated sessions proposed at once; it must fit the proposer's queue.
 const BATCH_SIZE: usize = 1024;
 
-/// What the node simulates.
+/// The subscribers that the node simulates.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Scene {
     /// Sessions without customers or traffic.
@@ -97,6 +97,14 @@ async fn run_in(args: &DevArgs, scene: Scene, data_dir: PathBuf) -> Result<()> {
 /// If the node cannot start.
 pub async fn start(args: &DevArgs, data_dir: PathBuf) -> Result<Arc<Daemon>> {
     serve(args, Scene::BareSessions, data_dir).await.map(|(daemon, _)| daemon)
+}
+
+/// Like [`start`], but simulates a small provider.
+///
+/// # Errors
+/// If the node cannot start.
+pub async fn start_provider(args: &DevArgs, data_dir: PathBuf) -> Result<Arc<Daemon>> {
+    serve(args, Scene::Provider, data_dir).await.map(|(daemon, _)| daemon)
 }
 
 /// Like [`start`], but also returns the task that runs the node.
@@ -256,7 +264,9 @@ async fn set_scene(daemon: &Arc<Daemon>, args: &DevArgs, scene: Scene) -> Result
         }
     }
     if scene == Scene::Provider {
-        tokio::spawn(provider::simulate(member));
+        tokio::spawn(provider::simulate(member.clone()));
+        let daemon = daemon.clone();
+        tokio::task::spawn_blocking(move || provider::add_past(&daemon, &member)).await?;
     }
     Ok(())
 }

@@ -77,6 +77,9 @@ pub struct MetricNames {
     pub names: Vec<String>,
     /// Number of entries.
     pub count: usize,
+    /// How many seconds the series reach back.
+    #[serde(default)]
+    pub recorded_s: u64,
 }
 
 /// Time series query.

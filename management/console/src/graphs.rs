@@ -80,8 +80,8 @@ async fn show(
         Layout::of(&user, "/graphs", "Graphs"),
         user.get::<MetricNames>("/api/v1/metrics/list")
     );
-    let names = names?.names;
-    let period_s = period.or_default(PERIODS, layout.up_s);
+    let MetricNames { names, recorded_s, .. } = names?;
+    let period_s = period.or_default(PERIODS, recorded_s);
     let (chosen, range) = match chosen_span(&range, &layout.clock) {
         Ok(chosen) => (chosen, range),
         Err(refused) => (None, range.with("from", "").refused(&refused)),

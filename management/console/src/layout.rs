@@ -98,8 +98,6 @@ pub(crate) struct Layout {
     pub(crate) site: String,
     pub(crate) node: String,
     pub(crate) is_simulated: bool,
-    /// Uptime of the node in seconds; `u64::MAX` if unknown.
-    pub(crate) up_s: u64,
     pub(crate) clock: Clock,
     /// Success message of the last form submission.
     pub(crate) done: Option<String>,
@@ -117,7 +115,6 @@ impl Layout {
             user.get::<Pending>("/api/v1/pending?consistency=local"),
         );
         // Render the page without the values that the role may not read.
-        let up_s = health.as_ref().map_or(u64::MAX, |health| health.uptime_s);
         let is_simulated = health.as_ref().is_ok_and(|health| health.simulated);
         let (node, zone) = health.map(|health| (health.node, health.timezone)).unwrap_or_default();
         Self {
@@ -128,7 +125,6 @@ impl Layout {
             site: general.map(|general| general.name).unwrap_or_default(),
             node,
             is_simulated,
-            up_s,
             clock: Clock::new(&zone, now()),
             done: None,
             was_discarded: user.was_discarded,

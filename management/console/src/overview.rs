@@ -18,6 +18,7 @@ use alerts::{Alert, acknowledged_text, outage_alerts, problem_alert};
 use api::Permission;
 use api::types::past::DisturbanceList;
 use api::types::problem::ProblemSeverity;
+use api::types::status::MetricNames;
 use api::types::{AuditList, ClusterStatus, SubscriberTotals};
 use askama::Template;
 use axum::Router;
@@ -126,7 +127,8 @@ async fn show(user: User, Query(period): Query<PeriodParam>) -> Result<Response,
     }
     let live = latest(&user).await?;
     let layout = Layout::of(&user, "/", &*live.verdict.summary).await;
-    let period_s = period.or_default(PERIODS, layout.up_s);
+    let series = user.get::<MetricNames>("/api/v1/metrics/list").await;
+    let period_s = period.or_default(PERIODS, series.map_or(0, |series| series.recorded_s));
     let charts = Chart::of_cluster(&user, &Axis::of(&user, &layout.clock, period_s).await).await;
     Ok(html(&Overview { layout, period_s, live: &live, charts }))
 }

@@ -117,6 +117,35 @@ impl Live {
         NAMES.map(str::to_owned).into_iter().chain(self.named().keys().cloned()).collect()
     }
 
+    /// Returns how many seconds the series reach back.
+    pub fn recorded_s(&self) -> u64 {
+        self.recorder().oldest_s().map_or(0, |oldest_s| now_s().saturating_sub(oldest_s))
+    }
+
+    /// Replaces every series with a simulated day, for `bngd dev`. `value` gets a series' name and a Unix time. Where it
+    /// returns `None`, the series has its latest value.
+    pub fn simulate_day(&self, value: impl Fn(&str, u64) -> Option<f64>) {
+        // The locks are taken first, so that no later sample precedes the simulated ones.
+        let mut recorder = self.recorder();
+        let mut named = self.named();
+        let now_s = now_s();
+        // The finest tiers cover an hour.
+        let times = (now_s - 86_400..now_s - 3600).step_by(10).chain(now_s - 3600..now_s);
+        let latest = recorder.newest().map_or([0.0; SERIES], |(_, values)| values);
+        *recorder = Recorder::default();
+        for at_s in times.clone() {
+            let values = std::array::from_fn(|at| value(NAMES[at], at_s).unwrap_or(latest[at]));
+            recorder.add(at_s, values);
+        }
+        for (name, series) in named.iter_mut() {
+            let latest = series.newest().map_or(0.0, |(_, [value])| value);
+            *series = Recorder::default();
+            for at_s in times.clone() {
+                series.add(at_s, [value(name, at_s).unwrap_or(latest)]);
+            }
+        }
+    }
+
     /// Adds a sample to the series of subscribers, groups and pools, and drops those of removed ones.
     pub fn record_subscribers(&self, member: &Member) {
         let values = subscribers::sample(member);

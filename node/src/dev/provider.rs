@@ -2,12 +2,14 @@
 //!
 //! It has two towers and an OLT. One sector loses packets, one customer is a debtor, and one has a wrong password.
 
+use crate::daemon::Daemon;
 use anyhow::{Result, bail};
 use context::clock;
 use context::peer::counters::Echo;
 use context::peer::refusals::Refused;
 use dataplane::{Counters, LimitLoad};
 use gateway::member::Member;
+use management::monitoring::live::Live;
 use model::{
     AgentIds, Attachment, DownAndUp, MacAddr, PortId, Secret, Session, Subscriber, UnixMs, Vlans,
 };
@@ -17,7 +19,8 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use subscribers::line_history::{Day, STEP_S};
+use subscribers::line_history::{Day, STEP_S, place_key};
+use subscribers::quality::places_of;
 
 const FIRST_NAMES: [&str; 12] =
     ["Ada", "Ben", "Carla", "Dev", "Elif", "Femi", "Greta", "Hugo", "Ines", "Jun", "Kofi", "Lena"];
@@ -28,6 +31,7 @@ const LAST_NAMES: [&str; 11] = [
 const PLANS: [&str; 5] = ["home-50", "home-100", "home-50", "home-100", "business-300"];
 /// The VLANs of the four places. The fibre lines use DHCP, and the radio lines PPPoE.
 const VLANS: [u16; 4] = [101, LOSSY_VLAN, 103, FIBRE_VLAN];
+const STREETS: [&str; 4] = ["Ridge Road", "Valley Lane", "Silo Street", "Market Square"];
 const LOSSY_VLAN: u16 = 102;
 const FIBRE_VLAN: u16 = 104;
 /// The numbers of two customers.
@@ -42,6 +46,8 @@ const TICKS_PER_PROBE: u64 = 10;
 const PROBES_PER_STEP: usize = 30;
 /// Only this many lines get a past, so that a large simulation still starts quickly.
 const PASTS_MAX: usize = 300;
+/// The lossy sector was sound until this many seconds before the start.
+const LOSSY_FOR_S: u64 = 5 * 3600;
 const PACKET_BYTES: u64 = 900;
 
 pub(super) fn config() -> Value {
@@ -95,6 +101,8 @@ fn customer(number: u32) -> Subscriber {
         full_name: format!("{first_name} {last_name}"),
         // Numbers from 555-0100 to 555-0199 are reserved for fiction.
         phone: format!("+1 202 555 01{:02}", number % 100),
+        email: format!("{first_name}.{last_name}@example.org").to_lowercase(),
+        street_address: format!("{} {}", number / 4 + 1, pick(&STREETS, number)),
         plan: pick(&PLANS, number).to_owned(),
         ..Subscriber::default()
     };
@@ -136,10 +144,18 @@ pub(super) fn logins(sessions: u32) -> Vec<SessionOp> {
     logins
 }
 
+/// Returns a household's mean download rate at a Unix time.
+fn usual_bps(at_s: u64) -> u64 {
+    let hour = (at_s / 3600 % 24) as u32;
+    let into_hour_s = at_s % 3600;
+    let mixed = pick(&DAILY_CURVE, hour) * (3600 - into_hour_s)
+        + pick(&DAILY_CURVE, hour + 1) * into_hour_s;
+    mixed * 100_000 / 3600
+}
+
 /// Returns the bytes that a session moves in some seconds from `at`.
 fn traffic(session: &Session, at: UnixMs, seconds: u64) -> DownAndUp<u64> {
-    let hour = (at.as_secs() / 3600 % 24) as u32;
-    let usual_bps = pick(&DAILY_CURVE, hour) * 100_000;
+    let usual_bps = usual_bps(at.as_secs());
     // Households differ, and each has busy and quiet moments.
     let mut down_bps =
         usual_bps * (1 + session.id.0 % 5) / 3 * rand::rng().random_range(20..180) / 100;
@@ -150,31 +166,77 @@ fn traffic(session: &Session, at: UnixMs, seconds: u64) -> DownAndUp<u64> {
     DownAndUp { down, up: down / 9 }
 }
 
-/// Returns the round-trip time of a probe, or `None` if it is lost.
-fn probe(session: &Session) -> Option<u32> {
+/// Returns the round-trip time of a probe that was sent `ago_s` before the start, or `None` if it is lost.
+fn probe(session: &Session, ago_s: u64) -> Option<u32> {
     let mut random = rand::rng();
-    match session.attachment.vlans.outer {
-        FIBRE_VLAN => Some(random.random_range(2..4)),
-        LOSSY_VLAN if random.random_ratio(7, 100) => None,
-        LOSSY_VLAN => Some(random.random_range(15..60)),
-        _ => Some(random.random_range(7..14)),
+    let vlan = session.attachment.vlans.outer;
+    if vlan == FIBRE_VLAN {
+        Some(random.random_range(2..4))
+    } else if vlan != LOSSY_VLAN || ago_s > LOSSY_FOR_S {
+        Some(random.random_range(7..14))
+    } else if random.random_ratio(7, 100) {
+        None
+    } else {
+        Some(random.random_range(15..60))
     }
 }
 
-fn add_past_day(member: &Member, session: &Session, now: UnixMs) {
-    let mut day = Day::default();
-    for steps_ago in (1..86_400 / STEP_S).rev() {
-        let at = UnixMs(now.0.saturating_sub(steps_ago * STEP_S * 1000));
-        day.add_traffic(traffic(session, at, STEP_S), at);
-        for _ in 0..PROBES_PER_STEP {
-            day.add_echo(probe(session), at);
+/// Gives the first lines and their places a past day. Blocks.
+fn add_past_days(member: &Member, state: &State) {
+    let now = member.context.store.now();
+    let limits = context::settings::limit_tree(state);
+    let sessions = Vec::from_iter(state.sessions().take(PASTS_MAX));
+    let mut days = BTreeMap::<String, Day>::new();
+    for steps_ago in (0..86_400 / STEP_S).rev() {
+        let ago_s = steps_ago * STEP_S;
+        let at = UnixMs(now.0.saturating_sub(ago_s * 1000));
+        // The present step is not over yet.
+        let seconds = if steps_ago == 0 { now.as_secs() % STEP_S } else { STEP_S };
+        for session in &sessions {
+            let bytes = traffic(session, at, seconds);
+            let times = Vec::from_iter((0..PROBES_PER_STEP).filter_map(|_| probe(session, ago_s)));
+            let lost = (PROBES_PER_STEP - times.len()) as u64;
+            let answered = times.len() as u64;
+            let mean_ms =
+                times.iter().sum::<u32>() / u32::try_from(times.len().max(1)).unwrap_or(1);
+
+            let mut keys =
+                Vec::from_iter(places_of(session, &limits).iter().map(|name| place_key(name)));
+            keys.push(session.account().to_owned());
+            for key in keys {
+                let day = days.entry(key).or_default();
+                day.add_traffic(bytes, at);
+                day.add_echoes(answered, mean_ms, lost, at);
+            }
+            let own = days.entry(session.account().to_owned()).or_default();
+            for extreme in [times.iter().min(), times.iter().max()].into_iter().flatten() {
+                own.add_to_range(*extreme, at);
+            }
         }
     }
-    member.line_history.merge(session.account(), day);
+    for (key, day) in days {
+        member.line_history.merge(&key, day);
+    }
+}
+
+/// Gives the graphs of the whole cluster a past day. Blocks.
+#[expect(clippy::cast_precision_loss, reason = "values are only displayed")]
+fn add_past_graphs(live: &Live, member: &Member, sessions: usize) {
+    live.record_subscribers(member);
+    live.simulate_day(|name, at_s| {
+        let down_bps = usual_bps(at_s) as f64 * sessions as f64;
+        match name.rsplit('.').next() {
+            Some("bps_down") => Some(down_bps * rand::rng().random_range(0.7..1.3)),
+            Some("bps_up") => Some(down_bps * rand::rng().random_range(0.7..1.3) / 9.0),
+            _ if name == "sessions.total" => Some(sessions as f64),
+            _ => None,
+        }
+    });
 }
 
 fn probe_all(member: &Member, state: &State) {
-    let results = Vec::from_iter(state.sessions().map(|session| Echo(session.id, probe(session))));
+    let results =
+        Vec::from_iter(state.sessions().map(|session| Echo(session.id, probe(session, 0))));
     for batch in results.chunks(super::BATCH_SIZE) {
         member.line_history.on_echoes(batch);
     }
@@ -222,18 +284,20 @@ fn refuse_wrong_password(member: &Member) {
     ));
 }
 
-/// Makes up the last day, and then traffic and probes for as long as the node runs.
-pub(super) async fn simulate(member: Arc<Member>) {
+/// Makes up the last day. Blocks.
+pub(super) fn add_past(daemon: &Daemon, member: &Member) {
     let state = member.context.store.state();
-    for session in state.sessions().take(PASTS_MAX) {
-        add_past_day(&member, session, member.context.store.now());
-        tokio::task::yield_now().await;
-    }
+    add_past_days(member, &state);
+    add_past_graphs(&daemon.live, member, state.sessions().len());
     if state.sessions().len() <= PASTS_MAX {
-        (0..PROBES_PER_STEP).for_each(|_| probe_all(&member, &state));
+        for _ in 0..PROBES_PER_STEP {
+            probe_all(member, &state);
+        }
     }
-    drop(state);
+}
 
+/// Makes up traffic and probes for as long as the node runs.
+pub(super) async fn simulate(member: Arc<Member>) {
     let mut totals = BTreeMap::new();
     for tick in 0.. {
         let state = member.context.store.state();

@@ -23,6 +23,7 @@ mod network;
 mod operator_login;
 mod policy;
 mod problems;
+mod provider;
 mod radius;
 mod resources;
 mod services;

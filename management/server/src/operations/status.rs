@@ -132,7 +132,8 @@ pub async fn metrics_now(
 )]
 pub async fn metric_names(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> ApiResult<MetricNames> {
     let names = api.process.live.names();
-    Ok(Enveloped(MetricNames { count: names.len(), names }, Meta::default()))
+    let recorded_s = api.process.live.recorded_s();
+    Ok(Enveloped(MetricNames { count: names.len(), names, recorded_s }, Meta::default()))
 }
 
 /// Show the history of a metric

@@ -172,6 +172,11 @@ impl<const N: usize> Recorder<N> {
         }
     }
 
+    /// Returns the start of the oldest finished interval.
+    pub(super) fn oldest_s(&self) -> Option<u64> {
+        self.tiers.iter().filter_map(|tier| tier.rows.front()).map(|row| row.at_s).min()
+    }
+
     /// Returns the latest values and their time.
     pub(super) fn newest(&self) -> Option<(u64, [f64; N])> {
         self.newest

@@ -46,12 +46,25 @@ impl Site {
         // Fails harmlessly if another test has installed the provider.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let daemon = dev::start(&args, data.path().join("node")).await.unwrap();
-        let http = reqwest::Client::builder().danger_accept_invalid_certs(true).build().unwrap();
-        let this = Self { daemon, url: format!("https://{}", args.listen), http, _data: data };
+        let this = Self::around(daemon, &args, data);
         if !settings.is_empty() {
             this.set(settings).await;
         }
         this
+    }
+
+    /// Starts the node of `bngd dev --provider`.
+    pub(crate) async fn provider(sessions: u32) -> Self {
+        let data = tempfile::tempdir().unwrap();
+        let args = args(sessions);
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let daemon = dev::start_provider(&args, data.path().join("node")).await.unwrap();
+        Self::around(daemon, &args, data)
+    }
+
+    fn around(daemon: Arc<Daemon>, args: &DevArgs, data: tempfile::TempDir) -> Self {
+        let http = reqwest::Client::builder().danger_accept_invalid_certs(true).build().unwrap();
+        Self { daemon, url: format!("https://{}", args.listen), http, _data: data }
     }
 
     /// Writes a document to the Raft log, bypassing the API, and returns its revision.
