@@ -93,7 +93,7 @@ pub struct SubscriberQuery {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[param(example = "203.0.113.17:40123")]
     pub search: Option<String>,
-    /// Let `search` match any part of a username, a customer's name or phone number, or a MAC address.
+    /// Let `search` match any part of a username, a MAC address, or a customer's contact details, plan or note.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub partial: bool,
     /// Only sessions whose hosts are not in their group's `serve` any more.

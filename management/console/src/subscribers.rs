@@ -188,7 +188,14 @@ async fn search(user: &User, params: Params) -> Result<Response, RequestError> {
     if let Some(name) = matches.unique_match(&params) {
         return Ok(redirect(&format!("/customer/{}", url_encode(name))));
     }
-    let offline = matches.offline();
+    let offline = matches.offline(&params);
+    // The page of an unknown host can add it as a customer, or trace its login.
+    if offline.is_empty()
+        && matches.sessions.sessions.is_empty()
+        && let Ok(mac) = params.search.trim().parse::<model::MacAddr>()
+    {
+        return Ok(redirect(&format!("/customer/{mac}")));
+    }
     layout.title = matches.headline(params.search.trim(), offline.len());
     let SubscriberList { sessions, next, .. } = matches.sessions;
     Ok(html(&Page { layout, highlights: Vec::new(), params, sessions, next, offline }))

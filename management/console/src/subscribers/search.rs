@@ -67,8 +67,12 @@ impl Matches {
         if names.len() == 1 { names.first().copied() } else { None }
     }
 
-    /// Returns the matches that have no session.
-    pub(super) fn offline(&self) -> Vec<Offline> {
+    /// Returns the matches that have no session. That is known only if the page has all sessions that match.
+    pub(super) fn offline(&self, params: &Params) -> Vec<Offline> {
+        let is_paged = params.after.is_some() || self.sessions.sessions.len() >= super::ROWS;
+        if is_paged || !params.kind.is_empty() {
+            return Vec::new();
+        }
         let online = self.online();
         let mut offline = BTreeMap::new();
         for login in &self.refused.refused {
@@ -158,6 +162,8 @@ mod tests {
     fn an_offline_subscriber_is_listed_once() {
         let matches = matches(&["bob"], vec![named("ann"), named("bob")], true);
         let want = Offline { name: "ann".to_owned(), about: "refused: unknown user".to_owned() };
-        assert_eq!(matches.offline(), [want]);
+        assert_eq!(matches.offline(&Params::default()), [want]);
+        let only_dhcp = Params { kind: "dhcp".to_owned(), ..Params::default() };
+        assert_eq!(matches.offline(&only_dhcp), [], "ann may have a PPPoE session");
     }
 }

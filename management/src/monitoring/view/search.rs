@@ -1,6 +1,7 @@
 //! Free-text session search, for support calls and abuse reports.
 
 use crate::subscribers::customers::Needle;
+use model::Subscriber;
 use model::{Ipv4Net, MacAddr, Session, SessionId};
 use raft_store::State;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddrV4};
@@ -22,7 +23,7 @@ pub(super) enum SearchTerm {
     Pool(String),
     /// A session ID or the prefix of a name.
     Text(Option<SessionId>, String),
-    /// Like `Text`, or any part of a name, phone number or MAC address.
+    /// Like `Text`, or any part of a name, a MAC address or a customer's record.
     Part(Option<SessionId>, Needle),
 }
 
@@ -71,8 +72,13 @@ impl SearchTerm {
                     || matches_line(session, part.text())
                     || names(session).any(|name| part.is_in(name))
                     || part.is_in_mac(session.attachment.mac)
-                    || (state.subscriber(&session.username)).is_some_and(|customer| {
+                    || state.customer_of(session).is_some_and(|customer| {
+                        let Subscriber { plan, note, email, street_address, .. } = customer;
+                        // The list of customers searches the same fields, and a page shows both results together.
                         part.is_in_contact(&customer.full_name, &customer.phone)
+                            || [plan, note, email, street_address]
+                                .iter()
+                                .any(|text| part.is_in(text))
                     })
             }
         }
