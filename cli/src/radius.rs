@@ -23,6 +23,7 @@ pub(crate) enum RadiusCommand {
     /// Show the status of the RADIUS servers and of the accounting queue.
     ///
     /// Example: bngctl radius status
+    #[command(alias = "list")]
     Status,
     /// Add a server for authentication, accounting and CoA, and commit.
     ///
@@ -38,6 +39,7 @@ pub(crate) enum RadiusCommand {
     /// With the last server, the login mode returns to `local`.
     ///
     /// Example: bngctl radius remove-server 192.0.2.10
+    #[command(alias = "delete")]
     RemoveServer {
         /// The server's name or its address, with the port if several servers have that address.
         server: String,

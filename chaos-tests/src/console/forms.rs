@@ -5,7 +5,6 @@ use crate::access::checks::Checks;
 use crate::lab::cluster::GROUP;
 use crate::lab::freeradius::FreeRadius;
 use anyhow::{Result, ensure};
-use api::types::config::{ApplyRequest, SetRequest};
 use serde_json::{Value, json};
 use std::fs;
 use std::path::Path;
@@ -90,6 +89,7 @@ pub(super) const JOBS: [Job; 10] = [
             ("Name", "main"),
             ("Secret", RADIUS_SECRET),
             ("PPPoE logins", "Local customers only"),
+            ("Send requests from", "Each data node's own address"),
             ("Send accounting", ""),
             ("Accept CoA", ""),
         ],
@@ -224,16 +224,14 @@ impl Site {
             ("Accept CoA", ""),
         ];
         self.browser.submit(&fields).await?;
-        let row = "radius1 10.255.0.254:1645 10.255.0.254:1646 10.255.0.254";
+        let row = "radius1 10.255.0.254:1645 Details 10.255.0.254:1646 Details 10.255.0.254";
         self.browser.wait_for_text(row).await?;
-        let added = [
-            "radius.authentication.servers.radius1",
-            "radius.accounting.servers.radius1",
-            "radius.coa.senders.radius1",
-        ];
-        let changes = added.map(|path| SetRequest { path: path.to_owned(), value: Value::Null });
-        let removal = ApplyRequest { changes: changes.into(), comment: String::new() };
-        self.lab.cluster.request(async |c| c.config_apply(&removal).await).await?;
+        self.browser.follow("radius1").await?;
+        self.browser.press("Delete").await?;
+        self.browser.accept_dialog().await?;
+        self.browser.wait_for_text("Saved.").await?;
+        let left = self.configuration().await?["radius"].to_string();
+        ensure!(!left.contains("radius1"), "it is still in {left}");
         Ok(String::new())
     }
 

@@ -8,8 +8,8 @@ use crate::group::address::tied_groups;
 use crate::{config, login, output};
 use api::types::Configuration;
 use api::types::config::{
-    DhcpLogin, LoginOrder, NOT_A_NAME, RadiusConfig, RadiusEndpoint, RadiusSource, is_plain_name,
-    next_radius_name, path,
+    LoginOrder, NOT_A_NAME, RadiusConfig, RadiusEndpoint, RadiusRemoval, RadiusSource,
+    is_plain_name, next_radius_name, path,
 };
 use client::Client;
 use serde_json::{Value, json};
@@ -223,22 +223,8 @@ pub(super) async fn remove(json: bool, client: &Client, server: &str) -> Result<
     let radius = config::running(client).await?.radius;
     let entries = entries(&radius);
     let name = find_name(&entries, server)?;
-    let mut values = Vec::new();
-    for entry in entries.iter().filter(|entry| entry.name == name) {
-        values.push((entry.purpose.path(name), Value::Null));
-    }
-
-    let is_last = radius.authentication.servers.keys().all(|other| other == name);
-    // Without a server `radius.dhcp` must be `open`, which may admit every client. That is the operator's decision.
-    if is_last && radius.dhcp != DhcpLogin::Open {
-        return Err(CliError::Refused(format!(
-            "{name} is the last server that authenticates DHCP clients; add another first, or set radius.dhcp to open"
-        )));
-    }
-    let resets_login = is_last && radius.login != LoginOrder::Local;
-    if resets_login {
-        values.push(("radius.login".to_owned(), json!(LoginOrder::Local)));
-    }
+    let RadiusRemoval { values, resets_login } =
+        radius.removal_of(name).map_err(|error| CliError::Refused(error.to_string()))?;
     let comment = format!("RADIUS server {name} removed");
     let answer = config::commit_values(client, values, comment).await?;
     output::answer(json, &answer, config::committed)?;

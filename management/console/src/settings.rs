@@ -6,6 +6,7 @@ mod label;
 mod list;
 mod pools;
 mod radius;
+mod radius_server;
 mod rows;
 mod topics;
 
@@ -336,6 +337,11 @@ async fn save(
         name.clone_into(last);
     }
     let mut changes = form.changes(&keys, &sent);
+    if let [map, pool] = &keys[..]
+        && map == "pools"
+    {
+        add::pool::complete(pool, &sent, &mut changes);
+    }
     let done = if !params.new {
         apply_or_warn(&user, &params, &keys, "changed", &sent, changes).await
     } else if name.is_empty() || name.contains('"') {
@@ -381,5 +387,6 @@ pub(crate) fn routes() -> Router<Console> {
         .route("/settings", get(show).post(save))
         .route("/settings/add/{kind}", get(add::show).post(add::save))
         .route("/settings/delete", post(delete))
+        .route("/settings/radius-server", get(radius_server::show).post(radius_server::save))
         .route("/settings/radius-test", post(test_radius))
 }

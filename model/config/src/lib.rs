@@ -43,8 +43,8 @@ mod pppoe;
 mod problems;
 mod proxy;
 pub mod radius;
-mod radius_endpoint;
 mod radius_formats;
+mod radius_server;
 mod relay;
 mod reservation;
 mod route;
@@ -124,8 +124,10 @@ pub use radius::{
     AccountingConfig, AuthenticationConfig, CoaConfig, CoaSenderConfig, DhcpLogin, LoginOrder,
     OnQuota, OnReject, OnTimeout, OnUnusable, RadiusConfig, RadiusServerConfig, RadiusSource,
 };
-pub use radius_endpoint::{RadiusEndpoint, RadiusEndpointError, next_radius_name};
 pub use radius_formats::{AttributeConfig, AttributeMeaning, RadiusFormats, TemplateValues};
+pub use radius_server::{
+    LastDhcpServer, RadiusEndpoint, RadiusEndpointError, RadiusRemoval, next_radius_name,
+};
 pub use relay::RelayConfig;
 pub use reservation::ReservationConfig;
 pub use route::{RouteConfig, route_key};

@@ -279,6 +279,9 @@ pub struct NatConfig {
 }
 
 impl NatConfig {
+    /// The block size that commands and forms propose. 63 subscribers then share an address.
+    pub const USUAL_PORTS_PER_BLOCK: u16 = 1024;
+
     /// The last port below those that Linux chooses for its own connections by default.
     pub const SHARED_LAST_PORT: u16 = 32_767;
 

@@ -27,5 +27,6 @@ mod provider;
 mod radius;
 mod resources;
 mod services;
+mod short_forms;
 mod snmp;
 mod versions;

@@ -4,7 +4,7 @@
 //! form with all settings of an entry comes from the schema, and is in `form`.
 
 mod plan;
-mod pool;
+pub(super) mod pool;
 mod radius_server;
 
 use super::{commit, link, running, unseen_warnings};
@@ -142,7 +142,11 @@ fn new_entry(
 
 pub(super) async fn show(user: User, Path(kind): Path<Kind>) -> Result<Response, RequestError> {
     let tree = running(&user).await?;
-    Ok(html(&page(&user, kind, &tree, kind.defaults(&tree)).await))
+    let mut form = kind.defaults(&tree);
+    if kind == Kind::RadiusServer {
+        form = form.with("source", radius_server::default_source(&user, &tree).await);
+    }
+    Ok(html(&page(&user, kind, &tree, form).await))
 }
 
 /// The result of a valid form.

@@ -65,7 +65,7 @@ impl List {
             let entry_keys = child(keys, name);
             let name = name.clone();
             rows.push(if has_form {
-                let cells = columns.iter().map(|key| summary(&entry[*key])).collect();
+                let cells = columns.iter().map(|key| cell(key, &entry[*key])).collect();
                 Row { name, link: link(&entry_keys), cells }
             } else {
                 Row { name, link: browser_link(&entry_keys), cells: vec![summary(entry)] }
@@ -100,6 +100,16 @@ impl List {
 /// Returns the URL of `keys` in the configuration browser.
 fn browser_link(keys: &[String]) -> String {
     format!("/configuration?at={}#tree", url_encode(&path(keys)))
+}
+
+/// Formats the value of `key`. Rates are stored as they were typed, and shown in one notation.
+fn cell(key: &str, value: &Value) -> String {
+    let text = summary(value);
+    let is_rate = key.starts_with("rate_") || key.starts_with("guaranteed_");
+    match model::parse_rate(&text) {
+        Ok(bps) if is_rate => crate::text::limit(bps),
+        Ok(_) | Err(_) => text,
+    }
 }
 
 /// Formats a value for a table cell.

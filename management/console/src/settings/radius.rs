@@ -4,6 +4,7 @@ use super::{form, link};
 use crate::client::User;
 use crate::form::FormData;
 use api::Permission;
+use api::types::config::{SetRequest, path};
 use api::types::trace::{RadiusTest, RadiusTestOutcome, RadiusTestRequest};
 use axum::http::Method;
 use serde_json::Value;
@@ -28,12 +29,17 @@ pub(super) const ROLES: &[Role] = &[
 ];
 
 impl Role {
-    fn entries<'a>(&self, tree: &'a Value) -> &'a Value {
+    pub(super) fn entries<'a>(&self, tree: &'a Value) -> &'a Value {
         self.map.iter().fold(tree, |section, key| &section[*key])
     }
 
+    /// Returns the change that sets one key of the entry `name`.
+    pub(super) fn set(&self, name: &str, key: &str, value: Value) -> SetRequest {
+        SetRequest { path: path(&[&self.map[..], &[name, key]].concat()), value }
+    }
+
     /// Formats the address of an entry, with its port.
-    fn address(&self, entry: &Value) -> String {
+    pub(super) fn address(&self, entry: &Value) -> String {
         let address = form::text(&entry["address"]);
         match entry["port"].as_u64().or(self.port) {
             Some(port) if address.contains(':') => format!("[{address}]:{port}"),

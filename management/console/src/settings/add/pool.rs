@@ -5,7 +5,7 @@ use crate::client::RequestError;
 use crate::form::{FormData, invalid};
 use crate::settings::form::text;
 use api::types::FieldError;
-use api::types::config::{PoolLayout, SetRequest, path};
+use api::types::config::{NatConfig, PoolLayout, SetRequest, path};
 use serde_json::{Value, json};
 
 /// Options of the access protocol.
@@ -18,12 +18,10 @@ pub(super) const USES: &[(&str, &str)] = &[
     ("restricted", "Only those assigned to it, in the walled garden"),
 ];
 
-/// The size of a CGNAT port block that the form proposes. One public address then serves 63 subscribers.
-const PORTS_PER_BLOCK: &str = "1024";
-
 /// Proposes the first group with its first access protocol, and the DNS servers of an existing pool.
 pub(super) fn defaults(tree: &Value) -> FormData {
-    let mut form = FormData::default().with("ports_per_block", PORTS_PER_BLOCK);
+    let mut form =
+        FormData::default().with("ports_per_block", NatConfig::USUAL_PORTS_PER_BLOCK.to_string());
     if let Some((name, group)) = entries(&tree["groups"]).next() {
         form = form.with("group", name).with("service", text(&group["services"][0]));
     }
@@ -57,6 +55,29 @@ pub(super) fn changes(
         pool["nat"] = json!({ "public": public, "ports_per_block": sent.text("ports_per_block") });
     }
     Ok(vec![new_entry(tree, Kind::Pool.map(), name, pool)?])
+}
+
+/// Completes the changes of the form with all settings, so that it accepts what the short form does.
+pub(in crate::settings) fn complete(name: &str, sent: &FormData, changes: &mut Vec<SetRequest>) {
+    let set = |keys: &[&str], value: Value| SetRequest {
+        path: path(&[&["pools", name], keys].concat()),
+        value,
+    };
+    if sent.text("range").contains('/')
+        && let Ok(layout) = PoolLayout::parse(sent.text("range"))
+    {
+        let derived = [
+            set(&["range"], layout.range.to_string().into()),
+            set(&["prefix_len"], layout.prefix_len.into()),
+            set(&["gateway"], json!(layout.gateway)),
+        ];
+        changes.retain(|change| derived.iter().all(|own| own.path != change.path));
+        changes.extend(derived);
+    }
+    let adds_nat = sent.given("nat.public").is_some() && sent.given("_shown.nat.public").is_none();
+    if adds_nat && sent.given("nat.ports_per_block").is_none() {
+        changes.push(set(&["nat", "ports_per_block"], NatConfig::USUAL_PORTS_PER_BLOCK.into()));
+    }
 }
 
 /// Moves the errors about the derived settings of the pool `name` to the field from which they were derived.

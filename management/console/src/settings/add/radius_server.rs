@@ -1,10 +1,13 @@
 //! The short form for a RADIUS server. It sets up authentication, accounting and CoA in one commit.
 
 use super::{Kind, entries, new_entry};
-use crate::client::RequestError;
+use crate::client::{RequestError, User};
 use crate::form::{FormData, invalid};
 use crate::settings::form::text;
+use crate::text::url_encode;
+use api::types::MemberList;
 use api::types::config::{RadiusEndpoint, SetRequest, next_radius_name, path};
+use api::types::interface::InterfaceDetailList;
 use serde_json::{Value, json};
 
 /// Options of `radius.login`.
@@ -21,6 +24,12 @@ pub(super) const DHCP_LOGINS: &[(&str, &str)] = &[
     ("mac", "Ask RADIUS, by MAC address"),
     ("circuit-id", "Ask RADIUS, by circuit ID"),
 ];
+
+const NAS_ADDRESS: &str = "nas-address";
+const NODE: &str = "node";
+/// Options of `radius.source`.
+pub(super) const SOURCES: &[(&str, &str)] =
+    &[(NAS_ADDRESS, "The NAS address"), (NODE, "Each data node's own address")];
 
 /// Returns a name that no server or CoA sender has.
 fn free_name(radius: &Value) -> String {
@@ -87,12 +96,32 @@ pub(super) fn changes(
     if sent.has("has_coa", "yes") {
         changes.push(new_entry(tree, &["radius", "coa", "senders"], name, host)?);
     }
-    for key in ["login", "dhcp", "nas_address"] {
+    for key in ["login", "dhcp", "nas_address", "source"] {
         if let Some(value) = sent.given(key) {
             changes.push(SetRequest { path: path(&["radius", key]), value: value.into() });
         }
     }
     Ok(changes)
+}
+
+/// Proposes the NAS address as the source of requests if this is the first server, as `bngctl radius add` does.
+pub(super) async fn default_source(user: &User, tree: &Value) -> &'static str {
+    // Existing servers know the cluster by its present source addresses.
+    if !crate::settings::radius::servers(tree).is_empty() {
+        return if tree["radius"]["source"] == NAS_ADDRESS { NAS_ADDRESS } else { NODE };
+    }
+    let nas_address = nas_address(tree);
+    let Ok(members) = user.get::<MemberList>("/api/v1/cluster/members").await else { return NODE };
+    for member in members.members {
+        let path = format!("/api/v1/interfaces/detailed?node={}", url_encode(&member.name));
+        let Ok(list) = user.get::<InterfaceDetailList>(&path).await else { continue };
+        let mut own = list.interfaces.iter().flat_map(|link| &link.interface.addresses);
+        // An address that is also a node's own cannot be the source on other nodes.
+        if own.any(|own| own.split('/').next() == Some(&nas_address)) {
+            return NODE;
+        }
+    }
+    NAS_ADDRESS
 }
 
 #[cfg(test)]

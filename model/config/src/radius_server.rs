@@ -1,5 +1,7 @@
-//! A RADIUS server's address as an operator types it, and the name that a new server gets.
+//! A RADIUS server as an operator sees it: one name and address, although the configuration has an entry for each purpose.
 
+use crate::{DhcpLogin, LoginOrder, RadiusConfig, path};
+use serde_json::{Value, json};
 use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
 
@@ -66,6 +68,50 @@ pub fn next_radius_name<'a>(taken: impl IntoIterator<Item = &'a str>) -> String 
     let suffixes = taken.into_iter().filter_map(|name| name.strip_prefix(NAME_PREFIX));
     let highest = suffixes.filter_map(|suffix| suffix.parse::<u16>().ok()).max();
     format!("{NAME_PREFIX}{}", u32::from(highest.unwrap_or(0)) + 1)
+}
+
+/// The changes that remove a server.
+#[derive(Debug, PartialEq, Eq)]
+pub struct RadiusRemoval {
+    /// Paths and their new values.
+    pub values: Vec<(String, Value)>,
+    /// Whether it was the last server, so that only local customers can log in afterwards.
+    pub resets_login: bool,
+}
+
+/// Without a server, `radius.dhcp` must be `open`, which may admit every client. That is the operator's decision.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "{0} is the last server that authenticates DHCP clients; add another first, or set radius.dhcp to open"
+)]
+pub struct LastDhcpServer(String);
+
+impl RadiusConfig {
+    /// Returns the changes that remove all entries of a server.
+    ///
+    /// # Errors
+    /// If DHCP clients depend on it.
+    pub fn removal_of(&self, name: &str) -> Result<RadiusRemoval, LastDhcpServer> {
+        let mut values = Vec::new();
+        for (section, map, has_entry) in [
+            ("authentication", "servers", self.authentication.servers.contains_key(name)),
+            ("accounting", "servers", self.accounting.servers.contains_key(name)),
+            ("coa", "senders", self.coa.senders.contains_key(name)),
+        ] {
+            if has_entry {
+                values.push((path(&["radius", section, map, name]), Value::Null));
+            }
+        }
+        let is_last = self.authentication.servers.keys().all(|other| other == name);
+        if is_last && self.dhcp != DhcpLogin::Open {
+            return Err(LastDhcpServer(name.to_owned()));
+        }
+        let resets_login = is_last && self.login != LoginOrder::Local;
+        if resets_login {
+            values.push(("radius.login".to_owned(), json!(LoginOrder::Local)));
+        }
+        Ok(RadiusRemoval { values, resets_login })
+    }
 }
 
 #[cfg(test)]
