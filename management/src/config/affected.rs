@@ -289,7 +289,11 @@ fn default_pool_warnings(before: &State, after: &State) -> Vec<FieldError> {
         for &service in &group.services {
             let defaults = default_pools(after, group, service);
             let has_several_pools = after.pools_of(group.id, service).nth(1).is_some();
-            if !has_several_pools || defaults == default_pools(before, group, service) {
+            let former = default_pools(before, group, service);
+            // The removal of a later choice surprises nobody.
+            let is_as_before = defaults.first() == former.first()
+                && defaults.iter().all(|pool| former.contains(pool));
+            if !has_several_pools || is_as_before {
                 continue;
             }
             let who = format!(
