@@ -207,12 +207,15 @@ struct Draft {
     is_skipped: bool,
 }
 
+/// Appends a cell's lines to a text. Forms and exports have one line for it.
 fn join(text: &mut Option<String>, separator: &str, cell: &str) {
     let text = text.get_or_insert_default();
-    if !text.is_empty() && !cell.is_empty() {
-        text.push_str(separator);
+    for line in cell.lines().map(str::trim).filter(|line| !line.is_empty()) {
+        if !text.is_empty() {
+            text.push_str(separator);
+        }
+        text.push_str(line);
     }
-    text.push_str(cell);
 }
 
 fn strictness(state: UserState) -> u8 {

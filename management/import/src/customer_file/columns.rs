@@ -243,15 +243,24 @@ impl Columns {
         self.0[at].field = Field::Username;
     }
 
-    /// Takes a plain "Address" as the street address, if it has text and no IP address.
+    /// Takes the parts of a street address whose titles have another meaning too.
     fn assign_postal_address(&mut self, sheet: &Sheet) {
-        let Some(column) = self.free().find(|column| column.parsed.key == "address") else {
-            return;
-        };
-        let values = sheet.values(column.at);
-        if mostly(&values, |cell| cell.contains(' ')) && !values.iter().any(|cell| is_ip(cell)) {
-            let at = column.at;
-            self.0[at].field = Field::StreetAddress;
+        let has_town = self.0.iter().any(|column| is_among(ADDRESS_PARTS, &column.parsed.key));
+        for column in self.0.iter_mut().filter(|column| column.is_free()) {
+            let values = sheet.values(column.at);
+            let is_street = column.parsed.key == "address"
+                && mostly(&values, |cell| cell.contains(' '))
+                && !values.iter().any(|cell| is_ip(cell));
+            // `OK` is a customer's state too, and Oklahoma only beside other such codes.
+            let is_province = has_town
+                && is_among(PROVINCES, &column.parsed.key)
+                && values
+                    .iter()
+                    .all(|cell| cell.len() == 2 && cell.bytes().all(|c| c.is_ascii_uppercase()))
+                && !values.iter().all(|cell| is_known_state(cell));
+            if is_street || is_province {
+                column.field = Field::StreetAddress;
+            }
         }
     }
 
@@ -270,7 +279,12 @@ impl Columns {
             let joins = field.is_state()
                 || is_among(LAST_NAMES, meaning.name)
                 || is_among(ADDRESS_PARTS, meaning.name);
-            if (joins || !self.has(field)) && self.fits(&self.0[at], meaning, sheet) {
+            // A province alone must not keep the street out.
+            let mut taken = self.0.iter().filter(|other| other.is(field));
+            let is_open = taken.all(|other| {
+                field == Field::StreetAddress && is_among(PROVINCES, &other.parsed.key)
+            });
+            if (joins || is_open) && self.fits(&self.0[at], meaning, sheet) {
                 self.0[at].field = field;
             }
         }

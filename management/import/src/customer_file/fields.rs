@@ -68,9 +68,9 @@ fields! {
     Email "email" "Email"
         "email emailaddress mail customeremail clientemail contactemail correo correoelectronico courriel emailadresse почта"
     StreetAddress "street_address" "Street address"
-        "streetaddress installationaddress installaddress street street1 postaladdress direccion endereco alamat адрес adresse \
+        "streetaddress installationaddress installaddress street street1 address1 addressline1 postaladdress direccion endereco alamat адрес adresse \
          anschrift strasse indirizzo adres diachi \
-         street2 housenumber hausnummer zip zipcode postcode plz codepostal city town ciudad cidade kota город ville ort stadt"
+         street2 address2 addressline2 housenumber hausnummer zip zipcode postcode plz codepostal city town ciudad cidade kota город ville ort stadt"
     RateDown "rate_down" "Download rate"
         "ratedown down download downstream downloadrate downloadspeed speeddownload downloadmax maxdown \
          maxdownload wisprbandwidthmaxdown pppddownstreamspeedlimit downrate bajada descarga velocidadbajada \
@@ -140,7 +140,7 @@ pub(super) const LAST_NAMES: &str = "lastname surname apellido apellidos sobreno
     nazwisko prijmeni";
 
 /// Titles of the further parts of a street address.
-pub(super) const ADDRESS_PARTS: &str = "street2 housenumber hausnummer zip zipcode postcode plz codepostal city town ciudad \
+pub(super) const ADDRESS_PARTS: &str = "street2 address2 addressline2 housenumber hausnummer zip zipcode postcode plz codepostal city town ciudad \
     cidade kota город ville ort stadt";
 
 impl FromStr for Field {

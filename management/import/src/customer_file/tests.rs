@@ -108,6 +108,13 @@ const TABLES: &[(&str, &[&str])] = &[
         &["a name=Ann Hart phone=555 0100 email=ann@example.net street=2 Mill Lane, Leeds"],
     ),
     (
+        "username~Address 1~Address 2~City~State~Zip\na~\"1 Oak St\nRear\"~~Tulsa~OK~74103\nb~2 Elm St~Flat 2~Waco~TX~76701",
+        &[
+            "a street=1 Oak St, Rear, Tulsa, OK, 74103",
+            "b street=2 Elm St, Flat 2, Waco, TX, 76701",
+        ],
+    ),
+    (
         "username~password\na~\" edge \"\nb~ plain \nc~'-x\nd~007\ne~cleartext$y\nf~*",
         &[
             "a password= edge ",
