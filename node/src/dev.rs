@@ -44,7 +44,7 @@ pub struct DevArgs {
     /// Data directory. By default a temporary directory, which is removed on exit.
     #[arg(long)]
     pub data_dir: Option<PathBuf>,
-    /// Number of simulated sessions, half PPPoE and half DHCP; at most 120,000.
+    /// Number of simulated PPPoE and DHCP sessions; at most 120,000.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(..=120_000))]
     pub sessions: u32,
     /// Password of the user `admin`.
@@ -250,21 +250,22 @@ async fn set_scene(daemon: &Arc<Daemon>, args: &DevArgs, scene: Scene) -> Result
         clock::until(Some(clock::now() + READY_POLL)).await;
     };
 
+    let proposer = Proposer::start(member.context.store.clone(), member.context.me, group);
     // A data directory from an earlier run already has its sessions.
     if member.context.store.state().sessions().len() == 0 {
-        let proposer = Proposer::start(member.context.store.clone(), member.context.me, group);
         match scene {
             Scene::BareSessions => {
                 log_in(&proposer, epoch, (0..args.sessions).map(simulated).collect()).await?
             }
             Scene::Provider => {
                 provider::add_customers(&member, args.sessions).await?;
-                log_in(&proposer, epoch, provider::logins(args.sessions)).await?;
+                let logins = provider::logins(args.sessions, &member.context.store.state());
+                log_in(&proposer, epoch, logins).await?;
             }
         }
     }
     if scene == Scene::Provider {
-        tokio::spawn(provider::simulate(member.clone()));
+        tokio::spawn(provider::simulate(member.clone(), proposer, epoch, args.sessions));
         let daemon = daemon.clone();
         tokio::task::spawn_blocking(move || provider::add_past(&daemon, &member)).await?;
     }

@@ -11,15 +11,17 @@ use dataplane::{Counters, LimitLoad};
 use gateway::member::Member;
 use management::monitoring::live::Live;
 use model::{
-    AgentIds, Attachment, DownAndUp, MacAddr, PortId, Secret, Session, Subscriber, UnixMs, Vlans,
+    AgentIds, Attachment, Direction, DownAndUp, Epoch, MacAddr, PortId, Rate, Secret, Session,
+    Subscriber, UnixMs, Vlans,
 };
 use raft_store::{Command, LeaseGrant, PppUp, Reply, SessionOp, State};
 use rand::Rng as _;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use subscribers::line_history::{Day, STEP_S, place_key};
+use subscribers::proposer::Proposer;
 use subscribers::quality::places_of;
 
 const FIRST_NAMES: [&str; 12] =
@@ -101,7 +103,7 @@ fn customer(number: u32) -> Subscriber {
         full_name: format!("{first_name} {last_name}"),
         // Numbers from 555-0100 to 555-0199 are reserved for fiction.
         phone: format!("+1 202 555 01{:02}", number % 100),
-        email: format!("{first_name}.{last_name}@example.org").to_lowercase(),
+        email: format!("{first_name}.{last_name}{number}@example.org").to_lowercase(),
         street_address: format!("{} {}", number / 4 + 1, pick(&STREETS, number)),
         plan: pick(&PLANS, number).to_owned(),
         ..Subscriber::default()
@@ -130,15 +132,24 @@ pub(super) async fn add_customers(member: &Member, sessions: u32) -> Result<()> 
     Ok(())
 }
 
-pub(super) fn logins(sessions: u32) -> Vec<SessionOp> {
+/// Returns the logins of the first `sessions` customers, without those who are online or suspended.
+pub(super) fn logins(sessions: u32, state: &State) -> Vec<SessionOp> {
+    let online = BTreeSet::from_iter(state.sessions().map(|session| session.attachment));
     let mut logins = Vec::new();
     let mut free_sids = 1..u16::MAX;
     for number in (0..).filter(|number| *number != WRONG_PASSWORD).take(sessions as usize) {
         let host = attachment(number);
-        if uses_dhcp(number) {
-            logins.push(SessionOp::LeaseGrant(LeaseGrant::new(host, 86_400)));
+        let username = customer(number).username;
+        let may_log_in = state.subscriber(&username).is_some_and(|record| !record.is_suspended);
+        let login = if uses_dhcp(number) {
+            SessionOp::LeaseGrant(LeaseGrant::new(host, 86_400))
         } else if let Some(sid) = free_sids.next() {
-            logins.push(SessionOp::PppUp(PppUp::new(host, sid, customer(number).username)));
+            SessionOp::PppUp(PppUp::new(host, sid, username))
+        } else {
+            continue;
+        };
+        if may_log_in && !online.contains(&host) {
+            logins.push(login);
         }
     }
     logins
@@ -242,32 +253,69 @@ fn probe_all(member: &Member, state: &State) {
     }
 }
 
-/// Counts a tick's traffic for each session and its shared limits. `totals` has the bytes of each limit so far.
-fn forward(member: &Member, state: &State, totals: &mut BTreeMap<String, DownAndUp<u64>>) {
+/// Returns the bytes that a rate lets through in one tick.
+fn within(rate: Rate, bytes: DownAndUp<u64>) -> DownAndUp<u64> {
+    DownAndUp::from_fn(|direction| match rate.bps(direction) {
+        0 => bytes[direction],
+        bps => bytes[direction].min(bps / 8 * TICK.as_secs()),
+    })
+}
+
+/// Counts a tick's traffic for each session and its shared limits. `loads` has the sums of each limit so far.
+fn forward(member: &Member, state: &State, loads: &mut BTreeMap<String, DownAndUp<LimitLoad>>) {
     let Some(plane) = &member.context.dataplane else { return };
     let limits = context::settings::limit_tree(state);
+    let mut offers = Vec::new();
+    let mut demands = BTreeMap::<&str, DownAndUp<u64>>::new();
     for session in state.sessions() {
-        let bytes = traffic(session, member.context.store.now(), TICK.as_secs());
+        let wanted = traffic(session, member.context.store.now(), TICK.as_secs());
+        let lowest = limits.of_session(session).map(|(lowest, _)| lowest);
+        let path = Vec::from_iter(lowest.into_iter().flat_map(|lowest| limits.upwards(lowest)));
+        for limit in &path {
+            let demand = demands.entry(&limit.name).or_default();
+            *demand = demand.saturating_add(within(session.rate, wanted));
+        }
+        offers.push((session, wanted, path));
+    }
+
+    // A full limit slows all its members by the same factor.
+    for limit in limits.limits() {
+        let demand = demands.get(limit.name.as_str()).copied().unwrap_or_default();
+        let allowed = within(limit.rate, demand);
+        let load = loads.entry(limit.name.clone()).or_default();
+        for direction in [Direction::Down, Direction::Up] {
+            let share = (allowed[direction] * 1000).checked_div(demand[direction]).unwrap_or(1000);
+            load[direction].share_permille = u16::try_from(share).unwrap_or(1000);
+            if share < 1000 {
+                load[direction].congested_ms += TICK.as_secs() * 1000;
+            }
+        }
+    }
+    for (session, wanted, path) in offers {
+        let bytes = DownAndUp::from_fn(|direction| {
+            let shares = path.iter().map(|limit| loads[&limit.name][direction].share_permille);
+            within(session.rate, wanted)[direction] * u64::from(shares.min().unwrap_or(1000)) / 1000
+        });
         let counters = Counters {
             bytes_down: bytes.down,
             bytes_up: bytes.up,
             packets_down: bytes.down / PACKET_BYTES,
             packets_up: bytes.down / PACKET_BYTES / 2,
-            ..Counters::default()
+            dropped_down: (wanted.down - bytes.down) / PACKET_BYTES,
+            dropped_up: (wanted.up - bytes.up) / PACKET_BYTES,
         };
-        if plane.raise_counters(session.id, counters)
-            && let Some((lowest, _)) = limits.of_session(session)
-        {
-            for limit in limits.upwards(lowest) {
-                let total = totals.entry(limit.name.clone()).or_default();
-                *total = total.saturating_add(bytes);
-            }
+        // A session that has just begun is not in the data plane yet.
+        if !plane.raise_counters(session.id, counters) {
+            continue;
+        }
+        for limit in path {
+            let load = loads.entry(limit.name.clone()).or_default();
+            load.down.bytes += bytes.down;
+            load.up.bytes += bytes.up;
         }
     }
-    for (name, total) in totals {
-        let load =
-            total.map(|bytes| LimitLoad { bytes, share_permille: 1000, ..LimitLoad::default() });
-        plane.simulate_limit_load(name, load);
+    for (name, load) in loads {
+        plane.simulate_limit_load(name, *load);
     }
 }
 
@@ -296,15 +344,21 @@ pub(super) fn add_past(daemon: &Daemon, member: &Member) {
     }
 }
 
-/// Makes up traffic and probes for as long as the node runs.
-pub(super) async fn simulate(member: Arc<Member>) {
-    let mut totals = BTreeMap::new();
+/// Makes up traffic, probes and reconnects for as long as the node runs.
+pub(super) async fn simulate(member: Arc<Member>, proposer: Proposer, epoch: Epoch, sessions: u32) {
+    let mut loads = BTreeMap::new();
     for tick in 0.. {
         let state = member.context.store.state();
-        forward(&member, &state, &mut totals);
+        forward(&member, &state, &mut loads);
         if tick % TICKS_PER_PROBE == 0 {
             probe_all(&member, &state);
             refuse_wrong_password(&member);
+            if state.sessions().len() < sessions as usize {
+                // A router that is refused tries again later, so the outcome does not matter.
+                for login in logins(sessions, &state) {
+                    drop(proposer.propose(epoch, login));
+                }
+            }
         }
         drop(state);
         clock::until(Some(clock::now() + TICK)).await;

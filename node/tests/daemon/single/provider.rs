@@ -22,8 +22,11 @@ async fn the_simulated_provider_has_customers_a_past_day_and_its_faults() {
     for (path, want) in [
         ("/", a_day),
         ("/subscribers?search=Ada", "home-50"),
+        ("/subscribers?search=ridge+road", "30 sessions and 1 offline"),
+        ("/subscribers?search=02-aa-00-00-00-77", "Add as customer"),
+        ("/settings?at=plans", "<td>50 Mbit/s</td>"),
         ("/subscribers/customers?search=ridge+road", "Ada Abara"),
-        ("/customer/abara0@example.net", "ada.abara@example.org"),
+        ("/customer/abara0@example.net", "ada.abara0@example.org"),
         ("/customer/abara0@example.net", "Lowest <b>7 ms"),
         ("/customer/costa2@example.net", "Two invoices are unpaid"),
         ("/customer/evans4@example.net", "rong password"),
