@@ -162,9 +162,9 @@ fn install_and_build(steps: &[Step], site: &Site, report: &Report) -> Result<()>
     std::thread::scope(|scope| {
         // On a terminal, the compiler's output would hide the prompt for the installation.
         if std::io::stdin().is_terminal() {
-            install(report);
+            install(steps, report);
         } else {
-            scope.spawn(|| install(report));
+            scope.spawn(|| install(steps, report));
         }
         if needed.is_empty() {
             return Ok(());
@@ -177,9 +177,13 @@ fn install_and_build(steps: &[Step], site: &Site, report: &Report) -> Result<()>
 }
 
 /// A failure counts like that of a step, but the steps still run: many need no packages.
-fn install(report: &Report) {
+fn install(steps: &[Step], report: &Report) {
     report.run_extra("packages", "cargo xtask test", |_| {
         debian::ensure(debian::ALL_TESTS, LogTarget::Stdout)?;
+        // The package test's machines share this host's files, so nothing may be installed while they run.
+        if steps.iter().any(|step| step.name == "lintian") {
+            debian::ensure(&[debian::LINTIAN], LogTarget::Stdout)?;
+        }
         tools::ensure_addons(LogTarget::Stdout);
         Ok(Done::passed())
     });

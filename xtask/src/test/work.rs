@@ -299,7 +299,6 @@ fn install(arguments: &[&str], site: &Site, notes: &mut Notes) -> Result<Done> {
 }
 
 pub(super) fn lintian(site: &Site, notes: &mut Notes) -> Result<Done> {
-    fetch(|log| debian::ensure(&[debian::LINTIAN], log))?;
     let mut lintian = host::idle_command("lintian");
     // `--allow-root` suppresses the warning about running as root.
     lintian.args(["--allow-root", "--fail-on", "error,warning"]);
