@@ -361,3 +361,18 @@ tests:
             exp_annotations:
               summary: "a connection table of bng1 is almost full"
               description: "Once it is full, subscribers cannot open new connections. See the runbook: `TandemFlowsFull`."
+
+  - name: a silent place is reported once for all nodes
+    interval: 5s
+    input_series:
+      - { series: 'tandem_place_outage{site="s", instance="bng1", place="north"}', values: '1+0x60' }
+      - { series: 'tandem_place_outage{site="s", instance="bng2", place="north"}', values: '1+0x60' }
+      - { series: 'tandem_place_outage{site="s", instance="bng1", place="south"}', values: '0+0x60' }
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: TandemPlaceSilent
+        exp_alerts:
+          - exp_labels: { severity: warning, site: s, place: north }
+            exp_annotations:
+              summary: "most lines at north are silent"
+              description: "Its tower, OLT or switch may have lost power or its uplink. See the runbook: `TandemPlaceSilent`."

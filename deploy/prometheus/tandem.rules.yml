@@ -296,3 +296,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} rejected a peer"
           description: "A host connected with the certificate of another cluster or of a removed node."
+
+      - alert: TandemPlaceSilent
+        expr: max by (site, place) (tandem_place_outage) == 1
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "most lines at {{ $labels.place }} are silent"
+          description: "Its tower, OLT or switch may have lost power or its uplink. See the runbook: `TandemPlaceSilent`."

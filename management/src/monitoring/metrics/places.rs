@@ -6,12 +6,14 @@ use gateway::member::Member;
 pub(super) fn write(text: &mut Text, member: &Member) {
     let mut lines = Rows::new();
     let mut silent = Rows::new();
+    let mut outages = Rows::new();
     let mut loss = Rows::new();
     let mut rtt = Rows::new();
     for place in member.line_history.survey().places.values() {
         let labels = label("place", &place.name);
         lines.push((labels.clone(), place.lines.into()));
         silent.push((labels.clone(), place.silent.into()));
+        outages.push((labels.clone(), u64::from(place.outage_since.is_some())));
         loss.push((labels.clone(), place.loss_permille.into()));
         if let Some(rtt_ms) = place.rtt_ms {
             rtt.push((labels, rtt_ms.into()));
@@ -22,6 +24,11 @@ pub(super) fn write(text: &mut Text, member: &Member) {
         "tandem_place_silent_lines",
         "Lines of a place that have stopped answering probes.",
         silent,
+    );
+    text.gauge(
+        "tandem_place_outage",
+        "Whether most lines of a place have fallen silent together.",
+        outages,
     );
     text.gauge(
         "tandem_place_loss_permille",
