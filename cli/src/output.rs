@@ -143,6 +143,8 @@ pub(crate) struct Table {
     is_continuation: bool,
     /// Titles of the columns that the command was asked about.
     requested: &'static [&'static str],
+    /// The number of columns in piped output and CSV, which scripts rely on.
+    released: usize,
 }
 
 impl Table {
@@ -155,6 +157,15 @@ impl Table {
         let column = self.heading.iter().position(|heading| heading == title);
         self.csv_heading[column.expect("the caller names one of its own columns")] =
             csv_title.to_owned();
+        self
+    }
+
+    /// Appends columns that only a terminal and `--columns` show, so that the output for scripts stays as released.
+    pub(crate) fn with_extra(mut self, titles: &[&str]) -> Self {
+        for &title in titles {
+            self.heading.push(title.to_owned());
+            self.csv_heading.push(title.to_owned());
+        }
         self
     }
 
@@ -190,7 +201,7 @@ impl Table {
         *shown = fit::choose(&columns, terminal_width);
 
         let mut hidden = HIDDEN.lock().unwrap_or_else(PoisonError::into_inner);
-        for (index, title) in self.heading.iter().enumerate() {
+        for (index, title) in self.heading.iter().enumerate().take(self.released) {
             if !shown.iter().any(|column| column.index == index) {
                 hidden.insert(title.clone());
             }
@@ -210,7 +221,7 @@ impl Table {
         Err(format!("there is no column {name:?}; there are {all}"))
     }
 
-    /// Returns the columns to print: those of `--columns`, else those that fit the terminal, else all.
+    /// Returns the columns to print: those of `--columns`, else those that fit the terminal, else the released ones.
     fn selected(&self, style: &Style) -> Result<Vec<Shown>, String> {
         let indexes: Vec<usize> = if !style.columns.is_empty() {
             style.columns.iter().map(|name| self.column(name)).collect::<Result<_, _>>()?
@@ -219,7 +230,7 @@ impl Table {
         {
             return Ok(self.fitted(width));
         } else {
-            (0..self.heading.len()).collect()
+            (0..self.released).collect()
         };
         Ok(indexes.into_iter().map(|index| Shown { index, wrap_at: None }).collect())
     }
@@ -296,6 +307,7 @@ pub(crate) fn table(heading: &[&str]) -> Table {
     let heading: Vec<_> = heading.iter().map(|name| (*name).to_owned()).collect();
     Table {
         csv_heading: heading.clone(),
+        released: heading.len(),
         heading,
         rows: Vec::new(),
         is_continuation: false,
@@ -309,6 +321,11 @@ pub(crate) fn pairs(pairs: &[(&str, String)]) -> String {
     let lines: Vec<_> =
         pairs.iter().map(|(name, value)| format!("{name:width$}  {value}")).collect();
     lines.join("\n")
+}
+
+/// Returns whether a person reads the list. A cell may then say more than scripts expect of it.
+pub(crate) fn is_for_terminal() -> bool {
+    STYLE.get().is_some_and(|style| style.terminal_width.is_some() && !style.csv)
 }
 
 /// Returns whether `--csv` is set.

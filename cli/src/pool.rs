@@ -68,6 +68,24 @@ fn percent(used: u64, total: u64) -> String {
     if total == 0 { "-".to_owned() } else { format!("{}%", (used * 100).div_ceil(total)) }
 }
 
+/// Formats the access protocols. Scripts get only the pool's own.
+fn service(pool: &PoolInfo) -> String {
+    if pool.pppoe && output::is_for_terminal() {
+        return "both".to_owned();
+    }
+    pool.service.label().to_owned()
+}
+
+/// Says whom a pool takes.
+fn purpose(pool: &PoolInfo) -> String {
+    match pool.default_order {
+        _ if pool.restricted => "restricted".to_owned(),
+        Some(1) => "default".to_owned(),
+        Some(order) => format!("default {order}"),
+        None => "selected".to_owned(),
+    }
+}
+
 fn table(pools: &[PoolInfo]) -> String {
     let mut table = output::table(&[
         "POOL",
@@ -79,19 +97,21 @@ fn table(pools: &[PoolInfo]) -> String {
         "TOTAL",
         "USED",
         "NAT BLOCKS USED",
-    ]);
+    ])
+    .with_extra(&["USE"]);
     for p in pools {
         let blocks = p.nat.as_ref();
         table.add_row([
             p.name.clone(),
             p.group.clone(),
-            p.service.label().to_owned(),
+            service(p),
             p.ranges(),
             p.sessions.to_string(),
             p.free.to_string(),
             p.total.to_string(),
             percent(p.total.saturating_sub(p.free), p.total),
             blocks.map_or_else(|| "-".to_owned(), |nat| percent(nat.used, nat.blocks)),
+            purpose(p),
         ]);
     }
     output::rows(&table)
@@ -102,7 +122,7 @@ fn show(p: &PoolInfo) -> String {
     let mut all = vec![
         ("pool", p.name.clone()),
         ("group", p.group.clone()),
-        ("service", p.service.label().to_owned()),
+        ("service", service(p)),
         ("range", p.ranges()),
         ("gateway", format!("{}/{}", p.gateway, p.prefix_len)),
         ("dns", dns.join(", ")),
@@ -110,6 +130,7 @@ fn show(p: &PoolInfo) -> String {
         ("rate", format!("{} down, {} up", rate(p.rate_down), rate(p.rate_up))),
         ("sessions", p.sessions.to_string()),
         ("free", format!("{} of {}", p.free, p.total)),
+        ("use", purpose(p)),
     ];
     if let Some(nat) = &p.nat {
         all.push(("nat", format!("{}, {} ports each", nat.public, nat.ports_per_block)));

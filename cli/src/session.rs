@@ -74,7 +74,7 @@ pub(crate) struct ListArgs {
     /// circuit ID.
     #[arg(value_name = "TEXT")]
     search: Option<String>,
-    /// Let TEXT match any part of a username, a customer's name or phone number, or a MAC address.
+    /// Let TEXT match any part of a username, a MAC address, or a customer's contact details, plan or note.
     #[arg(long, requires = "search")]
     partial: bool,
     /// Sort all sessions, then print the first --limit of them.
@@ -254,15 +254,24 @@ async fn resolve(client: &Client, text: &str, level: ReadLevel) -> Result<Sessio
     }
     let search = Some(text.to_owned());
     let query = SubscriberQuery { search, limit: Some(10), ..SubscriberQuery::default() };
-    let found = client.subscribers(&query, level).await?.data.sessions;
-    // An exact username match wins over prefix matches.
-    let mut exact = found.iter().filter(|s| s.username.eq_ignore_ascii_case(text));
-    if let (Some(one), None) = (exact.next(), exact.next()) {
-        return Ok(one.id);
+    let mut found = client.subscribers(&query, level).await?.data.sessions;
+    if found.len() > 1 {
+        // The session with exactly this name may be on a later page of the matches.
+        let query = SubscriberQuery {
+            username: Some(text.to_owned()),
+            limit: Some(10),
+            ..SubscriberQuery::default()
+        };
+        let named = client.subscribers(&query, level).await?.data.sessions;
+        if !named.is_empty() {
+            found = named;
+        }
     }
     match &found[..] {
         [one] => Ok(one.id),
-        [] => Err(CliError::NotFound(format!("no session matches {text:?}"))),
+        [] => Err(CliError::NotFound(format!(
+            "no session matches {text:?}; `bngctl subscriber refused` lists the refused logins"
+        ))),
         several => {
             let each =
                 |s: &SubscriberSummary| format!("\n  {}  {}  {}", s.id, s.username, s.ip_address);
@@ -365,6 +374,14 @@ async fn list(global: &Global, args: ListArgs) -> Result<(), CliError> {
     }
 }
 
+/// Formats a session's state. In the API and for scripts, a session in the walled garden is `active`.
+fn state(state: &str, restricted_by: Option<&String>) -> String {
+    if restricted_by.is_some() && state == "active" && output::is_for_terminal() {
+        return "restricted".to_owned();
+    }
+    state.to_owned()
+}
+
 fn table(sessions: &[SubscriberSummary]) -> output::Table {
     let mut table = output::table(&[
         "ID",
@@ -382,7 +399,8 @@ fn table(sessions: &[SubscriberSummary]) -> output::Table {
         "SENT",
         "DOWN NOW",
         "UP NOW",
-    ]);
+    ])
+    .with_extra(&["CUSTOMER", "PLAN", "RESTRICTED BY"]);
     for s in sessions {
         table.add_row([
             s.id.to_string(),
@@ -394,12 +412,15 @@ fn table(sessions: &[SubscriberSummary]) -> output::Table {
             s.group.clone(),
             rate(s.rate_down),
             rate(s.rate_up),
-            s.state.clone(),
+            state(&s.state, s.restricted.as_ref()),
             time(s.started_at),
             bytes(s.bytes_out),
             bytes(s.bytes_in),
             measured_rate(s.bps_out),
             measured_rate(s.bps_in),
+            or_dash(s.full_name.as_ref()),
+            or_dash(s.plan.as_ref()),
+            or_dash(s.restricted.as_ref()),
         ]);
     }
     table
@@ -511,7 +532,7 @@ fn show(s: &SubscriberDetail) -> String {
     let mut all = vec![
         ("id", s.id.to_string()),
         ("type", s.session_type.to_string()),
-        ("state", s.state.clone()),
+        ("state", state(&s.state, s.restricted.as_ref())),
         ("user", s.username.clone()),
         ("address", s.ip_address.to_string()),
         ("gateway", or_dash(s.gateway)),

@@ -200,7 +200,7 @@ pub(crate) struct SetArgs {
     #[arg(long, value_name = "WORDS")]
     note: Option<String>,
     /// Name of the person or company; an empty text removes it.
-    #[arg(long, value_name = "WORDS")]
+    #[arg(long, alias = "name", value_name = "WORDS")]
     full_name: Option<String>,
     /// Phone number; an empty text removes it.
     #[arg(long, value_name = "NUMBER")]
@@ -358,7 +358,7 @@ async fn set(json: bool, client: &Client, args: SetArgs) -> Result<(), CliError>
 
 fn table(users: &[LocalUser]) -> String {
     let titles = ["USER", "STATE", "DOWN", "UP", "ADDRESS", "POOL", "PLAN", "NOTE"];
-    let mut table = output::table(&titles);
+    let mut table = output::table(&titles).with_extra(&["CUSTOMER", "PHONE", "EMAIL", "STREET"]);
     for user in users {
         table.add_row([
             user.username.clone(),
@@ -369,6 +369,10 @@ fn table(users: &[LocalUser]) -> String {
             or_dash(user.pool.as_ref()),
             user.plan.clone(),
             user.note.clone(),
+            user.full_name.clone(),
+            user.phone.clone(),
+            user.email.clone(),
+            user.street_address.clone(),
         ]);
     }
     output::rows(&table)

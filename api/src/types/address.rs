@@ -49,6 +49,12 @@ pub struct PoolInfo {
     /// selected. Absent if it takes no such subscribers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default_order: Option<usize>,
+    /// Whether PPPoE subscribers may use this DHCP pool too.
+    #[serde(default)]
+    pub pppoe: bool,
+    /// Whether its sessions are in the walled garden.
+    #[serde(default)]
+    pub restricted: bool,
 }
 
 impl PoolInfo {

@@ -30,6 +30,8 @@ const SENTENCES: &[&str] = &[
     "RULE",
     "WARNING",
 ];
+/// Titles of columns that say more than their neighbours, wherever they stand.
+const PREFERRED: &[&str] = &["CUSTOMER", "PLAN", "USE"];
 /// Titles of columns that an operator seldom needs at first glance.
 const DETAILS: &[&str] = &[
     "API",
@@ -56,6 +58,7 @@ enum Importance {
     Essential,
     /// Always shown, but wrapped if room is short.
     Sentence,
+    Preferred,
     Ordinary,
     Detail,
 }
@@ -85,6 +88,8 @@ impl Column<'_> {
             Importance::Essential
         } else if SENTENCES.contains(&self.title) {
             Importance::Sentence
+        } else if PREFERRED.contains(&self.title) {
+            Importance::Preferred
         } else if DETAILS.contains(&self.title) {
             Importance::Detail
         } else {

@@ -2,7 +2,7 @@
 
 use crate::error::CliError;
 use crate::{config, output};
-use api::model::parse_rate;
+use api::model::{NatPool, parse_rate};
 use api::types::Configuration;
 use api::types::config::{
     Address, GroupConfig, NOT_A_NAME, NatConfig, PoolConfig, PoolLayout, ServiceName,
@@ -11,9 +11,6 @@ use api::types::config::{
 use client::Client;
 use serde_json::json;
 use std::net::Ipv4Addr;
-
-/// The CGNAT block size for new public addresses. 63 subscribers then share an address.
-const PORTS_PER_BLOCK: u16 = 1024;
 
 #[derive(clap::Args)]
 pub(crate) struct AddArgs {
@@ -29,7 +26,7 @@ pub(crate) struct AddArgs {
     #[arg(long)]
     group: Option<String>,
     /// DNS servers, separated by commas. Default: those of another pool of the group.
-    #[arg(long, value_name = "ADDRESS", value_delimiter = ',')]
+    #[arg(long, value_name = "ADDRESS", value_delimiter = ',', value_parser = |text: &str| text.trim().parse::<Ipv4Addr>())]
     dns: Vec<Ipv4Addr>,
     /// Translate to these public addresses (CGNAT): a network, a range or one address.
     #[arg(long, value_name = "PUBLIC")]
@@ -175,7 +172,8 @@ fn inherited_dns(siblings: &[&PoolConfig], gateway: &Address) -> Vec<Address> {
 
 /// Returns the CGNAT settings for these public addresses.
 fn nat_to(public: String, siblings: &[&PoolConfig]) -> NatConfig {
-    let new = NatConfig { extra_blocks: 1, ..NatConfig::new(public, PORTS_PER_BLOCK) };
+    let new =
+        NatConfig { extra_blocks: 1, ..NatConfig::new(public, NatConfig::USUAL_PORTS_PER_BLOCK) };
     // Pools can share public addresses only if they divide them into the same blocks.
     let mut existing = siblings.iter().filter_map(|pool| pool.nat.as_ref());
     match existing.find(|nat| nat.public_range() == new.public_range()) {
@@ -203,6 +201,11 @@ fn describe(pool: &PoolConfig) -> String {
     }
     if let Some(nat) = &pool.nat {
         lines.push(("nat", format!("{}, {} ports each", nat.public, nat.ports_per_block)));
+        if let Some(public) = nat.public_range() {
+            let NatConfig { ports_per_block, extra_blocks, last_port, .. } = *nat;
+            let blocks = NatPool { public, ports_per_block, extra_blocks, last_port }.blocks();
+            lines.push(("port blocks", format!("for at most {blocks} subscribers")));
+        }
     }
     output::pairs(&lines)
 }

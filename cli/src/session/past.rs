@@ -68,8 +68,9 @@ pub(super) fn milliseconds(ms: Option<impl std::fmt::Display>) -> String {
 }
 
 fn steps(steps: &[LineStep]) -> String {
-    let titles = ["FROM", "DOWN", "UP", "ECHO RTT", "ECHOES LOST", "LOWEST", "HIGHEST"];
-    let mut table = output::table(&titles).csv_title("ECHO RTT", "ECHO");
+    let titles = ["FROM", "DOWN", "UP", "ECHO RTT", "ECHOES LOST"];
+    let mut table =
+        output::table(&titles).csv_title("ECHO RTT", "ECHO").with_extra(&["LOWEST", "HIGHEST"]);
     for step in steps {
         let mut cells = step_cells(step);
         cells.push(milliseconds(step.echo_lowest_ms));

@@ -56,6 +56,7 @@ lease  3600 s
 rate  100M down, 20M up
 sessions  2
 free  65530 of 65533
+use  default
 nat  203.0.113.0-203.0.113.63, 1024 ports each
 port blocks  2 of 4032 used";
 

@@ -37,6 +37,8 @@ fn pool_info(state: &raft_store::State, pool: &Pool) -> PoolInfo {
         sessions: usage.sessions,
         nat: cgnat_pool(state, pool),
         default_order: default_order(state, pool),
+        pppoe: pool.options.has_pppoe,
+        restricted: pool.options.is_restricted,
     }
 }
 
