@@ -10,6 +10,7 @@ pub mod limit_loads;
 pub mod line_history;
 pub mod mappings;
 pub mod pending_hosts;
+pub mod probed_line;
 pub mod refusals;
 pub mod request;
 pub mod up_then_down;
@@ -132,6 +133,8 @@ pub enum Request {
     Line(request::Line),
     /// See [`request::Lines`].
     Lines(request::Lines),
+    /// See [`request::ProbedLines`].
+    ProbedLines(request::ProbedLines),
     /// See [`request::Forwarding`].
     #[serde(rename = "serving")]
     Forwarding(request::Forwarding),

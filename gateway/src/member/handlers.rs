@@ -108,6 +108,7 @@ impl Member {
             }
             Request::Line(r) => respond(&r, &history.local_day(&r.name)),
             Request::Lines(r) => respond(&r, &history.days_after(&r.after)),
+            Request::ProbedLines(r) => respond(&r, &history.lines_after(r.after.as_ref())),
             Request::Forwarding(r) => respond(&r, &forwarding_status::local(context, r.session)),
             Request::LimitLoads => respond(&request::LimitLoads, &self.limit_loads.latest()),
             Request::Refusals => respond(&request::Refusals, &self.counters.refused.list()),

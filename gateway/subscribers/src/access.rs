@@ -53,6 +53,8 @@ pub use socket::{FrameSocket, TunnelSocket};
 pub use tags::LearnedTpids;
 pub use tags::follow as follow_tags;
 
+pub(crate) use prober::PROBES_PER_S_MAX;
+
 use crate::announce::{Announcer, Frames, TaggedVlans, adopted_gateways, adoption_frames};
 use crate::pending_hosts::PendingHosts;
 use crate::proposer::Proposer;

@@ -10,15 +10,16 @@ pub use context::peer::line_history::{Day, STEP_S, Step};
 pub use history::place_key;
 
 use crate::counters::INTERVAL;
-use crate::quality::{Activity, Lines, Survey};
+use crate::quality::{Lines, Outcome, Silence, Survey};
 use context::peer::counters::Echo;
+use context::peer::probed_line::{Activity, LineKey, ProbedLine};
 use context::peer::{RequestError, request};
 use context::settings::{limit_tree, running, scan};
 use context::{NodeContext, clock};
 use dataplane::Counters;
 use futures::future::join_all;
 use history::{History, Total};
-use model::{Direction, DownAndUp, GroupId, NodeId, Session, SessionId};
+use model::{DownAndUp, GroupId, NodeId, Session, SessionId};
 use raft_store::State;
 use status::quality::{LineQuality, QualityReport};
 use std::collections::BTreeMap;
@@ -30,6 +31,8 @@ use tracing::{debug, warn};
 const ECHOES_PER_MESSAGE: usize = 2000;
 /// Maximum histories per message.
 const DAYS_PER_MESSAGE: usize = 100;
+/// Maximum lines with their probes per message.
+const LINES_PER_MESSAGE: usize = 250;
 /// Timeout of a background request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout of a request that an API reader waits for.
@@ -39,10 +42,10 @@ const COPY_DELAY: Duration = Duration::from_secs(5);
 const COPY_PAGE_DELAY: Duration = Duration::from_millis(20);
 /// Interval between surveys of the places.
 const SURVEY_INTERVAL: Duration = Duration::from_secs(5);
-/// The cluster level from which every node can read the lowest and highest times of a history.
-const RANGES_LEVEL: u32 = 14;
-/// A session that uses this share of its rate is full.
-const FULL_PERCENT: u64 = 70;
+/// The cluster level from which every node knows a line's probes, and the lowest and highest times of a history.
+const QUALITY_LEVEL: u32 = 14;
+/// This much traffic can fill a weak radio link, however fast its plan is.
+const BUSY_BPS: u64 = 256_000;
 /// Interval between sweeps for expired histories.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(3600);
 
@@ -54,15 +57,22 @@ pub struct LineHistory {
     survey: Mutex<Arc<Survey>>,
 }
 
-/// Returns how much of its rates a session uses.
-fn activity(session: &Session, bps: DownAndUp<u64>) -> Activity {
-    for direction in [Direction::Down, Direction::Up] {
-        let limit = session.rate.bps(direction);
-        if limit > 0 && bps[direction] >= limit / 100 * FULL_PERCENT && bps.up > 0 {
-            return Activity::Full;
-        }
+fn activity(bps: DownAndUp<u64>) -> Activity {
+    // Traffic towards a dead line is counted too, so only the upload shows that the router is there.
+    if bps.up == 0 {
+        Activity::Idle
+    } else if bps.down.max(bps.up) < BUSY_BPS {
+        Activity::Sending
+    } else {
+        Activity::Busy
     }
-    if bps.up > 0 { Activity::Sending } else { Activity::Idle }
+}
+
+/// Returns the time in which every line is probed once.
+fn round(state: &State) -> Duration {
+    let interval_s = usize::try_from(running(state).config.line_probes.interval_s).unwrap_or(0);
+    let fastest_s = state.sessions().len().div_ceil(crate::access::PROBES_PER_S_MAX);
+    Duration::from_secs(interval_s.max(fastest_s) as u64)
 }
 
 impl LineHistory {
@@ -139,18 +149,19 @@ impl LineHistory {
         let now = self.context.store.now();
         let mut history = self.history();
         let mut lines = self.lines();
+        let limits = limit_tree(&state);
         for &Echo(id, answered_ms) in echoes.iter().take(ECHOES_PER_MESSAGE) {
             let Some(session) = state.session(id) else { continue };
             let bps = history.rate(id, now);
-            let is_measurable = lines.add(id, answered_ms, activity(session, bps), now);
+            let outcome = Outcome { rtt_ms: answered_ms, activity: activity(bps), bps };
+            let is_measurable = lines.add(session, &limits, outcome, now);
             if !is_measurable {
                 continue;
             }
-            lines.set_rate(id, bps);
             history.change(session.account(), |day| {
                 day.add_echo(answered_ms, now);
                 if let Some(rtt_ms) = answered_ms
-                    && state.level() >= RANGES_LEVEL
+                    && state.level() >= QUALITY_LEVEL
                 {
                     day.add_to_range(rtt_ms, now);
                 }
@@ -203,10 +214,17 @@ impl LineHistory {
     fn new_survey(&self) -> Survey {
         let mut lines = self.lines();
         let state = self.context.store.state();
-        lines.retain(|id| state.session(id).is_some());
+        lines.sweep(&state, self.context.store.now());
         let copy = lines.clone();
         drop(lines);
-        copy.survey(state.sessions().map(|session| &**session), &limit_tree(&state))
+        copy.survey(&state, &limit_tree(&state), round(&state))
+    }
+
+    /// Returns the recent silences of all lines. Takes time in proportion to the lines.
+    #[must_use]
+    pub fn silences(&self) -> Vec<Silence> {
+        let copy = self.lines().clone();
+        copy.silences()
     }
 
     /// Returns the latest survey of all lines.
@@ -240,9 +258,35 @@ impl LineHistory {
         }
     }
 
+    /// Copies a peer's recent probes. Otherwise this node would take a dead line for one that cannot be measured.
+    async fn copy_lines(&self, from: NodeId) {
+        let mut request = request::ProbedLines { after: None };
+        while let Ok(page) = self.context.request(from, &request, REQUEST_TIMEOUT).await
+            && let Some((last, _)) = page.last()
+            && Some(last) > request.after.as_ref()
+        {
+            request.after = Some(last.clone());
+            for (key, line) in page {
+                self.lines().merge(key, line);
+            }
+            clock::until(Some(clock::now() + COPY_PAGE_DELAY)).await;
+        }
+    }
+
+    /// Returns the next page of the lines' recent probes.
+    #[must_use]
+    pub fn lines_after(&self, key: Option<&LineKey>) -> Vec<(LineKey, ProbedLine)> {
+        self.lines().after(key).take(LINES_PER_MESSAGE).collect()
+    }
+
     /// Copies each peer's history. Otherwise a rolling upgrade would lose all of it.
     async fn copy_from_peers(self: Arc<Self>) {
         clock::until(Some(clock::now() + COPY_DELAY)).await;
+        if self.context.store.state().level() >= QUALITY_LEVEL {
+            for from in self.others() {
+                self.copy_lines(from).await;
+            }
+        }
         for from in self.others() {
             let mut after = String::new();
             // Skip a peer that is down or runs an older build. Stop at a page that is empty or makes no progress.

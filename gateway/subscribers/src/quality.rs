@@ -1,37 +1,54 @@
 //! The latency and loss of every line and place, from the results of the active nodes' probes. No I/O and no clock.
 //!
-//! Every node gets all results, so a takeover loses nothing. [`Lines`] keeps each session's recent results, and a
+//! Every node gets all results, so a takeover loses nothing. [`Lines`] keeps each line's recent results, and a
 //! [`Survey`] of them is made every few seconds. A line is judged beside the survey of its places.
 
-mod line;
 mod places;
 
-pub(crate) use line::Activity;
-pub use places::places_of;
+pub use places::{location_of, places_of};
 
 use config::LimitTree;
-use line::{Line, Reach};
-use model::{DownAndUp, Session, SessionId, UnixMs};
+use context::peer::probed_line::{Activity, Figures, LineKey, ProbedLine, Queueing, Reach};
+use model::{Attachment, DownAndUp, Session, SessionId, UnixMs};
 use places::Places;
+use raft_store::State;
 use status::quality::{LineFault, LineQuality, PlaceQuality, percent};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::ops::Bound;
 use std::sync::Arc;
+use std::time::Duration;
 
+/// A line without a session is kept this long: for its reconnect, or as a silent line of its place.
+const OFFLINE_KEPT_MS: u64 = 86_400_000;
+/// At this number of lines, those without a session are dropped.
+const LINES_MAX: usize = 200_000;
+/// Allows for the delay of results, when lines that fall silent together are told from others.
+const OUTAGE_SLACK: Duration = Duration::from_secs(20);
 /// The number of places and of lines in a ranking.
 const RANKED_MAX: usize = 100;
 /// A line that has lost fewer probes has had bad luck, whatever share they are.
 const LOST_MIN: u32 = 3;
 
-/// A line that has been silent.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// A time in which a line was silent.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Silence {
-    /// Its session.
-    pub session: SessionId,
+    /// Where the line is attached.
+    pub attachment: Attachment,
+    /// Its accounting name.
+    pub account: String,
     /// When it stopped answering.
     pub since: UnixMs,
-    /// Whether it answers again.
-    pub is_over: bool,
+    /// When it answered again.
+    pub until: Option<UnixMs>,
+}
+
+impl Silence {
+    /// Returns whether the line was silent at a time.
+    #[must_use]
+    pub fn covers(&self, at: UnixMs) -> bool {
+        self.since <= at && self.until.is_none_or(|until| at <= until)
+    }
 }
 
 /// The state of all lines at one time.
@@ -41,9 +58,7 @@ pub struct Survey {
     pub places: BTreeMap<String, PlaceQuality>,
     /// The sessions that lose the most, worst first.
     pub worst_lines: Vec<SessionId>,
-    /// The last silence of each line that has had one.
-    pub silences: Vec<Silence>,
-    /// The number of measurable lines.
+    /// The number of measurable sessions.
     pub measured: u32,
 }
 
@@ -59,68 +74,105 @@ impl Survey {
     }
 }
 
-/// The recent results of each session. A copy shares them, so that a survey needs no lock.
+/// The recent results of each line. A copy shares them, so that a survey needs no lock.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Lines(BTreeMap<SessionId, Arc<Line>>);
+pub(crate) struct Lines(BTreeMap<LineKey, Arc<ProbedLine>>);
+
+/// The result of a probe, and the session's traffic at that time.
+#[derive(Clone, Copy)]
+pub(crate) struct Outcome {
+    /// `None` if the probe was lost.
+    pub(crate) rtt_ms: Option<u32>,
+    pub(crate) activity: Activity,
+    pub(crate) bps: DownAndUp<u64>,
+}
 
 impl Lines {
-    /// Adds a probe's round-trip time, or `None` if it was lost. Returns whether the line is measurable.
+    /// Adds the result of a probe. Returns whether the line is measurable.
     pub(crate) fn add(
         &mut self,
-        session: SessionId,
-        rtt_ms: Option<u32>,
-        activity: Activity,
+        session: &Session,
+        limits: &LimitTree,
+        outcome: Outcome,
         now: UnixMs,
     ) -> bool {
-        let line = Arc::make_mut(self.0.entry(session).or_default());
-        line.add(rtt_ms, activity, now);
+        let location = location_of(session, limits);
+        let line = self.0.entry(LineKey::of(session));
+        let line = line.or_insert_with(|| Arc::new(ProbedLine::new(location.clone(), now)));
+        let line = Arc::make_mut(line);
+        line.location = location;
+        line.bps = outcome.bps;
+        line.add(outcome.rtt_ms, outcome.activity, now);
         line.reach() != Reach::NotMeasurable
     }
 
-    /// Notes a session's present traffic in bit/s, for the sums of its places.
-    pub(crate) fn set_rate(&mut self, session: SessionId, bps: DownAndUp<u64>) {
-        if let Some(line) = self.0.get_mut(&session) {
-            Arc::make_mut(line).bps = bps;
-        }
-    }
-
-    pub(crate) fn retain(&mut self, exists: impl Fn(SessionId) -> bool) {
-        self.0.retain(|id, _| exists(*id));
+    /// Drops the lines that have been without a session for long.
+    pub(crate) fn sweep(&mut self, state: &State, now: UnixMs) {
+        let has_room = self.0.len() < LINES_MAX;
+        self.0.retain(|_, line| {
+            let is_recent = now.0.saturating_sub(line.last_probed_at.0) < OFFLINE_KEPT_MS;
+            state.session(line.location.session).is_some() || (is_recent && has_room)
+        });
     }
 
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Takes time in proportion to the sessions.
-    pub(crate) fn survey<'a>(
+    /// Returns the lines whose keys sort after `key`.
+    pub(crate) fn after(
         &self,
-        sessions: impl Iterator<Item = &'a Session>,
-        limits: &LimitTree,
-    ) -> Survey {
+        key: Option<&LineKey>,
+    ) -> impl Iterator<Item = (LineKey, ProbedLine)> {
+        let start = key.map_or(Bound::Unbounded, Bound::Excluded);
+        self.0.range((start, Bound::Unbounded)).map(|(key, line)| (key.clone(), (**line).clone()))
+    }
+
+    /// Takes another node's record of a line, if that knows more.
+    pub(crate) fn merge(&mut self, key: LineKey, line: ProbedLine) {
+        if self.0.get(&key).is_none_or(|own| line.first_probed_at < own.first_probed_at) {
+            self.0.insert(key, Arc::new(line));
+        }
+    }
+
+    /// Returns the silences that are not over, and the last ones of each line that are.
+    pub(crate) fn silences(&self) -> Vec<Silence> {
+        let mut all = Vec::new();
+        for (key, line) in &self.0 {
+            for (since, until) in line.silences() {
+                let attachment = line.location.attachment;
+                all.push(Silence { attachment, account: key.account.clone(), since, until });
+            }
+        }
+        all
+    }
+
+    /// Takes time in proportion to the lines. `round` is the time in which each line is probed once.
+    pub(crate) fn survey(&self, state: &State, limits: &LimitTree, round: Duration) -> Survey {
         let mut survey = Survey::default();
         let mut places = Places::default();
         let mut lossy = Vec::new();
-        for session in sessions {
-            let Some(line) = self.0.get(&session.id) else { continue };
-            let silence = match line.reach() {
+        for line in self.0.values() {
+            let is_online = state.session(line.location.session).is_some();
+            match line.reach() {
                 Reach::NotMeasurable => continue,
-                Reach::SilentSince(since) => Some((since, false)),
-                Reach::Answering => line.former_silence().map(|since| (since, true)),
-            };
-            if let Some((since, is_over)) = silence {
-                survey.silences.push(Silence { session: session.id, since, is_over });
+                Reach::Answering if !is_online => continue,
+                // The PPP sessions of a dead tower soon end, and its outage must not end with them.
+                Reach::Answering | Reach::SilentSince(_) => {}
+            }
+            places.add(line, places_of(&line.location, limits));
+            if !is_online {
+                continue;
             }
             survey.measured += 1;
-            places.add(line, places_of(session, limits));
             let figures = line.figures();
             if figures.is_lossy() && figures.lost >= LOST_MIN {
-                lossy.push((Reverse(figures.loss_permille()), session.id));
+                lossy.push((Reverse(figures.loss_permille()), line.location.session));
             }
         }
         lossy.sort_unstable();
         survey.worst_lines = lossy.into_iter().take(RANKED_MAX).map(|(_, id)| id).collect();
-        survey.places = places.finish();
+        survey.places = places.finish(round + OUTAGE_SLACK);
         survey
     }
 
@@ -132,9 +184,10 @@ impl Lines {
         survey: &Survey,
         now: UnixMs,
     ) -> LineQuality {
-        let unprobed = Line::default();
-        let line = self.0.get(&session.id).map_or(&unprobed, |line| line);
-        let names = places_of(session, limits);
+        let location = location_of(session, limits);
+        let names = places_of(&location, limits);
+        let unprobed = ProbedLine::new(location, now);
+        let line = self.0.get(&LineKey::of(session)).map_or(&unprobed, |line| line);
         let places = Vec::from_iter(names.iter().filter_map(|name| survey.places.get(name)));
         let (fault, summary) = finding(line, &places, now);
         let figures =
@@ -146,7 +199,7 @@ impl Lines {
             fault,
             summary,
             rtt_ms: figures.and_then(|figures| figures.rtt_ms),
-            loss_permille: figures.map(line::Figures::loss_permille),
+            loss_permille: figures.map(Figures::loss_permille),
         }
     }
 }
@@ -184,7 +237,7 @@ fn widest<'a>(
 }
 
 /// Returns the first finding that applies. `places` are those of the line, nearest first.
-fn finding(line: &Line, places: &[&PlaceQuality], now: UnixMs) -> (LineFault, String) {
+fn finding(line: &ProbedLine, places: &[&PlaceQuality], now: UnixMs) -> (LineFault, String) {
     if line.reach() != Reach::Answering
         && let Some(place) =
             widest(places, |place| if place.outage_since.is_some() { place.silent } else { 0 })
@@ -200,7 +253,7 @@ fn finding(line: &Line, places: &[&PlaceQuality], now: UnixMs) -> (LineFault, St
         Reach::NotMeasurable => {
             return (
                 LineFault::NotMeasurable,
-                "Not measurable: its router has not answered probes.".to_owned(),
+                "Not measurable: its router does not answer probes.".to_owned(),
             );
         }
         Reach::SilentSince(since) => {
@@ -222,11 +275,15 @@ fn finding(line: &Line, places: &[&PlaceQuality], now: UnixMs) -> (LineFault, St
         let neighbours = if places.is_empty() { "" } else { "; most of its neighbours do not" };
         return (LineFault::Loses, format!("This line loses {loss}{neighbours}."));
     }
-    if let Some((lowest, loaded)) = line.queueing(now) {
+    if let Some(Queueing { lowest_ms, busy_ms, .. }) = line.queueing(now) {
         return (
             LineFault::Queueing,
-            format!("Latency rises from {lowest} to {loaded} ms while this line is full."),
+            format!("Latency rises from {lowest_ms} to {busy_ms} ms while this line is busy."),
         );
+    }
+    if figures.is_lossy() {
+        let Figures { lost, probes, .. } = figures;
+        return (LineFault::None, format!("Too few probes to tell: {lost} of {probes} were lost."));
     }
     (LineFault::None, "No fault measured.".to_owned())
 }

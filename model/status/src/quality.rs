@@ -18,7 +18,7 @@ pub enum LineFault {
     PlaceLoses,
     /// It loses packets, and most of its neighbours do not.
     Loses,
-    /// Its latency rises while it is used at its full rate.
+    /// Its latency rises while it is busy.
     Queueing,
     /// No fault was measured.
     None,
@@ -50,7 +50,7 @@ pub struct PlaceQuality {
     /// Its name. That of a shared limit begins with those above it.
     #[schema(example = "tower1/north")]
     pub name: String,
-    /// Its measurable lines.
+    /// Its measurable lines. A line that fell silent and lost its session counts for a day.
     pub lines: u32,
     /// Those that have stopped answering.
     pub silent: u32,
@@ -60,7 +60,7 @@ pub struct PlaceQuality {
     pub rtt_ms: Option<u16>,
     /// Lost probes of the lines that are not silent, in thousandths.
     pub loss_permille: u16,
-    /// Since when most of its lines have been silent (Unix seconds).
+    /// When most of its lines fell silent together (Unix seconds).
     pub outage_since: Option<u64>,
     /// Upload rate of the lines that answer, in bits per second.
     pub bps_in: u64,

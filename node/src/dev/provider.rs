@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use subscribers::line_history::{Day, STEP_S, place_key};
 use subscribers::proposer::Proposer;
-use subscribers::quality::places_of;
+use subscribers::quality::{location_of, places_of};
 
 const FIRST_NAMES: [&str; 12] =
     ["Ada", "Ben", "Carla", "Dev", "Elif", "Femi", "Greta", "Hugo", "Ines", "Jun", "Kofi", "Lena"];
@@ -211,8 +211,11 @@ fn add_past_days(member: &Member, state: &State) {
             let mean_ms =
                 times.iter().sum::<u32>() / u32::try_from(times.len().max(1)).unwrap_or(1);
 
-            let mut keys =
-                Vec::from_iter(places_of(session, &limits).iter().map(|name| place_key(name)));
+            let mut keys = Vec::from_iter(
+                places_of(&location_of(session, &limits), &limits)
+                    .iter()
+                    .map(|name| place_key(name)),
+            );
             keys.push(session.account().to_owned());
             for key in keys {
                 let day = days.entry(key).or_default();

@@ -179,6 +179,15 @@ fn counter_requests_are_frozen() {
         r#"{"kind":"lines","after":"ann"}"#,
         &[&format!(r#"[["bob",{day}]]"#)],
     );
+    let host = r#"{"port":1,"vlans":{"outer":7,"inner":0},"mac":"02:00:00:00:00:01"}"#;
+    let line = format!(
+        r#"{{"location":{{"session":9,"attachment":{host},"limit":"north"}},"first_probed_at":1,"last_probed_at":9,"results":[8,null],"run":{{"since":7,"length":3,"has_traffic":false}},"silences":[[2,3]],"busy_times":[80],"queueing":{{"at":4,"lowest_ms":8,"busy_ms":80}}}}"#
+    );
+    check(
+        &request::ProbedLines { after: None },
+        r#"{"kind":"probed_lines","after":null}"#,
+        &[&format!(r#"[[{{"host":{host},"account":"ann"}},{line}]]"#)],
+    );
 }
 
 #[test]

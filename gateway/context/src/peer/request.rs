@@ -283,6 +283,13 @@ pub struct Lines {
     pub after: String,
 }
 
+/// Queries the next page of the lines' recent probes. The page after the last one is empty. Since level 14.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ProbedLines {
+    /// The last key of the previous page.
+    pub after: Option<super::probed_line::LineKey>,
+}
+
 /// Queries a session's forwarding state from its owner.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Forwarding {
@@ -466,6 +473,7 @@ responses! {
     LimitLoads => super::limit_loads::Loads,
     Line => Option<super::line_history::Day>,
     Lines => Vec<(String, super::line_history::Day)>,
+    ProbedLines => Vec<(super::probed_line::LineKey, super::probed_line::ProbedLine)>,
     Trace => Vec<status::trace::TraceEvent>,
     status::trace::RadiusTestRequest => status::trace::RadiusTest,
 }
@@ -513,6 +521,7 @@ wire_forms! {
     Echoes => |request| Request::Echoes(request),
     Line => |request| Request::Line(request),
     Lines => |request| Request::Lines(request),
+    ProbedLines => |request| Request::ProbedLines(request),
     Forwarding => |request| Request::Forwarding(request),
     LimitLoads => |_| Request::LimitLoads,
     Refusals => |_| Request::Refusals,

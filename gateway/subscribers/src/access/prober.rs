@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The most that a node sends in a second, for all groups together.
-const PROBES_PER_S_MAX: usize = 2000;
+pub(crate) const PROBES_PER_S_MAX: usize = 2000;
 /// A later reply counts as lost.
 const REPLY_WITHIN: Duration = Duration::from_secs(2);
 /// A reply that has arrived in time may still wait in a queue, so a probe is given up only after this time.

@@ -1,24 +1,34 @@
 //! Sums the lines of each place. A place is a shared limit, or else a VLAN, a port or an L2TP tunnel.
 
-use super::line::{Figures, Line, PROBES_FOR_PLACE, Reach, median};
 use config::LimitTree;
+use context::peer::probed_line::{Figures, Location, ProbedLine, Reach, median};
 use model::{DownAndUp, Session, UnixMs};
 use status::quality::PlaceQuality;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// Fewer lines say nothing about their place. This also leaves out the VLANs that belong to one subscriber.
 const LINES_MIN: u32 = 5;
 const PLACES_MAX: usize = 8191;
+/// A place has many lines, so five minutes of each are enough.
+const PROBES_FOR_PLACE: usize = 30;
 
-/// Returns the names of a session's places, nearest first.
+/// Returns where a session's line is.
 #[must_use]
-pub fn places_of(session: &Session, limits: &LimitTree) -> Vec<String> {
-    if let Some((limit, _)) = limits.of_session(session) {
+pub fn location_of(session: &Session, limits: &LimitTree) -> Location {
+    let limit = limits.of_session(session).map(|(limit, _)| limit.name.clone());
+    Location { session: session.id, attachment: session.attachment, limit }
+}
+
+/// Returns the names of a line's places, nearest first.
+#[must_use]
+pub fn places_of(location: &Location, limits: &LimitTree) -> Vec<String> {
+    if let Some(limit) = location.limit.as_ref().and_then(|name| limits.get(name)) {
         let mut path = Vec::from_iter(limits.upwards(limit).map(|limit| limit.name.as_str()));
         path.reverse();
         return (1..=path.len()).rev().map(|length| path[..length].join("/")).collect();
     }
-    let attachment = session.attachment;
+    let attachment = location.attachment;
     if attachment.l2tp_call().is_some() || attachment.vlans.outer == 0 {
         return vec![attachment.segment_name()];
     }
@@ -28,6 +38,8 @@ pub fn places_of(session: &Session, limits: &LimitTree) -> Vec<String> {
 /// The lines of one place so far.
 #[derive(Default)]
 struct Sums {
+    /// The next wider place.
+    parent: Option<String>,
     lines: u32,
     lossy: u32,
     probes: Figures,
@@ -41,11 +53,14 @@ struct Sums {
 pub(super) struct Places(BTreeMap<String, Sums>);
 
 impl Places {
-    /// Adds a measurable line to each of its places.
-    pub(super) fn add(&mut self, line: &Line, places: Vec<String>) {
+    /// Adds a measurable line to each of its places, which are given nearest first.
+    pub(super) fn add(&mut self, line: &ProbedLine, places: Vec<String>) {
         let figures = line.figures_of_last(PROBES_FOR_PLACE);
-        for place in places {
-            let sums = self.0.entry(place).or_default();
+        let mut places = places.into_iter().peekable();
+        while let Some(place) = places.next() {
+            let sums = self.0.entry(place);
+            let sums =
+                sums.or_insert_with(|| Sums { parent: places.peek().cloned(), ..Sums::default() });
             sums.lines += 1;
             // A router that is switched off must not count as its place's loss.
             if let Reach::SilentSince(since) = line.reach() {
@@ -60,30 +75,61 @@ impl Places {
         }
     }
 
-    /// Returns the places that have enough lines, by name.
-    pub(super) fn finish(self) -> BTreeMap<String, PlaceQuality> {
+    /// Returns the places that have enough lines, by name. Lines that are cut at once fall silent within `window`.
+    pub(super) fn finish(self, window: Duration) -> BTreeMap<String, PlaceQuality> {
         let large = self.0.into_iter().filter(|(_, sums)| sums.lines >= LINES_MIN);
-        large.take(PLACES_MAX).map(|(name, sums)| (name.clone(), sums.into_place(name))).collect()
+        let mut places = BTreeMap::new();
+        let mut parents = BTreeMap::new();
+        for (name, mut sums) in large.take(PLACES_MAX) {
+            if let Some(parent) = sums.parent.take() {
+                parents.insert(name.clone(), parent);
+            }
+            places.insert(name.clone(), sums.into_place(name, window));
+        }
+
+        // A large sector's outage is not its tower's, unless most of the tower's other lines are silent too.
+        let outages =
+            Vec::from_iter(places.values().filter(|place| place.outage_since.is_some()).cloned());
+        for outage in outages {
+            for name in std::iter::successors(parents.get(&outage.name), |name| parents.get(*name))
+            {
+                let Some(wider) = places.get_mut(name) else { continue };
+                let others = wider.lines.saturating_sub(outage.lines);
+                if others > 0 && 2 * wider.silent.saturating_sub(outage.silent) <= others {
+                    wider.outage_since = None;
+                }
+            }
+        }
+        places
     }
 }
 
 impl Sums {
-    fn into_place(mut self, name: String) -> PlaceQuality {
-        let silent = u32::try_from(self.silent_since.len()).unwrap_or(u32::MAX);
-        let mut outage_since = None;
-        if silent >= LINES_MIN && 2 * silent > self.lines {
-            // Some routers were off before the outage, so the earliest time would be wrong.
-            self.silent_since.sort_unstable();
-            outage_since = Some(self.silent_since[self.silent_since.len() / 2].as_secs());
+    /// Returns when most of the lines that were answering fell silent together, if they did. Routers that are switched
+    /// off one by one are no outage.
+    fn outage_since(&mut self, window: Duration) -> Option<UnixMs> {
+        self.silent_since.sort_unstable();
+        let window_ms = u64::try_from(window.as_millis()).unwrap_or(u64::MAX);
+        for (earlier, since) in self.silent_since.iter().enumerate() {
+            let later = &self.silent_since[earlier..];
+            let together = later.partition_point(|other| other.0 - since.0 <= window_ms);
+            let answering_before = self.lines as usize - earlier;
+            if together >= LINES_MIN as usize && 2 * together > answering_before {
+                return Some(*since);
+            }
         }
+        None
+    }
+
+    fn into_place(mut self, name: String, window: Duration) -> PlaceQuality {
         PlaceQuality {
             name,
             lines: self.lines,
-            silent,
+            silent: u32::try_from(self.silent_since.len()).unwrap_or(u32::MAX),
             lossy: self.lossy,
+            outage_since: self.outage_since(window).map(UnixMs::as_secs),
             rtt_ms: median(self.times),
             loss_permille: self.probes.loss_permille(),
-            outage_since,
             bps_in: self.bps.up,
             bps_out: self.bps.down,
         }

@@ -76,7 +76,7 @@ fn line_fault(fault: LineFault) -> Option<&'static str> {
         LineFault::Silent => Some("but its router does not answer"),
         LineFault::PlaceLoses => Some("but its sector loses packets"),
         LineFault::Loses => Some("but its line loses packets"),
-        LineFault::Queueing => Some("but its line is slow while it is full"),
+        LineFault::Queueing => Some("but its line is slow while it is busy"),
         LineFault::NotMeasurable | LineFault::None => None,
     }
 }

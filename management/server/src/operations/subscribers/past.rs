@@ -16,9 +16,10 @@ use management::scan;
 use management::service::Api;
 use model::{Attachment, DownReason, SessionId, UnixMs};
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use subscribers::line_history::{STEP_S, Step, place_key};
+use subscribers::quality::Silence;
 
 /// Default time range of a listing.
 const HOUR_MS: u64 = 3_600_000;
@@ -144,7 +145,11 @@ pub async fn place_history(
     State(api): State<Arc<Api>>,
     Read { level, query }: Read<PlaceQuery>,
 ) -> ApiResult<LineHistory> {
-    read_history(&api, &place_key(query.name.trim()), level).await
+    // Other commands know a shared limit by its own name, without those above it.
+    let name = query.name.trim();
+    let survey = api.member()?.line_history.survey();
+    let whole = survey.places.keys().find(|whole| whole.rsplit('/').next() == Some(name));
+    read_history(&api, &place_key(whole.map_or(name, String::as_str)), level).await
 }
 
 async fn read_history(api: &Api, key: &str, level: ReadLevel) -> ApiResult<LineHistory> {
@@ -218,9 +223,9 @@ impl<'a> Subscriber<'a> {
 type Loss<'a> = (UnixMs, Attachment, &'a str);
 
 /// Groups session losses into outages, by port and outer VLAN, or by tunnel.
-fn find_outages(
-    mut lost: Vec<Loss<'_>>,
-    is_back: impl Fn(Subscriber<'_>) -> bool,
+fn find_outages<'a>(
+    mut lost: Vec<Loss<'a>>,
+    is_back: impl Fn(Subscriber<'a>, UnixMs) -> bool,
 ) -> Vec<Disturbance> {
     let mut found = Vec::new();
     // A second pass groups by port only: a few losses in each VLAN may add up to an outage.
@@ -232,9 +237,9 @@ fn find_outages(
         });
         for burst in bursts {
             // A subscriber who is lost several times counts once.
-            let affected: BTreeSet<_> = burst
+            let affected: BTreeMap<_, _> = burst
                 .iter()
-                .map(|&(_, (_, attachment, account))| Subscriber::new(attachment, account))
+                .map(|&(_, (at, attachment, account))| (Subscriber::new(attachment, account), at))
                 .collect();
             if affected.len() < LOST_MIN {
                 // Too few for an outage. The first pass leaves them to the second.
@@ -247,7 +252,10 @@ fn find_outages(
                 started_at: first.as_secs(),
                 seconds: (last.0 - first.0).div_ceil(1000),
                 lost: affected.len(),
-                back: affected.iter().filter(|subscriber| is_back(**subscriber)).count(),
+                back: affected
+                    .iter()
+                    .filter(|(subscriber, at)| is_back(**subscriber, **at))
+                    .count(),
             });
         }
     }
@@ -255,10 +263,40 @@ fn find_outages(
     found
 }
 
+/// Returns the outages from `since` on.
+fn outages(state: &raft_store::State, silences: &[Silence], since: UnixMs) -> Vec<Disturbance> {
+    let mut lost = Vec::new();
+    let mut silences_of = BTreeMap::<Subscriber<'_>, Vec<&Silence>>::new();
+    for silence in silences {
+        let subscriber = Subscriber::new(silence.attachment, &silence.account);
+        silences_of.entry(subscriber).or_default().push(silence);
+        if silence.since >= since {
+            lost.push((silence.since, silence.attachment, silence.account.as_str()));
+        }
+    }
+
+    let recent = state.past_sessions(None).take_while(|(_, past)| past.ended_at >= since);
+    for (account, past) in recent.filter(|(_, past)| is_lost(past.reason)) {
+        // A session that ends during a silence was lost when that began.
+        let own = silences_of.get(&Subscriber::new(past.attachment, account));
+        let is_counted = own.into_iter().flatten().any(|silence| silence.covers(past.ended_at));
+        if !is_counted {
+            lost.push((past.ended_at, past.attachment, account));
+        }
+    }
+    find_outages(lost, |subscriber, at| {
+        let mut own = silences_of.get(&subscriber).into_iter().flatten();
+        match own.find(|silence| silence.since == at) {
+            Some(silence) => silence.until.is_some(),
+            None => subscriber.is_online(state),
+        }
+    })
+}
+
 /// List outages
 ///
 /// Ports, VLANs or L2TP tunnels on which many subscribers were lost at once, for example because an access node failed, and how many
-/// of them are back. Derived from the ended sessions, and from the IPoE lines that have stopped answering probes; newest first.
+/// of them are back. Derived from the ended sessions, and from the lines that have stopped answering probes; newest first.
 #[utoipa::path(
     get, path = "/api/v1/subscribers/disturbances", tag = "subscribers", params(DisturbanceQuery),
     responses((status = 200, description = "Newest first", body = Envelope<DisturbanceList>)),
@@ -271,29 +309,8 @@ pub async fn disturbances(
     let state = api.read(level).await?;
     let meta = Meta::at(state.applied());
     let since = start_time(&api, query.since);
-    let survey = api.member()?.line_history.survey();
-    let disturbances = scan(move || {
-        let recent = state.past_sessions(None).take_while(|(_, past)| past.ended_at >= since);
-        let lost = recent.filter(|(_, past)| is_lost(past.reason));
-        let mut lost =
-            Vec::from_iter(lost.map(|(account, past)| (past.ended_at, past.attachment, account)));
-
-        // A silent PPP session soon ends, whereas an IPoE session lasts as long as its lease.
-        let mut silent = BTreeSet::new();
-        for silence in survey.silences.iter().filter(|silence| silence.since >= since) {
-            if let Some(session) = state.session(silence.session)
-                && session.kind.ppp_transport().is_none()
-            {
-                lost.push((silence.since, session.attachment, session.account()));
-                if !silence.is_over {
-                    silent.insert(Subscriber::Host(session.attachment));
-                }
-            }
-        }
-        find_outages(lost, |subscriber| {
-            subscriber.is_online(&state) && !silent.contains(&subscriber)
-        })
-    });
+    let history = api.member()?.line_history.clone();
+    let disturbances = scan(move || outages(&state, &history.silences(), since));
     let disturbances = disturbances.await?;
     Ok(Enveloped(DisturbanceList { count: disturbances.len(), disturbances }, meta))
 }
@@ -322,7 +339,7 @@ mod tests {
     #[test]
     fn losses_close_in_place_and_time_form_an_outage() {
         let is_back =
-            |one: Subscriber<'_>| matches!(one, Subscriber::Host(host) if host.mac.0[5] > 1);
+            |one: Subscriber<'_>, _| matches!(one, Subscriber::Host(host) if host.mac.0[5] > 1);
         let found = |lost: &[Vec<_>]| -> Vec<(String, u64, u64, usize, usize)> {
             let row = |d: Disturbance| (d.interface, d.started_at, d.seconds, d.lost, d.back);
             find_outages(lost.concat(), is_back).into_iter().map(row).collect()
@@ -346,7 +363,7 @@ mod tests {
     fn one_l2tp_subscriber_who_redials_is_no_outage() {
         let call = |session| model::l2tp::CallId { tunnel: 7, session }.attachment();
         let lost = (1..=9).map(|session| (UnixMs(0), call(session), "ann")).collect();
-        assert_eq!(find_outages(lost, |_| false), []);
+        assert_eq!(find_outages(lost, |_, _| false), []);
     }
 
     #[test]

@@ -1,16 +1,18 @@
 //! Tests the probes of lines, and what is concluded from them, against hosts with a known delay and loss.
 
 use super::*;
-use crate::quality::{Activity, Lines, Survey};
+use crate::quality::{Lines, Outcome, Survey};
 use config::LimitTree;
 use context::peer::counters::Echo;
+use context::peer::probed_line::Activity;
 use raft_store::LeaseGrant;
 use rand::{Rng as _, SeedableRng as _};
 use serde_json::json;
 use status::quality::{LineFault, LineQuality};
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-/// What a host does with a probe: the delay of its reply, if it sends one.
+/// Returns the delay of a host's reply to a probe, if it sends one.
 type Behaviour<'a> = &'a mut dyn FnMut(Attachment) -> Option<u64>;
 
 struct Site {
@@ -70,7 +72,10 @@ impl Site {
             }
             let wall = ipv6_only::wall(self.fixture.now);
             for Echo(session, rtt_ms) in self.fixture.counters.take_echoes() {
-                self.lines.add(session, rtt_ms, self.activity, wall);
+                let Some(session) = self.fixture.state.session(session) else { continue };
+                let outcome =
+                    Outcome { rtt_ms, activity: self.activity, bps: model::DownAndUp::both(0) };
+                self.lines.add(session, &LimitTree::default(), outcome, wall);
             }
         }
     }
@@ -87,8 +92,17 @@ impl Site {
     }
 
     fn survey(&self) -> Survey {
-        self.lines
-            .survey(self.fixture.state.sessions().map(|session| &**session), &LimitTree::default())
+        self.lines.survey(&self.fixture.state, &LimitTree::default(), Duration::from_secs(10))
+    }
+
+    fn apply(&mut self, op: SessionOp) {
+        let batch = SessionBatch { group: GROUP, node: ME, epoch: EPOCH, ops: vec![op] };
+        self.fixture.run(Command::Sessions(batch));
+    }
+
+    fn end_session(&mut self, host: Attachment) {
+        let session = self.judge(host).session;
+        self.apply(SessionOp::Down { session, reason: model::DownReason::LostCarrier });
     }
 
     fn judge(&self, host: Attachment) -> LineQuality {
@@ -145,7 +159,76 @@ fn a_cut_vlan_is_an_outage_within_a_minute_and_ends_no_session() {
     site.run_for_s(15, &mut |_| Some(5));
     let survey = site.survey();
     assert!(survey.places.values().all(|place| place.loss_permille == 0 && place.silent == 0));
-    assert_eq!((survey.silences.len(), site.fixture.state.sessions().len()), (101, 200));
+    assert_eq!((site.lines.silences().len(), site.fixture.state.sessions().len()), (101, 200));
+}
+
+#[test]
+fn each_short_cut_is_remembered_as_a_silence_and_is_no_loss() {
+    let mut site = Site::new();
+    for _ in 0..3 {
+        site.run_for_s(30, &mut |_| Some(5));
+        site.run_for_s(65, &mut |to| if to.vlans.outer == 1 { None } else { Some(5) });
+    }
+    site.run_for_s(15, &mut |_| Some(5));
+    assert_eq!(site.judge(host(1, 3)).summary, "No fault measured.");
+    assert_eq!(site.survey().places["port1.1"].loss_permille, 0);
+    let silences = site.lines.silences();
+    assert!(silences.len() == 300 && silences.iter().all(|silence| silence.until.is_some()));
+}
+
+#[test]
+fn an_outage_outlasts_its_sessions_and_a_restart_and_spares_the_wider_place() {
+    let mut site = Site::new();
+    site.run_for_s(30, &mut |_| Some(5));
+    // The cut VLAN is now the larger part of the port.
+    for number in 0..20 {
+        site.end_session(host(2, number));
+    }
+    site.run_for_s(60, &mut |to| if to.vlans.outer == 1 { None } else { Some(5) });
+    for number in 0..100 {
+        site.end_session(host(1, number));
+    }
+
+    let peer = std::mem::take(&mut site.lines);
+    site.run_for_s(15, &mut |_| Some(5));
+    for (key, line) in peer.after(None) {
+        site.lines.merge(key, line);
+    }
+    site.lines.sweep(&site.fixture.state, ipv6_only::wall(site.fixture.now));
+    let survey = site.survey();
+    let [cut, port] = ["port1.1", "port1"].map(|name| &survey.places[name]);
+    assert!(cut.outage_since.is_some() && cut.silent == 100, "{cut:?}");
+    assert_eq!((port.outage_since, port.lines, survey.measured), (None, 180, 80));
+}
+
+#[test]
+fn routers_that_are_switched_off_one_by_one_are_no_outage() {
+    let mut site = Site::new();
+    site.run_for_s(30, &mut |_| Some(5));
+    for off in 1..=30 {
+        site.run_for_s(30, &mut |to| if to.mac.0[5] < 3 * off { None } else { Some(5) });
+        assert!(site.survey().places.values().all(|place| place.outage_since.is_none()), "{off}");
+    }
+    // The ten that are left in a VLAN can still have one.
+    site.run_for_s(60, &mut |to| {
+        if to.vlans.outer == 1 || to.mac.0[5] < 90 { None } else { Some(5) }
+    });
+    assert_eq!(site.judge(host(1, 95)).fault, LineFault::PlaceSilent);
+}
+
+#[test]
+fn a_line_keeps_its_loss_across_a_reconnect() {
+    let mut site = Site::new();
+    let bad = host(1, 1);
+    let mut probes = 0;
+    site.run_for_s(200, &mut |to| {
+        probes += usize::from(to == bad);
+        if to == bad && probes % 4 == 0 { None } else { Some(5) }
+    });
+    site.end_session(bad);
+    site.apply(SessionOp::LeaseGrant(LeaseGrant::new(bad, 86_400)));
+    site.run_for_s(15, &mut |_| Some(5));
+    assert_eq!(site.judge(bad).fault, LineFault::Loses);
 }
 
 #[test]
@@ -165,14 +248,14 @@ fn a_router_that_ignores_probes_counts_in_no_figure() {
 }
 
 #[test]
-fn latency_that_rises_while_the_line_is_full_is_queueing() {
+fn latency_that_rises_while_the_line_is_busy_is_queueing() {
     let mut site = Site::new();
     site.run_for_s(30, &mut |_| Some(9));
-    site.activity = Activity::Full;
+    site.activity = Activity::Busy;
     site.run_for_s(40, &mut |to| Some(if to == host(1, 1) { 180 } else { 12 }));
     assert_eq!(
         site.judge(host(1, 1)).summary,
-        "Latency rises from 9 to 180 ms while this line is full."
+        "Latency rises from 9 to 180 ms while this line is busy."
     );
     assert_eq!(site.judge(host(1, 2)).fault, LineFault::None);
 }
