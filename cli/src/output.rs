@@ -194,9 +194,14 @@ impl Table {
         let mut whole = comfy_table::Table::new();
         whole.set_header(&self.heading).add_rows(&self.rows);
         let mut columns = Vec::new();
-        for (title, width) in self.heading.iter().zip(whole.column_max_content_widths()) {
+        for (at, (title, width)) in
+            self.heading.iter().zip(whole.column_max_content_widths()).enumerate()
+        {
+            let mut cells = self.rows.iter().filter_map(|row| row.get(at));
+            let is_empty =
+                !self.rows.is_empty() && cells.all(|cell| cell.is_empty() || cell == "-");
             let is_requested = self.requested.contains(&title.as_str());
-            columns.push(fit::Column { title, width: width.into(), is_requested });
+            columns.push(fit::Column { title, width: width.into(), is_requested, is_empty });
         }
         *shown = fit::choose(&columns, terminal_width);
 

@@ -122,7 +122,7 @@ fn show(p: &PoolInfo) -> String {
     let mut all = vec![
         ("pool", p.name.clone()),
         ("group", p.group.clone()),
-        ("service", service(p)),
+        ("service", if p.pppoe { "dhcp and pppoe".to_owned() } else { service(p) }),
         ("range", p.ranges()),
         ("gateway", format!("{}/{}", p.gateway, p.prefix_len)),
         ("dns", dns.join(", ")),

@@ -7,6 +7,7 @@
 pub(super) const GAP: u16 = 2;
 /// A column of sentences is not wrapped to less than this width.
 const SENTENCE_WIDTH_MIN: usize = 24;
+const NAME_WIDTH_MIN: usize = 12;
 
 /// Titles of columns without which a row is useless or misleading.
 const ESSENTIAL: &[&str] = &[
@@ -23,6 +24,7 @@ const SENTENCES: &[&str] = &[
     "FIRST VALUES",
     "LAST ERROR",
     "MESSAGE",
+    "OBJECT",
     "PERMISSIONS",
     "PROBE",
     "PROBLEM",
@@ -61,6 +63,7 @@ enum Importance {
     Preferred,
     Ordinary,
     Detail,
+    Empty,
 }
 
 /// A column of a list, before it is fitted.
@@ -70,6 +73,8 @@ pub(super) struct Column<'a> {
     pub(super) width: usize,
     /// Whether the command was asked about this column, as by `--sort`.
     pub(super) is_requested: bool,
+    /// Whether no row has a value in it.
+    pub(super) is_empty: bool,
 }
 
 /// A column that is shown.
@@ -86,6 +91,8 @@ impl Column<'_> {
         // The first column names the row.
         if index == 0 || self.is_requested || ESSENTIAL.contains(&self.title) {
             Importance::Essential
+        } else if self.is_empty {
+            Importance::Empty
         } else if SENTENCES.contains(&self.title) {
             Importance::Sentence
         } else if PREFERRED.contains(&self.title) {
@@ -98,10 +105,14 @@ impl Column<'_> {
     }
 
     fn least_width(&self, index: usize) -> usize {
-        if self.importance(index) == Importance::Sentence {
-            self.width.min(SENTENCE_WIDTH_MIN)
-        } else {
-            self.width
+        match self.importance(index) {
+            Importance::Sentence => self.width.min(SENTENCE_WIDTH_MIN),
+            // One long name must not hide the names of all rows.
+            Importance::Preferred => self.width.min(NAME_WIDTH_MIN),
+            Importance::Essential
+            | Importance::Ordinary
+            | Importance::Detail
+            | Importance::Empty => self.width,
         }
     }
 }
