@@ -26,9 +26,9 @@ use subscribers::quality::{location_of, places_of};
 
 const FIRST_NAMES: [&str; 12] =
     ["Ada", "Ben", "Carla", "Dev", "Elif", "Femi", "Greta", "Hugo", "Ines", "Jun", "Kofi", "Lena"];
-const LAST_NAMES: [&str; 11] = [
+const LAST_NAMES: [&str; 17] = [
     "Abara", "Berg", "Costa", "Diaz", "Evans", "Fujita", "Gill", "Horvat", "Ivanov", "Jansen",
-    "Khan",
+    "Khan", "Lopez", "Moreau", "Novak", "Okafor", "Park", "Rossi",
 ];
 const PLANS: [&str; 5] = ["home-50", "home-100", "home-50", "home-100", "business-300"];
 /// The VLANs of the four places. The fibre lines use DHCP, and the radio lines PPPoE.
@@ -102,7 +102,7 @@ fn customer(number: u32) -> Subscriber {
         username: attachment(number).mac.to_string(),
         full_name: format!("{first_name} {last_name}"),
         // Numbers from 555-0100 to 555-0199 are reserved for fiction.
-        phone: format!("+1 202 555 01{:02}", number % 100),
+        phone: format!("+1 {} 555 01{:02}", 202 + number / 100 % 100, number % 100),
         email: format!("{first_name}.{last_name}{number}@example.org").to_lowercase(),
         street_address: format!("{} {}", number / 4 + 1, pick(&STREETS, number)),
         plan: pick(&PLANS, number).to_owned(),

@@ -9,7 +9,8 @@ use api::types::config::{NatConfig, PoolLayout, SetRequest, path};
 use serde_json::{Value, json};
 
 /// Options of the access protocol.
-pub(super) const SERVICES: &[(&str, &str)] = &[("pppoe", "PPPoE"), ("dhcp", "DHCP")];
+pub(super) const SERVICES: &[(&str, &str)] =
+    &[("pppoe", "PPPoE"), ("dhcp", "DHCP"), ("both", "DHCP and PPPoE")];
 
 /// Options of whom the pool takes.
 pub(super) const USES: &[(&str, &str)] = &[
@@ -18,12 +19,15 @@ pub(super) const USES: &[(&str, &str)] = &[
     ("restricted", "Only those assigned to it, in the walled garden"),
 ];
 
-/// Proposes the first group with its first access protocol, and the DNS servers of an existing pool.
+/// Proposes the first group with its access protocols, and the DNS servers of an existing pool.
 pub(super) fn defaults(tree: &Value) -> FormData {
     let mut form =
         FormData::default().with("ports_per_block", NatConfig::USUAL_PORTS_PER_BLOCK.to_string());
     if let Some((name, group)) = entries(&tree["groups"]).next() {
-        form = form.with("group", name).with("service", text(&group["services"][0]));
+        let services = &group["services"];
+        let service =
+            if services.get(1).is_some() { "both".to_owned() } else { text(&services[0]) };
+        form = form.with("group", name).with("service", service);
     }
     if let Some(servers) = entries(&tree["pools"]).find_map(|(_, pool)| pool.get("dns")) {
         form = form.with("dns", text(servers).replace('\n', ", "));
@@ -50,6 +54,11 @@ pub(super) fn changes(
         "on_request": sent.has("use", "on_request"),
         "restricted": sent.has("use", "restricted"),
     });
+    // A pool for both services is a DHCP pool that PPPoE subscribers may use too.
+    if sent.has("service", "both") {
+        pool["service"] = "dhcp".into();
+        pool["pppoe"] = true.into();
+    }
     if let Some(public) = sent.given("public") {
         // The API turns the text of a number into the number.
         pool["nat"] = json!({ "public": public, "ports_per_block": sent.text("ports_per_block") });
