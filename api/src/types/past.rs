@@ -104,6 +104,9 @@ pub struct Disturbance {
     pub lost: usize,
     /// Number of those subscribers that have reconnected.
     pub back: usize,
+    /// When the last of their sessions timed out (Unix seconds), if probes had noticed the outage before.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timed_out_at: Option<u64>,
 }
 
 /// Access outages.

@@ -175,9 +175,17 @@ impl LineHistory {
 
     /// Surveys the places, and logs their outages, until the store stops.
     async fn survey_places(self: Arc<Self>) {
+        let mut had_probes = false;
         while self.context.store.status().has_changed().is_ok() {
             clock::until(Some(clock::now() + SURVEY_INTERVAL)).await;
+            // Without further probes, a line that was silent would seem so for ever.
+            let has_probes = running(&self.context.store.state()).config.line_probes.interval_s > 0;
+            if had_probes && !has_probes {
+                *self.lines() = Lines::default();
+            }
+            had_probes = has_probes;
             if self.lines().is_empty() {
+                *self.survey.lock().unwrap_or_else(PoisonError::into_inner) = Arc::default();
                 continue;
             }
             let this = self.clone();

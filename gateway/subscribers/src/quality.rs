@@ -8,7 +8,9 @@ mod places;
 pub use places::{location_of, places_of};
 
 use config::LimitTree;
-use context::peer::probed_line::{Activity, Figures, LineKey, ProbedLine, Queueing, Reach};
+use context::peer::probed_line::{
+    Activity, Figures, LineKey, Location, ProbedLine, Queueing, Reach,
+};
 use model::{Attachment, DownAndUp, Session, SessionId, UnixMs};
 use places::Places;
 use raft_store::State;
@@ -27,8 +29,9 @@ const LINES_MAX: usize = 200_000;
 const OUTAGE_SLACK: Duration = Duration::from_secs(20);
 /// The number of places and of lines in a ranking.
 const RANKED_MAX: usize = 100;
-/// A line that has lost fewer probes has had bad luck, whatever share they are.
-const LOST_MIN: u32 = 3;
+/// A line with this many silences in an hour is unstable. Support's own advice causes one or two.
+const UNSTABLE_SILENCES: usize = 3;
+const HOUR_MS: u64 = 3_600_000;
 
 /// A time in which a line was silent.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,13 +65,25 @@ pub struct Survey {
     pub measured: u32,
 }
 
+/// Returns whether a line loses clearly more than its neighbours have over the same time. After a fault of the whole
+/// place, every line still has lost probes.
+fn stands_out(line: &ProbedLine, place: &PlaceQuality) -> bool {
+    line.shown_figures().loss_permille() > 3 * place.long_loss_permille
+}
+
 impl Survey {
-    /// Returns the worst places: those with an outage first, and then by their loss.
+    /// Returns the places of a line that have enough lines, nearest first.
+    fn places_of(&self, location: &Location, limits: &LimitTree) -> Vec<&PlaceQuality> {
+        places_of(location, limits).iter().filter_map(|name| self.places.get(name)).collect()
+    }
+
+    /// Returns the worst places: those with an outage first, then the lossy and the slow ones.
     #[must_use]
     pub fn worst_places(&self) -> Vec<PlaceQuality> {
         let mut all = Vec::from_iter(self.places.values());
         all.sort_by_key(|place| {
-            Reverse((place.outage_since.is_some(), place.loss_permille, place.rtt_ms))
+            let has_fault = place.is_lossy() || place.slower_than_ms.is_some();
+            Reverse((place.outage_since.is_some(), has_fault, place.loss_permille, place.rtt_ms))
         });
         all.into_iter().take(RANKED_MAX).cloned().collect()
     }
@@ -106,8 +121,34 @@ impl Lines {
         line.reach() != Reach::NotMeasurable
     }
 
-    /// Drops the lines that have been without a session for long.
+    /// Drops the silent lines whose routers answer on a newer line, because they were moved to another VLAN.
+    fn drop_moved(&mut self) {
+        let mut silent = BTreeMap::new();
+        for (key, line) in &self.0 {
+            if let Reach::SilentSince(_) = line.reach() {
+                silent.insert(
+                    (&key.account, line.location.attachment.mac),
+                    (key, line.first_probed_at),
+                );
+            }
+        }
+        let mut moved = Vec::new();
+        for (key, line) in self.0.iter().filter(|(_, line)| line.reach() == Reach::Answering) {
+            if let Some(&(old, old_since)) =
+                silent.get(&(&key.account, line.location.attachment.mac))
+                && old_since < line.first_probed_at
+            {
+                moved.push(old.clone());
+            }
+        }
+        for key in moved {
+            self.0.remove(&key);
+        }
+    }
+
+    /// Drops the lines that have moved, or have been without a session for long.
     pub(crate) fn sweep(&mut self, state: &State, now: UnixMs) {
+        self.drop_moved();
         let has_room = self.0.len() < LINES_MAX;
         self.0.retain(|_, line| {
             let is_recent = now.0.saturating_sub(line.last_probed_at.0) < OFFLINE_KEPT_MS;
@@ -165,14 +206,18 @@ impl Lines {
                 continue;
             }
             survey.measured += 1;
-            let figures = line.figures();
-            if figures.is_lossy() && figures.lost >= LOST_MIN {
-                lossy.push((Reverse(figures.loss_permille()), line.location.session));
+            if line.shown_figures().is_surely_lossy() {
+                lossy.push(line);
             }
         }
-        lossy.sort_unstable();
-        survey.worst_lines = lossy.into_iter().take(RANKED_MAX).map(|(_, id)| id).collect();
         survey.places = places.finish(round + OUTAGE_SLACK);
+        lossy.retain(|line| {
+            let nearest = survey.places_of(&line.location, limits).into_iter().next();
+            nearest.is_none_or(|place| place.is_lossy() || stands_out(line, place))
+        });
+        lossy.sort_by_cached_key(|line| Reverse(line.shown_figures().loss_permille()));
+        survey.worst_lines =
+            lossy.iter().take(RANKED_MAX).map(|line| line.location.session).collect();
         survey
     }
 
@@ -185,13 +230,12 @@ impl Lines {
         now: UnixMs,
     ) -> LineQuality {
         let location = location_of(session, limits);
-        let names = places_of(&location, limits);
+        let places = survey.places_of(&location, limits);
         let unprobed = ProbedLine::new(location, now);
         let line = self.0.get(&LineKey::of(session)).map_or(&unprobed, |line| line);
-        let places = Vec::from_iter(names.iter().filter_map(|name| survey.places.get(name)));
         let (fault, summary) = finding(line, &places, now);
         let figures =
-            if line.reach() == Reach::NotMeasurable { None } else { Some(line.figures()) };
+            if line.reach() == Reach::NotMeasurable { None } else { Some(line.shown_figures()) };
         LineQuality {
             session: session.id,
             username: session.account().to_owned(),
@@ -269,16 +313,50 @@ fn finding(line: &ProbedLine, places: &[&PlaceQuality], now: UnixMs) -> (LineFau
             format!("Most lines at {} lose packets, {loss} on average.", place.name),
         );
     }
-    let figures = line.figures();
-    if figures.is_lossy() && figures.lost >= LOST_MIN {
+    finding_of_answering(line, places.first().copied(), now)
+}
+
+/// Returns the first finding for a line that answers, at a place that loses no packets now.
+fn finding_of_answering(
+    line: &ProbedLine,
+    place: Option<&PlaceQuality>,
+    now: UnixMs,
+) -> (LineFault, String) {
+    let figures = line.shown_figures();
+    if figures.is_surely_lossy() && place.is_none_or(|place| stands_out(line, place)) {
         let loss = percent(figures.loss_permille());
-        let neighbours = if places.is_empty() { "" } else { "; most of its neighbours do not" };
+        let neighbours = if place.is_none() { "" } else { "; most of its neighbours do not" };
         return (LineFault::Loses, format!("This line loses {loss}{neighbours}."));
+    }
+    let silences =
+        line.silences().filter(|(since, _)| now.0.saturating_sub(since.0) < HOUR_MS).count();
+    if silences >= UNSTABLE_SILENCES {
+        return (
+            LineFault::Unstable,
+            format!("This line fell silent {silences} times in the last hour."),
+        );
+    }
+    if let Some(PlaceQuality {
+        name, rtt_ms: Some(rtt_ms), slower_than_ms: Some(usual_ms), ..
+    }) = place
+    {
+        return (
+            LineFault::PlaceSlow,
+            format!("Latency at {name} is {rtt_ms} ms, and usually {usual_ms} ms."),
+        );
     }
     if let Some(Queueing { lowest_ms, busy_ms, .. }) = line.queueing(now) {
         return (
             LineFault::Queueing,
             format!("Latency rises from {lowest_ms} to {busy_ms} ms while this line is busy."),
+        );
+    }
+    if let Some(PlaceQuality { name, .. }) = place
+        && figures.is_surely_lossy()
+    {
+        return (
+            LineFault::None,
+            format!("This line has lost packets lately, like others at {name}."),
         );
     }
     if figures.is_lossy() {

@@ -70,10 +70,7 @@ fn summarise(all: &[&Disturbance], clock: &Clock) -> Verdict {
     };
     let offline = lost.saturating_sub(back);
     let (severity, detail) = match (lost, offline) {
-        (0, _) => (
-            Severity::Ok,
-            "Any reported fault is probably limited to one or a few lines.".to_owned(),
-        ),
+        (0, _) => (Severity::Ok, "For a slow sector or line, see Line quality.".to_owned()),
         (_, 0) => (Severity::Ok, "All are back online.".to_owned()),
         (_, offline) => {
             let severity = if offline > back { Severity::Critical } else { Severity::Warning };
@@ -167,7 +164,14 @@ mod tests {
     /// Returns an outage that began `ago_s` seconds ago, with no subscriber back online.
     pub(super) fn disturbance(interface: &str, ago_s: u64, lost: usize) -> Disturbance {
         let started_at = NOW.as_secs() - ago_s;
-        Disturbance { interface: interface.to_owned(), started_at, seconds: 20, lost, back: 0 }
+        Disturbance {
+            interface: interface.to_owned(),
+            started_at,
+            seconds: 20,
+            lost,
+            back: 0,
+            timed_out_at: None,
+        }
     }
 
     #[test]

@@ -18,6 +18,10 @@ pub enum LineFault {
     PlaceLoses,
     /// It loses packets, and most of its neighbours do not.
     Loses,
+    /// It has fallen silent several times in the last hour.
+    Unstable,
+    /// The latency at its place is far above the usual one.
+    PlaceSlow,
     /// Its latency rises while it is busy.
     Queueing,
     /// No fault was measured.
@@ -58,8 +62,13 @@ pub struct PlaceQuality {
     pub lossy: u32,
     /// The median of its lines' round-trip times, in milliseconds.
     pub rtt_ms: Option<u16>,
+    /// The usual round-trip time, if the present one is at least 50 ms higher.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub slower_than_ms: Option<u16>,
     /// Lost probes of the lines that are not silent, in thousandths.
     pub loss_permille: u16,
+    /// The same over the last 180 probes of each line.
+    pub long_loss_permille: u16,
     /// When most of its lines fell silent together (Unix seconds).
     pub outage_since: Option<u64>,
     /// Upload rate of the lines that answer, in bits per second.
@@ -85,7 +94,7 @@ pub struct QualityReport {
     pub measured: u32,
     /// The number of other sessions.
     pub not_measurable: u32,
-    /// Up to 100 places: those with an outage first, and then by their loss.
+    /// Up to 100 places: those with an outage first, then the lossy and the slow ones.
     pub places: Vec<PlaceQuality>,
     /// Up to 100 lines that lose packets, by their loss.
     pub lines: Vec<LineQuality>,

@@ -181,7 +181,7 @@ fn counter_requests_are_frozen() {
     );
     let host = r#"{"port":1,"vlans":{"outer":7,"inner":0},"mac":"02:00:00:00:00:01"}"#;
     let line = format!(
-        r#"{{"location":{{"session":9,"attachment":{host},"limit":"north"}},"first_probed_at":1,"last_probed_at":9,"results":[8,null],"run":{{"since":7,"length":3,"has_traffic":false}},"silences":[[2,3]],"busy_times":[80],"queueing":{{"at":4,"lowest_ms":8,"busy_ms":80}}}}"#
+        r#"{{"location":{{"session":9,"attachment":{host},"limit":"north"}},"first_probed_at":1,"last_probed_at":9,"results":[8,null],"run":{{"since":7,"length":3,"has_traffic":false}},"silences":[[2,3]],"busy_times":[80],"queueing":{{"at":4,"lowest_ms":8,"busy_ms":80}},"lowest":[1,8]}}"#
     );
     check(
         &request::ProbedLines { after: None },

@@ -7,18 +7,22 @@ use std::num::NonZeroU16;
 
 /// The number of probes by which a line is judged: half an hour's, at the usual interval.
 const PROBES_KEPT: usize = 180;
+/// The probes that say how a line is now: those of five minutes.
+pub const RECENT_PROBES: usize = 30;
+/// A line that has lost fewer probes has had bad luck, whatever share they are.
+const LOST_MIN: u32 = 3;
+/// A route may change for good, so a line's lowest round-trip time is measured anew after a day.
+const USUAL_VALID_MS: u64 = 86_400_000;
 /// A line is silent once this many probes in a row are lost. That is a reboot, a cut or a router that was switched
 /// off, and not packet loss.
 const SILENT_AFTER: u16 = 3;
 /// A router that sends traffic but misses this many probes in a row ignores them.
 const IGNORED_AFTER: u16 = 10;
-/// Heavy loss makes short runs by chance, so only a run of this length is remembered as a silence.
-const REMEMBERED_RUN: u16 = 6;
 const SILENCES_KEPT: usize = 8;
 /// Queueing is judged by this many probes of a busy line. One slow reply may be the router's own doing.
 const BUSY_PROBES: usize = 3;
 /// A smaller rise of the round-trip time does not disturb a call.
-const RISE_MIN_MS: u16 = 50;
+pub const RISE_MIN_MS: u16 = 50;
 const QUEUEING_VALID_MS: u64 = 30 * 60_000;
 
 /// The identity of a line across its sessions.
@@ -107,6 +111,12 @@ impl Figures {
     pub fn is_lossy(self) -> bool {
         self.loss_permille() > 20
     }
+
+    /// Returns whether it is lossy, and not just by chance.
+    #[must_use]
+    pub fn is_surely_lossy(self) -> bool {
+        self.is_lossy() && self.lost >= LOST_MIN
+    }
 }
 
 /// Returns the median, or the higher of the two middle values.
@@ -149,6 +159,8 @@ pub struct ProbedLine {
     /// The last round-trip times, for as long as the line has been busy.
     busy_times: VecDeque<u16>,
     queueing: Option<Queueing>,
+    /// The lowest round-trip time, and when it was last seen.
+    lowest: Option<(UnixMs, u16)>,
 }
 
 /// Appends a value, and drops the oldest beyond `kept`.
@@ -173,6 +185,7 @@ impl ProbedLine {
             silences: VecDeque::new(),
             busy_times: VecDeque::new(),
             queueing: None,
+            lowest: None,
         }
     }
 
@@ -197,6 +210,12 @@ impl ProbedLine {
         }
         let rtt_ms = u16::try_from(rtt_ms).unwrap_or(u16::MAX).max(1);
         push(&mut self.results, NonZeroU16::new(rtt_ms), PROBES_KEPT);
+        let is_lowest = self.lowest.is_none_or(|(at, lowest_ms)| {
+            rtt_ms <= lowest_ms || now.0.saturating_sub(at.0) > USUAL_VALID_MS
+        });
+        if is_lowest {
+            self.lowest = Some((now, rtt_ms));
+        }
         if activity == Activity::Busy {
             self.add_busy_time(rtt_ms, now);
         } else {
@@ -209,7 +228,7 @@ impl ProbedLine {
             for _ in 0..run.length {
                 push(&mut self.results, None, PROBES_KEPT);
             }
-        } else if run.length >= REMEMBERED_RUN && !run.has_traffic {
+        } else if !run.has_traffic {
             push(&mut self.silences, (run.since, now), SILENCES_KEPT);
         }
     }
@@ -217,14 +236,19 @@ impl ProbedLine {
     fn add_busy_time(&mut self, rtt_ms: u16, now: UnixMs) {
         push(&mut self.busy_times, rtt_ms, BUSY_PROBES);
         let fastest_ms = self.busy_times.iter().copied().min().unwrap_or(0);
-        if self.busy_times.len() < BUSY_PROBES || fastest_ms < RISE_MIN_MS {
-            return;
-        }
-        let lowest_ms = self.results.iter().flatten().min().map_or(rtt_ms, |lowest| lowest.get());
-        if fastest_ms.saturating_sub(lowest_ms) >= RISE_MIN_MS {
+        let lowest_ms = self.lowest_ms().unwrap_or(rtt_ms);
+        if self.busy_times.len() == BUSY_PROBES
+            && fastest_ms.saturating_sub(lowest_ms) >= RISE_MIN_MS
+        {
             let busy_ms = median(self.busy_times.iter().copied().collect()).unwrap_or(rtt_ms);
             self.queueing = Some(Queueing { at: now, lowest_ms, busy_ms });
         }
+    }
+
+    /// Returns the lowest round-trip time of about a day, which is that of the line without queues.
+    #[must_use]
+    pub fn lowest_ms(&self) -> Option<u16> {
+        self.lowest.map(|(_, lowest_ms)| lowest_ms)
     }
 
     /// Returns whether it answers.
@@ -253,6 +277,17 @@ impl ProbedLine {
     #[must_use]
     pub fn figures(&self) -> Figures {
         self.figures_of_last(PROBES_KEPT)
+    }
+
+    /// Returns the figures to show. They are the recent ones, except for a loss that only a longer time reveals.
+    #[must_use]
+    pub fn shown_figures(&self) -> Figures {
+        let recent = self.figures_of_last(RECENT_PROBES);
+        let all = self.figures();
+        // A few lost probes in a short time overstate a steady loss.
+        let has_worsened =
+            recent.is_surely_lossy() && recent.loss_permille() > 2 * all.loss_permille();
+        if has_worsened { recent } else { Figures { rtt_ms: recent.rtt_ms, ..all } }
     }
 
     /// Returns the figures of the newest probes.

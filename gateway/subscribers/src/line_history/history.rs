@@ -20,7 +20,9 @@ const IDLE_MS: u64 = 8000;
 /// Returns the name under which a place's history is kept. No accounting name has a control character.
 #[must_use]
 pub fn place_key(place: &str) -> String {
-    format!("\u{1}{place}")
+    // A shared limit keeps its history when it gets another parent.
+    let own_name = place.rsplit('/').next().unwrap_or(place);
+    format!("\u{1}{own_name}")
 }
 
 /// One session's entry in a report.

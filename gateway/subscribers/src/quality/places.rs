@@ -1,7 +1,9 @@
 //! Sums the lines of each place. A place is a shared limit, or else a VLAN, a port or an L2TP tunnel.
 
 use config::LimitTree;
-use context::peer::probed_line::{Figures, Location, ProbedLine, Reach, median};
+use context::peer::probed_line::{
+    Figures, Location, ProbedLine, RECENT_PROBES, RISE_MIN_MS, Reach, median,
+};
 use model::{DownAndUp, Session, UnixMs};
 use status::quality::PlaceQuality;
 use std::collections::BTreeMap;
@@ -10,8 +12,6 @@ use std::time::Duration;
 /// Fewer lines say nothing about their place. This also leaves out the VLANs that belong to one subscriber.
 const LINES_MIN: u32 = 5;
 const PLACES_MAX: usize = 8191;
-/// A place has many lines, so five minutes of each are enough.
-const PROBES_FOR_PLACE: usize = 30;
 
 /// Returns where a session's line is.
 #[must_use]
@@ -44,7 +44,11 @@ struct Sums {
     lossy: u32,
     probes: Figures,
     times: Vec<u16>,
+    lowest_times: Vec<u16>,
+    all_probes: Figures,
     silent_since: Vec<UnixMs>,
+    /// The start of the last silence of each line that answers again.
+    former_silences: Vec<UnixMs>,
     bps: DownAndUp<u64>,
 }
 
@@ -55,7 +59,8 @@ pub(super) struct Places(BTreeMap<String, Sums>);
 impl Places {
     /// Adds a measurable line to each of its places, which are given nearest first.
     pub(super) fn add(&mut self, line: &ProbedLine, places: Vec<String>) {
-        let figures = line.figures_of_last(PROBES_FOR_PLACE);
+        let figures = line.figures_of_last(RECENT_PROBES);
+        let all = line.figures();
         let mut places = places.into_iter().peekable();
         while let Some(place) = places.next() {
             let sums = self.0.entry(place);
@@ -71,7 +76,11 @@ impl Places {
             sums.lossy += u32::from(figures.is_lossy());
             sums.probes.probes += figures.probes;
             sums.probes.lost += figures.lost;
+            sums.all_probes.probes += all.probes;
+            sums.all_probes.lost += all.lost;
             sums.times.extend(figures.rtt_ms);
+            sums.lowest_times.extend(line.lowest_ms());
+            sums.former_silences.extend(line.silences().last().map(|(since, _)| since));
         }
     }
 
@@ -106,15 +115,20 @@ impl Places {
 
 impl Sums {
     /// Returns when most of the lines that were answering fell silent together, if they did. Routers that are switched
-    /// off one by one are no outage.
+    /// off one by one are no outage. An outage lasts while more than a quarter of its lines are silent.
     fn outage_since(&mut self, window: Duration) -> Option<UnixMs> {
         self.silent_since.sort_unstable();
+        self.former_silences.sort_unstable();
         let window_ms = u64::try_from(window.as_millis()).unwrap_or(u64::MAX);
         for (earlier, since) in self.silent_since.iter().enumerate() {
             let later = &self.silent_since[earlier..];
             let together = later.partition_point(|other| other.0 - since.0 <= window_ms);
             let answering_before = self.lines as usize - earlier;
-            if together >= LINES_MIN as usize && 2 * together > answering_before {
+            let former = &self.former_silences;
+            let back = former.partition_point(|other| other.0 <= since.0 + window_ms)
+                - former.partition_point(|other| other.0 + window_ms < since.0);
+            let is_outage = 2 * (together + back) > answering_before;
+            if is_outage && together >= LINES_MIN as usize && 3 * together > back {
                 return Some(*since);
             }
         }
@@ -122,13 +136,21 @@ impl Sums {
     }
 
     fn into_place(mut self, name: String, window: Duration) -> PlaceQuality {
+        let outage_since = self.outage_since(window).map(UnixMs::as_secs);
+        let rtt_ms = median(self.times);
+        let usual_ms = median(self.lowest_times);
+        let is_slow = rtt_ms
+            .zip(usual_ms)
+            .is_some_and(|(now, usual)| now.saturating_sub(usual) >= RISE_MIN_MS);
         PlaceQuality {
             name,
             lines: self.lines,
             silent: u32::try_from(self.silent_since.len()).unwrap_or(u32::MAX),
             lossy: self.lossy,
-            outage_since: self.outage_since(window).map(UnixMs::as_secs),
-            rtt_ms: median(self.times),
+            outage_since,
+            rtt_ms,
+            slower_than_ms: if is_slow { usual_ms } else { None },
+            long_loss_permille: self.all_probes.loss_permille(),
             loss_permille: self.probes.loss_permille(),
             bps_in: self.bps.up,
             bps_out: self.bps.down,

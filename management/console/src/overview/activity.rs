@@ -103,6 +103,7 @@ mod tests {
             seconds: 20,
             lost: 312,
             back: 290,
+            timed_out_at: None,
         };
         let activity = activity(audit, vec![lost], &[takeover(85, "owner_lost", Some((14, 204)))]);
         let texts: Vec<_> =

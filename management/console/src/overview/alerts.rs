@@ -61,7 +61,14 @@ mod tests {
         let alert = |ago_s, back| {
             let started_at = clock.now.as_secs() - ago_s;
             let interface = "port1.100".to_owned();
-            let all = Disturbance { interface, started_at, seconds: 20, lost: 312, back };
+            let all = Disturbance {
+                interface,
+                started_at,
+                seconds: 20,
+                lost: 312,
+                back,
+                timed_out_at: None,
+            };
             outage_alerts(&[all], &clock).pop().map(|alert| alert.text)
         };
         let want = "302 subscribers on port1.100 offline since 13:50";

@@ -145,11 +145,7 @@ pub async fn place_history(
     State(api): State<Arc<Api>>,
     Read { level, query }: Read<PlaceQuery>,
 ) -> ApiResult<LineHistory> {
-    // Other commands know a shared limit by its own name, without those above it.
-    let name = query.name.trim();
-    let survey = api.member()?.line_history.survey();
-    let whole = survey.places.keys().find(|whole| whole.rsplit('/').next() == Some(name));
-    read_history(&api, &place_key(whole.map_or(name, String::as_str)), level).await
+    read_history(&api, &place_key(query.name.trim()), level).await
 }
 
 async fn read_history(api: &Api, key: &str, level: ReadLevel) -> ApiResult<LineHistory> {
@@ -256,6 +252,7 @@ fn find_outages<'a>(
                     .iter()
                     .filter(|(subscriber, at)| is_back(**subscriber, **at))
                     .count(),
+                timed_out_at: None,
             });
         }
     }
@@ -275,22 +272,41 @@ fn outages(state: &raft_store::State, silences: &[Silence], since: UnixMs) -> Ve
         }
     }
 
+    let mut timed_out = Vec::new();
     let recent = state.past_sessions(None).take_while(|(_, past)| past.ended_at >= since);
     for (account, past) in recent.filter(|(_, past)| is_lost(past.reason)) {
         // A session that ends during a silence was lost when that began.
         let own = silences_of.get(&Subscriber::new(past.attachment, account));
-        let is_counted = own.into_iter().flatten().any(|silence| silence.covers(past.ended_at));
-        if !is_counted {
-            lost.push((past.ended_at, past.attachment, account));
+        match own.into_iter().flatten().find(|silence| silence.covers(past.ended_at)) {
+            Some(silence) => timed_out.push((*silence, past.ended_at)),
+            None => lost.push((past.ended_at, past.attachment, account)),
         }
     }
-    find_outages(lost, |subscriber, at| {
+    let mut found = find_outages(lost, |subscriber, at| {
         let mut own = silences_of.get(&subscriber).into_iter().flatten();
         match own.find(|silence| silence.since == at) {
             Some(silence) => silence.until.is_some(),
             None => subscriber.is_online(state),
         }
-    })
+    });
+    for (silence, ended_at) in timed_out {
+        note_timeout(&mut found, silence, ended_at);
+    }
+    found
+}
+
+/// Extends the outage of a silence to the end of its session, so that clients can tell which sessions it has ended.
+fn note_timeout(outages: &mut [Disturbance], silence: &Silence, ended_at: UnixMs) {
+    let names = [silence.attachment.segment_name(), silence.attachment.port_name()];
+    for outage in outages {
+        let last_s = outage.started_at + outage.seconds;
+        if (outage.started_at..=last_s).contains(&silence.since.as_secs())
+            && names.contains(&outage.interface)
+        {
+            let latest_s = outage.timed_out_at.unwrap_or(last_s);
+            outage.timed_out_at = Some(latest_s.max(ended_at.as_secs()));
+        }
+    }
 }
 
 /// List outages
@@ -357,6 +373,20 @@ mod tests {
         let vlans = [lost(100, 3, 50, 1), lost(200, 3, 51, 1), lost(300, 8, 50, 0)];
         let want = [row("port1.300", 50, 0, 8, 6), row("port1", 50, 3, 6, 2)];
         assert_eq!(found(&vlans), want, "a few in each of several VLANs");
+    }
+
+    #[test]
+    fn an_outage_reaches_to_the_timeout_of_its_last_session() {
+        let mut found =
+            find_outages([lost(100, 6, 50, 1), lost(200, 6, 50, 1)].concat(), |_, _| false);
+        let silence = Silence {
+            attachment: subscriber(100, 1),
+            account: String::new(),
+            since: UnixMs(51_000),
+            until: None,
+        };
+        note_timeout(&mut found, &silence, UnixMs(140_000));
+        assert_eq!(Vec::from_iter(found.iter().map(|one| one.timed_out_at)), [Some(140), None]);
     }
 
     #[test]

@@ -167,10 +167,11 @@ fn each_short_cut_is_remembered_as_a_silence_and_is_no_loss() {
     let mut site = Site::new();
     for _ in 0..3 {
         site.run_for_s(30, &mut |_| Some(5));
-        site.run_for_s(65, &mut |to| if to.vlans.outer == 1 { None } else { Some(5) });
+        assert_eq!(site.judge(host(1, 3)).summary, "No fault measured.");
+        site.run_for_s(45, &mut |to| if to.vlans.outer == 1 { None } else { Some(5) });
     }
     site.run_for_s(15, &mut |_| Some(5));
-    assert_eq!(site.judge(host(1, 3)).summary, "No fault measured.");
+    assert_eq!(site.judge(host(1, 3)).summary, "This line fell silent 3 times in the last hour.");
     assert_eq!(site.survey().places["port1.1"].loss_permille, 0);
     let silences = site.lines.silences();
     assert!(silences.len() == 300 && silences.iter().all(|silence| silence.until.is_some()));
@@ -214,6 +215,51 @@ fn routers_that_are_switched_off_one_by_one_are_no_outage() {
         if to.vlans.outer == 1 || to.mac.0[5] < 90 { None } else { Some(5) }
     });
     assert_eq!(site.judge(host(1, 95)).fault, LineFault::PlaceSilent);
+}
+
+#[test]
+fn after_a_place_is_repaired_its_lines_are_not_blamed() {
+    let mut site = Site::new();
+    let mut random = rand::rngs::StdRng::seed_from_u64(2);
+    site.run_for_s(900, &mut |to| {
+        if to.vlans.outer == 1 && random.random_ratio(1, 10) { None } else { Some(5) }
+    });
+    site.run_for_s(320, &mut |_| Some(5));
+    for number in 0..100 {
+        assert_eq!(site.judge(host(1, number)).fault, LineFault::None, "{number}");
+    }
+    assert_eq!(site.survey().worst_lines, []);
+}
+
+#[test]
+fn a_place_whose_latency_has_risen_is_slow() {
+    let mut site = Site::new();
+    site.run_for_s(400, &mut |_| Some(5));
+    site.run_for_s(180, &mut |to| Some(if to.vlans.outer == 1 { 300 } else { 5 }));
+    let line = site.judge(host(1, 3));
+    assert_eq!(line.summary, "Latency at port1.1 is 300 ms, and usually 5 ms.");
+    assert_eq!(line.rtt_ms, Some(300));
+    assert_eq!(site.judge(host(2, 3)).fault, LineFault::None);
+}
+
+#[test]
+fn an_outage_lasts_until_most_lines_are_back_or_have_moved() {
+    let mut site = Site::new();
+    site.run_for_s(30, &mut |_| Some(5));
+    site.run_for_s(60, &mut |to| if to.vlans.outer == 1 { None } else { Some(5) });
+    let mut partly =
+        |to: Attachment| if to.vlans.outer == 1 && to.mac.0[5] < 40 { None } else { Some(5) };
+    site.run_for_s(20, &mut partly);
+    let summary = site.judge(host(1, 3)).summary;
+    assert!(summary.starts_with("40 of 100 lines at port1.1 "), "{summary}");
+
+    for number in 0..40 {
+        let moved = Attachment { vlans: Vlans { outer: 3, inner: 0 }, ..host(1, number) };
+        site.apply(SessionOp::LeaseGrant(LeaseGrant::new(moved, 86_400)));
+    }
+    site.run_for_s(30, &mut partly);
+    site.lines.sweep(&site.fixture.state, ipv6_only::wall(site.fixture.now));
+    assert!(site.survey().places.values().all(|place| place.silent == 0));
 }
 
 #[test]
