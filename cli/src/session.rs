@@ -197,11 +197,14 @@ pub(crate) enum SessionCommand {
         #[arg(value_name = "SESSION")]
         id: String,
         /// Download rate in bits per second with the suffix k, M or G, or `unlimited`.
-        #[arg(long, value_parser = parse_rate)]
-        down: u64,
+        #[arg(long, value_parser = parse_rate, required_unless_present = "reset")]
+        down: Option<u64>,
         /// Upload rate, in the same format.
-        #[arg(long, value_parser = parse_rate)]
-        up: u64,
+        #[arg(long, value_parser = parse_rate, required_unless_present = "reset")]
+        up: Option<u64>,
+        /// Return to the rates of its plan, its customer or RADIUS.
+        #[arg(long, conflicts_with_all = ["down", "up"])]
+        reset: bool,
     },
 }
 
@@ -236,10 +239,14 @@ pub(crate) async fn run(global: &Global, command: SessionCommand) -> Result<(), 
             let answer = client.disconnect(id).await?;
             output::answer(global.json, &answer, |d| format!("session {} ended", d.id))
         }
-        SessionCommand::Rate { id, down, up } => {
+        SessionCommand::Rate { id, down, up, reset: _ } => {
             let id = resolve(&client, &id, ReadLevel::Linearizable).await?;
-            let request = RateRequest { rate_down: down, rate_up: up };
-            let answer = client.set_rate(id, &request).await?;
+            let answer = match down.zip(up) {
+                Some((rate_down, rate_up)) => {
+                    client.set_rate(id, &RateRequest { rate_down, rate_up }).await?
+                }
+                None => client.reset_rate(id).await?,
+            };
             output::answer(global.json, &answer, |r| {
                 format!("session {id}: {} down, {} up", rate(r.rate_down), rate(r.rate_up))
             })
@@ -270,7 +277,7 @@ async fn resolve(client: &Client, text: &str, level: ReadLevel) -> Result<Sessio
     match &found[..] {
         [one] => Ok(one.id),
         [] => Err(CliError::NotFound(format!(
-            "no session matches {text:?}; `bngctl subscriber refused` lists the refused logins"
+            "no session matches {text:?}; `bngctl subscriber list TEXT` finds customers by name or phone, and `subscriber refused` lists refused logins"
         ))),
         several => {
             let each =

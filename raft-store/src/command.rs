@@ -171,6 +171,8 @@ pub enum Command {
         /// Its new rate.
         rate: Rate,
     },
+    /// Undoes [`Self::SetRate`], so that the session's other sources decide again.
+    ResetRate(SessionId),
     /// Ends a session at an operator's request. A static subscriber is kept, and its attachment is learned again.
     Disconnect {
         /// The session.
@@ -304,6 +306,7 @@ impl Command {
             Self::AddPortBlock(_) => "add_port_block",
             Self::PutPlans(_) => "put_plans",
             Self::SetRate { .. } => "set_rate",
+            Self::ResetRate(_) => "reset_rate",
             Self::Disconnect { .. } => "disconnect",
             Self::Expire => "expire",
             Self::PutJoinToken { .. } => "put_join_token",
@@ -352,7 +355,12 @@ impl Command {
         if let Self::PutSubscribers(customers) = self {
             return customers.iter().any(has_newest_fields);
         }
-        matches!(self, Self::PutJoinToken { issuer: Some(_), .. } | Self::RevokeJoinToken { .. })
+        matches!(
+            self,
+            Self::PutJoinToken { issuer: Some(_), .. }
+                | Self::RevokeJoinToken { .. }
+                | Self::ResetRate(_)
+        )
     }
 
     /// Returns whether every member of a cluster at `level` can apply this command.

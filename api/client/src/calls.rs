@@ -126,6 +126,13 @@ impl Client {
         self.enveloped(Call::new(Method::PUT, &path).json(request)).await
     }
 
+    /// `DELETE /api/v1/subscribers/{id}/rate`.
+    pub async fn reset_rate(&self, id: SessionId) -> Result<Answer<RateChanged>, ClientError> {
+        let id = id.to_string();
+        let path = ["api", "v1", "subscribers", &id, "rate"];
+        self.enveloped(Call::new(Method::DELETE, &path)).await
+    }
+
     /// `GET /api/v1/cluster`.
     pub async fn cluster(&self) -> Result<Answer<ClusterStatus>, ClientError> {
         self.enveloped(Call::new(Method::GET, &["api", "v1", "cluster"])).await

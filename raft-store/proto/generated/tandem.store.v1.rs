@@ -1858,6 +1858,9 @@ pub struct SetRate {
     pub session: u64,
     #[prost(message, optional, tag = "2")]
     pub rate: ::core::option::Option<Rate>,
+    /// Since level 14. Removes the rate that was set, and has no `rate`.
+    #[prost(bool, tag = "3")]
+    pub reset: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Disconnect {

@@ -127,8 +127,13 @@ impl From<&Command> for proto::Command {
             Command::AddPortBlock(session) => Kind::AddPortBlock(session.0),
             Command::PutPlans(plans) => Kind::PutPlans(plans.into()),
             Command::Sessions(batch) => Kind::Sessions(batch.into()),
-            Command::SetRate { session, rate } => {
-                Kind::SetRate(proto::SetRate { session: session.0, rate: Some(rate.into()) })
+            Command::SetRate { session, rate } => Kind::SetRate(proto::SetRate {
+                session: session.0,
+                rate: Some(rate.into()),
+                reset: false,
+            }),
+            Command::ResetRate(session) => {
+                Kind::SetRate(proto::SetRate { session: session.0, rate: None, reset: true })
             }
             Command::Disconnect { session, reason } => {
                 Kind::Disconnect(proto::Disconnect { session: session.0, reason: reason.to_wire() })
@@ -222,7 +227,10 @@ impl TryFrom<proto::Command> for Command {
             Kind::AddPortBlock(session) => Self::AddPortBlock(SessionId(session)),
             Kind::PutPlans(plans) => Self::PutPlans(plans.try_into()?),
             Kind::Sessions(batch) => Self::Sessions(batch.try_into()?),
-            Kind::SetRate(proto::SetRate { session, rate }) => Self::SetRate {
+            Kind::SetRate(proto::SetRate { session, rate: None, reset: true }) => {
+                Self::ResetRate(SessionId(session))
+            }
+            Kind::SetRate(proto::SetRate { session, rate, .. }) => Self::SetRate {
                 session: SessionId(session),
                 rate: Field::read(rate, "set_rate.rate")?,
             },

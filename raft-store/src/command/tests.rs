@@ -219,6 +219,7 @@ fn commands() -> Vec<Command> {
         Command::RemoveApiUser("root".to_owned()),
         Command::Acquire { group: GroupId(1), node: NodeId(7), epoch: Epoch(5) },
         Command::SetRate { session: SessionId(8193), rate: Rate { down_bps: 5, up_bps: 6 } },
+        Command::ResetRate(SessionId(8193)),
         Command::Disconnect { session: SessionId(8193), reason: DownReason::AdminReset },
         Command::Expire,
         Command::PutJoinToken {
@@ -382,6 +383,7 @@ fn variant_index(command: &Command) -> usize {
         Command::PutPlans(_) => 51,
         Command::EndTunnel(_) => 58,
         Command::RevokeJoinToken { .. } => 59,
+        Command::ResetRate(_) => 63,
     }
 }
 
@@ -560,7 +562,7 @@ fn a_share_and_its_pools_survive_the_log_and_wait_for_their_level() {
 fn the_bytes_of_every_command_are_frozen() {
     let mut indexes: Vec<_> = commands().iter().map(variant_index).collect();
     indexes.sort_unstable();
-    assert_eq!(indexes, (0..63).collect::<Vec<_>>(), "every variant has a sample");
+    assert_eq!(indexes, (0..64).collect::<Vec<_>>(), "every variant has a sample");
     let name = |command: &Command| {
         let op = if let Command::Sessions(batch) = command {
             batch.ops[0].label()

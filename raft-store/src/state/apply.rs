@@ -161,6 +161,7 @@ impl State {
             Command::AddPortBlock(session) => self.add_port_block(*session, effects)?,
             Command::PutPlans(plans) => self.put_plans(plans, effects)?,
             Command::SetRate { session, rate } => self.set_rate(*session, *rate, effects)?,
+            Command::ResetRate(session) => self.reset_rate(*session, effects)?,
             Command::Disconnect { session, reason } => {
                 self.disconnect(*session, *reason, effects)?;
             }

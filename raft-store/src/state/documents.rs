@@ -376,7 +376,10 @@ impl State {
         let [op] = &*batch.ops else { return false };
         let is_simple = matches!(
             &*batch.also,
-            [] | [Command::SetRate { .. } | Command::Disconnect { .. } | Command::PutStatic(_)]
+            [] | [Command::SetRate { .. }
+                | Command::ResetRate(_)
+                | Command::Disconnect { .. }
+                | Command::PutStatic(_)]
         );
         is_simple && self.documents.cannot_fail(op, revision)
     }

@@ -606,6 +606,18 @@ impl State {
         Ok(())
     }
 
+    pub(super) fn reset_rate(
+        &mut self,
+        id: SessionId,
+        effects: &mut Effects,
+    ) -> Result<(), Refusal> {
+        let session = self.session(id).map(Arc::clone).ok_or(Refusal::UnknownSession)?;
+        self.change(&session, effects, |session| {
+            session.policy.own_rate = model::DownAndUp::both(None)
+        });
+        Ok(())
+    }
+
     pub(super) fn check_session(&self, id: SessionId, wanted: Revision) -> Result<(), Refusal> {
         let revision = self.session(id).ok_or(Refusal::UnknownSession)?.modified;
         if revision == wanted { Ok(()) } else { Err(Refusal::SessionConflict { revision }) }

@@ -99,6 +99,10 @@ fn rate_field(sent: &FormData, field: &str) -> Result<u64, RequestError> {
 }
 
 async fn try_rate(user: &User, name: &str, sent: &FormData) -> Result<(), RequestError> {
+    if sent.has("reset", "yes") {
+        let path = format!("/api/v1/subscribers/{}/rate", session(sent)?);
+        return user.send::<RateChanged>(Method::DELETE, &path, None::<&()>).await.map(drop);
+    }
     let rate = RateRequest {
         rate_down: rate_field(sent, "rate_down")?,
         rate_up: rate_field(sent, "rate_up")?,

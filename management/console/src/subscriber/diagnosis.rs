@@ -76,6 +76,8 @@ fn line_fault(fault: LineFault) -> Option<&'static str> {
         LineFault::Silent => Some("but its router does not answer"),
         LineFault::PlaceLoses => Some("but its sector loses packets"),
         LineFault::Loses => Some("but its line loses packets"),
+        LineFault::Unstable => Some("but its line keeps dropping out"),
+        LineFault::PlaceSlow => Some("but its sector is slow"),
         LineFault::Queueing => Some("but its line is slow while it is busy"),
         LineFault::NotMeasurable | LineFault::None => None,
     }
@@ -95,12 +97,14 @@ fn limitation(
         let detail = "The plan's terms for that case apply.";
         return Some(("but its quota is used up", detail.to_owned()));
     }
+    let slowed = slowed_by_limit(session);
     if let Some(line) = &session.quality
         && let Some(summary) = line_fault(line.fault)
     {
-        return Some((summary, line.summary.clone()));
+        let causes = Vec::from_iter([line.summary.clone()].into_iter().chain(slowed));
+        return Some((summary, causes.join(" ")));
     }
-    if let Some(detail) = slowed_by_limit(session) {
+    if let Some(detail) = slowed {
         return Some(("but slowed by a shared limit, not by its plan", detail));
     }
     let (down, up) = snapshot.throughput.unwrap_or_default();
@@ -111,6 +115,12 @@ fn limitation(
         if is_saturated {
             let bps = text::rate(bps);
             let limit = text::rate(limit);
+            if snapshot.has_session_rate() {
+                let detail = format!(
+                    "The {direction} runs at {bps} of {limit}. That rate lasts until the session ends, unless you reset it."
+                );
+                return Some(("and at a rate that an operator has set", detail));
+            }
             let detail = format!(
                 "The {direction} runs at {bps} of {limit}, so everything else feels slow. Find the busy device, or offer a faster plan."
             );
@@ -491,6 +501,7 @@ mod tests {
             seconds: 1,
             lost: 9,
             back: 2,
+            timed_out_at: None,
         };
         let (severity, text) = describe(&Snapshot { disturbance: Some(outage), ..lost() });
         assert!(

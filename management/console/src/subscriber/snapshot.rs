@@ -19,7 +19,7 @@ pub(crate) struct Snapshot {
     pub(super) name: String,
     /// `None` while the subscriber is offline.
     pub(super) session: Option<SubscriberDetail>,
-    /// The session's download and upload in bit/s, once it has been sampled twice.
+    /// The session's download and upload in bit/s.
     pub(super) throughput: Option<(u64, u64)>,
     /// Whether packets are being dropped above a rate limit, once the session has been sampled twice.
     pub(super) dropping: Dropping,
@@ -49,11 +49,18 @@ async fn refused(user: &User, search: &str) -> Vec<RefusedLogin> {
 pub(crate) fn is_in_outage(past: &PastSession, outage: &Disturbance) -> bool {
     let suffix = past.interface.strip_prefix(&outage.interface);
     let is_on_interface = suffix.is_some_and(|rest| rest.is_empty() || rest.starts_with('.'));
-    is_on_interface
-        && (outage.started_at..=outage.started_at + outage.seconds).contains(&past.ended_at)
+    let last_s = outage.timed_out_at.unwrap_or(outage.started_at + outage.seconds);
+    is_on_interface && (outage.started_at..=last_s).contains(&past.ended_at)
 }
 
 impl Snapshot {
+    /// Whether an operator has set a rate for this session alone.
+    pub(super) fn has_session_rate(&self) -> bool {
+        let sources = self.session.as_ref().and_then(|session| session.sources.as_ref());
+        sources
+            .is_some_and(|sources| sources.rate_down == "session" || sources.rate_up == "session")
+    }
+
     /// Fetches the snapshot, for the session `wanted` or else the newest one. Refused logins are collected from all
     /// nodes, so for an online subscriber they are fetched only if `lists_refused` is set.
     pub(super) async fn of(
@@ -70,6 +77,7 @@ impl Snapshot {
             Some(first) => user.get(&format!("/api/v1/subscribers/{}", first.id)).await.ok(),
             None => None,
         };
+        let throughput = others.first().map(|first| (first.bps_out, first.bps_in));
         match &session {
             Some(shown) => others.retain(|one| one.id != shown.id),
             None => others.clear(),
@@ -77,7 +85,7 @@ impl Snapshot {
         let mut snapshot = Self {
             name: name.to_owned(),
             session,
-            throughput: None,
+            throughput,
             dropping: Dropping::default(),
             others,
             customer: None,
@@ -275,6 +283,7 @@ mod tests {
             seconds: 20,
             lost: 312,
             back: 290,
+            timed_out_at: None,
         };
         let last = past("lost_carrier", 100);
         assert!(

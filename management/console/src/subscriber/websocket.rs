@@ -119,7 +119,10 @@ async fn watch(socket: WebSocket, user: User, name: String, on_page: Option<Sess
         let sample = snapshot.session.as_ref().map(|session| Sample::of(session, clock.now));
         if let Some(sample) = sample {
             samples.retain(|before| before.session == sample.session);
-            snapshot.throughput = samples.back().and_then(|last| sample.throughput(last));
+            // Two samples are newer than the rates of the API.
+            if let Some(last) = samples.back() {
+                snapshot.throughput = sample.throughput(last);
+            }
             if let Some(oldest) = samples.front() {
                 snapshot.dropping = sample.dropping(oldest);
             }

@@ -192,6 +192,37 @@ pub async fn set_subscriber_rate(
     Ok(Enveloped(changed, Meta::at(committed.revision)))
 }
 
+/// Reset the rate limits of a session
+///
+/// Undoes the rates that were set for this session, so that RADIUS, its customer, its plan or its pool decides again.
+#[utoipa::path(
+    delete, path = "/api/v1/subscribers/{id}/rate", tag = "subscribers",
+    params(("id" = u64, Path, description = "Session id")),
+    responses(
+        (status = 200, description = "The rate limits that apply now", body = Envelope<RateChanged>),
+        (status = 404, description = "No such session", body = ErrorBody),
+        (status = 412, description = "The revision does not match `If-Match`", body = ErrorBody),
+    ),
+    security(("jwt" = ["subscribers:write"])),
+)]
+pub async fn reset_subscriber_rate(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+    PathArg(id): PathArg<SessionId>,
+) -> ApiResult<RateChanged> {
+    let state = api.member()?.context.store.state();
+    let audit = AuditEvent::new("session.rate", format!("session/{id}"))
+        .before(session_json(state.session(id)));
+    let write = Write::from(Command::ResetRate(id));
+    let committed = api.commit(&(&caller).into(), write.about(Subject::Session(id)), audit).await;
+    let committed = committed.map_err(|e| session_error(e, id))?;
+    let state = api.read(api::ReadLevel::Linearizable).await?;
+    // The session may have ended meanwhile.
+    let rate = state.session(id).map(|session| session.rate).unwrap_or_default();
+    let changed = RateChanged { id: Some(id), rate_down: rate.down_bps, rate_up: rate.up_bps };
+    Ok(Enveloped(changed, Meta::at(committed.revision)))
+}
+
 pub(crate) fn routes() -> Routes {
     routes![
         list_subscribers,
@@ -199,6 +230,7 @@ pub(crate) fn routes() -> Routes {
         show_subscriber,
         disconnect_subscriber,
         set_subscriber_rate,
+        reset_subscriber_rate,
     ]
     .merge(past::routes())
 }

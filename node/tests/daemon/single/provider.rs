@@ -4,23 +4,45 @@ use crate::support::site::Site;
 use std::time::Duration;
 
 const BANNER: &str = "This node is a simulation";
-/// The first survey of the places takes five seconds.
-const SURVEYED_WITHIN: Duration = Duration::from_secs(30);
+
+/// Waits until a page has a text. Rates and the survey of the places take some seconds.
+async fn wait_for(site: &Site, token: &str, path: &str, text: &str) {
+    let shown = async {
+        while !site.page(token, path).await.contains(text) {
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(30), shown).await.expect(text);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rate_that_support_has_set_is_named_and_can_be_reset() {
+    let site = Site::provider(8).await;
+    let token = site.token("admin", "tandem-dev").await;
+    let state = site.daemon.member.get().unwrap().context.store.state();
+    let id =
+        state.sessions().find(|one| one.username == "abara0@example.net").unwrap().id.to_string();
+    let action = "/customer/abara0@example.net/rate";
+    let slow = [("session", id.as_str()), ("rate_down", "16k"), ("rate_up", "16k")];
+    assert!(site.submit(&token, action, &slow).await.contains("Reset rate"));
+    wait_for(&site, &token, "/customer/abara0@example.net", "a rate that an operator has set")
+        .await;
+
+    let page = site.submit(&token, action, &[("session", &id), ("reset", "yes")]).await;
+    assert!(page.contains("50 Mbit/s down") && !page.contains("Reset rate"), "{page}");
+}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_simulated_provider_has_customers_a_past_day_and_its_faults() {
     let site = Site::provider(120).await;
     let token = site.token("admin", "tandem-dev").await;
-    let surveyed = async {
-        while !site.page(&token, "/quality").await.contains("hilltop/south") {
-            tokio::time::sleep(Duration::from_millis(200)).await;
-        }
-    };
-    tokio::time::timeout(SURVEYED_WITHIN, surveyed).await.unwrap();
+    wait_for(&site, &token, "/quality", "hilltop/south").await;
 
     let a_day = r#"aria-current="true">24 hours"#;
     for (path, want) in [
         ("/", a_day),
+        ("/disturbances", "see Line quality"),
+        ("/subscribers?search=abara+ada", "ada.abara0@example.org"),
         ("/subscribers?search=Ada", "home-50"),
         ("/subscribers?search=ridge+road", "30 sessions and 1 offline"),
         ("/subscribers?search=02-aa-00-00-00-77", "Add as customer"),
