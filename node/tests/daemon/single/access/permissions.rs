@@ -226,6 +226,7 @@ async fn support_disconnects_and_changes_rates_and_nothing_else() {
     let list = node.get("subscribers", &eve).await.is(200);
     let session = format!("subscribers/{}", list["data"]["sessions"][0]["id"]);
     node.call("PUT", &format!("{session}/rate"), &eve, rates.clone()).await.is(200);
+    node.call("DELETE", &format!("{session}/rate"), &eve, Value::Null).await.is(200);
     node.call("DELETE", &session, &eve, Value::Null).await.is(200);
     let port = json!({ "interface": "port9" });
     node.call("POST", "subscribers/disconnect-by-interface", &eve, port).await.is(200);
@@ -260,7 +261,7 @@ async fn support_disconnects_and_changes_rates_and_nothing_else() {
     }
     let needs = json!(["subscribers:write"]);
     let writes = operations().into_iter().filter(|op| op.credentials().any(|(_, n)| *n == needs));
-    assert_eq!(writes.count(), 10, "decide above whether support may use the new operation");
+    assert_eq!(writes.count(), 11, "decide above whether support may use the new operation");
 
     // A custom role of that name has all that its permissions say.
     node.add_role("support", &["subscribers:write"]).await;
