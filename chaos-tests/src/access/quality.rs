@@ -102,8 +102,9 @@ async fn scenario(checks: &mut Checks, figures: &mut Map<String, Value>) -> Resu
     let noticed = time_to_notice_a_cut(&cluster).await?;
     note_figure(checks, figures, "outage_noticed_s", noticed.as_secs_f64(), [0.0, 60.0]);
 
-    // The prime spreads the 5 % evenly over the lines.
-    impair(&format!("{} numgen inc mod 101 < 5 drop", in_vlan(LOSSY_VLAN)))?;
+    // The prime spreads the 5 % evenly over the lines. Adjacent numbers would make each line lose five probes in a row,
+    // which is a silence and no loss.
+    impair(&format!("{} numgen inc mod 101 {{ 0, 20, 40, 60, 80 }} drop", in_vlan(LOSSY_VLAN)))?;
     commit(&cluster, "line_probes.interval_s", json!(4)).await?;
     let window_ends = tokio::time::Instant::now() + WINDOW;
     tokio::time::sleep(WINDOW / 4).await;
