@@ -225,7 +225,7 @@ impl LineHistory {
         lines.sweep(&state, self.context.store.now());
         let copy = lines.clone();
         drop(lines);
-        copy.survey(&state, &limit_tree(&state), round(&state))
+        copy.survey(&state, &limit_tree(&state), round(&state), self.context.store.now())
     }
 
     /// Returns the recent silences of all lines. Takes time in proportion to the lines.

@@ -65,10 +65,10 @@ pub struct Survey {
     pub measured: u32,
 }
 
-/// Returns whether a line loses clearly more than its neighbours have over the same time. After a fault of the whole
+/// Returns whether a line loses clearly more than most of its neighbours over the same time. After a fault of the whole
 /// place, every line still has lost probes.
 fn stands_out(line: &ProbedLine, place: &PlaceQuality) -> bool {
-    line.shown_figures().loss_permille() > 3 * place.long_loss_permille
+    line.shown_figures().loss_permille() > 3 * place.median_loss_permille
 }
 
 impl Survey {
@@ -189,7 +189,13 @@ impl Lines {
     }
 
     /// Takes time in proportion to the lines. `round` is the time in which each line is probed once.
-    pub(crate) fn survey(&self, state: &State, limits: &LimitTree, round: Duration) -> Survey {
+    pub(crate) fn survey(
+        &self,
+        state: &State,
+        limits: &LimitTree,
+        round: Duration,
+        now: UnixMs,
+    ) -> Survey {
         let mut survey = Survey::default();
         let mut places = Places::default();
         let mut lossy = Vec::new();
@@ -212,8 +218,8 @@ impl Lines {
         }
         survey.places = places.finish(round + OUTAGE_SLACK);
         lossy.retain(|line| {
-            let nearest = survey.places_of(&line.location, limits).into_iter().next();
-            nearest.is_none_or(|place| place.is_lossy() || stands_out(line, place))
+            let (fault, _) = finding(line, &survey.places_of(&line.location, limits), now);
+            fault != LineFault::None
         });
         lossy.sort_by_cached_key(|line| Reverse(line.shown_figures().loss_permille()));
         survey.worst_lines =

@@ -67,8 +67,8 @@ pub struct PlaceQuality {
     pub slower_than_ms: Option<u16>,
     /// Lost probes of the lines that are not silent, in thousandths.
     pub loss_permille: u16,
-    /// The same over the last 180 probes of each line.
-    pub long_loss_permille: u16,
+    /// The median of those lines' losses over their last 180 probes, in thousandths.
+    pub median_loss_permille: u16,
     /// When most of its lines fell silent together (Unix seconds).
     pub outage_since: Option<u64>,
     /// Upload rate of the lines that answer, in bits per second.

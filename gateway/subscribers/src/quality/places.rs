@@ -45,7 +45,8 @@ struct Sums {
     probes: Figures,
     times: Vec<u16>,
     lowest_times: Vec<u16>,
-    all_probes: Figures,
+    /// The loss of each line over all its probes, in thousandths.
+    losses: Vec<u16>,
     silent_since: Vec<UnixMs>,
     /// The start of the last silence of each line that answers again.
     former_silences: Vec<UnixMs>,
@@ -60,7 +61,7 @@ impl Places {
     /// Adds a measurable line to each of its places, which are given nearest first.
     pub(super) fn add(&mut self, line: &ProbedLine, places: Vec<String>) {
         let figures = line.figures_of_last(RECENT_PROBES);
-        let all = line.figures();
+        let loss_permille = line.figures().loss_permille();
         let mut places = places.into_iter().peekable();
         while let Some(place) = places.next() {
             let sums = self.0.entry(place);
@@ -76,8 +77,7 @@ impl Places {
             sums.lossy += u32::from(figures.is_lossy());
             sums.probes.probes += figures.probes;
             sums.probes.lost += figures.lost;
-            sums.all_probes.probes += all.probes;
-            sums.all_probes.lost += all.lost;
+            sums.losses.push(loss_permille);
             sums.times.extend(figures.rtt_ms);
             sums.lowest_times.extend(line.lowest_ms());
             sums.former_silences.extend(line.silences().last().map(|(since, _)| since));
@@ -142,6 +142,9 @@ impl Sums {
         let is_slow = rtt_ms
             .zip(usual_ms)
             .is_some_and(|(now, usual)| now.saturating_sub(usual) >= RISE_MIN_MS);
+        // Of two middle values the lower counts: if half of the lines are bad, most neighbours of each are sound.
+        self.losses.sort_unstable();
+        let median_loss = self.losses.get(self.losses.len().saturating_sub(1) / 2);
         PlaceQuality {
             name,
             lines: self.lines,
@@ -150,7 +153,7 @@ impl Sums {
             outage_since,
             rtt_ms,
             slower_than_ms: if is_slow { usual_ms } else { None },
-            long_loss_permille: self.all_probes.loss_permille(),
+            median_loss_permille: median_loss.copied().unwrap_or(0),
             loss_permille: self.probes.loss_permille(),
             bps_in: self.bps.up,
             bps_out: self.bps.down,

@@ -92,7 +92,8 @@ impl Site {
     }
 
     fn survey(&self) -> Survey {
-        self.lines.survey(&self.fixture.state, &LimitTree::default(), Duration::from_secs(10))
+        let now = ipv6_only::wall(self.fixture.now);
+        self.lines.survey(&self.fixture.state, &LimitTree::default(), Duration::from_secs(10), now)
     }
 
     fn apply(&mut self, op: SessionOp) {
@@ -229,6 +230,27 @@ fn after_a_place_is_repaired_its_lines_are_not_blamed() {
         assert_eq!(site.judge(host(1, number)).fault, LineFault::None, "{number}");
     }
     assert_eq!(site.survey().worst_lines, []);
+}
+
+#[test]
+fn bad_lines_are_blamed_until_they_are_most_of_their_place() {
+    const LINES: u8 = 6;
+    for bad in 1..=LINES {
+        let mut site = Site::new();
+        for number in LINES..100 {
+            site.end_session(host(1, number));
+        }
+        let mut probes = BTreeMap::new();
+        site.run_for_s(200, &mut |to| {
+            let count = probes.entry(to).or_insert(0);
+            *count += 1;
+            let is_bad = to.vlans.outer == 1 && to.mac.0[5] < bad;
+            if is_bad && *count % 4 == 0 { None } else { Some(5) }
+        });
+        let want = if 2 * bad > LINES { LineFault::PlaceLoses } else { LineFault::Loses };
+        assert_eq!(site.judge(host(1, 0)).fault, want, "{bad} bad lines");
+        assert_eq!(site.survey().worst_lines.len(), usize::from(bad));
+    }
 }
 
 #[test]
