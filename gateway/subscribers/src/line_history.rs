@@ -12,7 +12,7 @@ pub use history::place_key;
 use crate::counters::INTERVAL;
 use crate::quality::{Lines, Outcome, Silence, Survey};
 use context::peer::counters::Echo;
-use context::peer::probed_line::{Activity, LineKey, ProbedLine};
+use context::peer::probed_line::{LineKey, ProbedLine};
 use context::peer::{RequestError, request};
 use context::settings::{limit_tree, running, scan};
 use context::{NodeContext, clock};
@@ -44,8 +44,6 @@ const COPY_PAGE_DELAY: Duration = Duration::from_millis(20);
 const SURVEY_INTERVAL: Duration = Duration::from_secs(5);
 /// The cluster level from which every node knows a line's probes, and the lowest and highest times of a history.
 const QUALITY_LEVEL: u32 = 14;
-/// This much traffic can fill a weak radio link, however fast its plan is.
-const BUSY_BPS: u64 = 256_000;
 /// Interval between sweeps for expired histories.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(3600);
 
@@ -55,17 +53,6 @@ pub struct LineHistory {
     history: Mutex<History>,
     lines: Mutex<Lines>,
     survey: Mutex<Arc<Survey>>,
-}
-
-fn activity(bps: DownAndUp<u64>) -> Activity {
-    // Traffic towards a dead line is counted too, so only the upload shows that the router is there.
-    if bps.up == 0 {
-        Activity::Idle
-    } else if bps.down.max(bps.up) < BUSY_BPS {
-        Activity::Sending
-    } else {
-        Activity::Busy
-    }
 }
 
 /// Returns the time in which every line is probed once.
@@ -152,8 +139,7 @@ impl LineHistory {
         let limits = limit_tree(&state);
         for &Echo(id, answered_ms) in echoes.iter().take(ECHOES_PER_MESSAGE) {
             let Some(session) = state.session(id) else { continue };
-            let bps = history.rate(id, now);
-            let outcome = Outcome { rtt_ms: answered_ms, activity: activity(bps), bps };
+            let outcome = Outcome { rtt_ms: answered_ms, bps: history.rate(id, now) };
             let is_measurable = lines.add(session, &limits, outcome, now);
             if !is_measurable {
                 continue;

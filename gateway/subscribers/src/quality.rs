@@ -31,6 +31,8 @@ const OUTAGE_SLACK: Duration = Duration::from_secs(20);
 const RANKED_MAX: usize = 100;
 /// A line with this many silences in an hour is unstable. Support's own advice causes one or two.
 const UNSTABLE_SILENCES: usize = 3;
+/// This much traffic can fill a weak radio link, however fast its plan is.
+const BUSY_BPS: u64 = 256_000;
 const HOUR_MS: u64 = 3_600_000;
 
 /// A time in which a line was silent.
@@ -98,8 +100,18 @@ pub(crate) struct Lines(BTreeMap<LineKey, Arc<ProbedLine>>);
 pub(crate) struct Outcome {
     /// `None` if the probe was lost.
     pub(crate) rtt_ms: Option<u32>,
-    pub(crate) activity: Activity,
     pub(crate) bps: DownAndUp<u64>,
+}
+
+fn activity(bps: DownAndUp<u64>) -> Activity {
+    // Traffic towards a dead line is counted too, so only the upload shows that the router is there.
+    if bps.up == 0 {
+        Activity::Idle
+    } else if bps.down.max(bps.up) < BUSY_BPS {
+        Activity::Sending
+    } else {
+        Activity::Busy
+    }
 }
 
 impl Lines {
@@ -117,7 +129,7 @@ impl Lines {
         let line = Arc::make_mut(line);
         line.location = location;
         line.bps = outcome.bps;
-        line.add(outcome.rtt_ms, outcome.activity, now);
+        line.add(outcome.rtt_ms, activity(outcome.bps), now);
         line.reach() != Reach::NotMeasurable
     }
 

@@ -4,7 +4,6 @@ use super::*;
 use crate::quality::{Lines, Outcome, Survey};
 use config::LimitTree;
 use context::peer::counters::Echo;
-use context::peer::probed_line::Activity;
 use raft_store::LeaseGrant;
 use rand::{Rng as _, SeedableRng as _};
 use serde_json::json;
@@ -20,7 +19,8 @@ struct Site {
     lines: Lines,
     /// Replies under way, by their time of arrival and their sender.
     replies: BTreeMap<(u64, Attachment), Vec<u8>>,
-    activity: Activity,
+    /// The traffic of every host in each direction.
+    bps: u64,
     probes: usize,
 }
 
@@ -48,13 +48,7 @@ impl Site {
             }));
         }
         fixture.configure(&json!({"line_probes": {"interval_s": 10}}));
-        Self {
-            fixture,
-            lines: Lines::default(),
-            replies: BTreeMap::new(),
-            activity: Activity::Idle,
-            probes: 0,
-        }
+        Self { fixture, lines: Lines::default(), replies: BTreeMap::new(), bps: 0, probes: 0 }
     }
 
     fn run_for_s(&mut self, seconds: u64, behaviour: Behaviour<'_>) {
@@ -73,8 +67,7 @@ impl Site {
             let wall = ipv6_only::wall(self.fixture.now);
             for Echo(session, rtt_ms) in self.fixture.counters.take_echoes() {
                 let Some(session) = self.fixture.state.session(session) else { continue };
-                let outcome =
-                    Outcome { rtt_ms, activity: self.activity, bps: model::DownAndUp::both(0) };
+                let outcome = Outcome { rtt_ms, bps: model::DownAndUp::both(self.bps) };
                 self.lines.add(session, &LimitTree::default(), outcome, wall);
             }
         }
@@ -302,7 +295,7 @@ fn a_line_keeps_its_loss_across_a_reconnect() {
 #[test]
 fn a_router_that_ignores_probes_counts_in_no_figure() {
     let mut site = Site::new();
-    site.activity = Activity::Sending;
+    site.bps = 10_000;
     site.run_for_s(30, &mut |to| if to == host(1, 1) { None } else { Some(5) });
     site.run_for_s(120, &mut |to| {
         if to == host(1, 1) || to == host(1, 2) { None } else { Some(5) }
@@ -319,7 +312,7 @@ fn a_router_that_ignores_probes_counts_in_no_figure() {
 fn latency_that_rises_while_the_line_is_busy_is_queueing() {
     let mut site = Site::new();
     site.run_for_s(30, &mut |_| Some(9));
-    site.activity = Activity::Busy;
+    site.bps = 1_000_000;
     site.run_for_s(40, &mut |to| Some(if to == host(1, 1) { 180 } else { 12 }));
     assert_eq!(
         site.judge(host(1, 1)).summary,
