@@ -205,13 +205,17 @@ impl LineHistory {
         }
     }
 
+    /// Drops the stale lines and surveys the others. It works on copies, because new results wait for the lock.
     fn new_survey(&self) -> Survey {
-        let mut lines = self.lines();
+        let copy = self.lines().clone();
+        // The state is read after the copy, so that it has the session of every line that is online.
         let state = self.context.store.state();
-        lines.sweep(&state, self.context.store.now());
-        let copy = lines.clone();
-        drop(lines);
-        copy.survey(&state, &limit_tree(&state), round(&state), self.context.store.now())
+        let now = self.context.store.now();
+        let stale = copy.stale(&state, now);
+        self.lines().remove(&stale);
+
+        let copy = self.lines().clone();
+        copy.survey(&state, &limit_tree(&state), round(&state), now)
     }
 
     /// Returns the recent silences of all lines. Takes time in proportion to the lines.

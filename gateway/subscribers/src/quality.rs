@@ -11,6 +11,7 @@ use config::LimitTree;
 use context::peer::probed_line::{
     Activity, Figures, LineKey, Location, ProbedLine, Queueing, Reach,
 };
+use imbl::OrdMap;
 use model::{Attachment, DownAndUp, Session, SessionId, UnixMs};
 use places::Places;
 use raft_store::State;
@@ -91,9 +92,9 @@ impl Survey {
     }
 }
 
-/// The recent results of each line. A copy shares them, so that a survey needs no lock.
+/// The recent results of each line. A copy takes constant time, so that work on all lines needs no lock.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Lines(BTreeMap<LineKey, Arc<ProbedLine>>);
+pub(crate) struct Lines(OrdMap<LineKey, Arc<ProbedLine>>);
 
 /// The result of a probe, and the session's traffic at that time.
 #[derive(Clone, Copy)]
@@ -133,39 +134,46 @@ impl Lines {
         line.reach() != Reach::NotMeasurable
     }
 
-    /// Drops the silent lines whose routers answer on a newer line, because they were moved to another VLAN.
-    fn drop_moved(&mut self) {
+    /// Returns the silent lines whose routers answer on a newer line, because they were moved to another VLAN.
+    fn moved(&self) -> Self {
         let mut silent = BTreeMap::new();
         for (key, line) in &self.0 {
             if let Reach::SilentSince(_) = line.reach() {
-                silent.insert(
-                    (&key.account, line.location.attachment.mac),
-                    (key, line.first_probed_at),
-                );
+                silent.insert((&key.account, line.location.attachment.mac), (key, line));
             }
         }
-        let mut moved = Vec::new();
+        let mut moved = Self::default();
         for (key, line) in self.0.iter().filter(|(_, line)| line.reach() == Reach::Answering) {
-            if let Some(&(old, old_since)) =
-                silent.get(&(&key.account, line.location.attachment.mac))
-                && old_since < line.first_probed_at
+            if let Some(&(old_key, old)) = silent.get(&(&key.account, line.location.attachment.mac))
+                && old.first_probed_at < line.first_probed_at
             {
-                moved.push(old.clone());
+                moved.0.insert(old_key.clone(), old.clone());
             }
         }
-        for key in moved {
-            self.0.remove(&key);
-        }
+        moved
     }
 
-    /// Drops the lines that have moved, or have been without a session for long.
-    pub(crate) fn sweep(&mut self, state: &State, now: UnixMs) {
-        self.drop_moved();
+    /// Returns the lines that have moved, or have been without a session for long.
+    pub(crate) fn stale(&self, state: &State, now: UnixMs) -> Self {
+        let mut stale = self.moved();
         let has_room = self.0.len() < LINES_MAX;
-        self.0.retain(|_, line| {
+        for (key, line) in &self.0 {
             let is_recent = now.0.saturating_sub(line.last_probed_at.0) < OFFLINE_KEPT_MS;
-            state.session(line.location.session).is_some() || (is_recent && has_room)
-        });
+            let is_kept = state.session(line.location.session).is_some() || (is_recent && has_room);
+            if !is_kept {
+                stale.0.insert(key.clone(), line.clone());
+            }
+        }
+        stale
+    }
+
+    /// Removes the given lines, except those that have a new session by now.
+    pub(crate) fn remove(&mut self, stale: &Self) {
+        for (key, old) in &stale.0 {
+            if self.0.get(key).is_some_and(|line| line.location.session == old.location.session) {
+                self.0.remove(key);
+            }
+        }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -178,7 +186,9 @@ impl Lines {
         key: Option<&LineKey>,
     ) -> impl Iterator<Item = (LineKey, ProbedLine)> {
         let start = key.map_or(Bound::Unbounded, Bound::Excluded);
-        self.0.range((start, Bound::Unbounded)).map(|(key, line)| (key.clone(), (**line).clone()))
+        self.0
+            .range::<_, LineKey>((start, Bound::Unbounded))
+            .map(|(key, line)| (key.clone(), (**line).clone()))
     }
 
     /// Takes another node's record of a line, if that knows more.

@@ -89,6 +89,11 @@ impl Site {
         self.lines.survey(&self.fixture.state, &LimitTree::default(), Duration::from_secs(10), now)
     }
 
+    fn remove_stale_lines(&mut self) {
+        let stale = self.lines.stale(&self.fixture.state, ipv6_only::wall(self.fixture.now));
+        self.lines.remove(&stale);
+    }
+
     fn apply(&mut self, op: SessionOp) {
         let batch = SessionBatch { group: GROUP, node: ME, epoch: EPOCH, ops: vec![op] };
         self.fixture.run(Command::Sessions(batch));
@@ -189,7 +194,7 @@ fn an_outage_outlasts_its_sessions_and_a_restart_and_spares_the_wider_place() {
     for (key, line) in peer.after(None) {
         site.lines.merge(key, line);
     }
-    site.lines.sweep(&site.fixture.state, ipv6_only::wall(site.fixture.now));
+    site.remove_stale_lines();
     let survey = site.survey();
     let [cut, port] = ["port1.1", "port1"].map(|name| &survey.places[name]);
     assert!(cut.outage_since.is_some() && cut.silent == 100, "{cut:?}");
@@ -273,7 +278,7 @@ fn an_outage_lasts_until_most_lines_are_back_or_have_moved() {
         site.apply(SessionOp::LeaseGrant(LeaseGrant::new(moved, 86_400)));
     }
     site.run_for_s(30, &mut partly);
-    site.lines.sweep(&site.fixture.state, ipv6_only::wall(site.fixture.now));
+    site.remove_stale_lines();
     assert!(site.survey().places.values().all(|place| place.silent == 0));
 }
 
