@@ -276,9 +276,11 @@ async fn resolve(client: &Client, text: &str, level: ReadLevel) -> Result<Sessio
     }
     match &found[..] {
         [one] => Ok(one.id),
-        [] => Err(CliError::NotFound(format!(
-            "no session matches {text:?}; `bngctl subscriber list TEXT` finds customers by name or phone, and `subscriber refused` lists refused logins"
-        ))),
+        [] => {
+            let advice = "`bngctl session list --partial TEXT` finds customers by name or phone, and `subscriber refused` lists refused logins";
+            let why = past::why_offline(client, text).await.unwrap_or_else(|| advice.to_owned());
+            Err(CliError::NotFound(format!("no session matches {text:?}; {why}")))
+        }
         several => {
             let each =
                 |s: &SubscriberSummary| format!("\n  {}  {}  {}", s.id, s.username, s.ip_address);

@@ -109,6 +109,17 @@ pub struct Disturbance {
     pub timed_out_at: Option<u64>,
 }
 
+impl Disturbance {
+    /// Returns whether a session ended as part of this outage.
+    #[must_use]
+    pub fn includes(&self, past: &PastSession) -> bool {
+        let suffix = past.interface.strip_prefix(&self.interface);
+        let is_on_interface = suffix.is_some_and(|rest| rest.is_empty() || rest.starts_with('.'));
+        let last_s = self.timed_out_at.unwrap_or(self.started_at + self.seconds);
+        is_on_interface && (self.started_at..=last_s).contains(&past.ended_at)
+    }
+}
+
 /// Access outages.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DisturbanceList {

@@ -7,6 +7,7 @@ use crate::output;
 use api::ReadLevel;
 use api::types::past::{Disturbance, DisturbanceQuery, LineStep, PastQuery, PastSession};
 use clap::Args;
+use client::Client;
 
 #[derive(Args)]
 pub(crate) struct PastArgs {
@@ -50,6 +51,26 @@ pub(super) async fn disturbances(global: &Global, since: Option<u64>) -> Result<
 pub(super) async fn line(global: &Global, username: &str) -> Result<(), CliError> {
     let answer = global.client()?.line(username, ReadLevel::default()).await?;
     output::answer(global.json, &answer, |history| steps(&history.steps))
+}
+
+/// Says since when and why a customer is offline. Returns `None` if the customer has no ended session.
+pub(super) async fn why_offline(client: &Client, username: &str) -> Option<String> {
+    let query =
+        PastQuery { username: Some(username.to_owned()), limit: Some(1), ..PastQuery::default() };
+    let last = client.past_sessions(&query).await.ok()?.data.sessions.pop()?;
+    let outages = client.disturbances(&DisturbanceQuery { since: None }).await;
+    let outages = outages.map(|answer| answer.data.disturbances).unwrap_or_default();
+    Some(describe_end(&last, &outages))
+}
+
+fn describe_end(last: &PastSession, outages: &[Disturbance]) -> String {
+    let cause = match outages.iter().find(|outage| outage.includes(last)) {
+        Some(Disturbance { lost, interface, back, .. }) => {
+            format!("{lost} subscribers dropped on {interface}, and {back} are back")
+        }
+        None => last.reason.clone(),
+    };
+    format!("{} has been offline since {}: {cause}", last.username, time(last.ended_at))
 }
 
 /// Returns the cells that the steps of lines and places have in common.
@@ -127,4 +148,28 @@ fn outage_table(disturbances: &[Disturbance]) -> String {
         ]);
     }
     output::rows(&table)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{from_value, json};
+
+    #[test]
+    fn an_ended_session_is_explained_by_its_own_outage_only() {
+        let last = json!({
+            "id": 1, "username": "alice", "started_at": 10, "ended_at": 110, "reason": "lost_carrier",
+            "ip_address": "100.64.0.2", "mac_address": "02:00:00:00:00:01", "interface": "port1.100",
+        });
+        let last = from_value(last).unwrap();
+        let describe = |interface: &str| {
+            let outage = json!({ "interface": interface, "started_at": 100, "seconds": 20, "lost": 40, "back": 3 });
+            describe_end(&last, &[from_value(outage).unwrap()])
+        };
+        assert!(
+            describe("port1.100")
+                .ends_with(": 40 subscribers dropped on port1.100, and 3 are back")
+        );
+        assert!(describe("port1.10").ends_with(": lost_carrier"));
+    }
 }

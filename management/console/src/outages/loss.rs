@@ -1,7 +1,6 @@
 //! Groups dropped sessions by port and VLAN, and describes each group for the support desk.
 
 use crate::clock::Clock;
-use crate::subscriber::snapshot::is_in_outage;
 use crate::text::{count, duration, url_encode};
 use api::types::past::{Disturbance, PastSession};
 use std::cmp::Reverse;
@@ -120,7 +119,7 @@ pub(super) fn losses(disturbances: Vec<Disturbance>, ended: Vec<PastSession>) ->
         // A session that dropped with its VLAN is not counted again for the port. The VLAN has the longer name.
         let narrowest = losses
             .iter_mut()
-            .filter(|loss| loss.mass.as_ref().is_some_and(|outage| is_in_outage(&one, outage)))
+            .filter(|loss| loss.mass.as_ref().is_some_and(|outage| outage.includes(&one)))
             .max_by_key(|loss| loss.place.len());
         match narrowest {
             Some(loss) => loss.sessions.push(one),

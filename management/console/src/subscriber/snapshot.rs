@@ -45,14 +45,6 @@ async fn refused(user: &User, search: &str) -> Vec<RefusedLogin> {
     user.get::<RefusedList>(&path).await.map(|list| list.refused).unwrap_or_default()
 }
 
-/// Whether a session ended as part of a mass outage.
-pub(crate) fn is_in_outage(past: &PastSession, outage: &Disturbance) -> bool {
-    let suffix = past.interface.strip_prefix(&outage.interface);
-    let is_on_interface = suffix.is_some_and(|rest| rest.is_empty() || rest.starts_with('.'));
-    let last_s = outage.timed_out_at.unwrap_or(outage.started_at + outage.seconds);
-    is_on_interface && (outage.started_at..=last_s).contains(&past.ended_at)
-}
-
 impl Snapshot {
     /// Whether an operator has set a rate for this session alone.
     pub(super) fn has_session_rate(&self) -> bool {
@@ -144,7 +136,7 @@ impl Snapshot {
             user.get::<DisturbanceList>("/api/v1/subscribers/disturbances"),
         );
         let disturbances = disturbances.map(|list| list.disturbances).unwrap_or_default();
-        self.disturbance = disturbances.into_iter().find(|found| is_in_outage(last, found));
+        self.disturbance = disturbances.into_iter().find(|found| found.includes(last));
         for login in refused {
             // The logins under the subscriber's own name are already in the list.
             if login.at >= last.ended_at && login.username != self.name {
@@ -286,14 +278,11 @@ mod tests {
             timed_out_at: None,
         };
         let last = past("lost_carrier", 100);
-        assert!(
-            is_in_outage(&last, &lost("port1.200", 110))
-                && is_in_outage(&last, &lost("port1", 100))
-        );
+        assert!(lost("port1.200", 110).includes(&last) && lost("port1", 100).includes(&last));
         for other in
             [lost("port1.20", 110), lost("port2", 110), lost("port1", 130), lost("port1", 90)]
         {
-            assert!(!is_in_outage(&last, &other), "{other:?}");
+            assert!(!other.includes(&last), "{other:?}");
         }
     }
 }
