@@ -371,6 +371,11 @@ async fn list(global: &Global, args: ListArgs) -> Result<(), CliError> {
                 output::rows(&table)
             })?;
         }
+        if answer.data.count == 0 && !is_continuation && query.search.is_some() && !query.partial {
+            output::notice(
+                "With --partial, the text may also be a customer's name or phone number.",
+            );
+        }
         let Some(next) = answer.data.next else { return Ok(()) };
         if !args.all {
             output::notice(format!("there may be more: --after {next}, or --all"));
