@@ -132,6 +132,8 @@ fn table(limits: &[LimitStatus], top: usize) -> String {
         titles.push("DESCRIPTION");
     }
     let mut table = output::table(&titles);
+    // These say whether a limit is congested, so descriptions must not displace them.
+    table.request(&["DOWN", "DOWN NOW", "DOWN FULL"]);
     for limit in limits {
         let indent = if is_csv { 0 } else { limit.depth.saturating_sub(top) };
         let mut row = vec![format!("{}{}", "  ".repeat(indent), limit.name)];

@@ -179,7 +179,7 @@ impl Table {
         self.is_continuation = is_continuation;
     }
 
-    /// Shows these columns on any terminal, because the command was asked about them.
+    /// Shows these columns on any terminal, because they answer what the command was asked.
     pub(crate) fn request(&mut self, titles: &'static [&'static str]) {
         self.requested = titles;
     }

@@ -117,6 +117,8 @@ fn table(sessions: &[PastSession]) -> String {
     ])
     .csv_title("REASON", "WHY")
     .csv_title("DURATION", "LASTED");
+    // A flapping line shows as a list of short sessions.
+    table.request(&["DURATION"]);
     for s in sessions {
         table.add_row([
             time(s.ended_at),
