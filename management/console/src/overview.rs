@@ -14,10 +14,11 @@ use crate::live::{Fragment, LiveView};
 use crate::topology::{Diagram, draw};
 use crate::verdict::{Severity, verdict};
 use activity::{Activity, activity};
-use alerts::{Alert, acknowledged_text, outage_alerts, problem_alert};
+use alerts::{Alert, acknowledged_text, loss_alert, outage_alerts, problem_alert};
 use api::Permission;
 use api::types::past::DisturbanceList;
 use api::types::problem::ProblemSeverity;
+use api::types::quality::QualityReport;
 use api::types::status::MetricNames;
 use api::types::{AuditList, ClusterStatus, SubscriberTotals};
 use askama::Template;
@@ -75,7 +76,7 @@ struct Overview<'a> {
 
 /// Renders the live content of the page with the user's permissions.
 async fn render_live(user: &User) -> Result<Arc<LiveView>, RequestError> {
-    let (status, takeovers, totals, audit, disturbances, clock) = tokio::join!(
+    let (status, takeovers, totals, audit, disturbances, quality, clock) = tokio::join!(
         user.get::<ClusterStatus>("/api/v1/cluster"),
         takeovers(user),
         user.get::<SubscriberTotals>("/api/v1/subscribers/summary?consistency=local"),
@@ -83,6 +84,7 @@ async fn render_live(user: &User) -> Result<Arc<LiveView>, RequestError> {
             "/api/v1/auth/audit?consistency=local&kind=change,subscriber&limit=100"
         ),
         user.get::<DisturbanceList>("/api/v1/subscribers/disturbances?consistency=local"),
+        user.get::<QualityReport>("/api/v1/subscribers/quality"),
         user.clock(),
     );
     let status = status?;
@@ -94,6 +96,7 @@ async fn render_live(user: &User) -> Result<Arc<LiveView>, RequestError> {
     let disturbances = disturbances.map(|list| list.disturbances).unwrap_or_default();
     let mut alerts = outage_alerts(&disturbances, &clock);
     alerts.extend(status.problems.iter().map(|problem| problem_alert(problem, &clock)));
+    alerts.extend(loss_alert(&quality.unwrap_or_default().places));
     let found = Vec::from_iter(status.problems.iter().chain(&status.acknowledged));
     let alerts = Alerts {
         alerts,

@@ -5,6 +5,7 @@ use crate::outages::WINDOW_S;
 use crate::{problems, text};
 use api::types::past::Disturbance;
 use api::types::problem::{Acknowledgement, HealthCheck, Problem};
+use api::types::quality::{PlaceQuality, percent};
 
 /// A condition that needs an operator.
 pub(super) struct Alert {
@@ -50,10 +51,37 @@ pub(super) fn outage_alerts(disturbances: &[Disturbance], clock: &Clock) -> Vec<
     alerts
 }
 
+/// Returns one alert for all places at which most lines lose packets. `places` has the worst first.
+pub(super) fn loss_alert(places: &[PlaceQuality]) -> Option<Alert> {
+    let mut lossy = places.iter().filter(|place| place.is_lossy());
+    let worst = lossy.next()?;
+    let loss = percent(worst.loss_permille);
+    let others = match lossy.count() {
+        0 => String::new(),
+        count => format!(" (and {})", text::plural(count as u64, "other place")),
+    };
+    let text = format!("Lines at {} lose {loss} of their packets{others}", worst.name);
+    Some(Alert { text, link: "/quality" })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use model::UnixMs;
+
+    #[test]
+    fn lossy_places_raise_one_alert_and_single_lines_none() {
+        let place = |name: &str, lossy| PlaceQuality {
+            name: name.to_owned(),
+            lines: 10,
+            lossy,
+            loss_permille: 48,
+            ..PlaceQuality::default()
+        };
+        assert!(loss_alert(&[place("silo", 2)]).is_none());
+        let alert = loss_alert(&[place("north", 9), place("south", 6), place("silo", 2)]).unwrap();
+        assert_eq!(alert.text, "Lines at north lose 4.8 % of their packets (and 1 other place)");
+    }
 
     #[test]
     fn an_outage_raises_an_alert_while_most_subscribers_are_offline() {
