@@ -116,6 +116,15 @@ fn none_of(what: &str, hosts: &BTreeSet<usize>) -> Result<String> {
     Ok(String::new())
 }
 
+/// Starts tcpdump in a namespace, and waits until it captures.
+async fn start_capture(namespace: &str, name: &str, options: &[&str]) -> Result<Process> {
+    // In immediate mode, each packet takes the whole snapshot length in the buffer. The defaults hold only a few.
+    let tcpdump = ["tcpdump", "--immediate-mode", "-s", "2048", "-B", "16384"];
+    let capture = Process::start(namespace, name, &[&tcpdump, options].concat())?;
+    capture.wait_for("listening on").await?;
+    Ok(capture)
+}
+
 impl Site {
     /// Changes the candidate.
     async fn set(&self, path: &str, value: Value) -> Result<()> {
@@ -154,10 +163,8 @@ impl Site {
         self.set("pools.dhcp.beside", json!(true)).await?;
         commit(&self.cluster, &format!("groups.{GROUP}.serve"), json!({ "percent": 0 })).await?;
 
-        let command =
-            ["tcpdump", "-i", "any", "--immediate-mode", "-U", "-w", "-", "udp port 1812"];
-        let capture = Process::start("tdm-core", "radius", &command)?;
-        capture.wait_for("listening on").await?;
+        let options = ["-i", "any", "-U", "-w", "-", "udp port 1812"];
+        let capture = start_capture("tdm-core", "radius", &options).await?;
         self.subscribers.probe(true);
         self.subscribers.connect_all();
         self.wait_for_traffic().await?;
@@ -376,10 +383,8 @@ struct FramesToHosts(Process);
 impl FramesToHosts {
     async fn record() -> Result<Self> {
         let filter = format!("ether src {} and not ether multicast", MacAddr::virtual_router(VRID));
-        let command = ["tcpdump", "-i", "acc-sub", "--immediate-mode", "-lneqt", &filter];
-        let capture = Process::start("tdm-sw", "frames", &command)?;
-        capture.wait_for("listening on").await?;
-        Ok(Self(capture))
+        let options = ["-i", "acc-sub", "-lneqt", &filter];
+        Ok(Self(start_capture("tdm-sw", "frames", &options).await?))
     }
 
     /// Ends the capture, and returns the receivers.
