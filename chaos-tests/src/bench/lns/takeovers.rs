@@ -68,8 +68,14 @@ impl Site {
 
         let survival = connections.judge().await.survival().context("no connections")?;
         let (kept, left) = (self.lab.subscribers.kept(&mark), self.used_tunnels().await?);
-        let lost =
-            (kept.sessions - kept.kept).max((self.total(|seen| &seen.lost) - ended).try_into()?);
+        let lost_steady = kept.sessions - kept.kept;
+        let lost = lost_steady.max((self.total(|seen| &seen.lost) - ended).try_into()?);
+        if lost > 0 {
+            let churning = lost - lost_steady;
+            eprintln!(
+                "lab: lost {lost_steady} steady sessions, and {churning} that had just logged in"
+            );
+        }
         let at_lac = self.lab.subscribers.shared().lac.tunnels_ended.load(Ordering::Relaxed);
         let tunnels_lost = tunnels.iter().filter(|id| !left.contains(id)).count().max(at_lac);
         for (key, noun, lost, all) in [
