@@ -212,6 +212,9 @@ int kfree_skb(__u64 *args)
 	const struct sk_buff *skb = (void *)args[0];
 	__u32 mark = skb->mark, reason = args[2], ifindex = skb->skb_iif;
 
+	/* A probe of the host's firewalls is always dropped in the end, and is nobody's traffic. */
+	if (mark == MARK_FIREWALL_PROBE)
+		return 0;
 	/* The tc programs count their own drops. */
 	if (is_reason(reason, TC_INGRESS) || is_reason(reason, TC_EGRESS))
 		return 0;
