@@ -84,7 +84,7 @@ async fn render_live(user: &User) -> Result<Arc<LiveView>, RequestError> {
             "/api/v1/auth/audit?consistency=local&kind=change,subscriber&limit=100"
         ),
         user.get::<DisturbanceList>("/api/v1/subscribers/disturbances?consistency=local"),
-        user.get::<QualityReport>("/api/v1/subscribers/quality"),
+        user.get::<QualityReport>("/api/v1/subscribers/quality?consistency=local"),
         user.clock(),
     );
     let status = status?;
