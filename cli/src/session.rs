@@ -277,9 +277,13 @@ async fn resolve(client: &Client, text: &str, level: ReadLevel) -> Result<Sessio
     match &found[..] {
         [one] => Ok(one.id),
         [] => {
-            let advice = "`bngctl session list --partial TEXT` finds customers by name or phone, and `subscriber refused` lists refused logins";
-            let why = past::why_offline(client, text).await.unwrap_or_else(|| advice.to_owned());
-            Err(CliError::NotFound(format!("no session matches {text:?}; {why}")))
+            let why = match past::why_offline(client, text, level).await {
+                Some(why) => why,
+                None => "`bngctl session list --partial TEXT` finds customers by name or phone"
+                    .to_owned(),
+            };
+            let advice = "`bngctl subscriber refused` lists refused logins";
+            Err(CliError::NotFound(format!("no session matches {text:?}; {why}; {advice}")))
         }
         several => {
             let each =

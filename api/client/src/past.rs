@@ -12,7 +12,11 @@ use reqwest::Method;
 #[allow(clippy::missing_errors_doc, reason = "documented on the impl block")]
 impl Client {
     /// `GET /api/v1/subscribers/past`, one page.
-    pub async fn past_sessions(&self, query: &PastQuery) -> Result<Answer<PastList>, ClientError> {
+    pub async fn past_sessions(
+        &self,
+        query: &PastQuery,
+        level: ReadLevel,
+    ) -> Result<Answer<PastList>, ClientError> {
         let mut call = Call::new(Method::GET, &["api", "v1", "subscribers", "past"]);
         call.query = query_string(&[
             ("username", query.username.clone()),
@@ -20,7 +24,7 @@ impl Client {
             ("limit", query.limit.map(|n| n.to_string())),
             ("after", query.after.clone()),
         ]);
-        self.enveloped(call).await
+        self.enveloped(call.level(level)).await
     }
 
     /// `GET /api/v1/subscribers/line`.
@@ -50,10 +54,11 @@ impl Client {
     pub async fn disturbances(
         &self,
         query: &DisturbanceQuery,
+        level: ReadLevel,
     ) -> Result<Answer<DisturbanceList>, ClientError> {
         let mut call = Call::new(Method::GET, &["api", "v1", "subscribers", "disturbances"]);
         call.query = query_string(&[("since", query.since.map(|s| s.to_string()))]);
-        self.enveloped(call).await
+        self.enveloped(call.level(level)).await
     }
 
     /// `GET /api/v1/groups/takeovers`.

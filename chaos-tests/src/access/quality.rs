@@ -148,8 +148,11 @@ async fn time_to_notice_a_cut(cluster: &Cluster) -> Result<Duration> {
     eventually("the VLAN is an outage", 2 * TIMEOUT, || async {
         let worst = report(cluster).await?.places.into_iter().next().context("no place")?;
         ensure!(worst.name == name && worst.outage_since.is_some(), "{worst:?}");
-        let list =
-            cluster.request(async |c| c.disturbances(&DisturbanceQuery::default()).await).await?;
+        let list = cluster
+            .request(async |c| {
+                c.disturbances(&DisturbanceQuery::default(), ReadLevel::default()).await
+            })
+            .await?;
         ensure!(
             matches!(&list.disturbances[..], [only] if only.interface == name && only.back == 0),
             "{list:?}"

@@ -37,14 +37,15 @@ pub(crate) struct DisturbanceArgs {
 pub(super) async fn past(global: &Global, args: PastArgs) -> Result<(), CliError> {
     let PastArgs { username, since, limit, after } = args;
     let query = PastQuery { username, since, limit: Some(limit), after };
-    let answer = global.client()?.past_sessions(&query).await?;
+    let answer = global.client()?.past_sessions(&query, ReadLevel::default()).await?;
     output::answer(global.json, &answer, |list| table(&list.sessions))?;
     output::more(answer.data.next);
     Ok(())
 }
 
 pub(super) async fn disturbances(global: &Global, since: Option<u64>) -> Result<(), CliError> {
-    let answer = global.client()?.disturbances(&DisturbanceQuery { since }).await?;
+    let answer =
+        global.client()?.disturbances(&DisturbanceQuery { since }, ReadLevel::default()).await?;
     output::answer(global.json, &answer, |list| outage_table(&list.disturbances))
 }
 
@@ -54,11 +55,15 @@ pub(super) async fn line(global: &Global, username: &str) -> Result<(), CliError
 }
 
 /// Says since when and why a customer is offline. Returns `None` if the customer has no ended session.
-pub(super) async fn why_offline(client: &Client, username: &str) -> Option<String> {
+pub(super) async fn why_offline(
+    client: &Client,
+    username: &str,
+    level: ReadLevel,
+) -> Option<String> {
     let query =
         PastQuery { username: Some(username.to_owned()), limit: Some(1), ..PastQuery::default() };
-    let last = client.past_sessions(&query).await.ok()?.data.sessions.pop()?;
-    let outages = client.disturbances(&DisturbanceQuery { since: None }).await;
+    let last = client.past_sessions(&query, level).await.ok()?.data.sessions.pop()?;
+    let outages = client.disturbances(&DisturbanceQuery { since: None }, level).await;
     let outages = outages.map(|answer| answer.data.disturbances).unwrap_or_default();
     Some(describe_end(&last, &outages))
 }

@@ -80,6 +80,7 @@ async fn exit_codes_are_as_documented() {
         (2, &["cluster", "token", "--replace"], "--name"),
         (4, &["--token", "a.b.c", "group", "list"], "hint: log in"),
         (5, &["session", "show", "x"], "no session matches \"x\""),
+        (5, &["session", "show", "x"], "`bngctl subscriber refused`"),
         (5, &["group", "failover", "south", "--to", "bng9"], "bng9 not found"),
         (5, &["cluster", "remove", "bng9"], "members are bng1"),
         (5, &["cluster", "transfer-leader", "--to", "bng9"], "bng9 not found"),

@@ -2,6 +2,7 @@
 
 use crate::support::accounting::{connect_pppoe, eventually};
 use crate::support::site::Site;
+use api::ReadLevel;
 use api::types::past::{Disturbance, DisturbanceQuery, PastQuery, TakeoverQuery};
 use client::ClientError;
 use model::DownReason;
@@ -28,24 +29,25 @@ async fn ended_sessions_are_listed_by_username_and_grouped_into_outages() {
     .await;
 
     let of = |username: &str| PastQuery { username: Some(username.into()), ..PastQuery::default() };
-    let past = client.past_sessions(&of("u6@isp")).await.unwrap().data;
+    let past = client.past_sessions(&of("u6@isp"), ReadLevel::default()).await.unwrap().data;
     let [session] = &past.sessions[..] else { panic!("{past:?}") };
     assert_eq!((session.id, session.reason.as_str()), (lost[5].id, "lost_carrier"));
     assert_eq!((session.ip_address, session.bytes_in), (lost[5].address, Some(0)));
     assert!(session.ended_at >= session.started_at && session.id != again.id);
 
     let mut page = PastQuery { limit: Some(4), ..PastQuery::default() };
-    let first = client.past_sessions(&page).await.unwrap().data;
+    let first = client.past_sessions(&page, ReadLevel::default()).await.unwrap().data;
     page.after = first.next.clone();
-    let second = client.past_sessions(&page).await.unwrap().data;
+    let second = client.past_sessions(&page, ReadLevel::default()).await.unwrap().data;
     let all = first.sessions.iter().chain(&second.sessions).map(|session| session.id);
     let newest_first: Vec<_> = lost.iter().rev().map(|session| session.id).collect();
     assert_eq!((all.collect::<Vec<_>>(), second.next), (newest_first, None));
     page.after = Some("yesterday".into());
-    let refused = client.past_sessions(&page).await;
+    let refused = client.past_sessions(&page, ReadLevel::default()).await;
     assert!(matches!(refused, Err(ClientError::Api { status: 422, .. })), "{refused:?}");
 
-    let found = client.disturbances(&DisturbanceQuery::default()).await.unwrap().data;
+    let found =
+        client.disturbances(&DisturbanceQuery::default(), ReadLevel::default()).await.unwrap().data;
     let [Disturbance { interface, lost: 6, back: 1, .. }] = &found.disturbances[..] else {
         panic!("{found:?}")
     };

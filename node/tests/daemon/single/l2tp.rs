@@ -96,7 +96,12 @@ async fn a_lost_tunnel_is_an_outage_whose_subscribers_return_in_another() {
     let (client, member) = (site.client().await, site.daemon.member.get().unwrap());
     lose_tunnel(member, 7).await;
     open_tunnel(member, 8, 2).await;
-    let found = client.disturbances(&DisturbanceQuery::default()).await.unwrap().data.disturbances;
+    let found = client
+        .disturbances(&DisturbanceQuery::default(), ReadLevel::default())
+        .await
+        .unwrap()
+        .data
+        .disturbances;
     let rows = Vec::from_iter(found.iter().map(|one| (&*one.interface, one.lost, one.back)));
     assert_eq!(rows, [("l2tp.7", 6, 2)]);
     let past = site.call(&token, "GET", "subscribers/past?username=dsl3", &[], &Value::Null).await;
