@@ -212,8 +212,8 @@ int kfree_skb(__u64 *args)
 	const struct sk_buff *skb = (void *)args[0];
 	__u32 mark = skb->mark, reason = args[2], ifindex = skb->skb_iif;
 
-	/* A probe of the host's firewalls is always dropped in the end, and is nobody's traffic. */
-	if (mark == MARK_FIREWALL_PROBE)
+	/* reject() has counted its packets, and a probe of the host's firewalls is nobody's traffic. */
+	if (mark == MARK_REJECT || mark == MARK_FIREWALL_PROBE)
 		return 0;
 	/* The tc programs count their own drops. */
 	if (is_reason(reason, TC_INGRESS) || is_reason(reason, TC_EGRESS))
@@ -225,8 +225,8 @@ int kfree_skb(__u64 *args)
 		return 0;
 	}
 
-	/* reject() has counted its packets. Of the rest, only packets that came from one of our devices count. */
-	if (mark == MARK_REJECT || !is_in_namespace(skb->dev) || !bpf_map_lookup_elem(&traced_devices, &ifindex))
+	/* Of the rest, only packets that came from one of our devices count. */
+	if (!is_in_namespace(skb->dev) || !bpf_map_lookup_elem(&traced_devices, &ifindex))
 		return 0;
 	reason = stack_reason(skb, reason);
 	if (reason != NOT_COUNTED)
