@@ -213,6 +213,8 @@ impl LineHistory {
         let now = self.context.store.now();
         let stale = copy.stale(&state, now);
         self.lines().remove(&stale);
+        // One copy at a time is enough: with many lines, each takes tens of megabytes.
+        drop(copy);
 
         let copy = self.lines().clone();
         copy.survey(&state, &limit_tree(&state), round(&state), now)
