@@ -109,7 +109,6 @@ pub async fn run(args: ChaosArgs) -> Result<()> {
             .any(|kind| faults.has(kind)),
         own_clocks: faults.has(FaultKind::Clock),
         has_second_switch: faults.has(FaultKind::AccessSwitch),
-        has_small_hosts: true,
         continues: faults.has(FaultKind::StandbyAndWitness),
         ..Settings::plain(EACH, lease_s, "policer")?
     };

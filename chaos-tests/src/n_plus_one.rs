@@ -143,7 +143,6 @@ impl Run {
             profile: args.profile,
             has_witness: false,
             // One node starts while the two others forward.
-            has_small_hosts: true,
             more_access: OTHER_ACCESS,
             adjust: two_groups::adjust,
             ..Settings::plain(EACH, 3600, "policer")?

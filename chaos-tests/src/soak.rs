@@ -152,8 +152,11 @@ async fn start(args: SoakArgs) -> Result<Lab> {
     netns::within("tdm-core", || testbed::netns::sysctl("net/ipv4/ip_forward", "1"))?;
     // The first clients renew just when the last ones have come online, so the renewals are spread evenly.
     let renewal_s = (args.subscribers / CONNECTS_PER_S).max(RENEWAL_S_MIN);
-    let settings =
-        Settings { profile: args.profile, ..Settings::plain(0, 2 * renewal_s, "policer")? };
+    let settings = Settings {
+        profile: args.profile,
+        sees_real_memory: true,
+        ..Settings::plain(0, 2 * renewal_s, "policer")?
+    };
     let each = usize::try_from(args.subscribers / 2)?;
     let plan = Plan {
         connects_per_s: (args.subscribers / renewal_s).max(CONNECTS_PER_S_MIN),

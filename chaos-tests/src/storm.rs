@@ -143,7 +143,7 @@ fn is_stable(elections: u64, failovers: u64) -> Result<()> {
 /// Starts the cluster; no subscriber connects yet.
 async fn start(args: StormArgs, clients: usize) -> Result<Lab> {
     let plain = Settings::plain(clients, 3600, "policer")?;
-    let settings = Settings { profile: args.profile, ..plain };
+    let settings = Settings { profile: args.profile, sees_real_memory: true, ..plain };
     // No rate limit: all connect at once.
     let plan = Plan { connects_per_s: u32::MAX, ..Plan::new(clients, flood::NEIGHBOURS) };
     Lab::start(plan, settings, args.json).await

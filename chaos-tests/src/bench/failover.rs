@@ -198,7 +198,7 @@ fn settings(args: &FailoverArgs, plan: &Plan) -> Result<Settings> {
     let plain = Settings::plain(plan.pppoe, 3600, "policer")?;
     let mut settings = Settings { profile: args.profile, ..plain };
     // New flows need a flow table of the real size.
-    settings.has_small_hosts = args.new_flows == 0;
+    settings.sees_real_memory = args.new_flows > 0;
     settings.has_second_switch =
         args.faults.contains(&BenchFault::Quorum(QuorumFault::AccessSwitch));
     if args.connections > 0 {

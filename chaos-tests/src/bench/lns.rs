@@ -235,7 +235,6 @@ impl Site {
         let settings = Settings {
             adjust: if is_routed { adjust_routed } else { adjust },
             is_routed,
-            has_small_hosts: true,
             profile: if args.quick { Profile::Wan } else { Profile::Default },
             ..Settings::plain(PRIVATE, 3600, "policer")?
         };

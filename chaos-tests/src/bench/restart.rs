@@ -84,8 +84,10 @@ pub async fn run(args: RestartArgs) -> Result<()> {
     keep_data_in(&scratch)?;
     let half = args.sessions / 2;
     let plan = Plan::new(args.sessions - half, half);
-    let lab = Lab::start_connected(plan, Settings::plain(plan.pppoe, 3600, "policer")?, args.json)
-        .await?;
+    // Allocating the maps is part of a restart.
+    let settings =
+        Settings { sees_real_memory: true, ..Settings::plain(plan.pppoe, 3600, "policer")? };
+    let lab = Lab::start_connected(plan, settings, args.json).await?;
     // Probes would distort the measurement. LCP echoes and renewals keep the sessions up.
     lab.subscribers.probe(false);
     let began_at = lab.cluster.status().await?.revision.0;

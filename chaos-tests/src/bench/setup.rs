@@ -156,8 +156,11 @@ pub async fn run(args: SetupArgs) -> Result<()> {
     let (simulated, lns) = (args.pppoe * args.rounds, wholesale::SHARED_ENDPOINT);
     let wholesale = Some(Wholesale { lns, l2tpns: 0, simulated, tunnels: 1, uses_proxy: false });
     let plan = Plan { connects_per_s: CONNECTS_PER_S, wholesale, ..Plan::new(2 * simulated, 0) };
-    let settings =
-        Settings { adjust: with_large_pool, ..Settings::plain(plan.pppoe, LEASE_S, "policer")? };
+    let settings = Settings {
+        adjust: with_large_pool,
+        sees_real_memory: true,
+        ..Settings::plain(plan.pppoe, LEASE_S, "policer")?
+    };
     let lab = Lab::start(plan, settings, args.json).await?;
     commit(&lab.cluster, "l2tp", wholesale::settings(lns)).await?;
     wholesale::wait_for_port(&lab.cluster).await?;

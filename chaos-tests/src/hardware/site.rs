@@ -186,6 +186,7 @@ async fn form(nodes: Nodes, ports: &Ports, bngd: &Path) -> Result<Cluster> {
         bngd: bngd.to_owned(),
         profile: Profile::Wan,
         simulated: 1,
+        sees_real_memory: true,
         adjust,
         ..Settings::plain(PPPOE, 3600, "policer")?
     };

@@ -98,9 +98,9 @@ pub struct Settings {
     pub continues: bool,
     /// Whether each daemon gets a private `/run/wireguard` for the sockets of `wireguard-go`.
     pub own_tunnels: bool,
-    /// Whether the daemons see a host with 1 GiB of RAM. They size their BPF maps by it, and on a kernel without preemption
-    /// the allocation of a large map stalls the other nodes, which share the CPUs.
-    pub has_small_hosts: bool,
+    /// Whether the daemons see the host's real RAM, and not 1 GiB. They size their BPF maps by it, and on a kernel without
+    /// preemption the allocation of a large map stalls the other nodes, which share the CPUs.
+    pub sees_real_memory: bool,
     /// Whether the data nodes use the links `core1` and `core2` of a routed core, and their loopback address.
     pub is_routed: bool,
     /// Number of data nodes, from the first, that have a simulated data plane and only the management network.
@@ -131,7 +131,7 @@ impl Settings {
             has_only_tunnels: false,
             continues: false,
             own_tunnels: false,
-            has_small_hosts: false,
+            sees_real_memory: false,
             is_routed: false,
             simulated: 0,
             adjust: |_| {},
@@ -277,7 +277,7 @@ impl Cluster {
             let script = "mount --mkdir -t tmpfs tmpfs /run/wireguard && exec \"$@\"";
             command.args(["unshare", "--mount", "sh", "-c", script, "sh"]);
         }
-        if self.settings.has_small_hosts {
+        if !self.settings.sees_real_memory {
             let meminfo = dir.join("meminfo");
             std::fs::write(&meminfo, "MemTotal: 1048576 kB\nMemAvailable: 786432 kB\n")?;
             let script = "mount --bind \"$0\" /proc/meminfo && exec \"$@\"";

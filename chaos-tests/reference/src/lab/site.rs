@@ -66,8 +66,7 @@ fn without_nulls(value: Value) -> Value {
 
 impl Site {
     pub(super) async fn start(restricts_rejected: bool) -> Result<Self> {
-        let settings =
-            Settings { has_small_hosts: true, ..Settings::plain(0, LEASE_S, "policer")? };
+        let settings = Settings::plain(0, LEASE_S, "policer")?;
         let cluster = Cluster::start(Topology { nodes: DATA_NODES + 1 }, settings).await?;
         let (plans, changed_at) = (Plan::FIRST_RATES, [Tick::ZERO; SUBSCRIBERS]);
         let (network, limits) = (Network::start()?, Limits::default());

@@ -17,7 +17,6 @@ pub(super) async fn scenario(args: L2tpArgs, checks: &mut Checks) -> Result<()> 
     let settings = Settings {
         adjust,
         has_only_tunnels: true,
-        has_small_hosts: true,
         profile: Profile::Wan,
         ..Settings::plain(EACH, 3600, "policer")?
     };
