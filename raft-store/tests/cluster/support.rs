@@ -73,6 +73,8 @@ impl Cluster {
         cluster.leader().await;
         let done = cluster.store(1).propose(cluster.bootstrap()).await.unwrap();
         assert_eq!(done.reply, Reply::Done);
+        // A majority commits it. The other nodes may know the leader already, but not yet the members' addresses.
+        cluster.all_applied(done.revision).await;
         cluster
     }
 
