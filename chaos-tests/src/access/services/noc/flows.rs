@@ -21,7 +21,10 @@ const IP_BYTES: u64 = PAYLOAD_BYTES + 28;
 pub(crate) fn start_collector((name, port): (&str, &str)) -> Result<Process> {
     let dir = format!("{WORK_DIR}/{name}");
     fs::create_dir_all(&dir)?;
-    Process::start("tdm-ops", name, &["nfcapd", "-b", SERVER, "-p", port, "-t", "2", "-w", &dir])
+    // nfcapd stores its PID in shared memory that is keyed by the directory's path, and refuses to start while any process
+    // has that PID. A private IPC namespace hides the entries of other labs, running or ended.
+    let command = ["unshare", "--ipc", "nfcapd", "-b", SERVER, "-p", port, "-t", "2", "-w", &dir];
+    Process::start("tdm-ops", name, &command)
 }
 
 /// Returns a collector's UDP records that match a filter, each as its fields.
