@@ -142,7 +142,6 @@ impl Run {
         let settings = Settings {
             profile: args.profile,
             has_witness: false,
-            // One node starts while the two others forward.
             more_access: OTHER_ACCESS,
             adjust: two_groups::adjust,
             ..Settings::plain(EACH, 3600, "policer")?
