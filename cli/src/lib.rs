@@ -66,7 +66,6 @@ use std::io::Write;
 use std::process::ExitCode;
 
 /// Runs the command on the process's command line. `version` is the text for `--version`.
-#[must_use]
 pub fn main(version: &'static str) -> ExitCode {
     completion::answer_shell(version);
     run_command(version)

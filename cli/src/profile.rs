@@ -171,7 +171,7 @@ mod tests {
             let urls: Vec<String> = vec!["https://192.0.2.1:8443".into()];
             for refresh in [None, Some(Refresh { token: Secret::new("r"), due_at: 7 })] {
                 let (token, urls, trust) = (Secret::new("t"), urls.clone(), trust.clone());
-                let username = Some("ann".to_owned()).filter(|_| refresh.is_some());
+                let username = refresh.is_some().then(|| "ann".to_owned());
                 let profile = Profile { token, urls, trust, refresh, username };
                 assert_eq!(Profile::parse(&profile.json().to_string()), Some(profile));
             }

@@ -44,14 +44,14 @@ pub(crate) fn packet(data: &[u8]) {
         assert_eq!(Packet::decode(&octets).as_ref(), Ok(&packet));
     }
     let _ = (Accept::read(&packet.attributes), format!("{packet:?}"));
-    signed_answer(&packet, client, &sent);
+    signed_answer(&packet, &client, &sent);
     for code in [Code::CoaRequest, Code::DisconnectRequest] {
         signed_request(code, &packet.attributes);
     }
 }
 
 /// Delivers the same attributes in correctly signed responses.
-fn signed_answer(packet: &Packet, client: Client, sent: &[u8]) {
+fn signed_answer(packet: &Packet, client: &Client, sent: &[u8]) {
     let request = Received::open(sent, &secret()).expect("the client signs its requests");
     for code in CODES {
         let Ok(octets) = request.answer(code, &packet.attributes, &secret()) else { continue };

@@ -64,7 +64,7 @@ fn user(node: NodeName, n: u64) -> (LocalUserRequest, LocalUser) {
 }
 
 async fn keep_writing(node: NodeName, client: Client, acknowledged: Acknowledged) {
-    for n in 1.. {
+    for n in 1..=u64::MAX {
         let (request, stored) = user(node, n);
         // A write that fails promises nothing. The node may be restarting.
         if client.put_local_user(&stored.username, &request).await.is_ok() {

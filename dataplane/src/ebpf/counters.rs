@@ -98,7 +98,7 @@ impl CounterMap {
         for (direction, earlier, actual) in
             [(up, earlier.up, actual.up), (down, earlier.down, actual.down)]
         {
-            let _ = direction.flows.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |now| {
+            let _ = direction.flows.try_update(Ordering::Relaxed, Ordering::Relaxed, |now| {
                 Some(now.saturating_sub(earlier).saturating_add(actual))
             });
         }

@@ -29,7 +29,7 @@ use tracing::{info, warn};
 /// Interval between expiry checks.
 const EXPIRE_INTERVAL: Duration = Duration::from_secs(1);
 /// Clocks are compared once per this many expiry checks.
-const COMPARE_EVERY: u32 = 10;
+const COMPARE_EVERY: u64 = 10;
 /// Clocks within this many milliseconds of each other agree.
 const AGREE_MS: i64 = 5_000;
 /// A wall clock or cluster time that is off by this many milliseconds is logged.
@@ -192,7 +192,7 @@ pub async fn run(context: NodeContext) {
         verified_at: None,
         last_offset: None,
     };
-    for round in 0_u32.. {
+    for round in 0..=u64::MAX {
         clock::until(Some(clock::now() + EXPIRE_INTERVAL)).await;
         timekeeper.observe();
         // Every node observes outages, because any may lead afterwards. Only the leader expires sessions and corrects

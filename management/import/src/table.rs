@@ -8,7 +8,7 @@ use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 use std::io::Read as _;
 
 /// Cell separators, most likely first.
-const SEPARATORS: [u8; 4] = [b',', b';', b'\t', b'|'];
+const SEPARATORS: [u8; 4] = *b",;\t|";
 /// Number of rows examined to detect the separator and the header.
 pub(crate) const FIRST_ROWS: usize = 20;
 /// Maximum number of rows. Some tables have one for each attribute of a customer.

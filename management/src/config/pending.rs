@@ -53,7 +53,6 @@ impl ConfigStore {
     }
 
     /// Streams [`ConfigStore::pending`]: the current value, then each change, until the node stops.
-    #[must_use]
     pub fn follow_pending(self) -> BoxStream<'static, Pending> {
         let watcher = Watcher {
             applied: self.context.store.applied(),

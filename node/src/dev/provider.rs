@@ -350,7 +350,7 @@ pub(super) fn add_past(daemon: &Daemon, member: &Member) {
 /// Makes up traffic, probes and reconnects for as long as the node runs.
 pub(super) async fn simulate(member: Arc<Member>, proposer: Proposer, epoch: Epoch, sessions: u32) {
     let mut loads = BTreeMap::new();
-    for tick in 0.. {
+    for tick in 0..=u64::MAX {
         let state = member.context.store.state();
         forward(&member, &state, &mut loads);
         if tick % TICKS_PER_PROBE == 0 {

@@ -145,8 +145,7 @@ impl Link {
                     self.transmit(&Delivery::ToClient(frame));
                 }
                 Action::Authenticate(credentials) => {
-                    let password =
-                        Some("secret1").filter(|_| credentials.username() == "user1@isp");
+                    let password = (credentials.username() == "user1@isp").then_some("secret1");
                     let outcome = match credentials.check(password) {
                         AuthOutcome::Accepted { message } => AuthOutcome::Accepted { message },
                         AuthOutcome::Rejected { .. } => {

@@ -60,7 +60,7 @@ pub enum Event<'a> {
 /// An output for the client's driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Send a frame of type [`ether::ethertype::PPPOE_DISCOVERY`].
+    /// Send a frame of type `ethertype::PPPOE_DISCOVERY`.
     Send {
         /// Destination MAC address.
         dst: MacAddr,

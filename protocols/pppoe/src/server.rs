@@ -12,7 +12,7 @@ use model::{Attachment, MacAddr, Tick, UnixMs, Vlans};
 /// The driver's action for a discovery packet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Send a frame of type [`ether::ethertype::PPPOE_DISCOVERY`].
+    /// Send a frame of type `ethertype::PPPOE_DISCOVERY`.
     Reply {
         /// The host.
         to: Attachment,

@@ -22,7 +22,7 @@ impl SessionHeader {
     }
 }
 
-/// Reads the payload of a frame of type [`ether::ethertype::PPPOE_SESSION`]: the session id and the
+/// Reads the payload of a frame of type `ethertype::PPPOE_SESSION`: the session id and the
 /// PPP frame from its protocol field on, cut to LENGTH.
 ///
 /// # Errors
@@ -32,7 +32,7 @@ pub fn parse_session(payload: &[u8]) -> Result<(u16, &[u8]), WireError> {
     if code == 0 { Ok((session_id, ppp)) } else { Err(WireError::Code(code)) }
 }
 
-/// Returns the payload of a frame of type [`ether::ethertype::PPPOE_SESSION`].
+/// Returns the payload of a frame of type `ethertype::PPPOE_SESSION`.
 ///
 /// A PPP frame too long for the LENGTH field is truncated.
 #[must_use]

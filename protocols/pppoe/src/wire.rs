@@ -117,7 +117,7 @@ pub struct Packet<'a> {
 }
 
 impl<'a> Packet<'a> {
-    /// Reads the payload of a frame of type [`ether::ethertype::PPPOE_DISCOVERY`].
+    /// Reads the payload of a frame of type `ethertype::PPPOE_DISCOVERY`.
     ///
     /// Octets after LENGTH are padding; what follows End-Of-List is ignored.
     ///
@@ -148,7 +148,7 @@ impl<'a> Packet<'a> {
         Ok(Self { code, session_id, tags })
     }
 
-    /// Returns the payload of a frame of type [`ether::ethertype::PPPOE_DISCOVERY`].
+    /// Returns the payload of a frame of type `ethertype::PPPOE_DISCOVERY`.
     ///
     /// A tag that would overflow LENGTH or `TAG_LENGTH` is omitted.
     #[must_use]

@@ -49,7 +49,7 @@ const BLOCK: usize = 256;
 
 /// Returns the length of the common prefix.
 fn common_prefix(a: &[u8], b: &[u8]) -> usize {
-    let blocks = a.chunks_exact(BLOCK).zip(b.chunks_exact(BLOCK));
+    let blocks = a.as_chunks::<BLOCK>().0.iter().zip(b.as_chunks::<BLOCK>().0);
     let same = blocks.take_while(|(a, b)| a == b).count() * BLOCK;
     same + a[same..].iter().zip(&b[same..]).take_while(|(a, b)| a == b).count()
 }

@@ -91,9 +91,7 @@ fn encode(sequence: u64, mark: &Mark) -> [u8; SLOT_BYTES] {
     let words = [sequence, last.term, last.index, vote.term, vote.node, flags];
     let mut out = [0; SLOT_BYTES];
     out[..4].copy_from_slice(&MAGIC);
-    for (chunk, word) in out[8..56].chunks_exact_mut(8).zip(words) {
-        chunk.copy_from_slice(&word.to_le_bytes());
-    }
+    out[8..56].copy_from_slice(words.map(u64::to_le_bytes).as_flattened());
     let crc = crc32c::crc32c(&out[..56]);
     out[56..60].copy_from_slice(&crc.to_le_bytes());
     out
@@ -104,11 +102,9 @@ fn decode(bytes: &[u8; SLOT_BYTES]) -> Option<(u64, Mark)> {
     if bytes[..4] != MAGIC || crc32c::crc32c(&bytes[..56]) != crc {
         return None;
     }
-    let mut words = [0; 6];
-    for (word, chunk) in words.iter_mut().zip(bytes[8..56].chunks_exact(8)) {
-        *word = u64::from_le_bytes(chunk.try_into().ok()?);
-    }
-    let [sequence, last_term, last_index, vote_term, node, flags] = words;
+    let (words, _) = bytes[8..56].as_chunks();
+    let [sequence, last_term, last_index, vote_term, node, flags] =
+        words.as_array()?.map(u64::from_le_bytes);
 
     let mut mark = Mark::default();
     if flags & HAS_VOTE != 0 {

@@ -50,7 +50,10 @@ impl State {
     }
 
     fn check_single_holders(&self) -> Checked {
-        check_disjoint("IPv4 address", self.per_session(|s| [s.address..=s.address]))?;
+        check_disjoint(
+            "IPv4 address",
+            self.per_session(|s| std::iter::once(s.address..=s.address)),
+        )?;
         let ipv6_ranges = self.per_session(|s| prefixes(s).map(|net| net.address()..=net.last()));
         check_disjoint("IPv6 prefix", ipv6_ranges)?;
         let port_ranges = self.per_session(|s| {

@@ -67,6 +67,8 @@ pub(super) fn clippy(_: &Site, notes: &mut Notes) -> Result<Done> {
     if let Some(variable) = variables.iter().find(|name| std::env::var_os(name).is_some()) {
         return Ok(Done::Skipped(format!("{variable} replaces clippy in the build")));
     }
+    // This program is part of the debug build, so it shows which compiler the wrapper has chosen.
+    ensure!(cfg!(clippy), ".cargo/lint-while-compiling did not recognise the debug build");
     let mut cargo = host::idle_cargo();
     cargo.args(["build", "--workspace", "--locked", "--lib", "--bins", "--tests", "--examples"]);
     let messages = host::output_lines(cargo.args(["--message-format", "json"]))?;

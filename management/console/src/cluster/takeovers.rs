@@ -72,7 +72,7 @@ pub(crate) mod example {
         Takeover {
             at,
             group: "south".to_owned(),
-            from: Some("n1".to_owned()).filter(|_| reason != "no_owner"),
+            from: (reason != "no_owner").then(|| "n1".to_owned()),
             to: "n2".to_owned(),
             epoch: Epoch(5),
             planned: reason == "operator",

@@ -63,6 +63,6 @@ impl Ports {
     }
 
     pub(super) fn is_only_dns(&self) -> bool {
-        matches!(self, Self::Only(ranges) if *ranges == [DNS_PORT..=DNS_PORT])
+        matches!(self, Self::Only(ranges) if ranges.len() == 1 && ranges[0] == (DNS_PORT..=DNS_PORT))
     }
 }

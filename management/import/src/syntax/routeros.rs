@@ -78,7 +78,7 @@ fn words(command: &str, encoding: Option<&'static Encoding>) -> Result<Vec<Strin
     let mut has_codes = false;
     let mut is_quoted = false;
     // The added space ends the last word.
-    let mut bytes = command.bytes().chain([b' ']);
+    let mut bytes = command.bytes().chain(*b" ");
     while let Some(byte) = bytes.next() {
         match byte {
             b'"' => is_quoted = !is_quoted,

@@ -105,7 +105,7 @@ async fn a_filtered_stream_gets_position_updates_on_a_busy_node() {
         panic!("expected a position")
     };
     let busy = async {
-        for rate in 1.. {
+        for rate in 1..=u64::MAX {
             change(&client, session, rate).await;
             tokio::time::sleep(Duration::from_secs(1)).await;
         }

@@ -296,12 +296,12 @@ fn acct_delay_time_grows_with_each_transmission() {
     let delays: Vec<_> = (0..3).map(|n| value(n, attr::ACCT_DELAY_TIME).unwrap()).collect();
     assert!(delays[0] == 100 && (101..=102).contains(&delays[1]), "{delays:?}");
     assert!((105..=106).contains(&delays[2]), "{delays:?}");
-    for n in 0..3 {
+    for (n, sent) in fixture.sent[..3].iter().enumerate() {
         assert_eq!(value(n, attr::EVENT_TIMESTAMP), Some(1_700_000_000));
         assert_eq!(value(n, attr::ACCT_SESSION_TIME), Some(90));
         assert_eq!(value(n, attr::ACCT_INPUT_GIGAWORDS), Some(7));
         assert_eq!(value(n, attr::ACCT_INPUT_OCTETS), Some(5));
-        let class: Vec<_> = fixture.sent[n].2.packet.attributes.all(attr::CLASS).collect();
+        let class: Vec<_> = sent.2.packet.attributes.all(attr::CLASS).collect();
         assert_eq!(class, [b"one", b"two"]);
     }
     let slot = |n: usize| (fixture.sent[n].1, fixture.sent[n].2.packet.id);

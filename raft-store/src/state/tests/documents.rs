@@ -356,7 +356,7 @@ fn busy_sources_get_equal_shares_also_after_a_snapshot() {
     restored.state = State::from_sections(cluster.state.write_sections()).unwrap();
     for cluster in [&mut cluster, &mut restored] {
         append(cluster, b'b', 40, max);
-        assert_eq!([b'a', b'b'].map(|source| count_of(&cluster.state, source)), [max / 2; 2]);
+        assert_eq!(b"ab".map(|source| count_of(&cluster.state, source)), [max / 2; 2]);
     }
     assert_eq!(cluster.state.digest(), restored.state.digest());
 }
