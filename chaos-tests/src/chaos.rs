@@ -31,7 +31,7 @@ use dataplane::boottime_now;
 use lease_expiry::LeaseExpiry;
 use listeners::Listeners;
 use nemesis::{Injected, Nemesis, Roles};
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rand_pcg::Pcg64;
 use registers::Registers;
 use report::{Faults, Timeline};

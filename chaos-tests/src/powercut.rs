@@ -18,7 +18,7 @@ use dataplane::boottime_now;
 use ledger::Ledger;
 use model::NodeRole;
 use node::Node;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rand_pcg::Pcg64;
 use serde_json::json;
 use std::path::{Path, PathBuf};

@@ -264,7 +264,7 @@ impl Table {
         let heading = pick(&self.heading, &selected);
         let mut widths = WIDTHS.lock().unwrap_or_else(PoisonError::into_inner);
         let mut table = comfy_table::Table::new();
-        table.load_preset(presets::NOTHING).set_content_arrangement(ContentArrangement::Disabled);
+        table.load_style(presets::NOTHING).set_content_arrangement(ContentArrangement::Disabled);
         if self.is_continuation {
             // Align the columns with the previous page.
             for (cell, width) in rows.first_mut().into_iter().flatten().zip(widths.iter()) {

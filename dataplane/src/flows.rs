@@ -210,7 +210,7 @@ impl FlowTable {
                 continue;
             }
             let entry = self.reviewed(entry, holder, false);
-            entries.insert(entry.key, entry.value_at(now), 0).map_err(map_error(MAP))?;
+            entries.insert(&entry.key, &entry.value_at(now), 0).map_err(map_error(MAP))?;
             if let Some(packet) = entry.blocked_packet() {
                 blocked.push(packet);
             }

@@ -240,7 +240,7 @@ impl Kernel {
 
     pub(crate) fn set_fence(&self, group: GroupId, until: Tick) -> Result<(), DataplaneError> {
         let slot = u32::from(self.slot(group)?);
-        lock(&self.fences).set(slot, until.as_ns(), 0).map_err(map_error("fences"))
+        lock(&self.fences).set(slot, &until.as_ns(), 0).map_err(map_error("fences"))
     }
 
     pub(crate) fn fence(&self, group: GroupId) -> Tick {
@@ -371,7 +371,7 @@ impl Kernel {
         }
         if let Some(group) = group {
             let key = VmacKey { mac: group.vmac.0, pad: [0; 2] };
-            maps.vmacs.insert(key, at, 0).map_err(map_error("vmacs"))?;
+            maps.vmacs.insert(&key, &at, 0).map_err(map_error("vmacs"))?;
         }
         let value = group.map_or_else(GroupValue::default, |g| GroupValue {
             vmac: g.vmac.0,
@@ -379,7 +379,7 @@ impl Kernel {
             pad: 0,
             id: g.id.0,
         });
-        maps.groups.set(at, value, 0).map_err(map_error("group_info"))
+        maps.groups.set(at, &value, 0).map_err(map_error("group_info"))
     }
 
     /// Returns the ifindex of an interface, provided that the programs are attached to it. Routes must not point at an

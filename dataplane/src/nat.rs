@@ -323,12 +323,12 @@ impl Nat {
             let seen = now.saturating_sub(*idle);
             let synced = u16::try_from(now & 0xffff).unwrap_or_default();
             let value = MappingValue { seen, synced, flags, ..*value };
-            mappings.insert(outside, value, 0).map_err(map_error("mappings"))?;
+            mappings.insert(outside, &value, 0).map_err(map_error("mappings"))?;
             if value.flags & M_MOVED != 0 {
                 let [a, b] = outside.port;
                 let port = [a, b, 0, 0];
                 let inside = mapping.inside();
-                lock(&self.moved).insert(inside, port, 0).map_err(map_error("moved"))?;
+                lock(&self.moved).insert(&inside, &port, 0).map_err(map_error("moved"))?;
             }
         }
         Ok(())

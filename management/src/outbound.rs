@@ -39,9 +39,8 @@ impl From<reqwest::Error> for HttpError {
 }
 
 fn builder(timeout: Duration, connect_timeout: Duration) -> ClientBuilder {
-    // Fails only if a provider is already installed.
-    let _already_set =
-        rustls::crypto::CryptoProvider::install_default(rustls::crypto::ring::default_provider());
+    // reqwest needs the provider to be installed.
+    raft_store::crypto_provider();
     Client::builder()
         .timeout(timeout)
         .connect_timeout(connect_timeout)

@@ -240,9 +240,7 @@ fn on_runtime(
     settings: &telemetry::Settings,
     main: impl Future<Output = anyhow::Result<()>>,
 ) -> anyhow::Result<()> {
-    rustls::crypto::ring::default_provider()
-        .install_default()
-        .map_err(|_| anyhow::anyhow!("a TLS provider is already installed"))?;
+    raft_store::crypto_provider();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let guard = runtime.block_on(async { telemetry::init(settings) })?;
     let outcome = runtime.block_on(main);

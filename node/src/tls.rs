@@ -221,9 +221,7 @@ mod tests {
         }
 
         fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-            rustls::crypto::ring::default_provider()
-                .signature_verification_algorithms
-                .supported_schemes()
+            raft_store::crypto_provider().signature_verification_algorithms.supported_schemes()
         }
     }
 
@@ -234,7 +232,7 @@ mod tests {
         versions: &[&'static SupportedProtocolVersion],
     ) -> (Connection, Vec<u8>) {
         let verifier = Arc::new(RecordingVerifier::default());
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = raft_store::crypto_provider();
         let mut config = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(versions)
             .unwrap()

@@ -10,6 +10,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, DnType,
     ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, SanType,
 };
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
@@ -393,10 +394,18 @@ fn read_file(dir: &Path, name: &str) -> Result<String, IdentityError> {
     std::fs::read_to_string(&path).map_err(|source| IdentityError::File { path, source })
 }
 
-/// Returns the process's provider, which the simulation replaces, or else ring.
-fn crypto_provider() -> Arc<rustls::crypto::CryptoProvider> {
-    let installed = rustls::crypto::CryptoProvider::get_default().cloned();
-    installed.unwrap_or_else(|| Arc::new(rustls::crypto::ring::default_provider()))
+/// Returns the process's TLS provider. Unless the simulation has installed its own, the first call installs ring.
+pub fn crypto_provider() -> Arc<CryptoProvider> {
+    if CryptoProvider::get_default().is_none() {
+        #[expect(
+            deprecated,
+            reason = "ring lacks post-quantum key exchange, but the alternative is a large C library"
+        )]
+        let ring = rustls::crypto::ring::default_provider();
+        // This fails only if another thread has just installed one.
+        let _already_installed = ring.install_default();
+    }
+    CryptoProvider::get_default().expect("a provider was installed above").clone()
 }
 
 #[cfg(test)]

@@ -29,8 +29,8 @@ pub use command::{
 };
 pub use fatal::{Failure, Remedy};
 pub use identity::{
-    ClusterCa, Identity, IdentityError, JoinRequest, NodeCertificate, fingerprint, node_name,
-    peer_node_id,
+    ClusterCa, Identity, IdentityError, JoinRequest, NodeCertificate, crypto_provider, fingerprint,
+    node_name, peer_node_id,
 };
 pub use log::DiskHealth;
 pub use metrics::{LatencySummary, StoreMetrics};

@@ -36,6 +36,7 @@ mod vpn;
 pub use events::EventFollower;
 pub use operations::BackupDownload;
 pub use stream::ResponseStream;
+pub use tls::crypto_provider;
 
 use api::types::{Envelope, ErrorBody};
 use api::{API_KEY_PREFIX, IDEMPOTENCY_HEADER, REVISION_HEADER, ReadLevel};

@@ -4,7 +4,7 @@ use super::{ClientError, TlsTrust, root_cause};
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
-use rustls::crypto::{CryptoProvider, ring, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
@@ -17,18 +17,28 @@ use std::sync::Arc;
 /// The CA of the cluster of which this host is a member. Only root and the daemon can read it.
 const MEMBER_CA_FILE: &str = "/var/lib/bngd/identity/ca.pem";
 
+/// Returns the process's TLS provider, which reqwest uses too. The first call installs ring.
+pub fn crypto_provider() -> Arc<CryptoProvider> {
+    if CryptoProvider::get_default().is_none() {
+        #[expect(
+            deprecated,
+            reason = "ring lacks post-quantum key exchange, but the alternative is a large C library"
+        )]
+        let ring = rustls::crypto::ring::default_provider();
+        // This fails only if another thread has just installed one.
+        let _already_installed = ring.install_default();
+    }
+    CryptoProvider::get_default().expect("a provider was installed above").clone()
+}
+
 /// Configures certificate verification on the HTTP client.
 pub(super) fn apply(
     builder: reqwest::ClientBuilder,
     trust: &TlsTrust,
 ) -> Result<reqwest::ClientBuilder, ClientError> {
-    let provider = Arc::new(ring::default_provider());
+    let provider = crypto_provider();
     let verifier: Arc<dyn ServerCertVerifier> = match trust {
-        TlsTrust::System => {
-            // reqwest uses the process-wide provider here. An error means that one is already installed.
-            let _already_set = CryptoProvider::install_default(ring::default_provider());
-            return Ok(builder.tls_certs_merge(member_ca()));
-        }
+        TlsTrust::System => return Ok(builder.tls_certs_merge(member_ca())),
         TlsTrust::Ca { pem } => {
             let mut roots = RootCertStore::empty();
             for cert in CertificateDer::pem_slice_iter(pem.as_bytes()) {

@@ -12,7 +12,7 @@ use anyhow::{Result, ensure};
 use manual::Manual;
 use product::Product;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rand_pcg::Pcg64;
 
 const CUSTOMERS: usize = 3;

@@ -6,7 +6,7 @@ use crate::step::{
     Attributes, Customer, Event, Extra, Filter, NETWORKS, Plan, Pool, Rates, SUBSCRIBERS, Sequence,
     Spelling, Standing, Step, Vendor, is_dhcp,
 };
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rand_pcg::Pcg64;
 
 /// All steps together end before a DHCP client renews by itself.

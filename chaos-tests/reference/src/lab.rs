@@ -155,9 +155,7 @@ fn in_new_lab(sequence: &Sequence, end: Tick, played: &mut Vec<Step>) -> Result<
 /// Plays the seeds from `from` on, for this long.
 pub(crate) fn run(from: u64, time: Duration, print: impl Fn(&str)) -> Result<ExitCode> {
     topology::isolate().context("the lab needs root")?;
-    rustls::crypto::ring::default_provider()
-        .install_default()
-        .map_err(|_| anyhow!("cannot set up TLS"))?;
+    raft_store::crypto_provider();
     let (end, mut seeds, mut steps, mut differences) = (boottime_now() + time, 0, 0, 0);
     while boottime_now() < end {
         let (seed, mut played) = (from.wrapping_add(seeds), Vec::new());

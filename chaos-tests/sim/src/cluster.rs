@@ -11,7 +11,7 @@ use gateway::member::Member;
 use model::{GroupId, MacAddr, UnixMs};
 use platform::Bug;
 use raft_store::{Role, State};
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rand_pcg::Pcg64;
 use std::sync::Arc;
 use std::time::Duration;

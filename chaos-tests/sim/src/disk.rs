@@ -5,7 +5,7 @@
 
 use crate::lock;
 use platform::fs::{Disk, DiskFile, Metadata, Open, Space};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand_pcg::Pcg64;
 use std::collections::BTreeMap;
 use std::fs::TryLockError;

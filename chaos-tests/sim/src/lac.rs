@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use chaos_tests::lab::subscribers::Relay;
 use l2tp::wire::{Control, Packet};
 use model::{GroupId, Tick};
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rand_pcg::Pcg64;
 use serde_json::{Value, json};
 use std::time::Duration;

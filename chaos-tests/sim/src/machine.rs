@@ -14,7 +14,7 @@ use model::{GroupId, Tick, UnixMs};
 use platform::fs::Disk;
 use platform::{Bug, Host, Listener, Stream};
 use raft_store::Identity;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rand_pcg::Pcg64;
 use std::io;
 use std::net::{IpAddr, SocketAddr};

@@ -28,7 +28,6 @@ use availability::AvoidableOutage;
 use clap::Parser;
 use platform::Bug;
 use rand::SeedableRng as _;
-use rand_next::SeedableRng as _;
 use rand_pcg::Pcg64;
 use run::Run;
 use scenario::{Plan, Scenario};
@@ -84,7 +83,7 @@ fn main() -> Result<()> {
         return Ok(());
     };
     // From here on, the C library's random numbers and clocks depend only on the seed.
-    mad_turmoil::rand::set_rng(rand_next::rngs::StdRng::seed_from_u64(seed));
+    mad_turmoil::rand::set_rng(rand::rngs::StdRng::seed_from_u64(seed));
     let _clocks = mad_turmoil::time::SimClocksGuard::init();
     // tokio would catch a panic and let the daemon go on without the task.
     std::panic::set_hook(Box::new(|panic| {

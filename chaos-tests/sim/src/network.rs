@@ -8,7 +8,7 @@ mod udp;
 use crate::accounting::Server;
 use crate::lock;
 use crate::site::{Link, Node};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand_pcg::Pcg64;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher as _};

@@ -6,7 +6,7 @@ use crate::network::Segment;
 use crate::site::{Link, Node, Site, Switch};
 use context::node_config::Profile;
 use model::GroupId;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 use rand_pcg::Pcg64;
 use std::time::Duration;

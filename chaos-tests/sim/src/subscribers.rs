@@ -13,7 +13,7 @@ use ether::Frame;
 use model::l2tp::CallId;
 use model::{GroupId, Session, Tick};
 use raft_store::State;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand_pcg::Pcg64;
 use std::net::Ipv4Addr;
 use std::sync::Arc;

@@ -48,6 +48,7 @@ impl ActiveKeyExchange for Seeded {
 
 /// Makes all later handshakes of this process repeatable.
 pub(crate) fn install() -> anyhow::Result<()> {
+    #[expect(deprecated, reason = "the nodes use ring too; see `raft_store::crypto_provider`")]
     let ring = rustls::crypto::ring::default_provider();
     let provider = CryptoProvider { kx_groups: vec![&Seeded], secure_random: &Seeded, ..ring };
     provider.install_default().map_err(|_| anyhow::anyhow!("a TLS provider is installed already"))

@@ -6,7 +6,7 @@ use crate::site::Node;
 use anyhow::{Result, bail, ensure};
 use model::{NodeRole, Revision, Secret, Subscriber, UnixMs};
 use raft_store::{Command, RequestId, State, Store};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand_pcg::Pcg64;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};

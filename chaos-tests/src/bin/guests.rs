@@ -51,7 +51,7 @@ fn run(task: Task) -> Result<()> {
         Task::HardwareCases => hardware::print_cases(),
         Task::HardwareNeeds { only } => hardware::print_needs(&only),
         Task::Hardware(args) => {
-            install_tls()?;
+            raft_store::crypto_provider();
             hardware::run(&args)
         }
         Task::Powercut(args) => {
@@ -70,11 +70,6 @@ fn prepare() -> Result<()> {
     if let Some(reason) = uml::missing() {
         return Err(anyhow!(reason));
     }
-    install_tls()
-}
-
-fn install_tls() -> Result<()> {
-    rustls::crypto::ring::default_provider()
-        .install_default()
-        .map_err(|_| anyhow!("a TLS provider is already installed"))
+    raft_store::crypto_provider();
+    Ok(())
 }

@@ -182,9 +182,7 @@ fn run(task: Task) -> Result<()> {
         | Task::Upgrade(_)
         | Task::Vm(_) => {}
     }
-    rustls::crypto::ring::default_provider()
-        .install_default()
-        .map_err(|_| anyhow::anyhow!("a TLS provider is already installed"))?;
+    raft_store::crypto_provider();
     // Block signals until the handlers are installed, so that a half-built lab is cleaned up too.
     let signals = SigSet::from_iter([Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP]);
     signals.thread_block()?;

@@ -7,7 +7,7 @@ use crate::lab::quorum_faults::QuorumFault;
 use crate::lab::subscribers::Mark;
 use anyhow::{Context as _, Result, anyhow, bail};
 use dataplane::boottime_now;
-use rand::Rng as _;
+use rand::RngExt as _;
 use std::time::Duration;
 
 impl Run {

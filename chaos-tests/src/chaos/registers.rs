@@ -9,7 +9,7 @@ use api::types::config::{CommitRequest, ConfigChange, ConfigView, SetRequest};
 use api::types::{AuditQuery, RateRequest, SubscriberQuery};
 use client::ClientError;
 use dataplane::boottime_now;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 use rand_pcg::Pcg64;
 use std::collections::BTreeSet;

@@ -10,7 +10,7 @@ use crate::lab::topology::Topology;
 use crate::uml::HOST;
 use anyhow::{Result, anyhow, ensure};
 use model::NodeRole;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand_pcg::Pcg64;
 use std::collections::BTreeMap;
 use std::path::Path;

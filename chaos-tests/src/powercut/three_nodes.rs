@@ -11,7 +11,7 @@ use crate::lab::topology::{Topology, mgmt};
 use anyhow::{Context as _, Result, ensure};
 use dataplane::boottime_now;
 use model::NodeRole;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand_pcg::Pcg64;
 use std::path::Path;
 use std::sync::{Arc, Mutex};

@@ -10,7 +10,7 @@ use super::lease_node::{Bug, Process};
 use super::net::{Faults, Net};
 use model::{Epoch, GroupId, NodeId, Tick};
 use quorum_lease::{Membership, Message, SealState, Sealer, Timing};
-use rand::{Rng, SeedableRng};
+use rand::{RngExt as _, SeedableRng};
 use rand_pcg::Pcg64Mcg;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;

@@ -5,7 +5,7 @@ use super::lease::{Entry, SimEvent, World};
 use super::net::Faults;
 use model::{Epoch, GroupId, NodeId};
 use quorum_lease::{Membership, Timing};
-use rand::Rng;
+use rand::RngExt as _;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand_pcg::Pcg64Mcg;
 

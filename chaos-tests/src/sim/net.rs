@@ -2,7 +2,7 @@
 
 use super::clock::TrueNs;
 use model::NodeId;
-use rand::Rng;
+use rand::RngExt as _;
 use rand_pcg::Pcg64Mcg;
 use std::collections::BTreeMap;
 

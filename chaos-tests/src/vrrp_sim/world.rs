@@ -7,7 +7,7 @@ use super::speaker::{Daemon, Speaker, VRID};
 use super::switch::{Port, Switch};
 use ether::Frame;
 use model::{MacAddr, Tick, Vlans};
-use rand::{Rng, SeedableRng};
+use rand::{RngExt as _, SeedableRng};
 use rand_pcg::Pcg64Mcg;
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -74,8 +74,7 @@ impl Site {
     }
 
     async fn machine_at(&self, name: &str, args: &DevArgs) -> Machine {
-        // Fails harmlessly if another test has already installed it.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        client::crypto_provider();
         let data = self.home.path().join(name);
         let mut config = dev::config(args, data.clone());
         name.clone_into(&mut config.name);

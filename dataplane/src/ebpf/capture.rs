@@ -74,7 +74,7 @@ impl CaptureMaps {
             value.count += 1;
             value.until_ns = until.as_ns();
         }
-        self.filter.set(0, value, 0).map_err(map_error("capture_filter"))
+        self.filter.set(0, &value, 0).map_err(map_error("capture_filter"))
     }
 
     /// Returns the waiting frames, and the total of frames for which the ring buffer had no room.

@@ -25,15 +25,17 @@ use crate::error::{DataplaneError, chain};
 use crate::fast_path::ports::Attached;
 use crate::interfaces::devices::Devices;
 use crate::interfaces::settings::Link;
+use crate::interfaces::setup::Links;
 use crate::sys::{cpus, memory};
 use aya::maps::lpm_trie::LpmTrie;
 use aya::maps::{Array, HashMap, Map, MapData, MapError, PerCpuArray, PerCpuHashMap, RingBuf};
-use aya::programs::tc::{NlOptions, SchedClassifierLink, TcAttachOptions, TcHandle};
+use aya::programs::tc::{NlOptions, SchedClassifierLink, TcAttach, TcHandle};
 use aya::programs::{Program, ProgramError, SchedClassifier, TcAttachType, tc};
 use aya::{Ebpf, EbpfLoader, Pod};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
+use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
@@ -207,7 +209,7 @@ impl<V: Pod + Default> PinnedGlobal<V> {
 /// Sizes the maps for this host, and loads them with the tc programs. An XDP program is loaded when it is first used.
 fn load_programs(pins: &Path, flows: u32) -> Result<Ebpf, DataplaneError> {
     let sets = flow_cache::sets(memory::total_bytes());
-    let possible_cpus = aya::util::nr_cpus().ok().and_then(|n| u32::try_from(n).ok()).unwrap_or(1);
+    let possible_cpus = aya::util::nr_cpus().map_or(1, NonZeroU32::get);
     // The route caches and limit views have a part for each CPU number. A hypervisor may declare far more possible CPUs
     // than the machine has, and parts for those would waste memory.
     let present_cpus = cpus::present().last().map_or(possible_cpus, |last| last + 1);
@@ -415,9 +417,14 @@ pub(crate) fn remove_pins(path: &Path) -> io::Result<()> {
 
 /// Detaches our tc program from an interface; returns whether one was attached.
 pub(crate) fn detach_tc(interface: &str, direction: TcAttachType) -> bool {
+    let Ok(index) = Links::index(interface) else { return false };
+    our_filter(index, direction).is_ok_and(|link| aya::programs::links::Link::detach(link).is_ok())
+}
+
+/// Refers to the filter at our priority and handle, whether it exists or not.
+fn our_filter(index: u32, direction: TcAttachType) -> io::Result<SchedClassifierLink> {
     let handle = TcHandle::new(0, FILTER_HANDLE);
-    SchedClassifierLink::attached(interface, direction, FILTER_PRIORITY, handle, None)
-        .is_ok_and(|link| aya::programs::links::Link::detach(link).is_ok())
+    SchedClassifierLink::attached(index, direction.into(), FILTER_PRIORITY, handle, None)
 }
 
 /// Detaches the tc programs from interfaces that are not ports. Left in place, they would drop LACP and the frames of
@@ -444,9 +451,10 @@ impl Programs {
     ) -> Result<(), DataplaneError> {
         let failed =
             |detail| DataplaneError::Attach { interface: interface.to_owned(), program, detail };
+        let index = Links::index(interface)?;
 
         // The qdisc may be there already, from a previous process or for the other direction.
-        match tc::qdisc_add_clsact(interface) {
+        match tc::qdisc_add_clsact(index) {
             Ok(()) => {}
             Err(e) if format!("{e:?}").contains("AlreadyAttached") => {}
             Err(e) if chain(&e).contains("File exists") => {}
@@ -456,20 +464,12 @@ impl Programs {
         let classifier: &mut SchedClassifier = self::program(&mut self.ebpf, program)?;
         let handle = TcHandle::new(0, FILTER_HANDLE);
         let options = NlOptions { priority: FILTER_PRIORITY, handle, classid: None };
-        let attached =
-            classifier.attach_with_options(interface, direction, TcAttachOptions::Netlink(options));
-        let link_id = match attached {
+        let filter = TcAttach::Netlink { parent: direction.into(), options };
+        let link_id = match classifier.attach(index, filter) {
             Ok(id) => id,
             Err(attach_error) => {
                 // A previous process may have left its filter at this priority and handle. Replace its program.
-                let old = SchedClassifierLink::attached(
-                    interface,
-                    direction,
-                    FILTER_PRIORITY,
-                    handle,
-                    None,
-                )
-                .map_err(|e| failed(e.to_string()))?;
+                let old = our_filter(index, direction).map_err(|e| failed(e.to_string()))?;
                 // If this fails too, there was no filter to replace, so report the original error.
                 classifier.attach_to_link(old).map_err(|_| failed(chain(&attach_error)))?
             }
@@ -497,7 +497,9 @@ impl Maps {
     pub(crate) fn set_flag(&mut self, flag: u32, is_set: bool) -> Result<bool, DataplaneError> {
         let old = self.core_device.get(&0, 0).map_err(map_error("core_device"))?;
         let flags = if is_set { old.flags | flag } else { old.flags & !flag };
-        self.core_device.set(0, CoreValue { flags, ..old }, 0).map_err(map_error("core_device"))?;
+        self.core_device
+            .set(0, &CoreValue { flags, ..old }, 0)
+            .map_err(map_error("core_device"))?;
         Ok(flags != old.flags)
     }
 

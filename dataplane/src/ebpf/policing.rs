@@ -159,7 +159,7 @@ impl ControlPolicer {
                 line_interval_ns,
                 line_burst_ns: line_interval_ns * u64::from(limits.line_burst),
             };
-            self.rates.set(index, limit, 0).map_err(map_error("control_limits"))?;
+            self.rates.set(index, &limit, 0).map_err(map_error("control_limits"))?;
         }
         self.limits = Some(limits);
         Ok(())
@@ -188,7 +188,7 @@ impl ControlPolicer {
     /// Lets the kernel find a session by its link-local packets.
     pub(crate) fn add_host(&mut self, entry: &SessionEntry) {
         if let Some(key) = ipv6_host(entry)
-            && let Err(error) = self.ipv6_hosts.insert(key, entry.address.octets(), 0)
+            && let Err(error) = self.ipv6_hosts.insert(&key, &entry.address.octets(), 0)
         {
             debug!(%error, "cannot add an IPv6 host to control-plane policing");
         }
@@ -215,7 +215,7 @@ impl ControlPolicer {
                 *tat_ns = tat_ns.saturating_sub(frames * kind.interval_ns(line_per_s));
             }
         }
-        let _ = self.lines.insert(key, buckets, ONLY_IF_PRESENT);
+        let _ = self.lines.insert(&key, &buckets, ONLY_IF_PRESENT);
     }
 
     /// Returns the drops of all CPUs, by kind.

@@ -43,7 +43,7 @@ pub(crate) fn insert(
     net: Ipv6Net,
     address: [u8; 4],
 ) -> Result<(), DataplaneError> {
-    maps.networks6.insert(&key(net), address, 0).map_err(map_error(MAP))
+    maps.networks6.insert(&key(net), &address, 0).map_err(map_error(MAP))
 }
 
 pub(crate) fn remove(maps: &mut Maps, net: Ipv6Net) -> Result<(), DataplaneError> {

@@ -34,7 +34,7 @@ impl RouteCache {
         let mut map = lock(&self.0);
         let mut routing = map.get(&0, 0).map_err(map_error(MAP))?;
         advance(&mut routing, stale);
-        map.set(0, routing, 0).map_err(map_error(MAP))
+        map.set(0, &routing, 0).map_err(map_error(MAP))
     }
 
     /// Sets the slots whose networks are routed to another node. If they differ from before, this invalidates the cache.
@@ -48,10 +48,10 @@ impl RouteCache {
         // A write is not atomic. New generations come before the bits, so that no old route is used with the new bits,
         // and after them, so that nothing stays cached that followed from the old bits.
         advance(&mut routing, &Stale::All);
-        map.set(0, routing, 0).map_err(map_error(MAP))?;
+        map.set(0, &routing, 0).map_err(map_error(MAP))?;
         routing.remote_groups = remote_groups;
-        map.set(0, routing, 0).map_err(map_error(MAP))?;
+        map.set(0, &routing, 0).map_err(map_error(MAP))?;
         advance(&mut routing, &Stale::All);
-        map.set(0, routing, 0).map_err(map_error(MAP))
+        map.set(0, &routing, 0).map_err(map_error(MAP))
     }
 }

@@ -194,7 +194,7 @@ pub(crate) struct SamplingMaps {
 impl SamplingMaps {
     pub(crate) fn set(&mut self, sampling: Sampling) -> Result<(), DataplaneError> {
         let arriving = if sampling.has_arrivals { sampling.one_in } else { 0 };
-        self.rate.set(0, [sampling.one_in, arriving], 0).map_err(map_error("sampling_rate"))
+        self.rate.set(0, &[sampling.one_in, arriving], 0).map_err(map_error("sampling_rate"))
     }
 
     /// Returns the waiting samples, and how many samples were lost since the last call.

@@ -48,7 +48,7 @@ impl Programs {
         }
         let mut slots = Array::try_from(self.map("steering")?).map_err(map_error("steering"))?;
         for (at, key) in (0..slots.len()).enumerate() {
-            slots.set(key, slot(cpus, at), 0).map_err(map_error("steering"))?;
+            slots.set(key, &slot(cpus, at), 0).map_err(map_error("steering"))?;
         }
         Ok(())
     }

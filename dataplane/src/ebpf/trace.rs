@@ -51,7 +51,7 @@ impl Tracer {
         }
         for (name, index) in devices.all() {
             let is_port = u32::from(devices.interfaces.contains_key(name));
-            self.devices.insert(index, is_port, 0).map_err(map_error(DEVICES))?;
+            self.devices.insert(index, &is_port, 0).map_err(map_error(DEVICES))?;
         }
         Ok(())
     }
@@ -74,7 +74,7 @@ impl Programs {
             *id = self.queues_id(program.names().queues)?;
         }
         let mut ebpf = EbpfLoader::new()
-            .btf(Some(&btf))
+            .btf(&btf)
             .default_map_pin_directory(&self.pins)
             .override_global("net_cookie", &cookie, true)
             .override_global("queue_ids", &queue_ids, true)
@@ -102,7 +102,7 @@ impl Programs {
         // The previous process's billing program may still be attached. A program bills only while `billing_id` equals
         // its own `queue_ids[0]`, which differs between processes. One write thus switches between them, and no packet
         // is billed twice.
-        billing_id.set(0, queue_ids[0], 0).map_err(map_error("billing_id"))?;
+        billing_id.set(0, &queue_ids[0], 0).map_err(map_error("billing_id"))?;
         self.stop_tracing();
         if let Some(link) = billing {
             link.pin(self.pins.join(BILLING)).map_err(|e| failed(&e))?;

@@ -120,7 +120,7 @@ impl Programs {
         let mut failed = None;
         for &(name, mode) in tries {
             let xdp = self.xdp_for(side, index, name)?;
-            match xdp.attach_to_if_index(index, mode) {
+            match xdp.attach(index, mode) {
                 Ok(id) => {
                     pin_xdp(xdp, id, &pin_path(&pins, name, index), interface, name)?;
                     return Ok(name);

@@ -6,12 +6,11 @@
 use crate::config::core::Core;
 use crate::error::DataplaneError;
 use crate::interfaces::setup::Links;
-use crate::sys::rtnl::{connect, failed};
-use futures::{StreamExt as _, TryStreamExt as _};
+use crate::sys::rtnl::{connect, dump, failed};
 use netlink_packet_route::neighbour::{
     NeighbourAddress, NeighbourAttribute, NeighbourFlags, NeighbourMessage, NeighbourState,
 };
-use rtnetlink::Handle;
+use rtnetlink::{Handle, NeighbourMessageBuilder};
 use std::net::IpAddr;
 use std::time::Duration;
 use tokio::task::JoinHandle;
@@ -66,11 +65,9 @@ fn stale_address(entry: &NeighbourMessage) -> Option<IpAddr> {
 /// Tries every stale entry, and returns the first error.
 async fn verify(handle: &Handle, interfaces: &[String]) -> Result<(), DataplaneError> {
     let ports: Vec<u32> = interfaces.iter().filter_map(|name| Links::index(name).ok()).collect();
-    let mut all = handle.neighbours().get().execute().boxed();
+    let all = dump(|| handle.neighbour().dump().execute()).await;
     let mut stale = Vec::new();
-    while let Some(entry) =
-        all.try_next().await.map_err(|e| failed("list neighbours".to_owned(), &e))?
-    {
+    for entry in all.map_err(|e| failed("list neighbours".to_owned(), &e))? {
         let port = entry.header.ifindex;
         if ports.contains(&port)
             && let Some(address) = stale_address(&entry)
@@ -81,8 +78,12 @@ async fn verify(handle: &Handle, interfaces: &[String]) -> Result<(), DataplaneE
     let mut result = Ok(());
     for (port, address) in stale {
         // NTF_USE acts like a packet from the stack, and leaves the entry's address and state to the kernel.
-        let request = handle.neighbours().add(port, address).state(NeighbourState::None);
-        let used = request.flags(NeighbourFlags::Use).replace().execute().await;
+        let entry = NeighbourMessageBuilder::new()
+            .ifindex(port)
+            .destination(address)
+            .state(NeighbourState::None)
+            .flags(NeighbourFlags::Use);
+        let used = handle.neighbour().replace(entry.build()).execute().await;
         result =
             result.and(used.map_err(|e| failed(format!("verify the neighbour {address}"), &e)));
     }

@@ -172,7 +172,7 @@ impl FastPathPorts {
     }
 }
 
-const NETLINK_GENERIC: isize = 16;
+const NETLINK_GENERIC: i32 = 16;
 /// Combined size of `nlmsghdr` and `genlmsghdr`.
 const HEADERS_BYTES: usize = 16 + 4;
 const ANSWER_BYTES: usize = 8192;
@@ -192,7 +192,7 @@ pub(crate) const NETDEV_XDP_ACT_RX_SG: u64 = 32;
 
 /// Returns the `NETDEV_XDP_ACT_*` flags of a device. Fails before Linux 6.3.
 pub(crate) fn features(device: u32) -> io::Result<u64> {
-    let mut socket = Socket::new(NETLINK_GENERIC)?;
+    let socket = Socket::new(NETLINK_GENERIC)?;
     socket.bind_auto()?;
     socket.connect(&SocketAddr::new(0, 0))?;
     let name = attribute(CTRL_ATTR_FAMILY_NAME, b"netdev\0");

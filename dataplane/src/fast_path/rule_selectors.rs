@@ -1,10 +1,10 @@
 //! Classifies policy routing rules by their selectors, which limit what the fast path can cache.
 
 use crate::error::DataplaneError;
-use crate::sys::rtnl::failed;
-use futures::TryStreamExt as _;
+use crate::sys::rtnl::{dump, failed};
+use netlink_packet_route::AddressFamily;
 use netlink_packet_route::rule::{RuleAttribute, RuleMessage};
-use rtnetlink::{Handle, IpVersion};
+use rtnetlink::Handle;
 
 /// The most demanding selector in the policy routing rules, apart from interface and destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,7 +28,7 @@ impl RuleSelector {
         // Multi-WAN load balancing also hashes on the source address.
         let is_multi_wan =
             rule.attributes.contains(&RuleAttribute::Protocol(crate::routing::uplinks::PROTOCOL));
-        if rule.attributes.contains(&RuleAttribute::Iifname("lo".to_owned())) {
+        if rule.attributes.contains(&RuleAttribute::IifName("lo".to_owned())) {
             // The rule matches only locally generated packets.
             Self::Nothing
         } else if selects_ports {
@@ -59,12 +59,11 @@ pub(crate) struct RoutingRules {
 impl RoutingRules {
     pub(crate) async fn read(handle: &Handle) -> Result<Self, DataplaneError> {
         let mut all = Self { selector: RuleSelector::Nothing, suppresses_ipv6: false };
-        for (family, is_ipv6) in [(IpVersion::V4, false), (IpVersion::V6, true)] {
-            let mut rules = handle.rule().get(family).execute();
-            let failed = |e| failed("list policy routing rules".to_owned(), &e);
-            while let Some(rule) = rules.try_next().await.map_err(failed)? {
+        for family in [AddressFamily::Inet, AddressFamily::Inet6] {
+            let rules = dump(|| handle.rule().dump().match_family(family).execute()).await;
+            for rule in rules.map_err(|e| failed("list policy routing rules".to_owned(), &e))? {
                 all.selector = all.selector.max(RuleSelector::of(&rule));
-                all.suppresses_ipv6 |= is_ipv6 && suppresses(&rule);
+                all.suppresses_ipv6 |= family == AddressFamily::Inet6 && suppresses(&rule);
             }
         }
         Ok(all)

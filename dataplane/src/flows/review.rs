@@ -94,7 +94,7 @@ impl FlowTable {
     }
 
     fn put(&self, entry: FlowEntry) -> Result<FlowEntry, DataplaneError> {
-        lock(&self.entries).insert(entry.key, entry.value, 0).map_err(map_error(MAP))?;
+        lock(&self.entries).insert(&entry.key, &entry.value, 0).map_err(map_error(MAP))?;
         Ok(entry)
     }
 

@@ -17,7 +17,6 @@ use crate::routing::uplinks;
 use crate::sys::rtnl::{dump_routes, failed, ignore_missing};
 use crate::sys::tool::{IP, NFT, TC};
 use aya::programs::TcAttachType;
-use futures::TryStreamExt as _;
 use netlink_packet_route::address::{AddressAttribute, AddressMessage};
 use netlink_packet_route::route::{RouteAddress, RouteAttribute};
 use rtnetlink::RouteMessageBuilder;
@@ -73,8 +72,8 @@ async fn remove_host_routes(cfg: &Config, routes: &Routes) -> Result<(), Datapla
 async fn pool_sources(routes: &Routes) -> Result<BTreeSet<IpAddr>, DataplaneError> {
     let mut sources = BTreeSet::new();
     for query in [
-        RouteMessageBuilder::<Ipv4Addr>::new().protocol(ROUTE_PROTOCOL).build(),
-        RouteMessageBuilder::<Ipv6Addr>::new().protocol(ROUTE_PROTOCOL).build(),
+        RouteMessageBuilder::<Ipv4Addr>::new_static().protocol(ROUTE_PROTOCOL).build(),
+        RouteMessageBuilder::<Ipv6Addr>::new_static().protocol(ROUTE_PROTOCOL).build(),
     ] {
         let listed = dump_routes(&routes.handle, query).await?;
         for attribute in listed.iter().flat_map(|route| &route.attributes) {
@@ -106,10 +105,8 @@ async fn remove_loopback_addresses(
     let error = |e| failed("remove the gateway addresses".to_owned(), &e);
     let mut unmarked = pool_sources(routes).await?;
     unmarked.insert(NasAddress::LOCAL.into());
-    let query = routes.handle.address().get().set_link_index_filter(routes.loopback);
-    let all: Vec<AddressMessage> = query.execute().try_collect().await.map_err(error)?;
     let mut result = Ok(());
-    for message in all {
+    for message in routes.loopback_addresses().await? {
         let is_ours = message.attributes.iter().any(is_marked) || is_among(&message, &unmarked);
         if is_ours && !is_among(&message, keep) {
             let deleted = routes.handle.address().del(message).execute().await;

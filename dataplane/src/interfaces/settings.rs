@@ -5,8 +5,7 @@
 
 use crate::config::Drift;
 use crate::error::{DataplaneError, chain};
-use crate::sys::rtnl::{STATIC_ROUTE_PROTOCOL, connect, failed, ignore_missing};
-use futures::TryStreamExt as _;
+use crate::sys::rtnl::{STATIC_ROUTE_PROTOCOL, connect, dump, failed, ignore_missing};
 use ipnet::IpNet;
 use model::{LinkSettings, VlanLink};
 use netlink_packet_route::address::{AddressAttribute, AddressMessage, AddressProtocol};
@@ -14,9 +13,8 @@ use netlink_packet_route::link::{
     BondMode, InfoBond, InfoData, InfoKind, InfoVlan, LinkAttribute, LinkFlags, LinkInfo,
     LinkMessage,
 };
-use rtnetlink::{AddressMessageBuilder, Handle, LinkUnspec, LinkVlan};
+use rtnetlink::{Handle, LinkUnspec, LinkVlan};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// Link group that tags our devices (`ip link show group 7627885`), set atomically at creation. The number is unlikely
 /// to be chosen by hand.
@@ -188,7 +186,8 @@ impl Interfaces {
             let settings = wanted.iter().find(|settings| settings.name == link.name);
             let vlan = settings.and_then(|settings| settings.vlan.as_ref());
             if vlan.and_then(|vlan| parent_and_id(vlan, links)) != link.vlan {
-                let deleted = ignore_missing(self.handle.link().del(link.index).execute().await);
+                let deleted =
+                    ignore_missing(self.handle.link().del_ifindex(link.index).execute().await);
                 done.drift.stale += u64::from(done.note(&link.name, "cannot be removed", deleted));
             }
         }
@@ -208,7 +207,7 @@ impl Interfaces {
                 continue;
             }
             let device = LinkVlan::new(&settings.name, parent, id)
-                .append_extra_attribute(LinkAttribute::Group(INTERFACE_MARK));
+                .append_attribute(LinkAttribute::Group(INTERFACE_MARK));
             let made = self.handle.link().add(device.build()).execute().await;
             done.drift.missing += u64::from(done.note(&settings.name, "cannot be created", made));
         }
@@ -236,7 +235,7 @@ impl Interfaces {
 
     /// Sets the MTU, administrative state and addresses of one interface. An unset MTU or state is left alone.
     async fn set_link(&self, link: &Link, wanted: &LinkSettings, done: &mut InterfacesReport) {
-        let by_index = || LinkUnspec::new_with_index(link.index);
+        let by_index = || LinkUnspec::new_with_ifindex(link.index);
         if let Some(mtu) = wanted.mtu
             && mtu != link.mtu
         {
@@ -255,8 +254,9 @@ impl Interfaces {
         // Remove only addresses that Tandem added, never those of other software.
         let ours = link.addresses.iter().filter(|(_, ours)| **ours).map(|(address, _)| address);
         for address in ours.filter(|address| !wanted.addresses.contains(address)) {
-            let message = address_message(link.index, *address);
-            let deleted = ignore_missing(self.handle.address().del(message).execute().await);
+            let request =
+                self.handle.address().del_ip(link.index, address.addr(), address.prefix_len());
+            let deleted = ignore_missing(request.execute().await);
             let what = format!("{address} cannot be removed");
             done.drift.stale += u64::from(done.note(&link.name, &what, deleted));
         }
@@ -266,7 +266,7 @@ impl Interfaces {
                 continue;
             }
             let mut add =
-                self.handle.address().add(link.index, address.addr(), address.prefix_len());
+                self.handle.address().add_ip(link.index, address.addr(), address.prefix_len());
             add.message_mut().attributes.push(AddressAttribute::Protocol(ADDRESS_PROTOCOL));
             let added = add.execute().await;
             done.drift.missing +=
@@ -280,16 +280,12 @@ impl Interfaces {
     /// [`DataplaneError::Netlink`].
     pub async fn list(&self) -> Result<Vec<Link>, DataplaneError> {
         let mut links = BTreeMap::new();
-        let mut messages = self.handle.link().get().execute();
-        while let Some(message) =
-            messages.try_next().await.map_err(|e| failed("list interfaces".to_owned(), &e))?
-        {
+        let messages = dump(|| self.handle.link().dump().execute()).await;
+        for message in messages.map_err(|e| failed("list interfaces".to_owned(), &e))? {
             links.insert(message.header.index, link_of(&message));
         }
-        let mut messages = self.handle.address().get().execute();
-        while let Some(message) =
-            messages.try_next().await.map_err(|e| failed("list addresses".to_owned(), &e))?
-        {
+        let messages = dump(|| self.handle.address().dump().execute()).await;
+        for message in messages.map_err(|e| failed("list addresses".to_owned(), &e))? {
             if let Some(link) = links.get_mut(&message.header.index)
                 && let Some((address, ours)) = address_of(&message)
             {
@@ -360,18 +356,6 @@ fn address_of(message: &AddressMessage) -> Option<(IpNet, bool)> {
         }
     }
     Some((IpNet::new(address?, message.header.prefix_len).ok()?, ours))
-}
-
-fn address_message(index: u32, address: IpNet) -> AddressMessage {
-    let prefix_len = address.prefix_len();
-    match address.addr() {
-        IpAddr::V4(ip) => {
-            AddressMessageBuilder::<Ipv4Addr>::new().index(index).address(ip, prefix_len).build()
-        }
-        IpAddr::V6(ip) => {
-            AddressMessageBuilder::<Ipv6Addr>::new().index(index).address(ip, prefix_len).build()
-        }
-    }
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ pub(crate) struct LinkStatus {
 impl Interfaces {
     /// Returns the state of a device, or `None` if it is gone.
     pub(crate) async fn status(&self, index: u32) -> Option<LinkStatus> {
-        let mut reply = self.handle.link().get().match_index(index).execute();
+        let mut reply = self.handle.link().dump().match_ifindex(index).execute();
         let mut status = LinkStatus::default();
         for attribute in reply.try_next().await.ok()??.attributes {
             if let LinkAttribute::Stats64(stats) = &attribute {

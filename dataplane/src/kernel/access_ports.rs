@@ -63,7 +63,7 @@ impl Kernel {
         for (device, (port, is_shared)) in &layout.devices {
             if ports.contains(&PortId(*port)) {
                 let value = PortValue { port: *port, slot, shared: (*is_shared).into() };
-                maps.ports.insert(device, value, 0).map_err(map_error("ports"))?;
+                maps.ports.insert(device, &value, 0).map_err(map_error("ports"))?;
             } else if maps.ports.get(device, 0).is_ok_and(|old| old.slot == slot) {
                 maps.release_device(*device, layout.unassigned(*device))?;
             }
@@ -71,7 +71,7 @@ impl Kernel {
         for (key, port) in &layout.vlans {
             if ports.contains(&PortId(*port)) {
                 let value = PortValue { port: *port, slot, shared: 0 };
-                maps.port_vlans.insert(key, value, 0).map_err(map_error("port_vlans"))?;
+                maps.port_vlans.insert(key, &value, 0).map_err(map_error("port_vlans"))?;
             } else if maps.port_vlans.get(key, 0).is_ok_and(|old| old.slot == slot) {
                 ignore_missing(maps.port_vlans.remove(key)).map_err(map_error("port_vlans"))?;
             }
@@ -84,7 +84,7 @@ impl Maps {
     /// Replaces a device's entry with `to`, or removes the entry.
     fn release_device(&mut self, device: u32, to: Option<PortValue>) -> Result<(), DataplaneError> {
         let left = match to {
-            Some(value) => self.ports.insert(device, value, 0),
+            Some(value) => self.ports.insert(&device, &value, 0),
             None => ignore_missing(self.ports.remove(&device)),
         };
         left.map_err(map_error("ports"))
@@ -105,7 +105,7 @@ impl Maps {
             match layout.devices.get(device) {
                 Some((port, is_shared)) if *port == value.port => {
                     let value = PortValue { shared: (*is_shared).into(), ..*value };
-                    self.ports.insert(device, value, 0).map_err(map_error("ports"))?;
+                    self.ports.insert(device, &value, 0).map_err(map_error("ports"))?;
                 }
                 _ => self.release_device(*device, layout.unassigned(*device))?,
             }

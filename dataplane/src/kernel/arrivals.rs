@@ -29,7 +29,7 @@ impl Dataplane {
         let mut arrivals = lock(&kernel.arrivals);
         let packets = arrivals.get(&index, 0).unwrap_or(0);
         // A count that cannot be reset would make a dead port look busy for good.
-        if arrivals.set(index, 0, 0).is_err() {
+        if arrivals.set(index, &0, 0).is_err() {
             return 0;
         }
         packets

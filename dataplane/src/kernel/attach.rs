@@ -96,7 +96,7 @@ pub(crate) async fn open_shaper(
 fn write_trees(maps: &mut Maps, trees: &PortTrees) -> Result<(), DataplaneError> {
     trees.iter().try_for_each(|(interface, Trees(count))| {
         let index = Links::index(interface)?;
-        maps.htb_trees.insert(index, u32::from(*count), 0).map_err(map_error("htb_trees"))
+        maps.htb_trees.insert(&index, &u32::from(*count), 0).map_err(map_error("htb_trees"))
     })
 }
 

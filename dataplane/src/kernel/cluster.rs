@@ -64,7 +64,7 @@ impl Kernel {
             }
         }
         for (address, ports) in wanted {
-            map.insert(address, ports, 0).map_err(map_error(MAP))?;
+            map.insert(&address, &ports, 0).map_err(map_error(MAP))?;
         }
         Ok(())
     }

@@ -85,7 +85,7 @@ impl Kernel {
             ignore_missing(maps.exempt.remove(&Key::new(*len, *data))).map_err(map_error(MAP))?;
         }
         for (len, data) in wanted.difference(&installed) {
-            maps.exempt.insert(&Key::new(*len, *data), 1, 0).map_err(map_error(MAP))?;
+            maps.exempt.insert(&Key::new(*len, *data), &1, 0).map_err(map_error(MAP))?;
         }
         let is_switched = maps.set_flag(exemption.flag(), !wanted.is_empty())?;
         maps.keep_cache_if(installed == wanted && !is_switched);

@@ -148,7 +148,7 @@ impl Kernel {
         ];
         let flags = flags.into_iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag).sum();
         let value = CoreValue { devices, flags, flows_max };
-        maps.core_device.set(0, value, 0).map_err(map_error("core_device"))?;
+        maps.core_device.set(0, &value, 0).map_err(map_error("core_device"))?;
         // Unlocking the maps empties the flow cache. Reconciliation calls this regularly, mostly without a change.
         maps.keep_cache_if(value == previous);
         Ok(())

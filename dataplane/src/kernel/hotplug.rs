@@ -6,12 +6,10 @@ use crate::interfaces::devices::Devices;
 use crate::kernel::Kernel;
 use crate::kernel::attach::attach_tc_programs;
 use crate::sys::mutex::lock;
-use crate::sys::rtnl::failed;
-use futures::StreamExt as _;
-use futures::channel::mpsc::UnboundedReceiver;
-use rtnetlink::packet_core::NetlinkMessage;
+use crate::sys::rtnl::{failed, serve};
+use futures::{FutureExt as _, StreamExt as _};
 use rtnetlink::packet_route::RouteNetlinkMessage;
-use rtnetlink::sys::SocketAddr;
+use rtnetlink::proto::NetlinkUnsolicitedStream;
 use rtnetlink::{MulticastGroup, new_multicast_connection};
 use std::collections::BTreeSet;
 
@@ -30,7 +28,7 @@ pub enum LinkChange {
 
 /// Netlink notifications of interface changes in the network namespace where it was opened.
 pub struct LinkEvents {
-    messages: UnboundedReceiver<(NetlinkMessage<RouteNetlinkMessage>, SocketAddr)>,
+    messages: NetlinkUnsolicitedStream<RouteNetlinkMessage>,
     task: tokio::task::JoinHandle<()>,
 }
 
@@ -48,16 +46,16 @@ impl LinkEvents {
     pub fn open() -> Result<Self, DataplaneError> {
         let (connection, _, messages) = new_multicast_connection(&[MulticastGroup::Link])
             .map_err(|e| failed("subscribe to interface changes".to_owned(), &e))?;
-        Ok(Self { messages, task: tokio::spawn(connection) })
+        Ok(Self { messages, task: serve(connection) })
     }
 
     /// Waits for the next change and coalesces any that are queued. Returns false once the socket is closed.
     pub async fn next(&mut self) -> bool {
         let mut next = self.messages.next().await;
-        while next.is_some() {
-            match self.messages.try_recv() {
-                Ok(another) => next = Some(another),
-                Err(_) => return true,
+        while let Some(Ok(_)) = next {
+            match self.messages.next().now_or_never() {
+                Some(another) => next = another,
+                None => return true,
             }
         }
         false

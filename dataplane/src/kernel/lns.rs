@@ -37,7 +37,7 @@ impl Kernel {
 
         lock(&self.maps)
             .lns
-            .set(0, value.unwrap_or_default(), 0)
+            .set(0, &value.unwrap_or_default(), 0)
             .map_err(map_error("lns_endpoint"))?;
         // Tunnels arrive on the core, so its frames must now be spread across the CPUs too.
         let cpus = lock(&self.steered_cpus).clone();

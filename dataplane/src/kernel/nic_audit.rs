@@ -252,6 +252,6 @@ impl Kernel {
         drop(programs);
         let flags = flags.into_iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag).sum();
         let value = RuntimeValue { flags, cpus_to_core, cpus_to_access };
-        lock(&self.maps).runtime.set(0, value, 0).map_err(map_error("runtime"))
+        lock(&self.maps).runtime.set(0, &value, 0).map_err(map_error("runtime"))
     }
 }

@@ -107,15 +107,15 @@ impl Kernel {
         if !wanted.is_empty() {
             has_bans |= ANY_BAN;
         }
-        maps.has_bans.set(0, has_bans, 0).map_err(map_error("has_bans"))?;
+        maps.has_bans.set(0, &has_bans, 0).map_err(map_error("has_bans"))?;
         if difference.wrong.is_empty() {
             return Ok(drift);
         }
 
         let mut added = difference.wrong.iter();
         let inserted = added
-            .try_for_each(|(network, scopes, _)| maps.bans.insert(&trie_key(*network), *scopes, 0));
-        maps.has_bans.set(0, has_bans.wrapping_add(ADDITION), 0).map_err(map_error("has_bans"))?;
+            .try_for_each(|(network, scopes, _)| maps.bans.insert(&trie_key(*network), scopes, 0));
+        maps.has_bans.set(0, &has_bans.wrapping_add(ADDITION), 0).map_err(map_error("has_bans"))?;
         inserted.map_err(map_error("bans"))?;
         Ok(drift)
     }

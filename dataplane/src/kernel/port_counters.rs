@@ -46,7 +46,8 @@ impl Maps {
         }
         for ifindex in wanted.difference(&installed) {
             let cpus = aya::util::nr_cpus().map_err(|(_, error)| io_error(&error))?;
-            let zeros = PerCpuValues::try_from(vec![PortCountersValue::default(); cpus]);
+            let zeros =
+                PerCpuValues::try_from(vec![PortCountersValue::default(); cpus.get() as usize]);
             self.port_counters
                 .insert(ifindex, zeros.map_err(|error| io_error(&error))?, 0)
                 .map_err(map_error(MAP))?;

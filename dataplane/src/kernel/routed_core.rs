@@ -85,7 +85,7 @@ impl Kernel {
         let relays = &mut lock(&self.maps).relays;
         (0..)
             .zip(values)
-            .try_for_each(|(slot, value)| relays.set(slot, value, 0))
+            .try_for_each(|(slot, value)| relays.set(slot, &value, 0))
             .map_err(map_error("relays"))
     }
 

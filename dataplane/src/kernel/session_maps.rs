@@ -87,8 +87,8 @@ fn put(
     records: &abi::SessionRecords,
 ) -> Result<(), DataplaneError> {
     maps.session_slots.store(session.index, records.up.slot.into());
-    maps.down.insert(records.down_key, records.down, 0).map_err(map_error("sessions_down"))?;
-    maps.up.insert(records.up_key, records.up, 0).map_err(map_error("sessions_up"))?;
+    maps.down.insert(&records.down_key, &records.down, 0).map_err(map_error("sessions_down"))?;
+    maps.up.insert(&records.up_key, &records.up, 0).map_err(map_error("sessions_up"))?;
     prefixes::insert_all(maps, &session.entry)
 }
 

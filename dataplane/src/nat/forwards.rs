@@ -69,10 +69,10 @@ impl Forwards {
             ignore_missing(maps.forwards.remove(endpoint)).map_err(failed())?;
         }
         for endpoint in self.endpoints.iter().filter(|endpoint| !existing.contains(endpoint)) {
-            maps.forwards.insert(endpoint, 1, 0).map_err(failed())?;
+            maps.forwards.insert(endpoint, &1, 0).map_err(failed())?;
         }
         let flags = u32::from(self.any) | if self.diverts { RULES_DIVERT } else { 0 };
-        maps.has_nat_rules.set(0, flags, 0).map_err(failed())
+        maps.has_nat_rules.set(0, &flags, 0).map_err(failed())
     }
 }
 

@@ -11,7 +11,6 @@ use crate::sys::rtnl::failed;
 use futures::TryStreamExt as _;
 use netlink_packet_route::tc::{TcAttribute, TcMessage, TcOption, TcStats2};
 use rtnetlink::Handle;
-use rtnetlink::packet_core::Nla as _;
 use std::collections::{BTreeMap, BTreeSet};
 
 // Attributes of a class, `linux/pkt_sched.h`.
@@ -122,13 +121,10 @@ async fn dump(
     mut each: impl FnMut(ClassKey, &TcMessage),
 ) -> Result<(), DataplaneError> {
     for interface in interfaces {
-        let number = i32::try_from(Links::index(interface)?).unwrap_or(i32::MAX);
-        let mut listed = handle.traffic_class(number).get().execute();
-        while let Some(message) = listed
-            .try_next()
-            .await
-            .map_err(|e| failed(format!("list the classes of {interface}"), &e))?
-        {
+        let failed = |e| failed(format!("list the classes of {interface}"), &e);
+        let request = handle.traffic_class().dump().dev(Links::index(interface)?);
+        let mut listed = request.map_err(failed)?.execute();
+        while let Some(message) = listed.try_next().await.map_err(failed)? {
             let id = message.header.handle;
             if Trees::is_handle(id.major) {
                 let interface = (*interface).to_owned();
@@ -186,7 +182,7 @@ async fn add_queues(
     names: &BTreeMap<i32, String>,
     classes: &mut BTreeMap<ClassKey, Class>,
 ) -> Result<(), DataplaneError> {
-    let mut listed = handle.qdisc().get().execute();
+    let mut listed = handle.qdisc().dump().execute();
     while let Some(queue) =
         listed.try_next().await.map_err(|e| failed("list queues".to_owned(), &e))?
     {
@@ -231,13 +227,11 @@ fn class(message: &TcMessage) -> Option<Class> {
         let TcAttribute::Options(options) = attribute else { return None };
         // The netlink library leaves HTB options undecoded.
         let [TcOption::Other(all)] = options.as_slice() else { return None };
-        let mut bytes = vec![0; all.value_len()];
-        all.emit_value(&mut bytes);
-        Some(bytes)
+        Some(all.value())
     })?;
-    let parameters = find(&options, TCA_HTB_PARMS)?;
-    let rate = bytes_per_s(&options, TCA_HTB_RATE64, parameters, RATE_AT)?;
-    let ceil = bytes_per_s(&options, TCA_HTB_CEIL64, parameters, CEIL_AT)?;
+    let parameters = find(options, TCA_HTB_PARMS)?;
+    let rate = bytes_per_s(options, TCA_HTB_RATE64, parameters, RATE_AT)?;
+    let ceil = bytes_per_s(options, TCA_HTB_CEIL64, parameters, CEIL_AT)?;
     let depth_ns = u64::from(u32::from_ne_bytes(bytes_at(parameters, BUFFER_AT)?)) * TICK_NS;
     Some(Class {
         rate_bps: rate.saturating_mul(8),

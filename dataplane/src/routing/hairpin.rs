@@ -9,10 +9,11 @@ use crate::error::DataplaneError;
 use crate::routing::pools::{DUMMY, ROUTE_PROTOCOL, Routes, route_key, via_onlink};
 use crate::routing::uplinks::HAIRPIN_TABLE;
 use crate::sys::rtnl::{dump_routes, failed, ignore_missing};
+use netlink_packet_route::neighbour::NeighbourMessage;
 use netlink_packet_route::route::RouteMessage;
-use rtnetlink::RouteMessageBuilder;
+use rtnetlink::{NeighbourMessageBuilder, RouteMessageBuilder};
 use std::collections::BTreeSet;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 
 /// The next hop's address, which `is_hairpin_hop` in `bpf/core.h` recognises.
 pub(crate) const HOP_MAC: [u8; 6] = [2, 0, 0, 0, 0, 0];
@@ -32,28 +33,35 @@ impl Routes {
             let deleted = self.handle.route().del(route(network, len, core)).execute().await;
             ignore_missing(deleted).map_err(refused)?;
         }
-        let mut hop =
-            self.handle.neighbours().add(core, DUMMY.into()).link_layer_address(&HOP_MAC).replace();
+        let hop = next_hop_entry(core, DUMMY.into());
         if networks.is_empty() {
             if !installed.is_empty() {
-                let deleted =
-                    self.handle.neighbours().del(hop.message_mut().clone()).execute().await;
+                let deleted = self.handle.neighbour().del(hop).execute().await;
                 ignore_missing(deleted).map_err(refused)?;
             }
             return Ok(());
         }
-        hop.execute().await.map_err(refused)?;
+        self.handle.neighbour().replace(hop).execute().await.map_err(refused)?;
         for &(len, network) in networks.difference(&installed) {
             let message = route(network, len, core);
-            self.handle.route().add(message).replace().execute().await.map_err(refused)?;
+            self.handle.route().replace(message).execute().await.map_err(refused)?;
         }
         Ok(())
     }
 }
 
+/// Returns the permanent neighbour entry that gives a next hop on the core interface the address [`HOP_MAC`].
+pub(crate) fn next_hop_entry(core: u32, next_hop: IpAddr) -> NeighbourMessage {
+    NeighbourMessageBuilder::new()
+        .ifindex(core)
+        .destination(next_hop)
+        .link_layer_address(&HOP_MAC)
+        .build()
+}
+
 /// Starts a message about our routes in [`HAIRPIN_TABLE`].
 fn in_hairpin_table() -> RouteMessageBuilder<Ipv4Addr> {
-    RouteMessageBuilder::<Ipv4Addr>::new().table_id(HAIRPIN_TABLE).protocol(ROUTE_PROTOCOL)
+    RouteMessageBuilder::<Ipv4Addr>::new_static().table_id(HAIRPIN_TABLE).protocol(ROUTE_PROTOCOL)
 }
 
 /// Returns the route of one public network.

@@ -54,8 +54,14 @@ impl Routes {
     ) -> Result<HostRoutes, DataplaneError> {
         let mut routes = HostRoutes::new();
         for query in [
-            RouteMessageBuilder::<Ipv4Addr>::new().table_id(table).protocol(protocol).build(),
-            RouteMessageBuilder::<Ipv6Addr>::new().table_id(table).protocol(protocol).build(),
+            RouteMessageBuilder::<Ipv4Addr>::new_static()
+                .table_id(table)
+                .protocol(protocol)
+                .build(),
+            RouteMessageBuilder::<Ipv6Addr>::new_static()
+                .table_id(table)
+                .protocol(protocol)
+                .build(),
         ] {
             routes.extend(dump_routes(&self.handle, query).await?.iter().filter_map(parse));
         }
@@ -87,10 +93,10 @@ impl Routes {
             let requests: Vec<_> = part
                 .iter()
                 .map(|net| {
-                    // The kernel matches the protocol and metric, which depend on `is_external`. `NoWhere` matches any
+                    // The kernel matches the protocol and metric, which depend on `is_external`. `Nowhere` matches any
                     // scope.
                     let is_external = old.get(net).is_some_and(|old| old.is_external);
-                    route_to(*net, RouteScope::NoWhere, is_external)
+                    route_to(*net, RouteScope::Nowhere, is_external)
                 })
                 .flat_map(with_copy)
                 .map(|message| self.handle.route().del(message).execute())
@@ -104,7 +110,7 @@ impl Routes {
             let messages = part.iter().map(|(address, route, _)| route.message(*address));
             let requests: Vec<_> = messages
                 .flat_map(with_copy)
-                .map(|message| self.handle.route().add(message).replace().execute())
+                .map(|message| self.handle.route().replace(message).execute())
                 .collect();
             for added in join_all(requests).await {
                 done = done.and(added);
@@ -118,7 +124,7 @@ impl HostRoute {
     fn message(&self, net: IpNet) -> RouteMessage {
         let mut message = route_to(net, RouteScope::Universe, self.is_external);
         if self.next_hop.is_ipv4() {
-            message.header.flags |= RouteFlags::Onlink;
+            message.header.flags |= RouteFlags::OnLink;
         }
         message.attributes.push(RouteAttribute::Oif(self.interface));
         message.attributes.push(RouteAttribute::Gateway(self.next_hop.into()));
@@ -145,10 +151,10 @@ fn with_copy(message: RouteMessage) -> impl Iterator<Item = RouteMessage> {
 
 fn route_to(net: IpNet, scope: RouteScope, is_external: bool) -> RouteMessage {
     let mut message = match net {
-        IpNet::V4(net) => RouteMessageBuilder::<Ipv4Addr>::new()
+        IpNet::V4(net) => RouteMessageBuilder::<Ipv4Addr>::new_static()
             .destination_prefix(net.addr(), net.prefix_len())
             .build(),
-        IpNet::V6(net) => RouteMessageBuilder::<Ipv6Addr>::new()
+        IpNet::V6(net) => RouteMessageBuilder::<Ipv6Addr>::new_static()
             .destination_prefix(net.addr(), net.prefix_len())
             .build(),
     };

@@ -3,13 +3,17 @@
 use crate::config::{GroupConfig, NasAddress, PoolRoute};
 use crate::error::DataplaneError;
 use crate::sys::mutex::lock;
-use crate::sys::rtnl::{SocketThread, connect_for_routes, dump_routes, failed, ignore_missing};
-use futures::TryStreamExt;
-use netlink_packet_route::address::{AddressAttribute, AddressProtocol, AddressScope};
-use netlink_packet_route::route::{
-    RouteAddress, RouteAttribute, RouteMessage, RouteMetric, RouteProtocol, RouteScope,
+use crate::sys::rtnl::{
+    SocketThread, connect_for_routes, dump, dump_routes, failed, ignore_missing,
 };
-use rtnetlink::{AddressMessageBuilder, Handle, RouteMessageBuilder};
+use netlink_packet_route::address::{
+    AddressAttribute, AddressMessage, AddressProtocol, AddressScope,
+};
+use netlink_packet_route::route::{
+    RouteAddress, RouteAttribute, RouteMessage, RouteMetric, RouteMetricLock, RouteProtocol,
+    RouteScope,
+};
+use rtnetlink::{Handle, RouteMessageBuilder};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Mutex;
@@ -19,8 +23,6 @@ use tracing::info;
 pub(crate) const ROUTE_PROTOCOL: RouteProtocol = RouteProtocol::Other(182);
 /// Marks the gateway addresses (`IFA_PROTO`), so that a release finds them.
 pub(crate) const GATEWAY_PROTOCOL: AddressProtocol = AddressProtocol::Other(182);
-/// Bit of `RTAX_MTU` in `RTAX_LOCK`: path MTU discovery must not change it.
-const LOCK_MTU: u32 = 1 << 2;
 
 /// Next hop used when the core address is local to this host: the IPv4 dummy address of RFC 7600.
 pub(super) const DUMMY: Ipv4Addr = Ipv4Addr::new(192, 0, 0, 8);
@@ -82,7 +84,7 @@ impl Routes {
     pub(crate) async fn open() -> Result<Self, DataplaneError> {
         let (handle, _thread) = connect_for_routes()?;
         let loopback = crate::interfaces::setup::Links::index("lo")?;
-        let up = rtnetlink::LinkUnspec::new_with_index(loopback).up().build();
+        let up = rtnetlink::LinkUnspec::new_with_ifindex(loopback).up().build();
         handle
             .link()
             .set(up)
@@ -99,7 +101,7 @@ impl Routes {
         vias: &[Via<'_>],
     ) -> Result<(), DataplaneError> {
         for &gateway in &group.gateways {
-            let mut add = self.handle.address().add(self.loopback, gateway.into(), 32).replace();
+            let mut add = self.handle.address().replace_ip(self.loopback, gateway.into(), 32);
             add.message_mut().attributes.push(AddressAttribute::Protocol(GATEWAY_PROTOCOL));
             let added = add.execute().await;
             added.map_err(|e| failed(format!("add gateway address {gateway}"), &e))?;
@@ -128,7 +130,7 @@ impl Routes {
         let route = via_onlink(message(key), self.next_hop(group));
         match self.replace_pool_route(group, pool, route).await {
             // The kernel rejects a next hop that is one of the host's own addresses.
-            Err(rtnetlink::Error::NetlinkError(e)) if e.raw_code() == -libc::EINVAL => {
+            Err(rtnetlink::Error::NetlinkError(e)) if e.code == -libc::EINVAL => {
                 info!(
                     address = %group.core_address, group = %group.id,
                     "the group's core address is local to this host; using a dummy next hop for its subscribers"
@@ -152,7 +154,7 @@ impl Routes {
             message.attributes.push(RouteAttribute::PrefSource(gateway.into()));
         }
         message.attributes.push(locked_mtu(pool.mtu));
-        self.handle.route().add(message).replace().execute().await
+        self.handle.route().replace(message).execute().await
     }
 
     /// Returns the next hop towards a group's subscribers. Routing daemons that redistribute the routes announce it, so
@@ -173,18 +175,15 @@ impl Routes {
     ) -> Result<(), DataplaneError> {
         for via in vias {
             for key in via.route_keys() {
-                let message = message(key).scope(RouteScope::NoWhere).build();
+                let message = message(key).scope(RouteScope::Nowhere).build();
                 let deleted = self.handle.route().del(message).execute().await;
                 ignore_missing(deleted)
                     .map_err(|e| failed(format!("remove route {}", network(via.pool)), &e))?;
             }
         }
         for &gateway in gateways {
-            let address = AddressMessageBuilder::<Ipv4Addr>::new()
-                .index(self.loopback)
-                .address(gateway, 32)
-                .build();
-            let deleted = self.handle.address().del(address).execute().await;
+            let request = self.handle.address().del_ip(self.loopback, gateway.into(), 32);
+            let deleted = request.execute().await;
             ignore_missing(deleted)
                 .map_err(|e| failed(format!("remove gateway address {gateway}"), &e))?;
         }
@@ -201,7 +200,7 @@ impl Routes {
             return self.remove(&[NasAddress::LOCAL], &[]).await;
         }
         let mut request =
-            self.handle.address().add(self.loopback, NasAddress::LOCAL.into(), 32).replace();
+            self.handle.address().replace_ip(self.loopback, NasAddress::LOCAL.into(), 32);
         // With this scope the kernel never chooses it as a source.
         request.message_mut().header.scope = AddressScope::Host;
         request
@@ -218,8 +217,7 @@ impl Routes {
     ) -> Result<(), DataplaneError> {
         let label = AddressAttribute::Label(format!("lo:{service}"));
         let error = |e| failed(format!("set the {service} address"), &e);
-        let query = self.handle.address().get().set_link_index_filter(self.loopback);
-        let all: Vec<_> = query.execute().try_collect().await.map_err(error)?;
+        let all = self.loopback_addresses().await?;
         let local = wanted.map(|address| AddressAttribute::Local(address.into()));
         for old in all.into_iter().filter(|message| message.attributes.contains(&label)) {
             if local.as_ref().is_some_and(|local| old.attributes.contains(local)) {
@@ -228,7 +226,7 @@ impl Routes {
             self.handle.address().del(old).execute().await.map_err(error)?;
         }
         let Some(address) = wanted else { return Ok(()) };
-        let mut request = self.handle.address().add(self.loopback, address.into(), 32).replace();
+        let mut request = self.handle.address().replace_ip(self.loopback, address.into(), 32);
         request.message_mut().header.scope = AddressScope::Host;
         request.message_mut().attributes.push(label);
         request.execute().await.map_err(error)
@@ -236,18 +234,20 @@ impl Routes {
 
     /// Lists our pool routes.
     pub(crate) async fn list(&self) -> Result<BTreeSet<RouteKey>, DataplaneError> {
-        let query = RouteMessageBuilder::<Ipv4Addr>::new().protocol(ROUTE_PROTOCOL).build();
+        let query = RouteMessageBuilder::<Ipv4Addr>::new_static().protocol(ROUTE_PROTOCOL).build();
         Ok(dump_routes(&self.handle, query).await?.iter().filter_map(route_key).collect())
+    }
+
+    /// Lists the addresses of the loopback interface, of both IP versions.
+    pub(crate) async fn loopback_addresses(&self) -> Result<Vec<AddressMessage>, DataplaneError> {
+        let listed = dump(|| self.handle.address().dump().match_ifindex(self.loopback).execute());
+        listed.await.map_err(|e| failed("list addresses".to_owned(), &e))
     }
 
     /// Returns the IPv4 addresses of the loopback interface.
     pub(crate) async fn addresses(&self) -> Result<BTreeSet<Ipv4Addr>, DataplaneError> {
-        let query = self.handle.address().get().set_link_index_filter(self.loopback);
-        let mut listed = query.execute();
         let mut found = BTreeSet::new();
-        while let Some(message) =
-            listed.try_next().await.map_err(|e| failed("list addresses".to_owned(), &e))?
-        {
+        for message in self.loopback_addresses().await? {
             found.extend(message.attributes.iter().filter_map(|attribute| {
                 let AddressAttribute::Address(IpAddr::V4(address)) = attribute else { return None };
                 Some(*address)
@@ -259,13 +259,16 @@ impl Routes {
 
 /// Returns a route MTU attribute that path MTU discovery cannot change.
 pub(crate) fn locked_mtu(mtu: u16) -> RouteAttribute {
-    RouteAttribute::Metrics(vec![RouteMetric::Lock(LOCK_MTU), RouteMetric::Mtu(u32::from(mtu))])
+    RouteAttribute::Metrics(vec![
+        RouteMetric::Lock(RouteMetricLock::Mtu),
+        RouteMetric::Mtu(u32::from(mtu)),
+    ])
 }
 
 fn message(
     RouteKey { network, prefix_len, interface, kind }: RouteKey,
 ) -> RouteMessageBuilder<Ipv4Addr> {
-    let message = RouteMessageBuilder::<Ipv4Addr>::new()
+    let message = RouteMessageBuilder::<Ipv4Addr>::new_static()
         .destination_prefix(network, prefix_len)
         .output_interface(interface)
         .protocol(ROUTE_PROTOCOL);

@@ -7,7 +7,7 @@ use crate::sys::rtnl::{dump_routes, failed, ignore_missing};
 use model::Ipv6Net;
 use netlink_packet_route::address::{AddressAttribute, AddressHeaderFlags};
 use netlink_packet_route::route::{RouteAddress, RouteAttribute, RouteMessage};
-use rtnetlink::{AddressMessageBuilder, RouteMessageBuilder};
+use rtnetlink::RouteMessageBuilder;
 use std::collections::BTreeSet;
 use std::net::Ipv6Addr;
 
@@ -23,16 +23,16 @@ impl Routes {
         interface: u32,
     ) -> Result<(), DataplaneError> {
         let Ipv6Route { network, router, mtu, .. } = *route;
-        let mut address = self.handle.address().add(self.loopback, router.into(), 128).replace();
+        let mut address = self.handle.address().replace_ip(self.loopback, router.into(), 128);
         // Skip duplicate address detection, so that the address is usable as a source at once.
-        address.message_mut().header.flags = AddressHeaderFlags::Nodad;
+        address.message_mut().header.flags = AddressHeaderFlags::NoDad;
         address.message_mut().attributes.push(AddressAttribute::Protocol(GATEWAY_PROTOCOL));
         let added = address.execute().await;
         added.map_err(|e| failed(format!("add gateway address {router}"), &e))?;
         let mut message = message(network, interface);
         message.attributes.push(RouteAttribute::PrefSource(router.into()));
         message.attributes.push(locked_mtu(mtu));
-        let added = self.handle.route().add(message).replace().execute().await;
+        let added = self.handle.route().replace(message).execute().await;
         added.map_err(|e| failed(format!("route {network}"), &e))
     }
 
@@ -46,21 +46,20 @@ impl Routes {
     }
 
     pub(crate) async fn remove_router(&self, router: Ipv6Addr) -> Result<(), DataplaneError> {
-        let address = AddressMessageBuilder::<Ipv6Addr>::new().index(self.loopback);
-        let deleted = self.handle.address().del(address.address(router, 128).build()).execute();
+        let deleted = self.handle.address().del_ip(self.loopback, router.into(), 128).execute();
         ignore_missing(deleted.await)
             .map_err(|e| failed(format!("remove gateway address {router}"), &e))
     }
 
     /// Lists our IPv6 routes with their interfaces.
     pub(crate) async fn list_ipv6(&self) -> Result<BTreeSet<(Ipv6Net, u32)>, DataplaneError> {
-        let query = RouteMessageBuilder::<Ipv6Addr>::new().protocol(ROUTE_PROTOCOL).build();
+        let query = RouteMessageBuilder::<Ipv6Addr>::new_static().protocol(ROUTE_PROTOCOL).build();
         Ok(dump_routes(&self.handle, query).await?.iter().filter_map(key_of).collect())
     }
 }
 
 fn message(network: Ipv6Net, interface: u32) -> RouteMessage {
-    RouteMessageBuilder::<Ipv6Addr>::new()
+    RouteMessageBuilder::<Ipv6Addr>::new_static()
         .destination_prefix(network.address(), network.prefix_len())
         .gateway(NEXT_HOP)
         .output_interface(interface)
@@ -91,6 +90,6 @@ mod tests {
     fn a_route_is_found_by_its_network_and_interface() {
         let network: Ipv6Net = "2001:db8:7000::/40".parse().unwrap();
         assert_eq!(key_of(&message(network, 7)), Some((network, 7)));
-        assert_eq!(key_of(&RouteMessageBuilder::<Ipv6Addr>::new().build()), None);
+        assert_eq!(key_of(&RouteMessageBuilder::<Ipv6Addr>::new_static().build()), None);
     }
 }

@@ -7,7 +7,7 @@
 use crate::config::Drift;
 use crate::error::{DataplaneError, chain};
 use crate::interfaces::setup::Links;
-use crate::routing::hairpin::HOP_MAC;
+use crate::routing::hairpin::next_hop_entry;
 use crate::routing::host_routes::ip;
 use crate::routing::pools::DUMMY;
 use crate::sys::rtnl::{
@@ -18,10 +18,10 @@ use model::StaticRoute;
 use netlink_packet_route::route::{
     RouteAttribute, RouteFlags, RouteMessage, RouteProtocol, RouteType, RouteVia,
 };
-use netlink_packet_route::rule::{RuleAction, RuleAttribute};
+use netlink_packet_route::rule::RuleAttribute;
 use netlink_packet_route::{AddressFamily, IpProtocol};
 use nix::net::if_::if_indextoname;
-use rtnetlink::{Handle, RouteMessageBuilder};
+use rtnetlink::{Handle, RouteMessageBuilder, RuleMessageBuilder};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use tokio::sync::Mutex;
@@ -100,15 +100,17 @@ impl StaticRoutes {
         for (family, icmp) in families {
             let from = access.iter().map(|name| (name.as_str(), None));
             for (name, protocol) in from.chain([("lo", Some(icmp))]) {
-                let rule = self.handle.rule().add().input_interface(name);
-                let rule = rule.table_id(INTERGROUP_TABLE).priority(INTERGROUP_TABLE);
-                let mut rule = rule.action(RuleAction::ToTable);
-                rule.message_mut().header.family = family;
+                let mut rule = RuleMessageBuilder::<IpAddr>::new()
+                    .input_interface(name)
+                    .table_id(INTERGROUP_TABLE)
+                    .priority(INTERGROUP_TABLE)
+                    .build();
+                rule.header.family = family;
                 if let Some(protocol) = protocol {
-                    rule.message_mut().attributes.push(RuleAttribute::IpProtocol(protocol));
+                    rule.attributes.push(RuleAttribute::IpProtocol(protocol));
                 }
-                match rule.execute().await {
-                    Err(rtnetlink::Error::NetlinkError(e)) if e.raw_code() == -libc::EEXIST => {}
+                match self.handle.rule().add(rule).execute().await {
+                    Err(rtnetlink::Error::NetlinkError(e)) if e.code == -libc::EEXIST => {}
                     done => done.map_err(|e| failed(format!("add a rule for {name}"), &e))?,
                 }
             }
@@ -128,8 +130,8 @@ impl StaticRoutes {
             for gateway in DISCARD_HOPS {
                 let networks =
                     networks.iter().filter(|net| net.addr().is_ipv4() == gateway.is_ipv4());
-                let hop = self.handle.neighbours().add(Links::index(name)?, gateway);
-                let hop = hop.link_layer_address(&HOP_MAC).replace();
+                let hop = next_hop_entry(Links::index(name)?, gateway);
+                let hop = self.handle.neighbour().replace(hop);
                 let has_networks = networks.clone().next().is_some();
                 if has_networks && hop.execute().await.is_ok() {
                     wanted.extend(networks.map(|&destination| StaticRoute {
@@ -194,9 +196,7 @@ impl StaticRoutes {
     async fn add(&self, route: &StaticRoute, may_exist: bool) -> Result<bool, String> {
         let message = message(route, self.protocol).map_err(|e| e.to_string())?;
         match self.handle.route().add(message).execute().await {
-            Err(rtnetlink::Error::NetlinkError(e))
-                if may_exist && e.raw_code() == -libc::EEXIST =>
-            {
+            Err(rtnetlink::Error::NetlinkError(e)) if may_exist && e.code == -libc::EEXIST => {
                 Ok(false)
             }
             added => added.map(|()| true).map_err(|e| chain(&e)),
@@ -221,7 +221,7 @@ impl StaticRoutes {
     pub async fn list(&self) -> Result<BTreeSet<StaticRoute>, DataplaneError> {
         let mut found = BTreeSet::new();
         for family in [AddressFamily::Inet, AddressFamily::Inet6] {
-            let mut query = RouteMessageBuilder::<Ipv4Addr>::new()
+            let mut query = RouteMessageBuilder::<Ipv4Addr>::new_static()
                 .table_id(0) // all
                 .protocol(RouteProtocol::Other(self.protocol))
                 .build();
@@ -242,7 +242,7 @@ fn normalize(installed: StaticRoute, wanted: &BTreeSet<StaticRoute>) -> StaticRo
 /// Builds the request that adds or deletes a route. Fails if the route's interface does not exist.
 fn message(route: &StaticRoute, protocol: u8) -> Result<RouteMessage, DataplaneError> {
     // The builder's address type only sets the family, which is overwritten below.
-    let mut message = RouteMessageBuilder::<Ipv4Addr>::new()
+    let mut message = RouteMessageBuilder::<Ipv4Addr>::new_static()
         .priority(route.metric)
         .table_id(route.table)
         .protocol(RouteProtocol::Other(protocol))
@@ -266,7 +266,7 @@ fn message(route: &StaticRoute, protocol: u8) -> Result<RouteMessage, DataplaneE
     }
     // The dummy next hop of discard routes is in no interface's network, so the kernel would refuse it as unreachable.
     if route.gateway == DUMMY {
-        header.flags |= RouteFlags::Onlink;
+        header.flags |= RouteFlags::OnLink;
     }
     if let Some(name) = &route.interface {
         attributes.push(RouteAttribute::Oif(Links::index(name)?));

@@ -4,14 +4,18 @@
 
 use crate::error::{DataplaneError, chain};
 use crate::interfaces::setup::{Links, read_sysctl, sysctl};
-use crate::sys::rtnl::{SocketThread, connect_for_routes, dump_routes, failed, ignore_missing};
-use futures::TryStreamExt as _;
+use crate::sys::rtnl::{
+    SocketThread, connect_for_routes, dump, dump_routes, failed, ignore_missing,
+};
 use ipnet::IpNet;
 use model::firewall::PortRange;
 use netlink_packet_route::AddressFamily;
-use netlink_packet_route::route::{RouteAttribute, RouteMessage, RouteNextHop, RouteProtocol};
+use netlink_packet_route::route::{
+    RouteAttribute, RouteMessage, RouteNextHop, RouteNextHopAttribute, RouteProtocol,
+};
 use netlink_packet_route::rule::{RuleAction, RuleAttribute, RuleMessage, RulePortRange};
-use rtnetlink::{Handle, IpVersion, RouteMessageBuilder};
+use rtnetlink::packet_core::{NLM_F_ACK, NLM_F_CREATE, NLM_F_REQUEST};
+use rtnetlink::{Handle, RouteMessageBuilder};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -95,7 +99,7 @@ impl Rule {
             Some(RuleAttribute::Protocol(PROTOCOL)),
             Some(RuleAttribute::Priority(FIRST_TABLE + self.rank)),
             Some(target),
-            self.interface.clone().map(RuleAttribute::Iifname),
+            self.interface.clone().map(RuleAttribute::IifName),
             self.mark.map(RuleAttribute::FwMark),
             self.protocol.map(|number| RuleAttribute::IpProtocol(number.into())),
             source.map(|net| RuleAttribute::Source(net.network())),
@@ -110,7 +114,7 @@ impl Rule {
 
 /// Converts a port range for a rule. The kernel rejects ranges that include port 65535.
 fn port_range(ports: PortRange) -> RulePortRange {
-    RulePortRange { start: ports.first.min(u16::MAX - 1), end: ports.last.min(u16::MAX - 1) }
+    RulePortRange::new(ports.first.min(u16::MAX - 1), ports.last.min(u16::MAX - 1))
 }
 
 /// Returns the rule at priority [`END`].
@@ -147,10 +151,10 @@ fn route(table: u32, is_v6: bool, hops: &[Hop]) -> Result<RouteMessage, Dataplan
         // The kernel counts weights from 0 to 255.
         next.hops =
             u8::try_from((hop.weight * 256 / heaviest).saturating_sub(1)).unwrap_or(u8::MAX);
-        next.attributes.push(RouteAttribute::Gateway(hop.address.into()));
+        next.attributes.push(RouteNextHopAttribute::Gateway(hop.address.into()));
         next_hops.push(next);
     }
-    let route = RouteMessageBuilder::<Ipv4Addr>::new().table_id(table).priority(METRIC);
+    let route = RouteMessageBuilder::<Ipv4Addr>::new_static().table_id(table).priority(METRIC);
     let mut route = route.protocol(PROTOCOL).multipath(next_hops).build();
     route.header.address_family = family(is_v6);
     Ok(route)
@@ -173,9 +177,9 @@ impl UplinkRoutes {
     pub async fn set_rules(&self, rules: &[Rule]) -> Result<bool, DataplaneError> {
         let failed = |e| failed("set the rules for uplinks".to_owned(), &e);
         let mut installed = BTreeMap::new();
-        for version in [IpVersion::V4, IpVersion::V6] {
-            let mut all = self.handle.rule().get(version).execute();
-            while let Some(rule) = all.try_next().await.map_err(failed)? {
+        for family in [AddressFamily::Inet, AddressFamily::Inet6] {
+            let all = dump(|| self.handle.rule().dump().match_family(family).execute()).await;
+            for rule in all.map_err(failed)? {
                 if rule.attributes.contains(&RuleAttribute::Protocol(PROTOCOL)) {
                     installed.insert(key(&rule), rule);
                 }
@@ -193,10 +197,9 @@ impl UplinkRoutes {
             let is_installed = installed.remove(&key).is_some();
             let is_duplicate = !seen.insert(key);
             if !is_installed && !is_duplicate {
-                // Without `replace`, the kernel would treat a more specific existing rule as a duplicate.
-                let mut request = self.handle.rule().add().replace();
-                *request.message_mut() = rule;
-                request.execute().await.map_err(failed)?;
+                // With the default, `NLM_F_EXCL`, the kernel would treat a more specific existing rule as a duplicate.
+                let flags = NLM_F_REQUEST | NLM_F_ACK | NLM_F_CREATE;
+                self.handle.rule().add(rule).set_flags(flags).execute().await.map_err(failed)?;
                 is_changed = true;
             }
         }
@@ -223,7 +226,8 @@ impl UplinkRoutes {
         // that were wanted before or are wanted now.
         self.tables.extend(wanted.keys());
         for &(table, is_v6) in &self.tables {
-            let query = RouteMessageBuilder::<Ipv4Addr>::new().table_id(table).protocol(PROTOCOL);
+            let query =
+                RouteMessageBuilder::<Ipv4Addr>::new_static().table_id(table).protocol(PROTOCOL);
             let mut query = query.build();
             query.header.address_family = family(is_v6);
             for route in dump_routes(&self.handle, query).await? {
@@ -246,7 +250,7 @@ impl UplinkRoutes {
             }
             let written = match route(table, is_v6, hops) {
                 Ok(route) => {
-                    self.handle.route().add(route).replace().execute().await.map_err(|e| chain(&e))
+                    self.handle.route().replace(route).execute().await.map_err(|e| chain(&e))
                 }
                 Err(error) => Err(error.to_string()),
             };

@@ -1,9 +1,10 @@
 //! The sinks of test traffic.
 
 use anyhow::{Context as _, Result};
-use aya::programs::tc::{NlOptions, TcAttachOptions, qdisc_add_clsact};
+use aya::programs::tc::{NlOptions, TcAttach, qdisc_add_clsact};
 use aya::programs::{SchedClassifier, TcAttachType, Xdp};
 use aya::{Ebpf, include_bytes_aligned};
+use nix::net::if_::if_nametoindex;
 
 static OBJECT: &[u8] = include_bytes_aligned!(concat!(env!("OUT_DIR"), "/drops.bpf.o"));
 
@@ -40,7 +41,7 @@ impl Drops {
     /// # Errors
     /// Fails on a kernel error.
     pub fn frames(&mut self, device: &str) -> Result<()> {
-        self.of_frames()?.attach(device, aya::programs::xdp::XdpMode::Driver)?;
+        self.of_frames()?.attach(if_nametoindex(device)?, aya::programs::xdp::XdpMode::Driver)?;
         Ok(())
     }
 
@@ -49,11 +50,15 @@ impl Drops {
     /// # Errors
     /// As [`frames`](Self::frames).
     pub fn packets(&mut self, device: &str) -> Result<()> {
+        let device = if_nametoindex(device)?;
         qdisc_add_clsact(device)?;
         // The default, tcx, ignores TC_ACT_STOLEN.
-        let filter = TcAttachOptions::Netlink(NlOptions::default());
+        let filter = TcAttach::Netlink {
+            parent: TcAttachType::Ingress.into(),
+            options: NlOptions::default(),
+        };
         let program = self.of_packets()?;
-        let link = program.attach_with_options(device, TcAttachType::Ingress, filter)?;
+        let link = program.attach(device, filter)?;
         // The filter goes with its namespace. Its link would name another interface in any other.
         std::mem::forget(program.take_link(link)?);
         Ok(())

@@ -14,7 +14,7 @@ use crate::gateway::Direction;
 use mix::{CLASSES, Class, Service};
 use packet::{ACK, FIN, Packet, SYN};
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rand_pcg::Pcg64;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 

@@ -6,7 +6,6 @@
 use super::allowlist::Allowlist;
 use axum_server::accept::Accept;
 use axum_server::tls_rustls::{RustlsAcceptor, RustlsConfig};
-use hyper_util::rt::TokioTimer;
 use std::collections::BTreeMap;
 use std::future::{Ready, ready};
 use std::io;
@@ -53,8 +52,7 @@ pub fn plain_server(
 fn with_header_timeout<A>(
     mut server: axum_server::Server<SocketAddr, A>,
 ) -> axum_server::Server<SocketAddr, A> {
-    let timer = TokioTimer::new();
-    server.http_builder().http1().timer(timer).header_read_timeout(HEADER_TIMEOUT);
+    server.http_builder().http1().header_read_timeout(HEADER_TIMEOUT);
     server
 }
 
@@ -358,7 +356,7 @@ mod tests {
 
     #[tokio::test]
     async fn stalled_clients_are_disconnected() {
-        let _already_installed = rustls::crypto::ring::default_provider().install_default();
+        raft_store::crypto_provider();
         let made = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()]).unwrap();
         let (chain, key) = (made.cert.pem(), made.signing_key.serialize_pem());
         let tls = RustlsConfig::from_pem(chain.into(), key.into()).await.unwrap();
@@ -369,7 +367,11 @@ mod tests {
         let at = handle.listening().await.unwrap();
         let mut roots = RootCertStore::empty();
         roots.add(made.cert.der().clone()).unwrap();
-        let config = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+        let config = ClientConfig::builder_with_provider(raft_store::crypto_provider())
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_root_certificates(roots)
+            .with_no_client_auth();
         let connector = tokio_rustls::TlsConnector::from(Arc::new(config));
         let handshake = async || {
             let name = ServerName::try_from("localhost").unwrap();

@@ -15,7 +15,7 @@ use model::{
     Subscriber, UnixMs, Vlans,
 };
 use raft_store::{Command, LeaseGrant, PppUp, Reply, SessionOp, State};
-use rand::Rng as _;
+use rand::RngExt as _;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

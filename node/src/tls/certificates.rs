@@ -4,8 +4,8 @@ use api::types::config::{AcmeTargetKind, TlsVersion};
 use context::settings::certificate::Issued;
 use context::settings::running;
 use raft_store::State;
+use raft_store::crypto_provider;
 use rustls::ServerConfig;
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{ClientHello, ResolvesServerCert};
@@ -24,7 +24,7 @@ pub(super) fn certified(chain: &[u8], key: &[u8]) -> io::Result<Arc<CertifiedKey
     let chain =
         CertificateDer::pem_slice_iter(chain).collect::<Result<_, _>>().map_err(invalid_data)?;
     let key = PrivateKeyDer::from_pem_slice(key).map_err(invalid_data)?;
-    CertifiedKey::from_der(chain, key, &default_provider()).map(Arc::new).map_err(invalid_data)
+    CertifiedKey::from_der(chain, key, &crypto_provider()).map(Arc::new).map_err(invalid_data)
 }
 
 /// The certificates and TLS policy that the cluster's configuration sets for every node.
@@ -89,7 +89,7 @@ impl Certificates {
     pub(super) fn server_config(&self) -> Arc<ServerConfig> {
         let versions: &[_] =
             if self.min_version == TlsVersion::Tls13 { &[&TLS13] } else { &[&TLS13, &TLS12] };
-        let mut config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+        let mut config = ServerConfig::builder_with_provider(crypto_provider())
             .with_protocol_versions(versions)
             .expect("the provider supports both versions")
             .with_no_client_auth()

@@ -7,7 +7,7 @@ use crate::site::SUBSCRIBERS;
 use anyhow::{Context as _, Result, ensure};
 use model::DownReason;
 use raft_store::Command;
-use rand::Rng as _;
+use rand::RngExt as _;
 use std::ops::Range;
 
 /// This many never log out.

@@ -63,7 +63,7 @@ pub(super) fn without(network: IpNet, others: &[IpNet]) -> Vec<IpNet> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rand::{Rng as _, SeedableRng as _};
+    use rand::{RngExt as _, SeedableRng as _};
     use std::net::IpAddr;
 
     #[test]

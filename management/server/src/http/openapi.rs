@@ -208,12 +208,12 @@ fn complete(operation: &mut Operation, is_write: bool) {
     }
     if jwt {
         let revision = HeaderBuilder::new()
-            .schema(schema_of(Type::Integer))
+            .schema(Some(schema_of(Type::Integer)))
             .description(Some("Revision that the response reflects or the write created"))
             .build();
         for good in ["200", "201"] {
             if let Some(RefOr::T(ok)) = operation.responses.responses.get_mut(good) {
-                ok.headers.insert(REVISION_HEADER.to_owned(), revision.clone());
+                ok.headers.insert(REVISION_HEADER.to_owned(), revision.clone().into());
             }
         }
     }
@@ -249,5 +249,5 @@ fn push_parameter(
         .required(Required::False)
         .description(Some(description))
         .schema(Some(schema));
-    operation.parameters.get_or_insert_default().push(parameter.build());
+    operation.parameters.get_or_insert_default().push(parameter.build().into());
 }

@@ -139,7 +139,7 @@ impl Folder {
                 |one| S3Object {
                     key: one.key,
                     size: one.size.unwrap_or(0),
-                    last_modified: one.last_modified,
+                    last_modified: one.last_modified.map(|time| time.to_string()),
                 },
             ));
             token = page.next_continuation_token.filter(|token| !token.is_empty());

@@ -19,7 +19,7 @@ use context::settings::document;
 use context::settings::users::{BatchDoc, UserDoc, find};
 use model::{Collection, Revision, Secret};
 use raft_store::{Command, Committed, DocumentBatch, DocumentOp, Expect, Refusal, State, Store};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::distr::Alphanumeric;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};

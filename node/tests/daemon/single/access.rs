@@ -80,7 +80,7 @@ impl Node {
     }
 
     async fn start(sessions: u32, serve: bool) -> (Self, Option<tokio::task::JoinHandle<()>>) {
-        let _first = rustls::crypto::ring::default_provider().install_default();
+        raft_store::crypto_provider();
         let dir = tempfile::tempdir().unwrap();
         let args = DevArgs {
             listen: free(3),

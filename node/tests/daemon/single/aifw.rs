@@ -32,7 +32,7 @@ struct Site {
 
 impl Site {
     async fn start() -> Self {
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        raft_store::crypto_provider();
         let data = tempfile::tempdir().unwrap();
         let args = args(2);
         let daemon = dev::start(&args, data.path().join("node")).await.unwrap();
@@ -222,7 +222,10 @@ async fn watch(site: &Site) -> WebSocketStream<TlsStream<TcpStream>> {
     let url = format!("wss://{}/api/v1/ws?ticket={}", site.at, ticket["ticket"].as_str().unwrap());
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_slice(site.ca_pem.as_bytes()).unwrap()).unwrap();
-    let config = rustls::ClientConfig::builder().with_root_certificates(roots);
+    let config = rustls::ClientConfig::builder_with_provider(raft_store::crypto_provider())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_root_certificates(roots);
     let tls = TlsConnector::from(Arc::new(config.with_no_client_auth()));
     let stream = TcpStream::connect(site.at).await.unwrap();
     let stream = tls.connect(site.at.ip().into(), stream).await.unwrap();

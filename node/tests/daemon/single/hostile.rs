@@ -45,7 +45,7 @@ struct Site {
 
 impl Site {
     async fn start() -> Self {
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        raft_store::crypto_provider();
         let data = tempfile::tempdir().unwrap();
         let password = "tandem-dev".to_owned();
         let args =

@@ -43,8 +43,7 @@ impl Site {
     pub(crate) async fn with_sessions(sessions: u32, settings: &[(&str, Value)]) -> Self {
         let data = tempfile::tempdir().unwrap();
         let args = args(sessions);
-        // Fails harmlessly if another test has installed the provider.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        raft_store::crypto_provider();
         let daemon = dev::start(&args, data.path().join("node")).await.unwrap();
         let this = Self::around(daemon, &args, data);
         if !settings.is_empty() {
@@ -57,7 +56,7 @@ impl Site {
     pub(crate) async fn provider(sessions: u32) -> Self {
         let data = tempfile::tempdir().unwrap();
         let args = args(sessions);
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        raft_store::crypto_provider();
         let daemon = dev::start_provider(&args, data.path().join("node")).await.unwrap();
         Self::around(daemon, &args, data)
     }

@@ -113,7 +113,7 @@ pub(crate) struct Machine {
 
 impl Machine {
     pub(crate) async fn start(config: Config) -> Self {
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        raft_store::crypto_provider();
         if let Ok(filter) = std::env::var("RUST_LOG") {
             let lines = tracing_subscriber::fmt().with_writer(std::io::stderr);
             drop(lines.with_env_filter(filter).try_init());

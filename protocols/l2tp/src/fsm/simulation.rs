@@ -7,7 +7,7 @@ use super::tests::{PEER, config, icrq, sccrq};
 use super::*;
 use crate::avp::body;
 use rand::seq::IteratorRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rand_pcg::Pcg64;
 use std::collections::VecDeque;
 

@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, ensure};
 use api::ReadLevel;
 use api::types::SubscriberQuery;
 use api::types::address::NatQuery;
-use rand::Rng as _;
+use rand::RngExt as _;
 use std::net::SocketAddr;
 
 /// Number of clients that connect, make a request and leave.

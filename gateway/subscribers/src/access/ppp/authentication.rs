@@ -14,7 +14,7 @@ use model::{
 };
 use ppp::{AuthOutcome, AuthProtocol, Credentials, Event, Seed};
 use raft_store::{SessionOp, State};
-use rand::Rng as _;
+use rand::RngExt as _;
 use std::time::Duration;
 
 /// How often a due authentication checks whether the quorum is back.

@@ -4,7 +4,7 @@
 use super::*;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 const SEEDS: u64 = 120;
 const STEPS: usize = 400;

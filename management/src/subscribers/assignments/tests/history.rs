@@ -2,7 +2,7 @@
 
 use super::*;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use std::collections::BTreeSet;
 
 const ADDRESSES: u16 = 3;

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::support::operations::{Operation, operations};
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rand_pcg::Pcg64;
 
 /// Number of requests per run.

@@ -26,7 +26,7 @@ fn client(url: &str, sha256: &str) -> Client {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_changed_certificate_is_served_to_new_connections_and_old_ones_stay_open() {
-    let _first = rustls::crypto::ring::default_provider().install_default();
+    raft_store::crypto_provider();
     let dir = tempfile::tempdir().unwrap();
     let (chain, key) = (dir.path().join("api.pem"), dir.path().join("api.key"));
     let old = put_certificate(&chain, &key);

@@ -2,7 +2,7 @@
 
 use super::http::Request;
 use crate::support::operations::{Operation, operations};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 use rand_pcg::Pcg64;
 use serde_json::{Map, Value, json};

@@ -5,7 +5,7 @@ use crate::quality::{Lines, Outcome, Survey};
 use config::LimitTree;
 use context::peer::counters::Echo;
 use raft_store::LeaseGrant;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use serde_json::json;
 use status::quality::{LineFault, LineQuality};
 use std::collections::BTreeMap;
