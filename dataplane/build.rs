@@ -30,7 +30,7 @@ fn compile() -> Result<(), String> {
     if ran.status.success() {
         return Ok(());
     }
-    let text = String::from_utf8_lossy(&ran.stderr).into_owned();
+    let text = String::from_utf8_lossy_owned(ran.stderr);
     for line in text.lines() {
         println!("cargo::warning={line}");
     }

@@ -324,7 +324,7 @@ impl Bngctl {
             .output()
             .with_context(|| format!("cannot run {}", self.program.display()))?;
         if out.status.success() {
-            return Ok(String::from_utf8_lossy(&out.stdout).into_owned());
+            return Ok(String::from_utf8_lossy_owned(out.stdout));
         }
         let stderr = String::from_utf8_lossy(&out.stderr);
         Err(anyhow!("bngctl {}: {}", args.join(" "), stderr.trim()))

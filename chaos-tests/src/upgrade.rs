@@ -250,9 +250,7 @@ impl Site {
         };
         let file = format!("{WORK_DIR}/upgrade.pcapng");
         run(&["capture", "-w", &file])?;
-        for output in
-            [run(&["trace"])?, String::from_utf8_lossy(&std::fs::read(file)?).into_owned()]
-        {
+        for output in [run(&["trace"])?, String::from_utf8_lossy_owned(std::fs::read(file)?)] {
             ensure!(!output.contains("it runs an older release"), "a node takes no part: {output}");
         }
         Ok(String::new())

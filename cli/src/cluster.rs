@@ -222,8 +222,7 @@ pub(crate) async fn run(global: &Global, command: ClusterCommand) -> Result<(), 
         ClusterCommand::TransferLeader { to } => {
             let answer = global.client()?.move_leader(to).await?;
             output::answer(global.json, &answer, |moved| {
-                let from =
-                    moved.from.as_ref().map_or_else(String::new, |from| format!(" (was {from})"));
+                let from = moved.from.as_ref().map_or_default(|from| format!(" (was {from})"));
                 format!("{} is the leader{from}", moved.to)
             })
         }

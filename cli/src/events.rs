@@ -82,7 +82,7 @@ pub(crate) async fn run(global: &Global, command: EventsCommand) -> Result<(), C
 
 fn text(event: &SubscriberEvent) -> String {
     let data = &event.data;
-    let reason = data.reason.as_deref().map_or_else(String::new, |why| format!("  {why}"));
+    let reason = data.reason.as_deref().map_or_default(|why| format!("  {why}"));
     let traffic = match (data.bytes_out, data.bytes_in) {
         (Some(received), Some(sent)) => {
             format!("  received {}, sent {}", bytes(received), bytes(sent))

@@ -150,7 +150,7 @@ pub(crate) async fn run(global: &Global, command: GroupCommand) -> Result<(), Cl
             }
             output::answer(global.json, &answer, |done| {
                 let FailoverResponse { group, from, to, epoch, took_ms } = done;
-                let from = from.as_ref().map_or_else(String::new, |from| format!("from {from} "));
+                let from = from.as_ref().map_or_default(|from| format!("from {from} "));
                 format!("group {group} moved {from}to {to} at epoch {epoch} in {took_ms} ms")
             })
         }

@@ -113,7 +113,7 @@ pub fn peer_node_id(cert_der: &[u8]) -> Option<(ClusterId, NodeId)> {
 }
 
 fn parse_node_name(dns: &str) -> Option<(ClusterId, NodeId)> {
-    let (node, cluster) = dns.strip_suffix(SUFFIX)?.strip_prefix(NODE_PREFIX)?.split_once('.')?;
+    let (node, cluster) = dns.strip_circumfix(NODE_PREFIX, SUFFIX)?.split_once('.')?;
     Some((ClusterId(cluster.to_owned()), NodeId(node.parse().ok()?)))
 }
 

@@ -18,7 +18,7 @@ pub(crate) struct Latency {
 impl Latency {
     pub(crate) fn record(&self, took: Duration) {
         let us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
-        let bucket = usize::try_from(64 - us.leading_zeros()).unwrap_or(BUCKETS).min(BUCKETS - 1);
+        let bucket = usize::try_from(us.bit_width()).unwrap_or(BUCKETS).min(BUCKETS - 1);
         self.buckets[bucket].fetch_add(1, Ordering::Relaxed);
         self.sum_us.fetch_add(us, Ordering::Relaxed);
         self.max_us.fetch_max(us, Ordering::Relaxed);

@@ -68,7 +68,7 @@ impl Archive {
     pub(crate) fn kernel(&self, log: LogTarget) -> Result<String> {
         let query = || -> Result<Option<String>> {
             let out = host::output(self.command("apt-cache").args(["depends", KERNEL]))?;
-            let text = String::from_utf8_lossy(&out.stdout).into_owned();
+            let text = String::from_utf8_lossy_owned(out.stdout);
             let mut dependencies =
                 text.lines().filter_map(|line| line.trim().strip_prefix("Depends: "));
             Ok(dependencies.find(|name| name.starts_with("linux-image-")).map(str::to_owned))

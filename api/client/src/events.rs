@@ -238,7 +238,7 @@ impl Parser {
 /// Returns the value of a block's first `name: value` line.
 fn field<'a>(block: &'a str, name: &str) -> Option<&'a str> {
     let value = block.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?;
-    Some(value.strip_prefix(' ').unwrap_or(value))
+    Some(value.trim_prefix(' '))
 }
 
 fn parse_error(cause: impl std::fmt::Display) -> String {

@@ -132,7 +132,7 @@ impl<'a> AlternativeName<'a> {
                 && user.bytes().all(|b| b.is_ascii_graphic());
             return if is_user && is_host(host) { Some(Self::Email(text)) } else { None };
         }
-        let host = text.strip_prefix("*.").unwrap_or(text);
+        let host = text.trim_prefix("*.");
         if is_host(host) { Some(Self::Dns(text)) } else { None }
     }
 }

@@ -156,8 +156,7 @@ impl Guest {
         self.qemu.send_line(&job)?;
         let what = format!("the guest runs `{script}`");
         let read_status = || anyhow::Ok(std::fs::read_to_string(&status)?.trim().parse::<u8>()?);
-        let read_output =
-            || anyhow::Ok(String::from_utf8_lossy(&std::fs::read(&output)?).into_owned());
+        let read_output = || anyhow::Ok(String::from_utf8_lossy_owned(std::fs::read(&output)?));
         let mut seen = 0;
         eventually(&what, within, || {
             let text = read_output().unwrap_or_default();

@@ -156,7 +156,7 @@ pub fn radclient(to: &str, kind: &str, secret: &str, attributes: &str) -> Result
         .context("cannot start radclient")?;
     client.stdin.take().context("stdin is piped")?.write_all(attributes.as_bytes())?;
     let out = client.wait_with_output()?;
-    let text = String::from_utf8_lossy(&out.stdout).into_owned();
+    let text = String::from_utf8_lossy_owned(out.stdout);
     if !text.contains("\nReceived ") {
         bail!("no reply from {to}");
     }

@@ -42,7 +42,7 @@ pub(super) fn tool(program: &str, args: &[&str]) -> Result<String, CliError> {
         let said = String::from_utf8_lossy(&done.stderr);
         return Err(CliError::Host(format!("{program} failed: {}", said.trim())));
     }
-    Ok(String::from_utf8_lossy(&done.stdout).into_owned())
+    Ok(String::from_utf8_lossy_owned(done.stdout))
 }
 
 pub(super) fn require_root() -> Result<(), CliError> {

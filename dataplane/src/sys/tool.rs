@@ -121,7 +121,7 @@ impl Tool {
         let both = async { tokio::join!(feed, child.wait_with_output()).1 };
         let output = self.within_timeout(both).await?;
         if output.status.success() {
-            return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
+            return Ok(String::from_utf8_lossy_owned(output.stdout));
         }
 
         // The tools of FRR, the routing daemon, print a `vtysh_pam:` line for each `vtysh` that they start as an

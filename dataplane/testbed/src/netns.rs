@@ -23,7 +23,7 @@ pub fn run(program: &str, args: &[&str]) -> Result<String> {
     if !out.status.success() {
         bail!("{program} {}: {}", args.join(" "), String::from_utf8_lossy(&out.stderr).trim());
     }
-    Ok(String::from_utf8_lossy(&out.stdout).into_owned())
+    Ok(String::from_utf8_lossy_owned(out.stdout))
 }
 
 /// Runs a batch of `ip` commands in one process, in `namespace` or else the current one.

@@ -484,7 +484,7 @@ impl Lab {
             self.names.node,
             String::from_utf8_lossy(&out.stderr)
         );
-        String::from_utf8_lossy(&out.stdout).into_owned()
+        String::from_utf8_lossy_owned(out.stdout)
     }
 }
 

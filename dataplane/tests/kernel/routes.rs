@@ -50,7 +50,7 @@ fn static_routes_are_added_repaired_and_removed_and_foreign_ones_stay() {
         assert_eq!(routes.list().await.unwrap(), [through("core0", moved)].into());
         routes.set(&BTreeSet::new()).await.unwrap();
         let shown = Command::new("ip").args(["route", "show", "default"]).output().unwrap();
-        let shown = String::from_utf8_lossy(&shown.stdout).into_owned();
+        let shown = String::from_utf8_lossy_owned(shown.stdout);
         assert!(shown.contains("192.0.2.254"), "another's route: {shown:?}");
     });
 }

@@ -65,7 +65,7 @@ fn strip_comment(line: &str) -> &str {
 
 /// Parses `||name^`. Ignores rules with page-dependent options.
 fn adblock(line: &str) -> Option<&str> {
-    line.strip_prefix("||")?.strip_suffix('^')
+    line.strip_circumfix("||", '^')
 }
 
 /// Parses an RPZ CNAME record that blocks. Ignores passthru records.

@@ -231,7 +231,7 @@ async fn check(program: &Path, text: &str, dir: &Path) -> Result<(), CheckError>
     }
 
     // Report the first errors, without the paths of the temporary files.
-    let log = String::from_utf8_lossy(&[output.stderr, output.stdout].concat()).into_owned();
+    let log = String::from_utf8_lossy_owned([output.stderr, output.stdout].concat());
     let errors = log
         .lines()
         .filter_map(|line| line.strip_prefix("E: "))

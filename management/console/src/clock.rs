@@ -47,7 +47,7 @@ impl Clock {
     /// Formats a Unix time as hours and minutes, with the date unless it is today.
     pub(crate) fn when(&self, at_s: u64) -> String {
         let text = self.to_the_second(at_s);
-        text.rsplit_once(':').map_or_else(String::new, |(minute, _)| minute.to_owned())
+        text.rsplit_once(':').map_or_default(|(minute, _)| minute.to_owned())
     }
 
     /// Like [`Self::when`], with seconds.

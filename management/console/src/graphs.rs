@@ -65,7 +65,7 @@ fn chosen_span(form: &FormData, clock: &Clock) -> Result<Option<TimeSpan>, Reque
 fn names_between(series: &[String], prefix: &str, suffix: &str) -> Vec<String> {
     series
         .iter()
-        .filter_map(|name| name.strip_prefix(prefix)?.strip_suffix(suffix))
+        .filter_map(|name| name.strip_circumfix(prefix, suffix))
         .map(str::to_owned)
         .collect()
 }

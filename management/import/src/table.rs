@@ -137,7 +137,7 @@ fn trim_unquoted<'a>(cell: &'a str, raw: &str) -> &'a str {
 
 /// Returns the text in a formula such as `="00123"`, with which exports keep a spreadsheet from dropping zeros.
 fn without_text_formula(cell: &str) -> &str {
-    let text = cell.strip_prefix("=\"").and_then(|rest| rest.strip_suffix('"'));
+    let text = cell.strip_circumfix("=\"", '"');
     text.filter(|text| !text.contains('"')).unwrap_or(cell)
 }
 

@@ -132,7 +132,7 @@ async fn store_assignments(
     let start = format!("{}assignments/{cluster}/", folder.prefix);
     let key = |name: &str| format!("{start}{name}{ASSIGNMENTS_SUFFIX}");
     let name = |object: &S3Object| {
-        Some(object.key.strip_prefix(&start)?.strip_suffix(ASSIGNMENTS_SUFFIX)?.to_owned())
+        Some(object.key.strip_circumfix(&start, ASSIGNMENTS_SUFFIX)?.to_owned())
     };
     let mut names: Vec<_> = folder.list(&start).await?.iter().filter_map(name).collect();
     for part in archive::missing(context, &names).await? {

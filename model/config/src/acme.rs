@@ -327,7 +327,7 @@ impl AcmeConfig {
         let sans = certificate.sans.iter().map(|host| ("sans", host));
         for (key, host) in sans.chain([("common_name", &certificate.common_name)]) {
             let at = ["certificates", name, key];
-            let base = host.strip_prefix("*.").unwrap_or(host);
+            let base = host.trim_prefix("*.");
             // An IPv4 address has the syntax of a host name too.
             let is_host = is_name(base) && base.parse::<std::net::IpAddr>().is_err();
             problems.require(is_host, &at, &format!("{host:?} is not a host name"));

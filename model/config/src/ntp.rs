@@ -118,7 +118,7 @@ fn yes() -> bool {
 /// Returns whether `text` is a valid host or domain name. Names are written into other programs' configuration files,
 /// so nothing else may pass.
 pub(super) fn is_name(text: &str) -> bool {
-    let name = text.strip_suffix('.').unwrap_or(text);
+    let name = text.trim_suffix('.');
     name.len() <= HOST_BYTES_MAX && name.split('.').all(is_label)
 }
 

@@ -77,7 +77,7 @@ pub(super) fn field_error(error: &ValidationError<'_>) -> FieldError {
         Kind::MaxItems { limit } => format!("must have at most {limit} entries"),
         _ => error.masked_with("the value").to_string(),
     };
-    FieldError::new(path.strip_prefix('.').unwrap_or(&path), message)
+    FieldError::new(path.trim_prefix('.'), message)
 }
 
 #[cfg(test)]

@@ -112,7 +112,7 @@ impl<'a> Packet<'a> {
             let padding = take_field(&mut rest)?;
             rest = rest.get(padding.into()..).ok_or(DropReason::Header)?;
         }
-        Ok(Self::Data { tunnel, session, ppp: rest.strip_prefix(&PPP_PREFIX).unwrap_or(rest) })
+        Ok(Self::Data { tunnel, session, ppp: rest.trim_prefix(&PPP_PREFIX) })
     }
 
     /// Returns the datagram. A data packet gets the shortest header.

@@ -53,9 +53,9 @@ impl CommandError {
     }
 }
 
-impl From<std::convert::Infallible> for CommandError {
+impl From<!> for CommandError {
     /// Allows `?` on conversions that cannot fail.
-    fn from(never: std::convert::Infallible) -> Self {
+    fn from(never: !) -> Self {
         match never {}
     }
 }

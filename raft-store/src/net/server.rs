@@ -337,7 +337,7 @@ impl RaftApi for Service {
         check_vote_sender(&vote, from)?;
         let request = TransferLeaderRequest::new(vote, request.to, request.last.map(Into::into));
         let reply = self.inner.raft().handle_transfer_leader(request).await.map_err(stopped)?;
-        let refused = reply.err().map_or_else(String::new, |e| e.to_string());
+        let refused = reply.err().map_or_default(|e| e.to_string());
         Ok(Response::new(proto::TransferReply { refused }))
     }
 

@@ -14,12 +14,12 @@ fn parse(version: &str) -> Option<[u32; 3]> {
 /// Reports a malformed version, one that is released already, and releases that are out of order.
 pub(crate) fn check(files: &[Source]) -> Vec<String> {
     let lines = |path| files.iter().filter(move |file| file.path == path).flat_map(Source::lines);
-    let Some((number, version)) = lines(MANIFEST).find_map(|(number, line)| {
-        Some((number, line.strip_prefix("version = \"")?.strip_suffix('"')?))
-    }) else {
+    let Some((number, version)) = lines(MANIFEST)
+        .find_map(|(number, line)| Some((number, line.strip_circumfix("version = \"", '"')?)))
+    else {
         return vec![format!("{MANIFEST}:1: the workspace has no version")];
     };
-    let Some(current) = parse(version.strip_suffix("-dev").unwrap_or(version)) else {
+    let Some(current) = parse(version.trim_suffix("-dev")) else {
         return vec![format!("{MANIFEST}:{number}: version {version} is not X.Y.Z or X.Y.Z-dev")];
     };
     let mut findings = Vec::new();

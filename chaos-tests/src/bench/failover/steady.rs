@@ -40,9 +40,9 @@ pub(super) async fn run(lab: &Lab, churn: &mut Churn, time: Duration) -> Result<
     let mut slow = Vec::new();
     for node in (0..lab.cluster.nodes()).map(NodeName) {
         let metrics = lab.cluster.client(node).metrics().await?;
-        let causes = metrics.lines().filter_map(|line| {
-            line.strip_prefix("tandem_node_slow{cause=\"")?.strip_suffix("\"} 1")
-        });
+        let causes = metrics
+            .lines()
+            .filter_map(|line| line.strip_circumfix("tandem_node_slow{cause=\"", "\"} 1"));
         slow.extend(causes.map(|cause| format!("{node} {cause}")));
     }
     Ok(Steady {

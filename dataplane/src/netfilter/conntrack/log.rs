@@ -82,7 +82,7 @@ fn endpoints(packet: &[u8]) -> Option<(u8, SocketAddr, SocketAddr)> {
 fn parse(body: &[u8]) -> Option<LoggedPacket> {
     let attributes = body.get(GENERIC_BYTES..)?;
     let prefix = str::from_utf8(find(attributes, PREFIX_TEXT)?).ok()?.trim_end_matches('\0');
-    let rule = prefix.strip_prefix(PREFIX.0)?.strip_suffix(PREFIX.1)?.to_owned();
+    let rule = prefix.strip_circumfix(PREFIX.0, PREFIX.1)?.to_owned();
     let index = find(attributes, INDEV).and_then(<[u8]>::first_chunk);
     let name = index.and_then(|index| if_indextoname(u32::from_be_bytes(*index)).ok());
     let interface = name.map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();

@@ -4,7 +4,6 @@ use super::{RUNNING, parsed, running};
 use config::LimitTree;
 use model::Collection;
 use raft_store::State;
-use std::convert::Infallible;
 use std::sync::{Arc, LazyLock};
 
 /// Returns the tree of shared limits. It is compiled once for each version of the configuration.
@@ -19,7 +18,7 @@ pub fn limit_tree(state: &State) -> Arc<LimitTree> {
         return Arc::clone(&EMPTY);
     };
     // The errors are ignored, because a commit refuses a tree that has any.
-    let compile = |_: &[u8]| Ok::<_, Infallible>(LimitTree::compile(limits).0);
+    let compile = |_: &[u8]| Ok::<_, !>(LimitTree::compile(limits).0);
     let Ok(tree) = parsed::read(&document.value, compile);
     tree
 }

@@ -8,7 +8,6 @@ use model::{Collection, Revision};
 use raft_store::{State, Store};
 use serde::Deserialize;
 use serde_json::Value;
-use std::convert::Infallible;
 use std::sync::{Arc, LazyLock};
 use tokio::sync::watch::error::RecvError;
 use tracing::{error, info};
@@ -34,8 +33,7 @@ pub fn running(state: &State) -> Arc<Running> {
     let Some(document) = state.document(Collection::Config, RUNNING) else {
         return Arc::clone(&DEFAULT);
     };
-    let Ok(running) =
-        parsed::read::<Running, Infallible>(&document.value, |text| Ok(Running::read(text)));
+    let Ok(running) = parsed::read::<Running, !>(&document.value, |text| Ok(Running::read(text)));
     running
 }
 

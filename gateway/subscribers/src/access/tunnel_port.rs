@@ -208,7 +208,7 @@ impl TunnelPort {
     }
 
     /// Keeps checking that this standby could open the port. Cancel-safe.
-    pub(super) async fn check(&mut self) -> std::convert::Infallible {
+    pub(super) async fn check(&mut self) -> ! {
         while self.context.has_kernel() {
             clock::until(Some(clock::now() + CHECK_INTERVAL)).await;
             self.close();

@@ -123,7 +123,7 @@ pub(super) fn entry(keys: &[String]) -> String {
     if let Some(stem) = plural.strip_suffix("ses") {
         return format!("{stem}s");
     }
-    plural.strip_suffix('s').unwrap_or(&plural).to_owned()
+    plural.trim_suffix('s').to_owned()
 }
 
 /// Returns the title of the page for `keys`.

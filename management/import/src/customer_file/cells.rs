@@ -286,7 +286,7 @@ impl Draft {
     }
 
     fn password(&mut self, cell: &str, options: &Options) -> Result<(), CellError> {
-        let text = cell.strip_prefix(CLEARTEXT).unwrap_or(cell);
+        let text = cell.trim_prefix(CLEARTEXT);
         if text.contains('\n') {
             return Err(CellError::Other("has several lines or values; check the quotes"));
         }
@@ -310,7 +310,7 @@ impl Draft {
             return;
         }
         for item in cell.split([',', ';', '\n']).map(str::trim).filter(|item| !item.is_empty()) {
-            let host = item.strip_suffix("/32").unwrap_or(item);
+            let host = item.trim_suffix("/32");
             if self.request.address.is_none() && !host.contains('/') {
                 self.request.address = Some(host.to_owned());
             } else {

@@ -53,7 +53,7 @@ const CALLER: &str = "freeradius";
 
 /// Returns whether a path belongs to the dialect.
 pub(crate) fn is_path(path: &str) -> bool {
-    let path = path.strip_suffix('/').unwrap_or(path);
+    let path = path.trim_suffix('/');
     [AUTHORIZE, POSTAUTH, ACCOUNTING, BATCH].iter().flatten().any(|known| *known == path)
 }
 

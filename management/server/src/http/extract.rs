@@ -71,7 +71,7 @@ pub(crate) fn if_match(headers: &HeaderMap) -> Result<IfMatch, ApiError> {
     if text == "*" {
         return Ok(IfMatch::Present);
     }
-    let bare = text.strip_prefix('"').and_then(|t| t.strip_suffix('"')).unwrap_or(text);
+    let bare = text.strip_circumfix('"', '"').unwrap_or(text);
     // `parse` alone would accept a leading `+`.
     let digits = !bare.is_empty() && bare.bytes().all(|b| b.is_ascii_digit());
     match bare.parse() {

@@ -7,7 +7,6 @@ use axum::handler::Handler;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, MethodRouter, Route, on};
 use futures::future::BoxFuture;
-use std::convert::Infallible;
 use std::sync::Arc;
 use tower::{Layer, Service};
 use utoipa::openapi::OpenApi;
@@ -134,7 +133,7 @@ impl Routes {
         L: Layer<Route> + Clone + Send + Sync + 'static,
         L::Service: Service<Request> + Clone + Send + Sync + 'static,
         <L::Service as Service<Request>>::Response: IntoResponse + 'static,
-        <L::Service as Service<Request>>::Error: Into<Infallible> + 'static,
+        <L::Service as Service<Request>>::Error: Into<!> + 'static,
         <L::Service as Service<Request>>::Future: Send + 'static,
     {
         Self { router: self.router.layer(layer), document: self.document }

@@ -12,7 +12,6 @@ use axum::response::sse::{Event, KeepAlive, Sse};
 use futures::{Stream, StreamExt as _};
 use management::auth::caller::{Caller, Meta};
 use management::service::Api;
-use std::convert::Infallible;
 use std::sync::Arc;
 
 /// Open a confirmation window
@@ -104,7 +103,7 @@ pub async fn show_pending(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> ApiR
 pub(crate) async fn follow_pending(
     State(app): State<App>,
     _: Read<NoQuery>,
-) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, ApiError> {
+) -> Result<Sse<impl Stream<Item = Result<Event, !>>>, ApiError> {
     let slot = app.stream_slot()?;
     let events = configuration(&app.api)?.follow_pending().map(move |pending| {
         let _held_until_the_stream_ends = &slot;

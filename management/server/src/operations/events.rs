@@ -19,7 +19,6 @@ use management::service::Api;
 use management::subscribers::events;
 use management::subscribers::webhook::Webhooks;
 use model::Secret;
-use std::convert::Infallible;
 use std::sync::Arc;
 
 /// Header with which a client resumes a stream (HTML, section 9.2.4).
@@ -56,7 +55,7 @@ pub(crate) async fn subscriber_events(
     State(app): State<App>,
     headers: HeaderMap,
     Read { query, .. }: Read<EventQuery>,
-) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, ApiError> {
+) -> Result<Sse<impl Stream<Item = Result<Event, !>>>, ApiError> {
     let filter =
         query.filter().map_err(|error| ApiError::BadRequest { message: error.to_string() })?;
     let after = match headers.get(LAST_EVENT_ID) {

@@ -18,7 +18,6 @@ use management::auth::radius;
 use management::service::Api;
 use management::{subscribers::customers, subscribers::troubleshooting};
 use serde_json::{Value, json};
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
@@ -107,7 +106,7 @@ pub(crate) async fn capture_subscriber(
     let limits = json!({ "seconds": request.seconds, "megabytes": request.megabytes, "snap_bytes": request.snap_bytes });
     audit(&app.api, &caller, "troubleshooting.capture", &request.name, limits).await?;
     let parts = bounded(&app, slot, troubleshooting::capture(context, request).await?);
-    let body = axum::body::Body::from_stream(parts.map(Ok::<_, Infallible>));
+    let body = axum::body::Body::from_stream(parts.map(Ok::<_, !>));
     Ok(([(header::CONTENT_TYPE, "application/x-pcapng")], body).into_response())
 }
 

@@ -136,7 +136,7 @@ impl<S: Source> Worker<S> {
         let Err(Stopped) = self.serve().await;
     }
 
-    async fn serve(&mut self) -> Result<std::convert::Infallible, Stopped> {
+    async fn serve(&mut self) -> Result<!, Stopped> {
         let store = self.webhooks.context.store.clone();
         loop {
             match tokio::time::timeout(SAVE_INTERVAL, self.source.next()).await {

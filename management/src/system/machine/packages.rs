@@ -25,7 +25,7 @@ pub(crate) type Upgrade = [String; 3];
 fn parse_upgrade(line: &str) -> Option<Upgrade> {
     let mut words = line.strip_prefix("Inst ")?.split(' ');
     let name = words.next()?;
-    let old = words.next()?.strip_prefix('[')?.strip_suffix(']')?;
+    let old = words.next()?.strip_circumfix('[', ']')?;
     let new = words.next()?.strip_prefix('(')?;
     Some([name, old, new].map(str::to_owned))
 }

@@ -94,7 +94,7 @@ impl Authority {
             .current_dir(self.dir.path())
             .output()
             .unwrap();
-        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        let text = String::from_utf8_lossy_owned([output.stdout, output.stderr].concat());
         if output.status.success() { Ok(text) } else { Err(text) }
     }
 

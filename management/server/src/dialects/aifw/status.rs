@@ -17,7 +17,6 @@ use management::auth::caller::Caller;
 use management::service::Api;
 use management::system::host;
 use serde::{Deserialize, Serialize};
-use std::convert::Infallible;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -295,7 +294,7 @@ async fn pending() -> Bare<Pending> {
 
 async fn follow_pending(
     State(app): State<App>,
-) -> AifwResult<Sse<impl Stream<Item = Result<Event, Infallible>>>> {
+) -> AifwResult<Sse<impl Stream<Item = Result<Event, !>>>> {
     let slot = app.stream_slot()?;
     let event =
         Event::default().data(serde_json::to_string(&Pending::default()).unwrap_or_default());

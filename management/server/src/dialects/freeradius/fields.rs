@@ -10,7 +10,6 @@ use axum::response::IntoResponse as _;
 use model::UnixMs;
 use serde_json::Value;
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 
 /// Maximum length of a text field, which is the limit of a RADIUS attribute (RFC 2865 §5).
 const TEXT_OCTETS_MAX: usize = 253;
@@ -80,7 +79,7 @@ impl Fields {
 
     async fn of_multipart(kind: &str, body: Bytes) -> Result<Self, DialectError> {
         let boundary = multer::parse_boundary(kind).map_err(|e| multipart_error(&e))?;
-        let whole = futures::stream::iter([Ok::<_, Infallible>(body)]);
+        let whole = futures::stream::iter([Ok::<_, !>(body)]);
         let mut parts = multer::Multipart::new(whole, boundary);
         let mut fields = Self::default();
         while let Some(part) = parts.next_field().await.map_err(|e| multipart_error(&e))? {

@@ -39,7 +39,7 @@ pub(super) fn needs_customer(state: &State, row: &CustomerRow) -> bool {
 /// Returns the customer who has the circuit's name as its login, or else the device's address.
 fn customer<'a>(state: &'a State, row: &CustomerRow) -> Option<&'a Subscriber> {
     let name = circuit_name(row);
-    if let Some(named) = state.customer(name.strip_prefix(PPP_PREFIX).unwrap_or(name)) {
+    if let Some(named) = state.customer(name.trim_prefix(PPP_PREFIX)) {
         return Some(named);
     }
     let holder = state.subscriber(state.reserved_for(address(row)?)?)?;

@@ -81,7 +81,7 @@ pub(crate) fn address(text: Option<&str>) -> String {
     if let Ok(network) = text.parse::<Ipv4Net>() {
         return network.trunc().to_string();
     }
-    let alias = text.strip_prefix('<').and_then(|text| text.strip_suffix('>'));
+    let alias = text.strip_circumfix('<', '>');
     alias.unwrap_or(text).to_owned()
 }
 
