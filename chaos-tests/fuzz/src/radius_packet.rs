@@ -6,6 +6,7 @@ use radius::{
     Accept, Action, Attributes, Client, Code, Config, Event, Nas, Packet, Request, Server, Token,
     coa,
 };
+use std::assert_matches;
 use std::net::SocketAddr;
 
 const CODES: [Code; 5] =
@@ -38,7 +39,7 @@ pub(crate) fn packet(data: &[u8]) {
     // The raw input is unsigned, so it must be dropped.
     let event = Event::Datagram { socket: 0, from: peer(), octets: data };
     let actions = client.clone().step(event, Tick::ZERO);
-    assert!(matches!(actions[..], [Action::Drop(_)]));
+    assert_matches!(actions[..], [Action::Drop(_)]);
     let Ok(packet) = Packet::decode(data) else { return };
     if let Ok(octets) = packet.encode() {
         assert_eq!(Packet::decode(&octets).as_ref(), Ok(&packet));

@@ -166,6 +166,7 @@ fn outcomes(output: &str) -> BTreeMap<String, Outcome> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     #[test]
     fn the_output_of_libtest_is_understood() {
@@ -175,9 +176,7 @@ mod tests {
         let all = outcomes(output);
         assert_eq!(all["a::one"], Outcome::Passed("3 ms; 4 ms".to_owned()));
         assert_eq!(all["a::two"], Outcome::Skipped("no VLAN devices here".to_owned()));
-        assert!(
-            matches!(&all["b"], Outcome::Failed(text) if text.starts_with("panicked at x\nwhy\n"))
-        );
+        assert_matches!(&all["b"], Outcome::Failed(text) if text.starts_with("panicked at x\nwhy\n"));
         assert_eq!(all["c"], Outcome::Skipped("ignored".to_owned()));
         assert_eq!(all.len(), 4);
     }

@@ -298,6 +298,7 @@ pub(super) fn sysctl_if_present(path: &str, value: &'static str) -> Result<(), D
 mod tests {
     use super::*;
     use crate::config::{Shaper, XdpMode};
+    use std::assert_matches;
 
     #[test]
     fn a_name_that_would_break_a_script_is_refused() {
@@ -312,7 +313,7 @@ mod tests {
                 pin_dir: "/sys/fs/bpf/x".into(),
             };
             let got = Links::check(&cfg);
-            assert!(matches!(got, Err(DataplaneError::InterfaceName { .. })), "{name:?}: {got:?}");
+            assert_matches!(got, Err(DataplaneError::InterfaceName { .. }), "{name:?}: {got:?}");
         }
     }
 }

@@ -38,6 +38,7 @@ pub(super) fn slot_of(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     #[test]
     fn groups_take_the_lowest_free_slot_until_none_is_left() {
@@ -48,6 +49,6 @@ mod tests {
             slot_of(&mut slots, GroupId(id)).unwrap();
         }
         let refused = slot_of(&mut slots, GroupId(65));
-        assert!(matches!(refused, Err(DataplaneError::TooManyGroups { max: 64, .. })));
+        assert_matches!(refused, Err(DataplaneError::TooManyGroups { max: 64, .. }));
     }
 }

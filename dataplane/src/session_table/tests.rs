@@ -1,5 +1,6 @@
 use super::*;
 use model::{Attachment, GroupId, Rate};
+use std::assert_matches;
 
 fn session(id: u64, address: [u8; 4]) -> SessionEntry {
     SessionEntry {
@@ -81,7 +82,7 @@ fn a_full_table_refuses_and_stays_as_it_was() {
     let mut table = Table { last_index: SESSIONS_MAX - 2, ..Table::default() };
     table.apply(&[SessionChange::Put(session(1, [10, 0, 0, 1]))]).unwrap();
     let more = [SessionChange::Put(session(2, [10, 0, 0, 2]))];
-    assert!(matches!(table.apply(&more), Err(DataplaneError::TooManySessions { .. })));
+    assert_matches!(table.apply(&more), Err(DataplaneError::TooManySessions { .. }));
     assert_eq!(table.len(), 1);
     // As after a long disconnection: removals in the batch make room for additions.
     let gone = SessionChange::Remove(session(1, [10, 0, 0, 1]));

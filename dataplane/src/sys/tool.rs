@@ -146,6 +146,7 @@ impl Tool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     /// Minor page faults of this thread so far: proc_pid_stat(5).
     fn faults() -> usize {
@@ -171,10 +172,7 @@ mod tests {
     async fn a_missing_tool_names_its_package() {
         for program in ["no-such-tool", "/usr/lib/no-such-tool"] {
             let error = Tool { program, package: "tools" }.run(&[], "").await.unwrap_err();
-            assert!(
-                matches!(error, DataplaneError::ToolMissing { package: "tools", .. }),
-                "{error}"
-            );
+            assert_matches!(error, DataplaneError::ToolMissing { package: "tools", .. });
         }
     }
 }

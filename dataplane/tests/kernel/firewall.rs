@@ -11,6 +11,7 @@ use model::firewall::{
     NatRule, PortRange, Ports, Protocol, Schedule, Traffic, Translation, Verdict,
 };
 use model::{MacAddr, NatBlock, NatPool, UnixMs};
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 
@@ -342,7 +343,7 @@ fn validation_uses_the_kernel_and_changes_nothing() {
         let long = rule(&"x".repeat(200), Verdict::Drop, Traffic::default());
         let bad = filter(vec![FilterRule { log: true, ..long }]);
         let refused = lab.dp().check_firewall(&bad, &cluster()).await;
-        assert!(matches!(refused, Err(DataplaneError::Tool { program: "nft", .. })), "{refused:?}");
+        assert_matches!(refused, Err(DataplaneError::Tool { program: "nft", .. }));
         set(lab, &good).await;
         let refused = lab.dp().set_firewall(&bad, &cluster(), UnixMs(0)).await;
         assert!(refused.is_err());

@@ -4,6 +4,7 @@ use crate::forwarding::{ENCAPS, both_ways};
 use crate::lab::{Lab, ROUTER_MAC, Setup, ip, run_nft_optional, session};
 use dataplane::{DataplaneError, LinkChange, PacketSocket};
 use nix::sched::{CloneFlags, setns};
+use std::assert_matches;
 use std::fs::File;
 
 /// Recreates a veth pair and opens a socket at the far end.
@@ -34,7 +35,7 @@ fn a_recreated_access_interface_is_served_again() {
         let daemon = PacketSocket::open_access("acc0").unwrap();
         ip("link del acc0").unwrap();
         let gone = lab.dp().link_change().await;
-        assert!(matches!(gone, Err(DataplaneError::InterfaceMissing { .. })), "{gone:?}");
+        assert_matches!(gone, Err(DataplaneError::InterfaceMissing { .. }));
 
         lab.client = recreate("acc0", "sub0", "reacc-c");
         assert_eq!(
@@ -43,7 +44,7 @@ fn a_recreated_access_interface_is_served_again() {
         );
         // No route may point at an interface before the programs are attached.
         let early = lab.dp().put_group(&crate::lab::group(None)).await;
-        assert!(matches!(early, Err(DataplaneError::InterfaceRecreated { .. })), "{early:?}");
+        assert_matches!(early, Err(DataplaneError::InterfaceRecreated { .. }));
         attach(lab).await;
         for encap in ENCAPS {
             both_ways(lab, encap).await;

@@ -10,6 +10,7 @@ use dataplane::{
     SessionEntry, Shaper,
 };
 use model::{GroupId, NatBlock, NatPool, Rate, SessionId};
+use std::assert_matches;
 use std::net::Ipv4Addr;
 
 fn up(marker: u32) -> Vec<u8> {
@@ -161,10 +162,10 @@ fn groups_are_refused_before_they_could_do_harm() {
     run("refuse", Setup::default(), async |lab: &mut Lab| {
         let own = GroupConfig { vmac: lab.access_mac(), ..group(None) };
         let refused = lab.dp().put_group(&own).await;
-        assert!(matches!(refused, Err(DataplaneError::VirtualMacInUse { .. })), "{refused:?}");
+        assert_matches!(refused, Err(DataplaneError::VirtualMacInUse { .. }));
         let foreign = SessionEntry { group: GroupId(99), ..rich() };
         let refused = lab.dp().apply(&[SessionChange::Put(foreign)]).await;
-        assert!(matches!(refused, Err(DataplaneError::UnknownGroup(GroupId(99)))), "{refused:?}");
+        assert_matches!(refused, Err(DataplaneError::UnknownGroup(GroupId(99))));
         assert_eq!(lab.dp().all_counters(), []);
     });
 }
@@ -249,5 +250,5 @@ async fn a_missing_interface_is_named() {
         pin_dir: "/sys/fs/bpf/nonesuch".into(),
     };
     let refused = Dataplane::open(cfg).await;
-    assert!(matches!(refused, Err(DataplaneError::InterfaceMissing { .. })), "{refused:?}");
+    assert_matches!(refused, Err(DataplaneError::InterfaceMissing { .. }));
 }

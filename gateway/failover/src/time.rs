@@ -439,6 +439,7 @@ mod tests {
         Secret, Vlans,
     };
     use raft_store::{Bootstrap, Entry, LeaseGrant, Refusal, Reply, SessionBatch, SessionOp};
+    use std::assert_matches;
 
     #[test]
     fn majority_of_clocks_determines_the_offset() {
@@ -549,7 +550,7 @@ mod tests {
         // The client renews again before the expiry is committed.
         fixture.session(SessionOp::LeaseRenew { session, lease_s: 60 });
         let reply = fixture.apply(ended.command());
-        assert!(matches!(reply, Reply::Refused(Refusal::SessionConflict { .. })), "{reply:?}");
+        assert_matches!(reply, Reply::Refused(Refusal::SessionConflict { .. }));
         let revision = fixture.0.session(session).unwrap().modified;
         assert_eq!(
             fixture.apply(ExpiredSession { revision, ..ended }.command()),

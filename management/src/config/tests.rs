@@ -12,6 +12,7 @@ use raft_store::{
     Bootstrap, Command, DocKey, DocumentBatch, DocumentOp, Entry, Expect, Reply, State,
 };
 use serde_json::{Value, json};
+use std::assert_matches;
 use std::collections::BTreeMap;
 
 mod affected;
@@ -109,7 +110,7 @@ pub(crate) fn write(state: &mut State, config: &Value) {
         expect: Expect::Any,
     };
     let reply = run(state, Command::Documents(DocumentBatch::from(vec![op])));
-    assert!(matches!(reply, Reply::Documents { .. }), "{reply:?}");
+    assert_matches!(reply, Reply::Documents { .. });
 }
 
 #[test]

@@ -140,6 +140,7 @@ pub fn motd() -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     #[test]
     fn invalid_settings_are_rejected() {
@@ -152,7 +153,7 @@ mod tests {
         let long = "a".repeat(64);
         let bad = [name(""), name("-a"), name("a.b"), name(&long), motd("\u{1b}[2J"), zone("Moon")];
         for bad in bad {
-            assert!(matches!(check(&bad), Err(ApiError::Invalid { .. })), "{bad:?}");
+            assert_matches!(check(&bad), Err(ApiError::Invalid { .. }), "{bad:?}");
         }
     }
 

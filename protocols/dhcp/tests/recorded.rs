@@ -12,6 +12,7 @@ mod table;
 use dhcp::wire::{Message, code};
 use dhcp::{Action, ClientKey, Commit, Leases, Outcome, PoolConfig, Server};
 use model::{Attachment, MacAddr, PortId, Relay, Tick, Vlans};
+use std::assert_matches;
 use std::fmt::Write;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -100,7 +101,7 @@ fn setup(case: &Path) -> (PoolConfig, LeaseTable) {
             relay_info: vec![],
             lease_s: cfg.lease_s,
         };
-        assert!(matches!(table.apply(&grant, Tick::ZERO), Outcome::Granted { .. }));
+        assert_matches!(table.apply(&grant, Tick::ZERO), Outcome::Granted { .. });
         assert!(table.by_client(&key).is_some());
     }
     (cfg, table)

@@ -188,6 +188,7 @@ impl<'a> Udp6<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     fn datagram() -> Udp6<'static> {
         Udp6 {
@@ -224,6 +225,6 @@ mod tests {
         octets[0] = 0x45;
         assert_eq!(Ipv6::parse(&octets), Err(WireError::IpVersion(4)));
         octets[0] = 0x60;
-        assert!(matches!(Ipv6::parse(&octets[..45]), Err(WireError::Truncated { .. })));
+        assert_matches!(Ipv6::parse(&octets[..45]), Err(WireError::Truncated { .. }));
     }
 }

@@ -152,6 +152,7 @@ mod tests {
     use super::*;
     use crate::server::Received;
     use md5::{Digest as _, Md5};
+    use std::assert_matches;
 
     #[test]
     fn only_a_signed_response_to_this_request_counts() {
@@ -166,7 +167,7 @@ mod tests {
             request.answer(code, &Attributes::default(), &Secret::new(secret)).unwrap()
         };
         let accept = answer(Code::AccessAccept, "shared");
-        assert!(matches!(exchange.read(&accept), Ok(Response::Accept(_))));
+        assert_matches!(exchange.read(&accept), Ok(Response::Accept(_)));
         assert!(other.read(&accept).is_err());
         assert!(exchange.read(&answer(Code::AccessAccept, "another")).is_err());
         assert!(exchange.read(&answer(Code::CoaAck, "shared")).is_err());

@@ -244,6 +244,7 @@ impl TryFrom<proto::VoteReply> for VoteResponse<super::TypeConfig> {
 mod tests {
     use super::*;
     use prost::Message as _;
+    use std::assert_matches;
 
     #[test]
     fn a_transfer_overrides_only_the_lease_of_the_leader_that_asked_for_it() {
@@ -299,7 +300,7 @@ mod tests {
             configs: vec![proto::VoterSet { ids: vec![1, 2] }],
             members: vec![proto::Member { id: 1, addr: String::new() }],
         };
-        assert!(matches!(Membership::try_from(unknown_voter), Err(WireError::Membership(_))));
+        assert_matches!(Membership::try_from(unknown_voter), Err(WireError::Membership(_)));
         assert!(append_result(proto::AppendReply::default()).is_err());
     }
 }

@@ -205,6 +205,7 @@ mod tests {
     use super::*;
     use crate::command::proto::{self, command::Kind};
     use prost::Message as _;
+    use std::assert_matches;
 
     /// Field 2047 with the value 1, which no message has.
     const UNKNOWN_FIELD: [u8; 3] = [0xf8, 0x7f, 1];
@@ -250,7 +251,7 @@ mod tests {
         let commands = frozen_commands();
         assert!(commands.len() >= 75, "{} samples", commands.len());
         for (name, bytes) in commands {
-            assert!(matches!(decode_exactly(&bytes), Ok(Some(_))), "{name}");
+            assert_matches!(decode_exactly(&bytes), Ok(Some(_)), "{name}");
         }
     }
 
@@ -260,7 +261,7 @@ mod tests {
         let user = proto::Subscriber { username: "alice".into(), ..Default::default() };
         let user = user.encode_to_vec();
         let known = field(PUT_SUBSCRIBER, &user);
-        assert!(matches!(decode_exactly(&known), Ok(Some(Command::PutSubscriber(_)))));
+        assert_matches!(decode_exactly(&known), Ok(Some(Command::PutSubscriber(_))));
         // `Acquire` shares its message with `Place`, and does not read the reason.
         let acquire = proto::Acquire { reason: 1, ..Default::default() };
         let rows = [

@@ -1,5 +1,6 @@
 use super::key_file::{KeyFileError, load};
 use super::*;
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt as _;
 
@@ -111,7 +112,7 @@ fn a_key_is_generated_once_with_mode_0600() {
 fn a_key_is_never_regenerated_for_an_existing_store() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("key");
-    assert!(matches!(load(&path, true), Err(KeyFileError::Missing)));
+    assert_matches!(load(&path, true), Err(KeyFileError::Missing));
     assert!(!path.exists());
     load(&path, false).unwrap();
     let good = std::fs::read_to_string(&path).unwrap();
@@ -119,13 +120,13 @@ fn a_key_is_never_regenerated_for_an_existing_store() {
     // A key file truncated by a crash is regenerated only if no store exists.
     for length in [0, 5, 40] {
         write(&good[..length]);
-        assert!(matches!(load(&path, true), Err(KeyFileError::Unusable(_))), "{length}");
+        assert_matches!(load(&path, true), Err(KeyFileError::Unusable(_)), "{length}");
         assert!(load(&path, false).is_ok(), "{length}");
         assert_eq!(std::fs::read_to_string(&path).unwrap().len(), good.len());
     }
     let other = "something else";
     write(other);
-    assert!(matches!(load(&path, false), Err(KeyFileError::Unusable(_))));
+    assert_matches!(load(&path, false), Err(KeyFileError::Unusable(_)));
     assert_eq!(std::fs::read_to_string(&path).unwrap(), other, "an unrelated file is kept");
 }
 

@@ -6,6 +6,7 @@ use raft_store::{
     CallError, ClusterCa, Command, Identity, LEVEL_SUPPORTED, MemberError, OpenError, Store,
     TransferError,
 };
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -26,7 +27,7 @@ async fn leadership_moves_to_a_voter_and_back_from_any_node() {
     cluster.stores[&to].transfer_leader(from).await.unwrap();
     assert_eq!(cluster.leader().await, from);
     let refused = cluster.stores[&to].transfer_leader(NodeId(99)).await.unwrap_err();
-    assert!(matches!(refused, TransferError::Refused(_)), "{refused:?}");
+    assert_matches!(refused, TransferError::Refused(_));
     assert_eq!(cluster.leader().await, from);
 }
 
@@ -53,7 +54,7 @@ async fn a_wiped_node_returns_under_a_new_id_through_a_snapshot() {
     any.remove(lost).await.unwrap();
     any.add_learner(new, address).await.unwrap();
     let refused = any.promote(NodeId(77)).await.unwrap_err();
-    assert!(matches!(refused, MemberError::Refused(_)), "{refused:?}");
+    assert_matches!(refused, MemberError::Refused(_));
     until(&any, "the learner catches up", |s| {
         s.peers.get(&new).is_some_and(|m| m.is_some_and(|m| m + 10 > s.last_log))
     })
@@ -87,7 +88,7 @@ async fn a_wiped_node_returns_under_a_new_id_through_a_snapshot() {
 async fn peer_requests_use_the_raft_transport() {
     let cluster = Cluster::started(2).await;
     let none = cluster.store(2).request(NodeId(1), "echo", vec![1]).await.unwrap_err();
-    assert!(matches!(none, CallError::Refused(_)), "{none:?}");
+    assert_matches!(none, CallError::Refused(_));
     cluster.store(1).on_request(Arc::new(|from, kind, payload| {
         Box::pin(async move {
             if kind == "echo" {
@@ -120,7 +121,7 @@ async fn assert_rejected(cluster: &Cluster, identity: Identity) {
     until(&outsider, "its own membership", |s| s.membership.addresses.len() == 2).await;
     // The outsider considers itself a member, but node 1 must reject it.
     let refused = outsider.request(NodeId(1), "echo", vec![]).await.unwrap_err();
-    assert!(matches!(refused, CallError::Unreachable { .. }), "{refused:?}");
+    assert_matches!(refused, CallError::Unreachable { .. });
     let mut status = outsider.status();
     let leads = status.wait_for(|s| s.leader.is_some());
     assert!(timeout(Duration::from_secs(3), leads).await.is_err(), "an outsider won an election");
@@ -162,7 +163,7 @@ async fn a_corrupt_or_foreign_store_is_refused_with_a_remedy() {
     config.node = NodeId(2);
     config.identity = cluster.identity(NodeId(2));
     let refused = Store::open(config).await.unwrap_err();
-    assert!(matches!(refused, OpenError::Owner { .. }), "{refused:?}");
+    assert_matches!(refused, OpenError::Owner { .. });
     let log = cluster.data_dir(NodeId(1)).join("log/00000000000000000001.log");
     let file = std::fs::OpenOptions::new().write(true).open(&log).unwrap();
     file.set_len(1024).unwrap();

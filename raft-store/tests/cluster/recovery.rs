@@ -5,6 +5,7 @@ use model::{ClusterId, Epoch, GroupId, Node, NodeId, NodeRole, Revision};
 use raft_store::{
     BackupError, Command, State, create_from_state, read_backup, recover, write_backup,
 };
+use std::assert_matches;
 use std::future::pending;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -83,11 +84,11 @@ async fn a_backup_needs_its_key_and_restores_into_a_new_cluster() {
     let state = cluster.store(1).state();
     let path = cluster.dir.path().join("backup");
     write_backup(&state, KEY, &path).unwrap();
-    assert!(matches!(write_backup(&state, "no key", &path), Err(BackupError::Key)));
+    assert_matches!(write_backup(&state, "no key", &path), Err(BackupError::Key));
     let other = KEY.replace("00", "01");
-    assert!(matches!(read_backup(&path, &other, &cluster.id), Err(BackupError::Unreadable(_))));
+    assert_matches!(read_backup(&path, &other, &cluster.id), Err(BackupError::Unreadable(_)));
     let other_cluster = ClusterId("other".into());
-    assert!(matches!(read_backup(&path, KEY, &other_cluster), Err(BackupError::Unreadable(_))));
+    assert_matches!(read_backup(&path, KEY, &other_cluster), Err(BackupError::Unreadable(_)));
     let restored = read_backup(&path, KEY, &cluster.id).unwrap();
     assert_eq!(restored.digest(), state.digest());
 

@@ -5,6 +5,7 @@ use model::{NodeId, Revision, UnixMs};
 use raft_store::{
     Command, ProposeError, RaftTiming, Refusal, Reply, RequestId, Store, StoreConfig,
 };
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
@@ -136,9 +137,9 @@ async fn without_a_quorum_a_proposal_is_refused_and_all_nodes_come_back_from_dis
     })
     .await;
     let refused = isolated.propose(put("late")).await.unwrap_err();
-    assert!(matches!(refused, ProposeError::NoLeader { .. }), "{refused:?}");
+    assert_matches!(refused, ProposeError::NoLeader { .. });
     let refused = isolated.read_index().await.unwrap_err();
-    assert!(matches!(refused, ProposeError::NoLeader { .. }), "{refused:?}");
+    assert_matches!(refused, ProposeError::NoLeader { .. });
     drop(isolated);
     cluster.stop(leader).await;
     for node in [1, 2, 3] {

@@ -6,6 +6,7 @@ use raft_store::{
     Bootstrap, Change, Command, DocKey, DocumentBatch, DocumentOp, Expect, LEVEL_OLDEST,
     LEVEL_SUPPORTED, OpenError, Refusal, Reply,
 };
+use std::assert_matches;
 use std::path::{Path, PathBuf};
 use tokio::time::timeout;
 
@@ -105,7 +106,7 @@ async fn a_node_starts_only_with_its_own_key() {
 
     std::fs::rename(&key, &aside).unwrap();
     let missing = cluster.try_start(node).await.unwrap_err();
-    assert!(matches!(missing, OpenError::KeyMissing { .. }), "{missing}");
+    assert_matches!(missing, OpenError::KeyMissing { .. });
     let text = missing.to_string();
     for word in [key.to_str().unwrap(), "storage.key_file", "must not vote", "node rejoin"] {
         assert!(text.contains(word), "{word:?} is not in: {text}");
@@ -115,11 +116,11 @@ async fn a_node_starts_only_with_its_own_key() {
     let other = cluster.key_file(NodeId(if node.0 == 1 { 2 } else { 1 }));
     std::fs::copy(other, &key).unwrap();
     let wrong = cluster.try_start(node).await.unwrap_err();
-    assert!(matches!(wrong, OpenError::WrongKey { .. }), "{wrong}");
+    assert_matches!(wrong, OpenError::WrongKey { .. });
     assert!(wrong.to_string().contains("must not vote"), "{wrong}");
     std::fs::write(&key, "nonsense").unwrap();
     let unusable = cluster.try_start(node).await.unwrap_err();
-    assert!(matches!(unusable, OpenError::KeyFile { .. }), "{unusable}");
+    assert_matches!(unusable, OpenError::KeyFile { .. });
 
     std::fs::rename(&aside, &key).unwrap();
     cluster.start(node).await;
@@ -136,7 +137,7 @@ async fn documents_replicate_from_any_node_and_conflicts_are_reported() {
     assert_eq!(first.reply, Reply::Documents { keys: vec!["dns".to_owned()] });
     let at = Expect::Revision(first.revision);
     let second = cluster.store(2).propose(setting("dns", "2", at)).await.unwrap();
-    assert!(matches!(second.reply, Reply::Documents { .. }), "{second:?}");
+    assert_matches!(second.reply, Reply::Documents { .. }, "{second:?}");
     let late = cluster.store(3).propose(setting("dns", "3", at)).await.unwrap();
     let conflict = Refusal::DocumentConflict {
         collection: Collection::Setting,
@@ -175,12 +176,12 @@ async fn the_largest_batch_passes_log_network_and_snapshot_and_a_larger_entry_is
     };
     let largest = vec![put("a", size), put("b", DocumentBatch::BYTES_MAX - size)];
     let done = cluster.store(2).propose(Command::Documents(largest.into())).await.unwrap();
-    assert!(matches!(done.reply, Reply::Documents { .. }), "{done:?}");
+    assert_matches!(done.reply, Reply::Documents { .. }, "{done:?}");
     let too_large = (0..5).map(|_| put("c", size)).collect::<Vec<_>>();
     for n in 1..=3 {
         let batch = Command::Documents(too_large.clone().into());
         let refused = cluster.store(n).propose(batch).await.unwrap();
-        assert!(matches!(refused.reply, Reply::Refused(Refusal::Invalid(_))), "{refused:?}");
+        assert_matches!(refused.reply, Reply::Refused(Refusal::Invalid(_)), "{refused:?}");
         assert_eq!(refused.revision, Revision(0), "an oversized entry is not appended");
     }
     cluster.all_applied(done.revision).await;
@@ -244,7 +245,7 @@ async fn an_old_store_is_raised_before_its_first_write_although_a_member_is_lost
     assert_eq!(cluster.store(1).state().level(), FIRST_RELEASE);
 
     let done = cluster.store(1).propose(setting("dns", "1", Expect::Any)).await.unwrap();
-    assert!(matches!(done.reply, Reply::Documents { .. }), "{done:?}");
+    assert_matches!(done.reply, Reply::Documents { .. }, "{done:?}");
     assert_eq!(cluster.store(1).state().level(), LEVEL_SUPPORTED);
 }
 

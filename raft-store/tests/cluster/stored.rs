@@ -6,6 +6,7 @@ use raft_store::{
     ClusterCa, DayUsage, LEVEL_OLDEST, LEVEL_SUPPORTED, OpenError, Reply, RequestId, State,
 };
 use sha2::{Digest as _, Sha256};
+use std::assert_matches;
 use std::fs::Permissions;
 use std::net::Ipv4Addr;
 use std::os::unix::fs::PermissionsExt as _;
@@ -196,7 +197,7 @@ async fn an_unmounted_disk_is_not_mistaken_for_a_new_node() {
     // Leave only the empty mount point.
     std::fs::create_dir(&dir).unwrap();
     let missing = cluster.try_start(node).await.unwrap_err();
-    assert!(matches!(missing, OpenError::StoreMissing { .. }), "{missing}");
+    assert_matches!(missing, OpenError::StoreMissing { .. });
     let text = missing.to_string();
     for word in [dir.to_str().unwrap(), "mounted", "must not vote", "node rejoin"] {
         assert!(text.contains(word), "{word:?} is not in: {text}");

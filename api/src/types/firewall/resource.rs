@@ -289,6 +289,7 @@ mod tests {
     use super::*;
     use crate::types::firewall::{AliasConfig, RuleConfig, RuleRequest, rename_alias};
     use serde_json::json;
+    use std::assert_matches;
 
     fn request(value: serde_json::Value) -> RuleRequest {
         serde_json::from_value(value).expect("valid request")
@@ -369,10 +370,10 @@ mod tests {
         assert_eq!(add_item::<AliasConfig>(&mut config, "unused", request(office)), Ok(created));
         let other = json!({ "name": "office", "alias_type": "port" });
         let refused = add_item::<AliasConfig>(&mut config, "unused", request(other));
-        assert!(matches!(refused, Err(ApiError::Conflict { .. })), "{refused:?}");
+        assert_matches!(refused, Err(ApiError::Conflict { .. }));
         let renamed =
             change_item::<AliasConfig>(&mut config, "office", request(json!({ "name": "x" })));
-        assert!(matches!(renamed, Err(ApiError::Invalid { .. })), "{renamed:?}");
+        assert_matches!(renamed, Err(ApiError::Invalid { .. }));
 
         let rule = json!({ "action": "pass", "src_addr": "office", "dst_addr": "offices" });
         let rule: RuleRequest = serde_json::from_value(rule).expect("valid request");

@@ -140,6 +140,7 @@ pub(super) fn steps(name: &str) -> Vec<Block> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     fn text(spans: &[Span]) -> String {
         let text = |span: &Span| match span {
@@ -185,9 +186,7 @@ mod tests {
         };
         assert_eq!((text(&head[2]), rows.len()), ("what to do".to_owned(), 1));
         let slow = steps("TANDEM-DISK-SLOW");
-        assert!(
-            matches!(&slow[0], Block::Text(line) if text(line).starts_with("Every new session waits"))
-        );
+        assert_matches!(&slow[0], Block::Text(line) if text(line).starts_with("Every new session waits"));
         assert_eq!(steps(concat!("TANDEM", "-OWNER")), []);
         assert_eq!(steps("TANDEM-CARRIER-BACK"), []);
         assert!(

@@ -5,6 +5,7 @@ mod workbooks;
 
 use super::*;
 use api::types::FieldError;
+use std::assert_matches;
 
 /// 2027-03-10.
 const NOW: UnixMs = UnixMs(1_804_680_000_000);
@@ -311,7 +312,7 @@ fn each_error_names_its_line() {
     }
     let long = "ü".repeat(30_000);
     let lines = read(&format!("user,rate_down\n{long},{long}\n"));
-    assert!(matches!(&lines[..], [one] if one.len() < 400));
+    assert_matches!(&lines[..], [one] if one.len() < 400);
 }
 
 #[test]

@@ -6,6 +6,7 @@ use api::types::FieldError;
 use model::{Attachment, Epoch, MacAddr, NodeId, PortId, Vlans};
 use raft_store::{Command, LeaseGrant, OpReply, Reply, SessionBatch, SessionOp, State};
 use serde_json::{Value, json};
+use std::assert_matches;
 
 /// Adds a DHCP lease on the pool's highest address.
 fn lease(state: &mut State) {
@@ -20,7 +21,7 @@ fn lease(state: &mut State) {
     });
     let reply = run(state, Command::Sessions(SessionBatch { group, node, epoch, ops: vec![op] }));
     let Reply::Sessions(replies) = reply else { panic!("{reply:?}") };
-    assert!(matches!(replies[..], [OpReply::Session(_)]), "{replies:?}");
+    assert_matches!(replies[..], [OpReply::Session(_)]);
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use super::*;
 use crate::config::archive::{self, Archived};
 use api::ApiError;
+use std::assert_matches;
 use std::sync::Arc;
 
 /// Documents in the format of release 0.1.0.
@@ -34,7 +35,7 @@ fn add(state: &mut State, before: &Value, tree: &Value, keep: usize) -> (usize, 
     let command = Command::Documents(ops.into());
     let bytes = command.encode().len();
     let reply = run(state, command);
-    assert!(matches!(reply, Reply::Documents { .. }), "{reply:?}");
+    assert_matches!(reply, Reply::Documents { .. });
     (bytes, state.applied().0)
 }
 

@@ -3,6 +3,7 @@
 use super::*;
 use model::{Attachment, Authorisation, Epoch, MacAddr, PortId, Service, Terms, Vlans};
 use raft_store::{ChangeTerms, PppUp, SessionBatch, SessionOp};
+use std::assert_matches;
 
 /// Returns the warnings of a session with this Access-Accept, after this CoA.
 fn warnings(authorisation: Authorisation, coa: Terms) -> Vec<String> {
@@ -64,6 +65,6 @@ fn each_setting_without_an_effect_is_named() {
         (plain(), plan("moved"), "do not apply to a running session"),
     ] {
         let all = warnings(accept, coa);
-        assert!(matches!(&all[..], [only] if only.contains(want)), "{want}: {all:?}");
+        assert_matches!(&all[..], [only] if only.contains(want), "{want}: {all:?}");
     }
 }

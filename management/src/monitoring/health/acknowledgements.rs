@@ -161,6 +161,7 @@ async fn edit(
 mod tests {
     use super::*;
     use api::types::problem::HealthCheck;
+    use std::assert_matches;
 
     #[test]
     fn an_id_never_changes_since_acknowledgements_are_stored_under_it() {
@@ -186,7 +187,7 @@ mod tests {
         ];
         attach(&mut problems, &ById::from([(id.clone(), acknowledgement)]));
         assert_eq!(problems.each_ref().map(Problem::is_acknowledged), [false, true, false]);
-        assert!(matches!(find_warning(&problems, &id), Err(ApiError::Conflict { .. })));
+        assert_matches!(find_warning(&problems, &id), Err(ApiError::Conflict { .. }));
         assert_eq!(find_warning(&problems[1..], &id), Ok(&problems[1]));
     }
 }

@@ -166,13 +166,14 @@ mod tests {
     use crate::config::tests::{cluster, run, write};
     use raft_store::{Command, Reply};
     use serde_json::json;
+    use std::assert_matches;
 
     const DAY: u32 = 20_819;
     const NOW: UnixMs = UnixMs(DAY as u64 * 86_400_000);
 
     fn store(state: &mut State, ops: Option<Vec<DocumentOp>>) {
         let reply = run(state, Command::Documents(ops.expect("a write is due").into()));
-        assert!(matches!(reply, Reply::Documents { .. }), "{reply:?}");
+        assert_matches!(reply, Reply::Documents { .. });
     }
 
     #[test]

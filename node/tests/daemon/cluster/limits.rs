@@ -13,6 +13,7 @@ use dataplane::LimitLoad;
 use gateway::member::Member;
 use model::DownAndUp;
 use serde_json::{Value, json};
+use std::assert_matches;
 use std::time::Duration;
 
 async fn commit(client: &client::Client, path: &str, value: Value) {
@@ -87,7 +88,7 @@ async fn any_node_shows_a_limit_and_its_congestion_survives_a_failover() {
     check_members(&witness).await;
     let problems = witness.diagnose().await.unwrap().data.problems;
     let own = Vec::from_iter(problems.iter().filter(|one| one.check == HealthCheck::Limits));
-    assert!(matches!(&own[..], [only] if only.next_step.contains("120mbit")), "{problems:?}");
+    assert_matches!(&own[..], [only] if only.next_step.contains("120mbit"), "{problems:?}");
 
     congest(trio.member(first), 90_000, 400).await;
     let site = site_after(&witness, 90).await.limit;

@@ -8,6 +8,7 @@ use gateway::member::Member;
 use model::{Epoch, NodeRole, Revision, Secret, SessionId};
 use node::daemon::DaemonError;
 use raft_store::{Command, LEVEL_SUPPORTED, State};
+use std::assert_matches;
 use std::io::Write as _;
 use std::sync::Arc;
 
@@ -104,7 +105,7 @@ async fn a_single_survivor_recovers_and_returning_nodes_stay_out_of_service() {
     let done = trio.client(0).recover(&recover, &context).await.unwrap().data;
     assert_eq!(done.lost, ["n2", "n3"]);
     let ended = trio.machine(0).ended().await;
-    assert!(matches!(ended, Err(DaemonError::Restart(_))), "{ended:?}");
+    assert_matches!(ended, Err(DaemonError::Restart(_)));
     let survivor = trio.crash(0).await;
     trio.restart(survivor).await;
     let member = eventually("it is a member again", || trio.daemons[0].member.get().cloned()).await;
@@ -117,7 +118,7 @@ async fn a_single_survivor_recovers_and_returning_nodes_stay_out_of_service() {
     // A lost node returns with its old disk, learns from the survivor that it was removed, and goes out of service.
     trio.restart(other).await;
     let ended = trio.machine(1).ended().await;
-    assert!(matches!(ended, Err(DaemonError::Restart(_))), "{ended:?}");
+    assert_matches!(ended, Err(DaemonError::Restart(_)));
     let other = trio.crash(1).await;
     trio.restart(other).await;
     eventually("it is out of service", || trio.daemons[1].out_of_service()).await;
@@ -180,7 +181,7 @@ async fn a_cluster_that_stops_at_an_entry_at_each_start_is_recovered_up_to_the_o
     let done = trio.client(0).recover(&request(Some(good)), &token).await.unwrap().data;
     assert_eq!((done.revision, done.lost.len()), (good, 2));
     let ended = trio.machine(0).ended().await;
-    assert!(matches!(ended, Err(DaemonError::Restart(_))), "{ended:?}");
+    assert_matches!(ended, Err(DaemonError::Restart(_)));
     let survivor = trio.crash(0).await;
     trio.restart(survivor).await;
     let member = eventually("it is a member again", || trio.daemons[0].member.get().cloned()).await;

@@ -7,6 +7,7 @@ use futures::future::join_all;
 use model::Secret;
 use reqwest::Response;
 use serde_json::{Value, json};
+use std::assert_matches;
 use std::time::Duration;
 
 const EVENTS: &str = "/api/v1/events/subscribers";
@@ -115,7 +116,7 @@ async fn a_refusal_ends_a_follower(node: &Fixture) {
         (client.with_token(Secret::new("a.b.c")), EventQuery::default(), 401),
     ] {
         let refused = client.follow_events(query).next().await.unwrap_err();
-        assert!(matches!(refused, ClientError::Api { status, .. } if status == want), "{refused}");
+        assert_matches!(refused, ClientError::Api { status, .. } if status == want);
     }
 }
 

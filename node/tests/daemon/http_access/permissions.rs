@@ -5,6 +5,7 @@ use crate::support::operations::{Operation, operations};
 use crate::support::site::Reply;
 use api::{Permission, PermissionSet};
 use serde_json::{Value, json};
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Operations that need no credential, other than those for bootstrap.
@@ -188,7 +189,7 @@ async fn every_operation_works_with_only_its_permission_and_operators_only_read(
             let (got, _, message) = refusal(&done);
             assert!(got == *status && message.contains(why), "{row}: {}", done.body);
         } else {
-            assert!(matches!(done.status, 200 | 201), "{row}: {}", done.body);
+            assert_matches!(done.status, 200 | 201, "{row}: {}", done.body);
         }
     }
 }

@@ -12,6 +12,7 @@ use axum::routing::get;
 use axum::{Json, Router};
 use client::{Client, ClientConfig, ClientError, TlsTrust};
 use model::Secret;
+use std::assert_matches;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -159,7 +160,7 @@ async fn an_unavailable_node_is_skipped_and_a_refusal_is_final() {
     // While other nodes are unreachable, an uninitialised node must not suggest that a cluster has to be created.
     let (new, _) = refusing(ApiError::NotInitialised).await;
     let got = client(&[&new, &dead]).groups().await;
-    assert!(matches!(got, Err(ClientError::Unreachable { .. })), "{got:?}");
+    assert_matches!(got, Err(ClientError::Unreachable { .. }));
 }
 
 #[tokio::test]
@@ -190,7 +191,7 @@ async fn a_patient_client_waits_for_startup_and_reports_progress() {
 async fn a_foreign_server_is_reported_and_its_redirect_is_not_followed() {
     let url = serve(Router::new().fallback(async || "<html>it works</html>")).await;
     let got = client(&[&url], None, TIMEOUT).health().await;
-    assert!(matches!(got, Err(ClientError::Foreign { status: 200, .. })), "{got:?}");
+    assert_matches!(got, Err(ClientError::Foreign { status: 200, .. }));
 
     let (elsewhere, requests) = refusing(ApiError::Forbidden).await;
     let moved = move |_: HeaderMap| {
@@ -199,7 +200,7 @@ async fn a_foreign_server_is_reported_and_its_redirect_is_not_followed() {
     };
     let url = serve(Router::new().fallback(moved)).await;
     let got = client(&[&url], Some(&"secret".to_owned()), TIMEOUT).groups().await;
-    assert!(matches!(got, Err(ClientError::Foreign { status: 307, .. })), "{got:?}");
+    assert_matches!(got, Err(ClientError::Foreign { status: 307, .. }));
     assert_eq!(requests.load(Ordering::Relaxed), 0, "the credential was for the first server only");
 }
 
@@ -208,5 +209,5 @@ async fn a_timeout_leaves_the_outcome_unknown() {
     let silent = Router::new().fallback(async || std::future::pending::<String>().await);
     let url = serve(silent).await;
     let got = client(&[&url], None, Duration::from_millis(200)).health().await;
-    assert!(matches!(got, Err(ClientError::Timeout { .. })), "{got:?}");
+    assert_matches!(got, Err(ClientError::Timeout { .. }));
 }

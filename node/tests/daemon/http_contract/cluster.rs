@@ -15,6 +15,7 @@ use futures::future::join_all;
 use management::system::process::Membership as _;
 use model::{NodeRole, Secret};
 use serde_json::{Value, json};
+use std::assert_matches;
 use std::path::Path;
 use std::time::Duration;
 
@@ -70,7 +71,7 @@ async fn a_node_without_a_cluster_accepts_only_init_or_join() {
         timeout: Duration::from_secs(30),
     };
     let lost = Client::new(settings).unwrap().cluster_init(&init, &first.daemon.bootstrap).await;
-    assert!(matches!(lost, Err(ClientError::Unreachable { .. })), "{lost:?}");
+    assert_matches!(lost, Err(ClientError::Unreachable { .. }));
 
     // An init request can carry many subscribers, so its size limit is higher.
     let large = format!("{INIT}{}", " ".repeat(3_000_000));
@@ -148,7 +149,7 @@ async fn admission(admin: &Client) {
     request.token = JoinTicket::decode(token.token.expose()).unwrap().secret;
     let malformed = AdmitRequest { csr_pem: "junk".into(), ..request.clone() };
     let refused = admin.admit(&malformed).await.unwrap_err();
-    assert!(matches!(refused, ClientError::Api { status: 400, .. }), "{refused}");
+    assert_matches!(refused, ClientError::Api { status: 400, .. });
     assert_eq!(admin.members().await.unwrap().data.count, 1);
     let admitted = admin.admit(&request).await.unwrap().data;
     let names: Vec<_> = admitted.peers.iter().map(|peer| peer.name.as_str()).collect();

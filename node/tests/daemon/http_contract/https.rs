@@ -4,6 +4,7 @@ use crate::support::site::{Reply, Site, send_request};
 use crate::support::trio::TIMEOUT;
 use context::clock;
 use serde_json::Value;
+use std::assert_matches;
 
 /// An HTTPS client with a bearer token.
 pub(crate) struct HttpsClient {
@@ -66,7 +67,7 @@ impl HttpsClient {
         while reply.body["code"] == "no_leader" && clock::now() < deadline {
             reply = self.call(method, path, &text).await;
         }
-        assert!(matches!(reply.status, 200 | 201), "{method} {path} {text}: {}", reply.body);
+        assert_matches!(reply.status, 200 | 201, "{method} {path} {text}: {}", reply.body);
         assert_eq!(reply.body["status"], "ok", "{method} {path}");
         assert_eq!(reply.header("x-request-id").map(str::len), Some(16), "{method} {path}");
         reply.body["data"].take()

@@ -7,6 +7,7 @@ use futures::future::join_all;
 use management::system::process::Membership as _;
 use model::{NodeRole, Secret};
 use serde_json::{Value, json};
+use std::assert_matches;
 
 const KEY: &str = "165f9a790787fc38e5cc12c1640db230";
 
@@ -62,10 +63,7 @@ async fn without_a_quorum_requests_fail_as_retryable_and_no_user_is_rejected() {
         let (status, reply) = call(method, path, token, body).await;
         let reply = (status, reply["code"].as_str().unwrap());
         // A proposal that timed out may still commit; a retry is recognised by its id.
-        assert!(
-            matches!(reply, (503, "no_leader") | (504, "timeout")),
-            "{path} {token}: {reply:?}"
-        );
+        assert_matches!(reply, (503, "no_leader") | (504, "timeout"), "{path} {token}: {reply:?}");
     });
     let purenas = ["subscriber/getall", "ban/ip/198.51.100.1", "subscriber/allow/100.64.0.9"];
     let purenas = purenas.map(async |path| {

@@ -14,6 +14,7 @@ use server::operations::config::{
     commit_config, compare_config, delete_config, discard_config, list_config_versions,
     load_config, rollback_config, set_config, show_config,
 };
+use std::assert_matches;
 use std::time::Duration;
 
 /// Returns the running configuration.
@@ -73,7 +74,7 @@ async fn a_commit_that_is_repeated_with_its_idempotency_key_returns_its_version(
         };
         let first = commit(format!("k{interval}")).await.unwrap();
         assert_eq!(commit(format!("k{interval}")).await.unwrap(), first);
-        assert!(matches!(commit("other".into()).await, Err(ApiError::Conflict { .. })));
+        assert_matches!(commit("other".into()).await, Err(ApiError::Conflict { .. }));
     }
 }
 
@@ -81,7 +82,7 @@ async fn a_commit_that_is_repeated_with_its_idempotency_key_returns_its_version(
 async fn a_commit_changes_pools_and_settings_in_one_step_and_a_rollback_brings_them_back() {
     let node = Node::start().await;
     assert_eq!(node.running().await["pools"]["dhcp"]["prefix_len"], 16);
-    assert!(matches!(node.commit(None).await, Err(ApiError::Conflict { .. })), "nothing to commit");
+    assert_matches!(node.commit(None).await, Err(ApiError::Conflict { .. }), "nothing to commit");
 
     node.set("pppoe.lcp_echo_interval", json!(10)).await;
     let pool = json!({
@@ -130,7 +131,7 @@ async fn an_invalid_candidate_is_refused_and_changes_nothing() {
         delete_config(admin_caller(), node.site.api(), request).await.err()
     };
     let refused = delete("pools.nothing").await;
-    assert!(matches!(refused, Some(ApiError::NotFound { .. })), "{refused:?}");
+    assert_matches!(refused, Some(ApiError::NotFound { .. }));
     // The pool is in use, which only the replicated state shows.
     discard_config(admin_caller(), node.site.api()).await.unwrap();
     assert_eq!(delete("pools.dhcp").await, None);

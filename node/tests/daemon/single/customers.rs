@@ -6,6 +6,7 @@ use api::types::SubscriberQuery;
 use api::types::import::{ImportQuery, ImportReport};
 use api::types::local_user::{BulkRequest, LocalUserOrder, LocalUserQuery, UsageQuery, UserState};
 use client::ClientError;
+use std::assert_matches;
 
 async fn import(
     client: &client::Client,
@@ -127,7 +128,7 @@ async fn invalid_date_ranges_are_refused() {
     for (from, to) in [("2026-02-30", None), ("2026-02-02", Some("2026-02-01"))] {
         let (from, to) = (Some(from.to_owned()), to.map(str::to_owned));
         let refused = client.usage(&UsageQuery { from, to, ..UsageQuery::default() }).await;
-        assert!(matches!(refused, Err(ClientError::Api { status: 422, .. })), "{refused:?}");
+        assert_matches!(refused, Err(ClientError::Api { status: 422, .. }));
     }
 }
 

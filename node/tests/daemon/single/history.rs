@@ -7,6 +7,7 @@ use api::types::past::{Disturbance, DisturbanceQuery, PastQuery, TakeoverQuery};
 use client::ClientError;
 use model::DownReason;
 use raft_store::Command;
+use std::assert_matches;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ended_sessions_are_listed_by_username_and_grouped_into_outages() {
@@ -44,7 +45,7 @@ async fn ended_sessions_are_listed_by_username_and_grouped_into_outages() {
     assert_eq!((all.collect::<Vec<_>>(), second.next), (newest_first, None));
     page.after = Some("yesterday".into());
     let refused = client.past_sessions(&page, ReadLevel::default()).await;
-    assert!(matches!(refused, Err(ClientError::Api { status: 422, .. })), "{refused:?}");
+    assert_matches!(refused, Err(ClientError::Api { status: 422, .. }));
 
     let found =
         client.disturbances(&DisturbanceQuery::default(), ReadLevel::default()).await.unwrap().data;

@@ -13,6 +13,7 @@ use server::operations::interfaces::{
     interface_settings, list_interface_details, set_interface, set_interface_role,
 };
 use server::operations::vlans::{create_vlan, delete_vlan, list_vlan_table, update_vlan};
+use std::assert_matches;
 
 /// Selects the node that receives the request.
 fn here() -> Read<NodeQuery> {
@@ -49,10 +50,10 @@ async fn a_vlan_device_is_made_changed_moved_and_removed() {
     let want = json!({"vlan": {"parent": "eth2", "id": 100}, "addresses": ["192.0.2.5/24"]});
     assert_eq!(running(&site).await["nodes"]["dev"]["interfaces"]["eth2.100"], want);
     let again = add(request).await;
-    assert!(matches!(again, Err(ApiError::Conflict { .. })), "{again:?}");
+    assert_matches!(again, Err(ApiError::Conflict { .. }));
     let taken = VlanRequest { ipv4_address: Some("100.64.0.9/24".into()), ..vlan(101) };
     let taken = add(taken).await;
-    assert!(matches!(taken, Err(ApiError::Invalid { .. })), "a subscriber's: {taken:?}");
+    assert_matches!(taken, Err(ApiError::Invalid { .. }), "a subscriber's: {taken:?}");
 
     // Omitted fields are kept, and changing the VLAN id renames the device.
     let narrow = VlanRequest { mtu: Some(1400), ..vlan(100) };
@@ -74,7 +75,7 @@ async fn a_vlan_device_is_made_changed_moved_and_removed() {
     };
     remove().await.unwrap();
     let gone = remove().await;
-    assert!(matches!(gone, Err(ApiError::NotFound { .. })), "{gone:?}");
+    assert_matches!(gone, Err(ApiError::NotFound { .. }));
     assert_eq!(running(&site).await.get("nodes"), None);
 }
 
@@ -112,12 +113,12 @@ async fn an_interface_is_changed_and_its_settings_round_trip() {
         ..InterfaceRequest::default()
     };
     let machines = set(ipv4("192.0.2.5/32")).await;
-    assert!(matches!(machines, Err(ApiError::Conflict { .. })), "127.0.0.1 is there: {machines:?}");
+    assert_matches!(machines, Err(ApiError::Conflict { .. }), "127.0.0.1 is there: {machines:?}");
     let dhcp = InterfaceRequest { ipv4_mode: Some("dhcp".into()), ..InterfaceRequest::default() };
     let off = InterfaceRequest { enabled: Some(false), ..InterfaceRequest::default() };
     for wrong in [dhcp, off] {
         let refused = set(wrong).await;
-        assert!(matches!(refused, Err(ApiError::Invalid { .. })), "{refused:?}");
+        assert_matches!(refused, Err(ApiError::Invalid { .. }));
     }
     let empty = InterfaceRequest {
         ipv6_address: Some(String::new()),
@@ -146,8 +147,8 @@ async fn roles_can_be_set_except_those_that_bngd_toml_defines() {
         Err(ApiError::Conflict { message }) => assert!(message.contains("bngd.toml"), "{message}"),
         other => panic!("{other:?}"),
     }
-    assert!(matches!(role(here(), "lan").await, Err(ApiError::Invalid { .. })));
-    assert!(matches!(role(at("bng9"), "other").await, Err(ApiError::NotFound { .. })));
+    assert_matches!(role(here(), "lan").await, Err(ApiError::Invalid { .. }));
+    assert_matches!(role(at("bng9"), "other").await, Err(ApiError::NotFound { .. }));
     assert_eq!(role(here(), "other").await.unwrap(), "other");
     assert_eq!(running(&site).await.get("nodes"), None);
 

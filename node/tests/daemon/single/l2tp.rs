@@ -9,6 +9,7 @@ use api::types::past::DisturbanceQuery;
 use api::types::problem::HealthCheck;
 use client::ClientError;
 use serde_json::{Value, json};
+use std::assert_matches;
 
 /// Starts a node with two LACs, of which one has tunnel 7 with six sessions. Also returns an administrator's token.
 async fn site() -> (Site, String) {
@@ -59,7 +60,7 @@ async fn tunnels_and_their_sessions_are_listed_counted_and_found() {
     let found = client.diagnose().await.unwrap().data;
     assert!(found.problems.iter().all(|one| one.check != HealthCheck::L2tp), "{found:?}");
     let lacs = Vec::from_iter(found.unknown.iter().filter(|why| why.contains("LAC")));
-    assert!(matches!(lacs[..], [why] if why.contains("the LAC idle has no")), "{found:?}");
+    assert_matches!(lacs[..], [why] if why.contains("the LAC idle has no"), "{found:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -107,7 +108,7 @@ async fn a_lost_tunnel_is_an_outage_whose_subscribers_return_in_another() {
     let past = site.call(&token, "GET", "subscribers/past?username=dsl3", &[], &Value::Null).await;
     assert_eq!(past.body["data"]["sessions"][0]["interface"], "l2tp.7.3");
     let gone = client.close_l2tp_tunnel(7).await;
-    assert!(matches!(gone, Err(ClientError::Api { status: 404, .. })), "{gone:?}");
+    assert_matches!(gone, Err(ClientError::Api { status: 404, .. }));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -16,6 +16,7 @@ use serde_json::{Value, json};
 use server::http::extract::{Body, NoQuery, OptionalBody, PathArg};
 use server::operations::config::{commit_config, set_config};
 use server::operations::{dhcp, static_routes};
+use std::assert_matches;
 use std::net::Ipv4Addr;
 
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(100, 65, 77, 7);
@@ -59,13 +60,13 @@ async fn a_reservation_is_created_moved_and_removed_without_committing_the_candi
     assert_eq!(tree.get("system"), None, "the candidate is not committed");
 
     let again = add_reservation(&site, reserve(ADDRESS, 2)).await;
-    assert!(matches!(again, Err(ApiError::Conflict { .. })), "{again:?}");
+    assert_matches!(again, Err(ApiError::Conflict { .. }));
     let elsewhere = reserve(Ipv4Addr::new(192, 0, 2, 1), 2);
     let refused = add_reservation(&site, elsewhere).await;
-    assert!(matches!(refused, Err(ApiError::Invalid { .. })), "{refused:?}");
+    assert_matches!(refused, Err(ApiError::Invalid { .. }));
     let next = Ipv4Addr::new(100, 65, 77, 8);
     let twice = add_reservation(&site, reserve(next, 1)).await;
-    assert!(matches!(twice, Err(ApiError::Invalid { .. })), "one client, two addresses: {twice:?}");
+    assert_matches!(twice, Err(ApiError::Invalid { .. }), "one client, two addresses: {twice:?}");
 
     let moved = Body(reserve(next, 1));
     dhcp::update_reservation(admin_caller(), site.api(), PathArg(ADDRESS), moved).await.unwrap();
@@ -83,7 +84,7 @@ async fn a_reservation_is_created_moved_and_removed_without_committing_the_candi
         async || dhcp::delete_reservation(admin_caller(), site.api(), PathArg(next)).await.err();
     assert_eq!(remove().await, None);
     let gone = remove().await;
-    assert!(matches!(gone, Some(ApiError::NotFound { .. })), "{gone:?}");
+    assert_matches!(gone, Some(ApiError::NotFound { .. }));
     assert_eq!(reservations(&site).await, []);
 }
 
@@ -220,13 +221,13 @@ async fn subnets_and_leases_map_to_pools_and_sessions() {
     assert_eq!(now.default_lease_time, Some(900));
     let off = DhcpV4Config { enabled: Some(false), ..now };
     let refused = change_all(&site, off).await;
-    assert!(matches!(refused, Err(ApiError::Invalid { .. })), "{refused:?}");
+    assert_matches!(refused, Err(ApiError::Invalid { .. }));
 
     let leases = dhcp::list_leases(site.api(), linearizable(PageQuery::default())).await.unwrap().0;
     let lease = leases.leases.first().expect("the simulated subscribers have some");
     let subnet = PathArg(lease.subnet.clone());
     let in_use = dhcp::delete_subnet(admin_caller(), site.api(), subnet).await.err();
-    assert!(matches!(in_use, Some(ApiError::Conflict { .. })), "{in_use:?}");
+    assert_matches!(in_use, Some(ApiError::Conflict { .. }));
     dhcp::end_lease(admin_caller(), site.api(), PathArg(lease.ip_address)).await.unwrap();
     let status = dhcp::dhcp_status(site.api(), linearizable(NoQuery {})).await.unwrap().0;
     assert_eq!((status.total_subnets, status.ha.mode.as_str()), (2, "raft"));
@@ -261,7 +262,7 @@ async fn static_routes_are_kept_in_the_configuration() {
     assert_eq!(created.id, "192.0.2.0-24");
     assert_eq!(running(&site).await["routes"]["192.0.2.0/24"]["metric"], 5);
     let again = add(admin_caller(), to("192.0.2.0/24")).await;
-    assert!(matches!(again, Err(ApiError::Conflict { .. })), "{again:?}");
+    assert_matches!(again, Err(ApiError::Conflict { .. }));
     // A script retries after a lost response, and may use one idempotency key for all its requests.
     let keyed = || Caller { idempotency_key: Some("run-7".into()), ..admin_caller() };
     for _ in 0..2 {
@@ -274,7 +275,7 @@ async fn static_routes_are_kept_in_the_configuration() {
         remove(keyed(), id).await;
     }
     let diverted = add(admin_caller(), to("100.65.4.0/24")).await;
-    assert!(matches!(diverted, Err(ApiError::Invalid { .. })), "{diverted:?}");
+    assert_matches!(diverted, Err(ApiError::Invalid { .. }));
     let elsewhere = StaticRouteRequest { fib: 100, ..to("192.0.2.0/24") };
     let other = add(admin_caller(), elsewhere).await.unwrap();
     assert_eq!((other.id.as_str(), other.fib), ("192.0.2.0-24@100", 100));

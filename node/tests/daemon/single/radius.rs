@@ -13,6 +13,7 @@ use futures::future::join_all;
 use model::Collection;
 use reqwest::StatusCode;
 use serde_json::{Value, json};
+use std::assert_matches;
 use tower::ServiceExt as _;
 
 const TOKEN: &str = "165f9a790787fc38e5cc12c1640db230";
@@ -104,7 +105,7 @@ async fn batch_users_can_log_in_until_disabled_expired_or_removed() {
     assert_eq!(left, ["wifi301", "wifi302"]);
     assert_eq!(batch(&site, "first", 1, None).await[0].0, "wifi1", "names are free again");
     let gone = client.remove_radius_user("nobody").await;
-    assert!(matches!(gone, Err(ClientError::Api { status: 404, .. })), "{gone:?}");
+    assert_matches!(gone, Err(ClientError::Api { status: 404, .. }));
 
     let audit = client.audit(&AuditQuery::default()).await.unwrap();
     let recorded = |action: &str| audit.data.audit.iter().any(|entry| entry.action == action);

@@ -14,6 +14,7 @@ use axum::routing::get;
 use server::http::extract::{Body, NoQuery, PathArg};
 use server::operations::dns::{self, blocklists, records};
 use server::operations::time;
+use std::assert_matches;
 
 fn source(address: &str) -> TimeSourceConfig {
     let address = address.to_owned();
@@ -38,12 +39,12 @@ async fn ntp_needs_a_source_to_start_and_keeps_its_last_one() {
     };
     let created = add("ntp.example.net").await.unwrap().1.0;
     let wrong = add("ntp.example.net allow").await.err();
-    assert!(matches!(wrong, Some(ApiError::Invalid { .. })), "{wrong:?}");
+    assert_matches!(wrong, Some(ApiError::Invalid { .. }));
     time::start_time(admin_caller(), site.api()).await.unwrap();
     let last = time::delete_time_source(admin_caller(), site.api(), PathArg(created.id.clone()))
         .await
         .err();
-    assert!(matches!(last, Some(ApiError::Invalid { .. })), "{last:?}");
+    assert_matches!(last, Some(ApiError::Invalid { .. }));
 
     let other = Body(source("192.0.2.1"));
     time::update_time_source(admin_caller(), site.api(), PathArg(created.id.clone()), other)
@@ -67,9 +68,9 @@ async fn an_ntp_update_keeps_omitted_settings() {
     assert_eq!((now.ntp_rate_limit, now.local_stratum), (Some(4), Some(10)));
     assert_eq!((now.ntp_rate_burst, now.enabled), (Some(32), Some(false)));
     let wrong = TimeSettings { local_stratum: Some(16), ..TimeSettings::default() };
-    assert!(matches!(change(wrong).await.err(), Some(ApiError::Invalid { .. })));
+    assert_matches!(change(wrong).await.err(), Some(ApiError::Invalid { .. }));
     let off = time::restart_time(admin_caller(), site.api()).await.err();
-    assert!(matches!(off, Some(ApiError::Conflict { .. })), "{off:?}");
+    assert_matches!(off, Some(ApiError::Conflict { .. }));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -88,7 +89,7 @@ async fn local_dns_records_are_created_changed_and_deleted() {
         async |name| records::create_dns_host(admin_caller(), site.api(), Body(host(name))).await;
     let created = add("portal").await.unwrap().1.0;
     let wrong = add("portal\" A").await.err();
-    assert!(matches!(wrong, Some(ApiError::Invalid { .. })), "{wrong:?}");
+    assert_matches!(wrong, Some(ApiError::Invalid { .. }));
 
     let id = || PathArg(created.id.clone());
     records::update_dns_host(admin_caller(), site.api(), id(), Body(host("www"))).await.unwrap();
@@ -96,7 +97,7 @@ async fn local_dns_records_are_created_changed_and_deleted() {
     assert_eq!((list.count, list.hosts[0].config.hostname.as_str()), (1, "www"));
     records::delete_dns_host(admin_caller(), site.api(), id()).await.unwrap();
     let gone = records::delete_dns_host(admin_caller(), site.api(), id()).await.err();
-    assert!(matches!(gone, Some(ApiError::NotFound { .. })), "{gone:?}");
+    assert_matches!(gone, Some(ApiError::NotFound { .. }));
     let status = dns::dns_status(site.api(), linearizable(NoQuery {})).await.unwrap().0;
     assert_eq!((status.total_hosts, status.running), (0, false));
 
@@ -113,7 +114,7 @@ async fn an_allowed_domain_includes_its_subdomains() {
         blocklists::create_allowed_domain(admin_caller(), site.api(), Body(request)).await
     };
     let wrong = add("no domain").await.err();
-    assert!(matches!(wrong, Some(ApiError::Invalid { .. })), "{wrong:?}");
+    assert_matches!(wrong, Some(ApiError::Invalid { .. }));
     let created = add("*.Good.example.").await.unwrap().1.0;
     assert_eq!((created.id.as_str(), created.note.as_str()), ("good.example", "ours"));
     blocklists::delete_allowed_domain(admin_caller(), site.api(), PathArg(created.id))

@@ -3,6 +3,7 @@
 use crate::support::site::{Reply, Site};
 use futures::future::join_all;
 use serde_json::{Value, json};
+use std::assert_matches;
 
 /// A node and an administrator's token.
 struct Admin {
@@ -92,9 +93,9 @@ async fn a_write_applies_only_to_the_version_that_was_read() {
         assert_eq!(node.tag(read).await, tag, "{row} changed something");
 
         let done = node.call(method, write, &[("if-match", &tag)], &body).await;
-        assert!(matches!(done.status, 200 | 201), "{row}: {}", done.body);
+        assert_matches!(done.status, 200 | 201, "{row}: {}", done.body);
         let again = node.call(method, write, &[("if-match", &tag)], &body).await;
-        assert!(matches!(again.status, 404 | 412), "{row} again: {}", again.body);
+        assert_matches!(again.status, 404 | 412, "{row} again: {}", again.body);
     }
 }
 

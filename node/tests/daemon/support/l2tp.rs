@@ -3,6 +3,7 @@
 use gateway::member::Member;
 use model::l2tp::{Call, CallId, CallInfo, Head, Phase, Saved, TunnelLine, Update};
 use raft_store::{OpReply, PppUp, SessionOp, TunnelChange};
+use std::assert_matches;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use subscribers::proposer::{OpOutcome, Proposer};
 
@@ -14,10 +15,7 @@ async fn commit(member: &Member, op: SessionOp) {
     let group = store.state().groups().next().unwrap().clone();
     let proposer = Proposer::start(store, member.context.me, group.id);
     let outcome = proposer.propose(group.epoch, op).expect("room").await.unwrap();
-    assert!(
-        matches!(outcome, OpOutcome::Committed(OpReply::Done | OpReply::Session(_))),
-        "{outcome:?}"
-    );
+    assert_matches!(outcome, OpOutcome::Committed(OpReply::Done | OpReply::Session(_)));
 }
 
 /// Stores a tunnel with the sessions of `dsl1`, `dsl2` and so on.

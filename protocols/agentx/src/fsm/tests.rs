@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::error::WireError;
+use std::assert_matches;
 
 const SESSION: u32 = 9;
 const OK: [u32; 2] = [0, 0];
@@ -180,5 +181,5 @@ fn responses_that_nobody_reads_end_the_session() {
     let (mut agent, objects) = (registered(), objects());
     let request = pdu(6, SESSION, 40, &[0; 20_000]);
     let error = (0..100).find_map(|_| agent.on_input(&request, &objects, Tick::ZERO).err());
-    assert!(matches!(error, Some(SessionError::Backlog(_))), "{error:?}");
+    assert_matches!(error, Some(SessionError::Backlog(_)));
 }

@@ -1,4 +1,5 @@
 use super::*;
+use std::assert_matches;
 
 const MAC: MacAddr = MacAddr([2, 0, 0, 0, 0, 1]);
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 70, 0, 100);
@@ -67,7 +68,7 @@ fn a_client_discovers_requests_and_is_bound() {
     assert_eq!((request.kind, request.xid), (MessageType::Request, discover.xid));
     assert_eq!(request.options.ipv4(code::REQUESTED_ADDRESS), Ok(Some(ADDRESS)));
     assert_eq!(request.options.ipv4(code::SERVER_ID), Ok(Some(SERVER)));
-    assert!(matches!(
+    assert_matches!(
         actions[..],
         [Action::Send {
             broadcast: true,
@@ -75,7 +76,7 @@ fn a_client_discovers_requests_and_is_bound() {
             dst_ip: Ipv4Addr::BROADCAST,
             ..
         }]
-    ));
+    );
     let ack = reply(&client, MessageType::Ack, ADDRESS);
     let want = Action::Bound {
         address: ADDRESS,
@@ -187,7 +188,7 @@ fn ack_to_a_renewal_restarts_the_lease_and_reports_bound() {
     let mut client = bound();
     let _ = client.step(Event::Deadline, Tick::from_ms(T1_MS));
     let ack = reply(&client, MessageType::Ack, ADDRESS);
-    assert!(matches!(receive(&mut client, &ack, T1_MS + 5)[..], [Action::Bound { .. }]));
+    assert_matches!(receive(&mut client, &ack, T1_MS + 5)[..], [Action::Bound { .. }]);
     assert_eq!(deadline_ms(&client), 2 * T1_MS);
 }
 
@@ -243,7 +244,7 @@ fn previous_address_is_requested_in_init_reboot_until_timeout() {
     );
     let ack = reply(&client, MessageType::Ack, ADDRESS);
     let mut accepted = client.clone();
-    assert!(matches!(receive(&mut accepted, &ack, 10)[..], [Action::Bound { .. }]));
+    assert_matches!(receive(&mut accepted, &ack, 10)[..], [Action::Bound { .. }]);
 
     let mut refused = client.clone();
     let nak = reply(&refused, MessageType::Nak, Ipv4Addr::UNSPECIFIED);
@@ -264,7 +265,7 @@ fn release_is_sent_once_and_stops_the_client() {
     let release = sent(&actions);
     assert_eq!((release.kind, release.ciaddr), (MessageType::Release, ADDRESS));
     assert_eq!(release.options.ipv4(code::SERVER_ID), Ok(Some(SERVER)));
-    assert!(matches!(actions[..], [Action::Send { broadcast: false, dst_ip: SERVER, .. }]));
+    assert_matches!(actions[..], [Action::Send { broadcast: false, dst_ip: SERVER, .. }]);
     assert_eq!((client.address(), client.deadline()), (None, None));
     assert!(client.step(Event::Release, Tick::from_ms(2_000)).is_empty());
     assert_eq!(sent(&client.step(Event::Start, Tick::from_ms(3_000))).kind, MessageType::Discover);
@@ -303,5 +304,5 @@ fn replies_for_other_exchanges_are_ignored() {
     assert!(receive(&mut client, &offer, 20).is_empty(), "a second offer");
     let elsewhere = Message { yiaddr: Ipv4Addr::new(10, 70, 0, 101), ..ack.clone() };
     assert!(receive(&mut client, &elsewhere, 30).is_empty(), "an ACK of another address");
-    assert!(matches!(receive(&mut client, &ack, 30)[..], [Action::Bound { .. }]));
+    assert_matches!(receive(&mut client, &ack, 30)[..], [Action::Bound { .. }]);
 }

@@ -6,6 +6,7 @@ use crate::avp::attribute::*;
 use crate::avp::kind::*;
 use crate::avp::{body, challenge_response};
 use model::{Secret, SecretOctets};
+use std::assert_matches;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
@@ -404,11 +405,8 @@ fn ppp_begins_before_the_iccn_is_stored_or_acknowledged() {
         f.lns.on_datagram(PEER, &packet.emit(), [0; 18], f.now, &f.cfg);
     }
     let actions = f.lns.poll(f.now, &f.cfg);
-    assert!(
-        matches!(
-            actions[..],
-            [Action::Connected { .. }, Action::Frame { .. }, Action::Commit { .. }]
-        ),
-        "{actions:?}"
+    assert_matches!(
+        actions[..],
+        [Action::Connected { .. }, Action::Frame { .. }, Action::Commit { .. }]
     );
 }

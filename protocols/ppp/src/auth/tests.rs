@@ -1,6 +1,7 @@
 use super::*;
 use crate::config::ServerConfig;
 use crate::wire;
+use std::assert_matches;
 
 const SEED: Seed = Seed { magic: 1, challenge: [0x5a; 16], chap_id: 7 };
 
@@ -130,7 +131,7 @@ fn a_repeated_pap_request_gets_the_same_outcome_under_its_own_identifier() {
     assert_eq!(out, None, "the peer sends first");
     let request = |id| pap_request(id, "user1@isp", &Secret::new("secret1"));
     let credentials = receive(&mut auth, AuthProtocol::Pap, &request(1));
-    assert!(matches!(credentials, Ok(Output::Check(Credentials::Pap { .. }))), "{credentials:?}");
+    assert_matches!(credentials, Ok(Output::Check(Credentials::Pap { .. })));
     assert_eq!(receive(&mut auth, AuthProtocol::Pap, &request(2)), Err(WireError::Busy));
     let (_, outcome) = auth.decide(true, "hi").unwrap();
     assert_eq!(outcome, [0xc0, 0x23, 2, 1, 0, 7, 2, b'h', b'i']);
@@ -145,7 +146,7 @@ fn result_from_before_a_renegotiation_is_discarded() {
     let cfg = ServerConfig::default();
     let (mut auth, _) = started(AuthProtocol::ChapMd5);
     let first = response(7, &SEED.challenge);
-    assert!(matches!(receive(&mut auth, AuthProtocol::ChapMd5, &first), Ok(Output::Check(_))));
+    assert_matches!(receive(&mut auth, AuthProtocol::ChapMd5, &first), Ok(Output::Check(_)));
     auth.reset();
     let Some(Output::Send(challenge)) =
         auth.begin(AuthProtocol::ChapMd5, "bng1", Tick::ZERO, &cfg.policy())
@@ -159,7 +160,7 @@ fn result_from_before_a_renegotiation_is_discarded() {
     assert_eq!(receive(&mut auth, AuthProtocol::ChapMd5, &second), Err(WireError::Busy));
     assert_eq!(auth.decide(true, ""), None, "the stale result is discarded");
     assert_eq!(receive(&mut auth, AuthProtocol::ChapMd5, &first).unwrap_err().label(), "stale");
-    assert!(matches!(receive(&mut auth, AuthProtocol::ChapMd5, &second), Ok(Output::Check(_))));
+    assert_matches!(receive(&mut auth, AuthProtocol::ChapMd5, &second), Ok(Output::Check(_)));
     assert!(auth.decide(true, "").is_some());
 }
 

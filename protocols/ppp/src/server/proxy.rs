@@ -48,6 +48,7 @@ mod tests {
     use crate::{Action, AuthOutcome, Event, Seed, Server, ServerConfig};
     use model::l2tp::{Proxy, ProxyAuth};
     use model::{SecretOctets, Tick};
+    use std::assert_matches;
 
     const CHAP: &[u8] = &[1, 4, 5, 0xb4, 3, 5, 0xc2, 0x23, 5, 5, 6, 0, 0, 0, 7];
     const PAP: &[u8] = &[1, 4, 5, 0xb4, 3, 4, 0xc0, 0x23];
@@ -97,10 +98,7 @@ mod tests {
         ];
         for (name, sent, want) in rows {
             let actions = connect(sent, None);
-            assert!(
-                matches!(&actions[..], [Action::Send(frame)] if frame.starts_with(&want)),
-                "{name}: {actions:?}"
-            );
+            assert_matches!(&actions[..], [Action::Send(frame)] if frame.starts_with(&want), "{name}: {actions:?}");
         }
     }
 }

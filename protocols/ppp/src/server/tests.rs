@@ -2,6 +2,7 @@ use super::*;
 use crate::Addresses;
 use crate::auth::{chap, chap_value, pap_request};
 use model::Secret;
+use std::assert_matches;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
@@ -196,7 +197,7 @@ fn lcp_renegotiation_reauthenticates_and_keeps_the_session() {
         let [Action::Send(challenge)] = challenge.as_slice() else { panic!("{challenge:?}") };
         assert_eq!(challenge[..4], [0xc2, 0x23, chap::CHALLENGE, 6]);
         assert_ne!(challenge[7..23], SEED.challenge);
-        assert!(matches!(fixture.response(6, name)[..], [Action::Authenticate(_)]));
+        assert_matches!(fixture.response(6, name)[..], [Action::Authenticate(_)]);
         let got = fixture.accept();
         if keeps {
             let request = sends(protocol::IPCP, 1, 2, &[3, 6, 100, 64, 0, 1]);
@@ -435,7 +436,7 @@ fn peer_traffic_postpones_an_echo() {
     assert!(!due(&fixture));
     assert_eq!(fixture.step(Event::Deadline), []);
     fixture.now = Tick::from_ms(60_000);
-    assert!(matches!(fixture.step(Event::Deadline).as_slice(), [Action::Send(_)]));
+    assert_matches!(fixture.step(Event::Deadline).as_slice(), [Action::Send(_)]);
 }
 
 #[test]

@@ -1,5 +1,6 @@
 use super::*;
 use model::{PortId, Vlans};
+use std::assert_matches;
 use std::time::Duration;
 
 const KEY: [u8; 32] = [0x5a; 32];
@@ -112,16 +113,16 @@ fn filtered_hosts_and_blank_services_are_dropped_if_configured() {
         handle(host(1), BROADCAST, &padi(), &filtered),
         Action::Drop(DropReason::HostFilter)
     );
-    assert!(matches!(handle(host(2), BROADCAST, &padi(), &filtered), Action::Reply { .. }));
+    assert_matches!(handle(host(2), BROADCAST, &padi(), &filtered), Action::Reply { .. });
     let padt = Packet { session_id: 7, ..packet(Code::Padt, &[]) };
-    assert!(matches!(handle(host(1), SERVER, &padt, &filtered), Action::Close { .. }));
+    assert_matches!(handle(host(1), SERVER, &padt, &filtered), Action::Close { .. });
     let strict = ServerConfig { accept_blank: false, ..cfg() };
     assert_eq!(
         handle(host(1), BROADCAST, &padi(), &strict),
         Action::Drop(DropReason::UnknownService)
     );
     let named = packet(Code::Padi, &[(tag::SERVICE_NAME, b"internet")]);
-    assert!(matches!(handle(host(1), BROADCAST, &named, &strict), Action::Reply { .. }));
+    assert_matches!(handle(host(1), BROADCAST, &named, &strict), Action::Reply { .. });
 }
 
 #[test]
@@ -260,7 +261,7 @@ fn cookie_tolerates_clock_skew_between_nodes() {
     ] {
         let action = padr_at(host(1), &cookie, UnixMs(wall_ms), &cfg());
         if good {
-            assert!(matches!(action, Action::Open { .. }), "{wall_ms}: {action:?}");
+            assert_matches!(action, Action::Open { .. }, "{wall_ms}: {action:?}");
         } else {
             let pads = replied(&action);
             assert_eq!(pads.session_id, 0, "{wall_ms}");

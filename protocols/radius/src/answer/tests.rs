@@ -1,6 +1,7 @@
 use super::*;
 use crate::attributes::{AttributeId, Value};
 use crate::rates::RateLimit;
+use std::assert_matches;
 
 fn read(rows: &[(AttributeId, Vec<u8>)]) -> Accept {
     let mut attributes = Attributes::default();
@@ -250,7 +251,7 @@ fn an_accept_for_another_service_is_a_reject() {
         let got = match Answer::read(Code::AccessRequest, &packet, &[]) {
             Some(Answer::Reject(reject)) => reject.other_service,
             answer => {
-                assert!(matches!(answer, Some(Answer::Accept(_))), "{answer:?}");
+                assert_matches!(answer, Some(Answer::Accept(_)));
                 None
             }
         };

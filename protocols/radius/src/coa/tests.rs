@@ -2,6 +2,7 @@ use super::*;
 use crate::authenticator::{sign_request, verify_response};
 use crate::rates::RateLimit;
 use crate::session::PortType;
+use std::assert_matches;
 
 const WALL: UnixMs = UnixMs(1_700_000_000_000);
 
@@ -58,7 +59,7 @@ fn retransmitted_disconnect_is_executed_once() {
     assert_eq!(at(2_000, &mut server, 10), done);
     assert_eq!(at(30_000, &mut server, 10), done);
     // Without a timestamp, it now counts as a new request.
-    assert!(matches!(at(30_001, &mut server, 10), Action::Perform { token: Token(2), .. }));
+    assert_matches!(at(30_001, &mut server, 10), Action::Perform { token: Token(2), .. });
     assert_eq!(at(30_001, &mut server, 11), Action::Drop(DropReason::Forged));
     assert_eq!(at(30_001, &mut server, 12), Action::Drop(DropReason::UnknownSource(from(12))));
 }
@@ -146,7 +147,7 @@ fn cache_is_bounded_and_evicts_the_oldest() {
     let (in_progress, all) =
         (u32::try_from(IN_PROGRESS_MAX).unwrap(), u32::try_from(CACHE_MAX).unwrap());
     for n in 0..in_progress {
-        assert!(matches!(send(&mut server, n), Action::Perform { .. }));
+        assert_matches!(send(&mut server, n), Action::Perform { .. });
     }
     assert_eq!(send(&mut server, in_progress), Action::Drop(DropReason::Busy));
     for n in 0..in_progress {
@@ -157,8 +158,8 @@ fn cache_is_bounded_and_evicts_the_oldest() {
         let _ = server.on_outcome(token, Ok(()));
     }
     assert_eq!((server.cache.len(), server.by_request.len()), (CACHE_MAX, CACHE_MAX));
-    assert!(matches!(send(&mut server, all + 9), Action::Reply { .. }));
-    assert!(matches!(send(&mut server, 0), Action::Perform { .. }));
+    assert_matches!(send(&mut server, all + 9), Action::Reply { .. });
+    assert_matches!(send(&mut server, 0), Action::Perform { .. });
 }
 
 #[test]
@@ -188,7 +189,7 @@ fn oversized_response_is_counted_as_a_drop() {
     let octets = request(Code::DisconnectRequest, &rows, "first");
     for _ in 0..3 {
         let action = server.on_datagram(from(10), &octets, Tick::ZERO, WALL, &cfg);
-        assert!(matches!(action, Action::Drop(DropReason::Unanswerable(_))), "{action:?}");
+        assert_matches!(action, Action::Drop(DropReason::Unanswerable(_)));
     }
     assert_eq!(server.in_progress, 0);
 }

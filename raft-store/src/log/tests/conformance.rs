@@ -5,6 +5,7 @@ use crate::log::*;
 use crate::metrics::Counters;
 use crate::vault::Vault;
 use model::NodeId;
+use std::assert_matches;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::sync::oneshot;
@@ -143,7 +144,7 @@ async fn a_store_of_another_node_is_refused() {
     with_writer(dir.path(), async |w| vote(w, 1).await).await;
     let engine = engine_at(dir.path()).unwrap();
     let refused = open(Arc::new(engine), dir.path(), &cluster(), NodeId(2));
-    assert!(matches!(refused.err(), Some(LogError::Owner { .. })));
+    assert_matches!(refused.err(), Some(LogError::Owner { .. }));
 }
 
 /// Modifies an engine directly, bypassing the writer, then closes it.
@@ -189,7 +190,7 @@ async fn corruption_missed_by_the_engine_is_detected() {
         let dir = sample().await;
         tamper(engine_at(dir.path()).unwrap(), damage);
         let found = open_at(dir.path()).map(drop);
-        assert!(matches!(found, Err(LogError::Corrupt(_))), "{name}: {found:?}");
+        assert_matches!(found, Err(LogError::Corrupt(_)), "{name}: {found:?}");
     }
 }
 
@@ -227,7 +228,7 @@ async fn corrupt_ciphertext_is_detected() {
         let dir = sample().await;
         tamper(Engine::open(&dir.path().join("log")).unwrap(), damage);
         let found = open_at(dir.path()).map(drop);
-        assert!(matches!(found, Err(LogError::Corrupt(_))), "{name}: {found:?}");
+        assert_matches!(found, Err(LogError::Corrupt(_)), "{name}: {found:?}");
     }
 }
 
@@ -236,16 +237,16 @@ async fn a_wrong_key_or_format_is_distinguished_from_corruption() {
     let dir = sample().await;
     let sled = || Engine::open(&dir.path().join("log")).unwrap();
     let other = SealedEngine::open(sled(), Arc::new(Vault::new(&[8; 32])));
-    assert!(matches!(other.err(), Some(LogError::WrongKey)));
+    assert_matches!(other.err(), Some(LogError::WrongKey));
     assert!(open_at(dir.path()).is_ok(), "the failed attempt changed nothing");
     let newer = frame::encode_value(&[&[9][..], &vault().check_value()].concat());
     tamper(sled(), |e| e.meta_put("format", &newer).unwrap());
-    assert!(matches!(open_at(dir.path()).err(), Some(LogError::Format(9))));
+    assert_matches!(open_at(dir.path()).err(), Some(LogError::Format(9)));
 
     let old = tempfile::tempdir().unwrap();
     let engine = Engine::open(&old.path().join("log")).unwrap();
     drop(open(Arc::new(engine), old.path(), &cluster(), NodeId(1)).unwrap());
-    assert!(matches!(open_at(old.path()).err(), Some(LogError::Unencrypted)));
+    assert_matches!(open_at(old.path()).err(), Some(LogError::Unencrypted));
 }
 
 #[tokio::test]
@@ -273,7 +274,7 @@ async fn a_wiped_engine_is_not_mistaken_for_a_new_node() {
     let dir = tempfile::tempdir().unwrap();
     with_writer(dir.path(), async |w| vote(w, 2).await).await;
     std::fs::remove_dir_all(dir.path().join("log")).unwrap();
-    assert!(matches!(open_at(dir.path()).err(), Some(LogError::Corrupt(_))));
+    assert_matches!(open_at(dir.path()).err(), Some(LogError::Corrupt(_)));
 }
 
 fn copy_dir(from: &Path, to: &Path) {

@@ -2,6 +2,7 @@ use super::reader::read;
 use super::*;
 use crate::raft::wire::log_id;
 use crate::state::Section;
+use std::assert_matches;
 
 fn cluster() -> ClusterId {
     ClusterId("lab".to_owned())
@@ -59,7 +60,7 @@ fn a_snapshot_reads_back_as_it_was_written() {
     assert_eq!(read(&handle, &cluster(), |_| ()).unwrap().0, meta_at(10));
     assert!(records(&handle).unwrap() == flatten(sections(7)));
     let other = ClusterId("other".to_owned());
-    assert!(matches!(load(&handle, &other), Err(SnapshotError::Cluster { .. })));
+    assert_matches!(load(&handle, &other), Err(SnapshotError::Cluster { .. }));
 }
 
 #[test]

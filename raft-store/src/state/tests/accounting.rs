@@ -10,6 +10,7 @@ use crate::command::{
 use crate::state::accounting::Accounting;
 use crate::{AccountingKey, AccountingRecord, SessionEnd, State};
 use model::{Authorisation, DownReason, Epoch, Session, SessionId, Terms, UnixMs, Usage};
+use std::assert_matches;
 use std::sync::Arc;
 
 const USAGE: Usage = Usage { octets_up: 1, packets_up: 2, octets_down: 3, packets_down: 4 };
@@ -133,7 +134,7 @@ fn a_stop_is_sent_after_its_counters_arrive_and_its_start_is_delivered() {
     account(&mut cluster, acknowledged);
     let delivered = vec![stop; AccountingUpdate::KEYS_MAX + 1];
     let update = AccountingUpdate { delivered, ..AccountingUpdate::default() };
-    assert!(matches!(cluster.refused(Command::Account(update)), Refusal::Invalid(_)));
+    assert_matches!(cluster.refused(Command::Account(update)), Refusal::Invalid(_));
 }
 
 #[test]
@@ -177,7 +178,7 @@ fn a_coa_changes_a_running_session() {
     let filters = vec!["f".repeat(250); 40];
     let terms = Terms { filters, ..Terms::default() };
     let long = Command::ChangeTerms(ChangeTerms::new(begun.id, terms));
-    assert!(matches!(cluster.refused(long), Refusal::Invalid(_)));
+    assert_matches!(cluster.refused(long), Refusal::Invalid(_));
     let plain = cluster.up(pppoe(2, 2, "v")).id;
     for session in [plain, SessionId(1)] {
         let change = Command::ChangeTerms(ChangeTerms { session, ..change.clone() });

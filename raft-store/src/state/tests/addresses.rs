@@ -1,6 +1,7 @@
 use super::fixture::*;
 use crate::command::{Command, LEVEL_BLOCK_REUSE, LEVEL_RENUMBERING, LEVEL_SUPPORTED};
 use model::{GroupService, Pool};
+use std::assert_matches;
 use std::cell::Cell;
 use std::net::Ipv4Addr;
 
@@ -193,13 +194,13 @@ fn sessions_follow_their_pool_to_other_public_addresses() {
     };
     let sessions = [1, 2, 3, 4].map(|n| cluster.up(pppoe(n, n.into(), &format!("u{n}"))));
     cluster.state.level = LEVEL_RENUMBERING - 1;
-    assert!(matches!(cluster.refused(on("203.0.113.1-203.0.113.2")), crate::Refusal::InUse(_)));
+    assert_matches!(cluster.refused(on("203.0.113.1-203.0.113.2")), crate::Refusal::InUse(_));
     cluster.state.level += 1;
     // One address has three blocks.
-    assert!(matches!(
+    assert_matches!(
         cluster.refused(on("203.0.113.1-203.0.113.1")),
         crate::Refusal::NatExhausted { .. }
-    ));
+    );
     cluster.now_s += 10;
     cluster.done(on("203.0.113.1-203.0.113.2"));
     let changed =
@@ -240,7 +241,7 @@ fn pools_that_share_public_addresses_are_enlarged_together() {
     cluster.done(Command::PutPool(model::Pool { name: "sharing".into(), range, gateway, ..first }));
     let sessions = [1, 2, 3, 4].map(|n| cluster.up(pppoe(n, n.into(), &format!("u{n}"))));
     let smaller = on("sharing", "203.0.113.2-203.0.113.2", &cluster.state);
-    assert!(matches!(cluster.refused(smaller), crate::Refusal::InUse(_)));
+    assert_matches!(cluster.refused(smaller), crate::Refusal::InUse(_));
     cluster.done(on("sharing", "203.0.113.1-203.0.113.4", &cluster.state));
     for state in [
         cluster.state.clone(),

@@ -3,6 +3,7 @@ use crate::change::Change;
 use crate::command::{Command, Refusal};
 use crate::{NatUsage, PoolUsage};
 use model::{Epoch, Group, GroupId, GroupService, NatPool, NodeId, Pool};
+use std::assert_matches;
 
 #[test]
 fn a_group_is_validated_and_keeps_its_owner_on_update() {
@@ -23,7 +24,7 @@ fn a_group_is_validated_and_keeps_its_owner_on_update() {
         let mut bad = group(2);
         mutate(&mut bad);
         let refusal = cluster.refused(Command::PutGroup(bad));
-        assert!(matches!(refusal, Refusal::Invalid(_)), "{what}: {refusal:?}");
+        assert_matches!(refusal, Refusal::Invalid(_), "{what}: {refusal:?}");
     }
     let renamed = Group { name: "east".to_owned(), ..group(1) };
     cluster.done(Command::PutGroup(renamed));
@@ -36,7 +37,7 @@ fn a_group_is_validated_and_keeps_its_owner_on_update() {
 #[test]
 fn only_an_empty_group_is_removed_and_its_epoch_survives() {
     let mut cluster = Cluster::new();
-    assert!(matches!(cluster.refused(Command::RemoveGroup(EAST)), Refusal::InUse(_)));
+    assert_matches!(cluster.refused(Command::RemoveGroup(EAST)), Refusal::InUse(_));
     for name in ["ppp", "dhcp"] {
         cluster.done(Command::RemovePool(name.to_owned()));
     }
@@ -95,7 +96,7 @@ fn a_pool_is_validated() {
         let mut bad = pool("new", GroupService::Dhcp, "10.0.2.2-10.0.2.9", "10.0.2.1");
         mutate(&mut bad);
         let refusal = cluster.refused(Command::PutPool(bad));
-        assert!(matches!(refusal, Refusal::Invalid(_)), "{what}: {refusal:?}");
+        assert_matches!(refusal, Refusal::Invalid(_), "{what}: {refusal:?}");
     }
     let nowhere = Pool { group: GroupId(9), ..dhcp_pool() };
     assert_eq!(cluster.refused(Command::PutPool(nowhere)), Refusal::UnknownGroup);
@@ -153,12 +154,12 @@ fn a_pool_change_must_fit_existing_sessions() {
             assert_eq!(cluster.state.nat_usage("ppp").unwrap().used, 1, "{what}");
         } else {
             let refusal = cluster.refused(Command::PutPool(changed));
-            assert!(matches!(refusal, Refusal::InUse(_)), "{what}: {refusal:?}");
+            assert_matches!(refusal, Refusal::InUse(_), "{what}: {refusal:?}");
         }
         cluster.down(session.id);
     }
     let gone = cluster.refused(Command::RemovePool("ppp".to_owned()));
-    assert!(matches!(gone, Refusal::InUse(_)));
+    assert_matches!(gone, Refusal::InUse(_));
 }
 
 #[test]
@@ -183,8 +184,8 @@ fn pools_of_a_group_may_share_public_addresses() {
         ..pool("west", GroupService::Dhcp, "10.0.2.2-10.0.2.9", "10.0.2.1")
     };
     let refusal = cluster.refused(Command::PutPool(elsewhere));
-    assert!(matches!(refusal, Refusal::Invalid(_)), "a public address has one owner");
-    assert!(matches!(cluster.refused(Command::PutPool(dhcp_pool())), Refusal::InUse(_)));
+    assert_matches!(refusal, Refusal::Invalid(_), "a public address has one owner");
+    assert_matches!(cluster.refused(Command::PutPool(dhcp_pool())), Refusal::InUse(_));
 }
 
 #[test]
@@ -209,7 +210,7 @@ fn a_fixed_address_is_withheld_from_others() {
     let mut user = subscriber("w", None);
     user.pool = Some("ppp".to_owned());
     cluster.done(Command::PutSubscriber(user));
-    assert!(matches!(cluster.refused(Command::RemovePool("ppp".to_owned())), Refusal::InUse(_)));
+    assert_matches!(cluster.refused(Command::RemovePool("ppp".to_owned())), Refusal::InUse(_));
     assert_eq!(cluster.state.subscribers().len(), 1);
 }
 

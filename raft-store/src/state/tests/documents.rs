@@ -7,6 +7,7 @@ use crate::command::{
 };
 use crate::{Section, State};
 use model::{ApiRole, Collection, DownReason, Rate, Revision, SessionId};
+use std::assert_matches;
 use std::sync::Arc;
 
 /// `kind hex`, one record a line, as in `frozen.txt`.
@@ -172,7 +173,7 @@ fn keys_from_the_revision_sort_as_they_were_written() {
     let taken = DocKey::at(Revision(cluster.index + 2), 0);
     run(&mut cluster, vec![put(Collection::Audit, &taken, b"forged", Expect::Any)]);
     let refusal = cluster.refused(batch(vec![log(Collection::Audit, b"real")]));
-    assert!(matches!(refusal, Refusal::DocumentConflict { .. }), "{refusal:?}");
+    assert_matches!(refusal, Refusal::DocumentConflict { .. });
 }
 
 #[test]
@@ -267,7 +268,7 @@ fn values_keys_and_batches_have_size_limits() {
     ];
     for (what, ops) in rows {
         let refusal = cluster.refused(batch(ops));
-        assert!(matches!(refusal, Refusal::Invalid(_)), "{what}: {refusal:?}");
+        assert_matches!(refusal, Refusal::Invalid(_), "{what}: {refusal:?}");
     }
 }
 
@@ -278,7 +279,7 @@ fn commands_in_a_batch_are_atomic_with_its_documents() {
     let audit = || log(Collection::Audit, b"user added");
     let with = |also, op| Command::Documents(DocumentBatch { ops: vec![op], also: vec![also] });
     let reply = cluster.run(with(user("op"), audit()));
-    assert!(matches!(reply, Reply::Documents { .. }), "{reply:?}");
+    assert_matches!(reply, Reply::Documents { .. });
     assert!(cluster.state.api_user("op").is_some());
     let key = DocKey::at(Revision(cluster.index), 0);
     let want = [Change::ApiUserChanged("op".to_owned()), changed(Collection::Audit, &key)];

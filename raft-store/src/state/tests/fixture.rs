@@ -11,6 +11,7 @@ use model::{
     Ipv6Use, MacAddr, NatPool, Node, NodeId, NodeRole, Placement, Pool, PortId, Rate, Revision,
     Secret, Session, SessionId, SessionKind, Subscriber, UnixMs, Vlans,
 };
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -164,7 +165,7 @@ impl Cluster {
         let reply = cluster.run(Command::Bootstrap(Box::new(bootstrap())));
         assert_eq!(reply, Reply::Done);
         let acquired = cluster.run(Command::Acquire { group: EAST, node: A, epoch: Epoch(1) });
-        assert!(matches!(acquired, Reply::Acquired { .. }), "{acquired:?}");
+        assert_matches!(acquired, Reply::Acquired { .. });
         cluster
     }
 

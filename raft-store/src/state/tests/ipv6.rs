@@ -9,6 +9,7 @@ use model::{
     DownReason, Ipv6Binding, Ipv6Net, Ipv6Request, Ipv6Use, Pool, PoolIpv6, Session, SessionId,
     SessionIpv6, SessionKind, UnixMs,
 };
+use std::assert_matches;
 use std::net::Ipv6Addr;
 
 fn net(text: &str) -> Ipv6Net {
@@ -317,7 +318,7 @@ fn a_pool_cannot_drop_networks_in_use() {
     cluster.up(leased(session.id, None, Some("2001:db8:7000:300::/56")));
     for ipv6 in [None, networks(1)] {
         let refusal = cluster.refused(Command::PutPool(Pool { ipv6, ..ppp_pool() }));
-        assert!(matches!(refusal, Refusal::InUse(_)), "{refusal}");
+        assert_matches!(refusal, Refusal::InUse(_));
     }
     let mut wider = ipv6_pool(0);
     let ipv6 = wider.ipv6.as_mut().unwrap();

@@ -6,6 +6,7 @@ use crate::change::Change;
 use crate::command::{Command, LEVEL_SUPPORTED, LeaseEdit, Refusal, SessionOp};
 use crate::{Section, SnapshotError, State};
 use model::{DownReason, Rate};
+use std::assert_matches;
 use std::net::Ipv4Addr;
 
 fn cluster() -> Cluster {
@@ -29,7 +30,7 @@ fn a_blocked_client_stays_blocked_across_leases_until_allowed() {
     let mut cluster = cluster();
     let (first, other) = (cluster.up(lease(1, b"", None)), cluster.up(lease(2, b"", None)));
     cluster.done(allow(first.address, false));
-    assert!(matches!(cluster.changes[..], [Change::SessionChanged(_)]), "the change is published");
+    assert_matches!(cluster.changes[..], [Change::SessionChanged(_)], "the change is published");
     cluster.done(allow(first.address, false));
     assert_eq!(cluster.changes, [], "a retry changes nothing");
     assert!(!is_allowed_on(&cluster, first.address) && is_allowed_on(&cluster, other.address));
@@ -144,5 +145,5 @@ fn policy_snapshot_records_are_frozen_and_restored() {
     assert_eq!(bytes, ["0d0701000a220408071008", "0d0101000a108280808080401801"]);
     sections.push(Section { kind: 130, records: vec![section.records[0].clone()] });
     let error = State::from_sections(sections).unwrap_err();
-    assert!(matches!(error, SnapshotError::Contradiction(_)), "{error:?}");
+    assert_matches!(error, SnapshotError::Contradiction(_));
 }

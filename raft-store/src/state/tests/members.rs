@@ -4,6 +4,7 @@ use crate::command::{
     Bootstrap, Command, Expect, LEVEL_LOST_OWNERS, LEVEL_SUPPORTED, OpReply, Refusal, Reply,
 };
 use model::{ApiRole, ApiUser, Epoch, GroupId, Node, NodeId, NodeRole, Revision, Secret, UnixMs};
+use std::assert_matches;
 
 fn acquire(node: NodeId, epoch: u64) -> Command {
     Command::Acquire { group: EAST, node, epoch: Epoch(epoch) }
@@ -103,15 +104,15 @@ fn session_changes_of_a_former_owner_are_refused() {
 #[test]
 fn a_node_that_owns_a_group_stays_a_data_node() {
     let mut cluster = Cluster::new();
-    assert!(matches!(cluster.refused(Command::RemoveNode(A)), Refusal::InUse(_)));
+    assert_matches!(cluster.refused(Command::RemoveNode(A)), Refusal::InUse(_));
     let witness = Command::PutNode(node(1, NodeRole::Witness));
-    assert!(matches!(cluster.refused(witness), Refusal::InUse(_)));
+    assert_matches!(cluster.refused(witness), Refusal::InUse(_));
     cluster.run(acquire(B, 2));
     cluster.done(Command::RemoveNode(A));
     assert_eq!(cluster.changes, [Change::NodeChanged(A)]);
     assert_eq!(cluster.refused(Command::RemoveNode(A)), Refusal::UnknownNode);
     let back = Command::PutNode(node(1, NodeRole::Data));
-    assert!(matches!(cluster.refused(back), Refusal::Invalid(_)), "an id is never reused");
+    assert_matches!(cluster.refused(back), Refusal::Invalid(_), "an id is never reused");
     let renamed = Node { name: "b2".to_owned(), ..node(2, NodeRole::Data) };
     cluster.done(Command::PutNode(renamed.clone()));
     assert_eq!(cluster.state.node(B), Some(&renamed));
@@ -149,7 +150,7 @@ fn a_join_token_admits_one_node_before_it_expires() {
     assert_eq!(cluster.refused(use_token(1, NodeRole::Data)), Refusal::InvalidToken, "spent");
     cluster.now_s = 1060;
     assert_eq!(cluster.refused(use_token(2, NodeRole::Witness)), Refusal::InvalidToken, "late");
-    assert!(matches!(cluster.refused(token(3, NodeRole::Data, 1060)), Refusal::Invalid(_)));
+    assert_matches!(cluster.refused(token(3, NodeRole::Data, 1060)), Refusal::Invalid(_));
     assert!(cluster.state.join_token(&[2; 32]).is_some());
     assert_eq!(cluster.state.next_expiry(), Some(UnixMs(1_060_000)));
     cluster.done(Command::Expire);
@@ -193,7 +194,7 @@ fn only_unexpired_join_tokens_count_towards_the_limit() {
     for n in 0..64 {
         cluster.done(token(n, NodeRole::Data, 1060));
     }
-    assert!(matches!(cluster.refused(token(64, NodeRole::Data, 1060)), Refusal::Invalid(_)));
+    assert_matches!(cluster.refused(token(64, NodeRole::Data, 1060)), Refusal::Invalid(_));
     cluster.done(token(0, NodeRole::Data, 1090));
     cluster.now_s = 1061;
     cluster.done(token(64, NodeRole::Data, 1090));
@@ -207,11 +208,11 @@ fn a_joined_node_never_gets_an_id_that_an_operator_chose() {
     cluster.done(token(1, NodeRole::Data, 2000));
     let next = cluster.index + 2;
     cluster.done(Command::PutNode(node(next, NodeRole::Data)));
-    assert!(matches!(cluster.refused(use_token(1, NodeRole::Data)), Refusal::Invalid(_)));
+    assert_matches!(cluster.refused(use_token(1, NodeRole::Data)), Refusal::Invalid(_));
     let retired = cluster.index + 3;
     cluster.done(Command::PutNode(node(retired, NodeRole::Data)));
     cluster.done(Command::RemoveNode(NodeId(retired)));
-    assert!(matches!(cluster.refused(use_token(1, NodeRole::Data)), Refusal::Invalid(_)));
+    assert_matches!(cluster.refused(use_token(1, NodeRole::Data)), Refusal::Invalid(_));
     let reply = cluster.run(use_token(1, NodeRole::Data));
     assert_eq!(reply, Reply::NodeId(NodeId(cluster.index)));
 }
@@ -222,8 +223,8 @@ fn the_last_administrator_cannot_be_removed() {
     let demoted = || Command::PutApiUser(api_user("admin", ApiRole::operator()));
     let removed = || Command::RemoveApiUser("admin".to_owned());
     cluster.done(Command::PutApiUser(api_user("eve", ApiRole::operator())));
-    assert!(matches!(cluster.refused(demoted()), Refusal::Invalid(_)));
-    assert!(matches!(cluster.refused(removed()), Refusal::Invalid(_)));
+    assert_matches!(cluster.refused(demoted()), Refusal::Invalid(_));
+    assert_matches!(cluster.refused(removed()), Refusal::Invalid(_));
     let unknown = Command::RemoveApiUser("nobody".to_owned());
     assert_eq!(cluster.refused(unknown), Refusal::UnknownApiUser);
     cluster.done(Command::PutApiUser(api_user("eve", ApiRole::admin())));
@@ -258,10 +259,10 @@ fn an_api_user_changes_only_if_the_precondition_holds() {
     assert_eq!((now.enabled, now.created_at), (false, made.created_at));
     assert_eq!(now.modified.0, cluster.index);
     let remove = |expect| Command::ChangeApiUser { username: "eve".to_owned(), user: None, expect };
-    assert!(matches!(
+    assert_matches!(
         cluster.refused(remove(Expect::Revision(made.modified))),
         Refusal::ApiUserConflict { .. }
-    ));
+    );
     cluster.done(remove(Expect::Present));
     assert_eq!(cluster.state.api_user("eve"), None);
     let other_name = Command::ChangeApiUser {
@@ -269,12 +270,12 @@ fn an_api_user_changes_only_if_the_precondition_holds() {
         user: Some(Box::new(eve())),
         expect: Expect::Any,
     };
-    assert!(matches!(cluster.refused(other_name), Refusal::Invalid(_)));
+    assert_matches!(cluster.refused(other_name), Refusal::Invalid(_));
     let large = ApiUser { password_hash: Secret::new("x".repeat(5000)), ..eve() };
-    assert!(matches!(cluster.refused(change(large, Expect::Any)), Refusal::Invalid(_)));
+    assert_matches!(cluster.refused(change(large, Expect::Any)), Refusal::Invalid(_));
     // Disabling the last administrator is refused too.
     let admin = ApiUser { enabled: false, ..api_user("admin", ApiRole::admin()) };
-    assert!(matches!(cluster.refused(change(admin, Expect::Any)), Refusal::Invalid(_)));
+    assert_matches!(cluster.refused(change(admin, Expect::Any)), Refusal::Invalid(_));
 }
 
 #[test]

@@ -6,6 +6,7 @@ use crate::command::{
 };
 use crate::{NatRecord, State};
 use model::{ClusterId, Collection, Epoch, NodeId, NodeRole, UnixMs};
+use std::assert_matches;
 
 fn cluster() -> Cluster {
     let mut cluster = Cluster::new();
@@ -73,7 +74,7 @@ fn a_member_is_replaced_in_one_entry_with_its_record_or_not_at_all() {
     });
     let same = model::Node { name: "node-2".to_owned(), ..node(0, NodeRole::Data) };
     let refused = cluster.refused(Command::UseJoinToken { hash: vec![3; 32], node: same });
-    assert!(matches!(refused, Refusal::InUse(_)), "{refused}");
+    assert_matches!(refused, Refusal::InUse(_));
 }
 
 #[test]

@@ -9,6 +9,7 @@ use crate::command::{
 };
 use model::{Collection, Pool, Reservation, Revision};
 use proptest::prelude::*;
+use std::assert_matches;
 use std::collections::BTreeMap;
 
 /// Returns a patch that keeps a document's first byte and appends one.
@@ -72,9 +73,9 @@ fn a_patch_applies_only_to_its_base_revision() {
         assert_eq!(value_of(&cluster, key).as_deref(), Some("one,2,three"), "{key}");
     }
     let late = vec![patch("running", at, named("late"), parts())];
-    assert!(matches!(run(&mut cluster, late), Reply::Refused(Refusal::DocumentConflict { .. })));
+    assert_matches!(run(&mut cluster, late), Reply::Refused(Refusal::DocumentConflict { .. }));
     let unknown = vec![patch("nothing", at, DocKey::FromRevision, vec![])];
-    assert!(matches!(run(&mut cluster, unknown), Reply::Refused(Refusal::DocumentConflict { .. })));
+    assert_matches!(run(&mut cluster, unknown), Reply::Refused(Refusal::DocumentConflict { .. }));
 }
 
 #[test]
@@ -91,9 +92,9 @@ fn a_patch_cannot_exceed_the_size_limits() {
         ("outside the base", vec![patch("running", at, named("x"), vec![outside])]),
     ] {
         let reply = run(&mut cluster, ops);
-        assert!(matches!(reply, Reply::Refused(Refusal::Invalid(_))), "{what}: {reply:?}");
+        assert_matches!(reply, Reply::Refused(Refusal::Invalid(_)), "{what}: {reply:?}");
     }
-    assert!(matches!(run(&mut cluster, vec![times(4), times(4)]), Reply::Documents { .. }));
+    assert_matches!(run(&mut cluster, vec![times(4), times(4)]), Reply::Documents { .. });
 }
 
 /// Reservations to add (last address byte to client), addresses to remove, and whether the lease time changes.

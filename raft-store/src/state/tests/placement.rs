@@ -3,6 +3,7 @@
 use super::fixture::*;
 use crate::command::{Command, LEVEL_PREFERRED, LEVEL_SUPPORTED, Reply};
 use model::{Arrival, Epoch, MoveReason, Node, NodeId, NodeRole, Placement};
+use std::assert_matches;
 
 fn bootstrapped(level: u32, awaited: &[&str]) -> Cluster {
     let mut first = bootstrap();
@@ -31,7 +32,7 @@ fn a_group_records_how_it_got_its_owner() {
     let mut cluster = bootstrapped(LEVEL_PREFERRED, &[]);
     for (step, want) in steps {
         let reply = cluster.run(step.clone());
-        assert!(matches!(reply, Reply::Acquired { .. } | Reply::Done), "{step:?}: {reply:?}");
+        assert_matches!(reply, Reply::Acquired { .. } | Reply::Done, "{step:?}: {reply:?}");
         assert_eq!(cluster.state.group(EAST).unwrap().placement.arrival, want, "{step:?}");
     }
     let mut before = bootstrapped(LEVEL_PREFERRED - 1, &[]);

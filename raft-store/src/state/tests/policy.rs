@@ -10,6 +10,7 @@ use model::{
     Attachment, BanScope, Collection, DownReason, Epoch, GroupId, MacAddr, NodeRole, PortId, Rate,
     Session, SessionKind, StaticSession, Vlans,
 };
+use std::assert_matches;
 use std::sync::Arc;
 
 /// One `kind hex` record per line, from a state with static subscribers and bans. Only add lines.
@@ -83,15 +84,15 @@ fn a_static_subscriber_must_be_in_an_ipoe_subnet() {
         assert_eq!(session.rate, dhcp_pool().rate, "the pool's rate");
         assert_eq!((session.username.as_str(), session.pool.as_str()), (address, "dhcp"));
         assert!(!session.attachment.is_known());
-        assert!(matches!(cluster.changes[..], [Change::SessionUp(_)]));
+        assert_matches!(cluster.changes[..], [Change::SessionUp(_)]);
     }
     assert_eq!(cluster.state.statics().count(), 2);
     // An address inside the range is withheld from DHCP.
     let taken = cluster.op_refused(lease(2, b"", Some("10.0.1.2")));
     assert_eq!(taken, Refusal::AddressTaken);
-    assert!(matches!(cluster.refused(Command::RemovePool("dhcp".into())), Refusal::InUse(_)));
+    assert_matches!(cluster.refused(Command::RemovePool("dhcp".into())), Refusal::InUse(_));
     cluster.done(Command::RemoveStatic(ip("10.0.1.2")));
-    assert!(matches!(cluster.changes[..], [Change::SessionDown { .. }]));
+    assert_matches!(cluster.changes[..], [Change::SessionDown { .. }]);
     cluster.up(lease(2, b"", Some("10.0.1.2")));
     assert_eq!(cluster.refused(Command::RemoveStatic(ip("10.0.1.2"))), Refusal::UnknownStatic);
 }
@@ -120,7 +121,7 @@ fn the_attachment_is_learned_within_the_bindings() {
         |cluster: &Cluster| cluster.state.static_by_address(ip("10.0.1.2")).unwrap().attachment;
     for n in [1, 2] {
         assert_eq!(cluster.up(seen("10.0.1.2", at(n))).attachment, at(n));
-        assert!(matches!(cluster.changes[..], [Change::SessionChanged(_)]));
+        assert_matches!(cluster.changes[..], [Change::SessionChanged(_)]);
     }
     // A repeated report changes nothing, so the standby has no work.
     let revision = cluster.state.group(EAST).unwrap().revision;
@@ -210,20 +211,20 @@ fn invalid_mac_addresses_and_vlans_are_refused() {
     let mut cluster = cluster();
     for mac in [MacAddr::BROADCAST, MacAddr([1, 0, 0x5e, 0, 0, 1]), MacAddr([0; 6])] {
         let bound = StaticSession { mac: Some(mac), ..FREE };
-        assert!(matches!(cluster.refused(put("10.0.1.2", bound, None)), Refusal::Invalid(_)));
+        assert_matches!(cluster.refused(put("10.0.1.2", bound, None)), Refusal::Invalid(_));
         let observed = Attachment { mac, ..at(1) };
-        assert!(matches!(
+        assert_matches!(
             cluster.refused(put("10.0.1.2", FREE, Some(observed))),
             Refusal::Invalid(_)
-        ));
+        );
     }
     subscriber_of(&mut cluster, put("10.0.1.2", FREE, None));
     for vlans in [Vlans { outer: 4095, inner: 0 }, Vlans { outer: 0, inner: 5 }] {
         let refused = cluster.op_refused(seen("10.0.1.2", Attachment { vlans, ..at(1) }));
-        assert!(matches!(refused, Refusal::Invalid(_)), "{refused:?}");
+        assert_matches!(refused, Refusal::Invalid(_));
     }
     let bind = edit("10.0.1.2", StaticEdit::Bind(MacAddr::BROADCAST));
-    assert!(matches!(cluster.refused(bind), Refusal::Invalid(_)));
+    assert_matches!(cluster.refused(bind), Refusal::Invalid(_));
 }
 
 #[test]
@@ -234,7 +235,7 @@ fn a_previous_owner_cannot_report_attachments() {
     let replies = cluster.ops_as(A, 1, vec![seen("10.0.1.2", at(1))]);
     assert_eq!(replies, [OpReply::Refused(Refusal::StaleEpoch { current: Epoch(2) })]);
     let replies = cluster.ops_as(B, 2, vec![seen("10.0.1.2", at(1))]);
-    assert!(matches!(replies[..], [OpReply::Session(_)]));
+    assert_matches!(replies[..], [OpReply::Session(_)]);
 }
 
 #[test]
@@ -266,13 +267,13 @@ fn the_cluster_does_not_ban_itself() {
     let mut cluster = cluster();
     for network in ["127.0.0.1/32", "127.0.0.0/8", "0.0.0.0/0"] {
         let refused = cluster.refused(ban(network, BanScope::All));
-        assert!(matches!(refused, Refusal::Invalid(_)), "{network}: {refused:?}");
+        assert_matches!(refused, Refusal::Invalid(_), "{network}: {refused:?}");
     }
     cluster.done(ban("0.0.0.0/0", BanScope::Icmp));
     cluster.done(ban("192.0.2.0/24", BanScope::All));
     let mut joining = node(9, NodeRole::Data);
     joining.raft_addr = "192.0.2.9:7400".parse().unwrap();
-    assert!(matches!(cluster.refused(Command::PutNode(joining)), Refusal::Invalid(_)));
+    assert_matches!(cluster.refused(Command::PutNode(joining)), Refusal::Invalid(_));
 }
 
 /// Returns a cluster with every form of static subscriber and ban.
@@ -310,7 +311,7 @@ fn policy_snapshot_records_are_frozen_and_restored() {
     let record = sections[bans].records[0].clone();
     sections.push(Section { kind: 22, records: vec![record] });
     let error = State::from_sections(sections).unwrap_err();
-    assert!(matches!(error, SnapshotError::Contradiction(_)), "a ban twice: {error:?}");
+    assert_matches!(error, SnapshotError::Contradiction(_), "a ban twice: {error:?}");
 }
 
 #[test]
@@ -332,9 +333,9 @@ fn a_policy_change_is_atomic_with_its_audit_record() {
     };
     let address = ip("10.0.1.2");
     let reply = cluster.run(with(vec![put("10.0.1.2", FREE, None)]));
-    assert!(matches!(reply, Reply::Documents { .. }), "{reply:?}");
+    assert_matches!(reply, Reply::Documents { .. });
     let reply = cluster.run(with(vec![edit("10.0.1.2", StaticEdit::Allow(false))]));
-    assert!(matches!(reply, Reply::Documents { .. }), "{reply:?}");
+    assert_matches!(reply, Reply::Documents { .. });
     let session = cluster.state.static_by_address(address).unwrap();
     let SessionKind::Static(fixed) = &session.kind else { panic!("{session:?}") };
     assert!(!fixed.allowed);
@@ -344,7 +345,7 @@ fn a_policy_change_is_atomic_with_its_audit_record() {
     let two = vec![put("10.0.1.200", FREE, None), put("10.0.1.201", FREE, None)];
     for also in [vec![edit("10.0.1.3", StaticEdit::Unbind)], two] {
         let reply = cluster.run(with(also));
-        assert!(matches!(reply, Reply::Refused(_)), "{reply:?}");
+        assert_matches!(reply, Reply::Refused(_));
         assert_eq!(cluster.state.statics().count(), 1);
         assert_eq!(cluster.state.document_count(Collection::Audit), 2);
     }

@@ -6,6 +6,7 @@ use super::plans::{cluster_at, customer, plan, put};
 use crate::State;
 use crate::command::{Command, LEVEL_CUSTOMERS, LEVEL_PLANS, PppUp, Refusal, SessionOp};
 use model::{GroupService, Ipv6Net, Ipv6Request, Ipv6Use, Plan, Pool, PoolOptions, Subscriber};
+use std::assert_matches;
 
 /// Returns a PPPoE pool with one address, in 10.`n`.0.0/24.
 fn small(name: &str, n: u8, options: PoolOptions) -> Command {
@@ -50,9 +51,9 @@ fn a_pool_allocates_from_all_of_its_ranges() {
     );
     assert_eq!(c.state.pool_usage("a").map(|usage| (usage.total, usage.free)), Some((6, 0)));
     assert!(!c.state.is_external(ip("10.9.0.8")) && c.state.is_external(ip("10.9.0.9")));
-    assert!(matches!(c.refused(small("b", 2, ranges(&["10.9.0.8-9"]))), Refusal::Invalid(_)));
-    assert!(matches!(c.refused(small("b", 2, ranges(&["10.2.0.2-3"]))), Refusal::Invalid(_)));
-    assert!(matches!(c.refused(small("a", 1, ranges(&["10.1.0.3-5"]))), Refusal::InUse(_)));
+    assert_matches!(c.refused(small("b", 2, ranges(&["10.9.0.8-9"]))), Refusal::Invalid(_));
+    assert_matches!(c.refused(small("b", 2, ranges(&["10.2.0.2-3"]))), Refusal::Invalid(_));
+    assert_matches!(c.refused(small("a", 1, ranges(&["10.1.0.3-5"]))), Refusal::InUse(_));
 }
 
 #[test]
@@ -86,10 +87,10 @@ fn a_pool_takes_only_those_whom_it_is_for() {
     for (up, want) in rows {
         assert_eq!(c.up(SessionOp::PppUp(up)).pool, want);
     }
-    assert!(matches!(
+    assert_matches!(
         c.op_refused(SessionOp::PppUp(up(7, "fay@isp"))),
         Refusal::PoolExhausted { .. }
-    ));
+    );
 }
 
 #[test]
@@ -122,10 +123,10 @@ fn a_prefix_outside_the_pools_has_one_holder_and_no_pool_can_grow_over_it() {
         assert_eq!(delegated, prefix.parse().ok().filter(|_| is_given), "{prefix}");
     }
     assert_eq!(State::from_sections(c.state.sections()).unwrap().digest(), c.state.digest());
-    assert!(matches!(
+    assert_matches!(
         c.refused(Command::PutPool(Pool { ipv6: ipv6_pool(1).ipv6, ..dhcp_pool() })),
         Refusal::InUse(_)
-    ));
+    );
 }
 
 #[test]
@@ -136,7 +137,7 @@ fn a_customers_fixed_prefix_goes_to_nobody_else() {
     let with =
         |name| Command::PutSubscriber(Subscriber { prefix: Some(fixed), ..subscriber(name, None) });
     c.done(with("ann"));
-    assert!(matches!(c.refused(with("bob")), Refusal::InUse(_)));
+    assert_matches!(c.refused(with("bob")), Refusal::InUse(_));
     let restored = State::from_sections(c.state.sections()).unwrap();
     assert_eq!(
         restored.free_ipv6("ppp", Ipv6Use::Delegated, fixed),

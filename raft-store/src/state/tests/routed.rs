@@ -4,6 +4,7 @@ use super::fixture::*;
 use crate::State;
 use crate::command::{Command, LEVEL_SUPPORTED, LeaseGrant, OpReply, Refusal, SessionOp};
 use model::{Attachment, Pool, Relay, SessionKind, Vlans};
+use std::assert_matches;
 
 /// Returns the DHCP pool with these routers as relay agents, each bound to its MAC address.
 pub(super) fn routed(routers: &[u8]) -> Pool {
@@ -79,14 +80,14 @@ fn a_routed_pool_needs_dhcp_without_link_prefixes() {
         Pool { relays: relays.clone(), ..ppp_pool() },
         Pool { relays: multicast_relays, ..dhcp_pool() },
     ] {
-        assert!(matches!(cluster.refused(Command::PutPool(bad)), Refusal::Invalid(_)));
+        assert_matches!(cluster.refused(Command::PutPool(bad)), Refusal::Invalid(_));
     }
     cluster.done(Command::PutPool(routed(&[40])));
-    assert!(matches!(cluster.op(through(lease(1, b"", None), 40)), OpReply::Session(_)));
+    assert_matches!(cluster.op(through(lease(1, b"", None), 40)), OpReply::Session(_));
 
     let with_links = Command::PutPool(Pool { ipv6: ipv6.clone(), ..routed(&[40]) });
     let ipv6 = ipv6.map(|ipv6| Box::new(model::PoolIpv6 { links: None, ..*ipv6 }));
     let without = Command::PutPool(Pool { ipv6, ..routed(&[40]) });
-    assert!(matches!(cluster.refused(with_links), Refusal::Invalid(_)));
+    assert_matches!(cluster.refused(with_links), Refusal::Invalid(_));
     cluster.done(without);
 }

@@ -9,6 +9,7 @@ use model::{
     Collection, DownReason, Epoch, GroupId, GroupService, Rate, Revision, Session, SessionId,
     SessionKind, UnixMs,
 };
+use std::assert_matches;
 use std::sync::Arc;
 
 fn expires(session: &Session) -> u64 {
@@ -72,7 +73,7 @@ fn a_conditional_change_needs_the_expected_revision() {
         Command::Documents(DocumentBatch { ops: vec![log(Collection::Audit, b"{}")], also })
     };
     cluster.done(Command::RaiseLevel { level: LEVEL_SUPPORTED });
-    assert!(matches!(cluster.run(to(session.modified, 5)), Reply::Documents { .. }));
+    assert_matches!(cluster.run(to(session.modified, 5)), Reply::Documents { .. });
     let now = cluster.state.session(session.id).unwrap().modified;
     assert_eq!(
         cluster.refused(to(session.modified, 6)),
@@ -440,5 +441,5 @@ fn one_refused_operation_does_not_touch_the_others_of_its_batch() {
     assert_eq!(ids, [cluster.index * 4096, cluster.index * 4096 + 2]);
     let many = vec![pppoe(9, 9, "x"); SessionBatch::OPS_MAX + 1];
     let batch = SessionBatch { group: EAST, node: A, epoch: Epoch(1), ops: many };
-    assert!(matches!(cluster.refused(Command::Sessions(batch)), Refusal::Invalid(_)));
+    assert_matches!(cluster.refused(Command::Sessions(batch)), Refusal::Invalid(_));
 }

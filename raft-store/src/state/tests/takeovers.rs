@@ -4,12 +4,13 @@ use super::fixture::*;
 use crate::command::{Command, GapNote, LEVEL_HISTORY, Reply};
 use crate::{State, Takeover};
 use model::{Epoch, FenceGap, MoveReason, NodeId};
+use std::assert_matches;
 
 const GAP: FenceGap = FenceGap { shut_ms: 40, unheard_ms: 230 };
 
 fn place(cluster: &mut Cluster, node: NodeId, epoch: u64, reason: MoveReason) {
     let place = Command::Place { group: EAST, node, epoch: Epoch(epoch), reason };
-    assert!(matches!(cluster.run(place), Reply::Acquired { .. }));
+    assert_matches!(cluster.run(place), Reply::Acquired { .. });
 }
 
 fn note(epoch: u64) -> Command {

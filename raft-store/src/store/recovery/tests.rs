@@ -4,6 +4,7 @@ use super::*;
 use crate::raft::Payload;
 use crate::{Bootstrap, ClusterCa, Command, Engine, LEVEL_SUPPORTED, Reply, Store};
 use model::{NodeRole, Secret, Subscriber, UnixMs};
+use std::assert_matches;
 use std::sync::Arc;
 use tokio::time::timeout;
 
@@ -160,7 +161,7 @@ async fn a_leader_does_not_append_a_command_that_it_could_not_decode() {
     });
     assert!(Command::decode(&backwards.encode()).is_err());
     let refused = commit(&store, backwards).await;
-    assert!(matches!(refused.reply, Reply::Refused(crate::Refusal::Invalid(_))), "{refused:?}");
+    assert_matches!(refused.reply, Reply::Refused(crate::Refusal::Invalid(_)), "{refused:?}");
     assert_eq!(refused.revision, Revision(0), "no entry is written");
     assert_eq!(commit(&store, put("later")).await.reply, Reply::Done);
 }

@@ -8,6 +8,7 @@ use model::{
     Revision, Secret, Session, SessionKind, Subscriber, Vlans,
 };
 use raft_store::{Bootstrap, Command, Entry, Reply, SessionBatch};
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -416,7 +417,7 @@ fn an_exhausted_pool_ends_the_link_and_is_counted() {
     assert!(other.address.is_none() && other.down, "terminated");
     assert_eq!(count(&fixture, "session_refused", "pool_exhausted"), 1);
     let shortages = Vec::from_iter(fixture.counters.take_shortages());
-    assert!(matches!(shortages[..], [crate::access::Shortage::Addresses { .. }]), "{shortages:?}");
+    assert_matches!(shortages[..], [crate::access::Shortage::Addresses { .. }]);
     assert_eq!(fixture.state.sessions().len(), 2);
 }
 

@@ -2,6 +2,7 @@
 
 use super::access::{lost, with_rules};
 use super::*;
+use std::assert_matches;
 
 const WITHOUT_POOL: &str = "/ppp profile\nadd local-address=10.20.0.1 name=all\n\
     /interface pppoe-server server\nadd default-profile=all interface=ether2\n";
@@ -15,7 +16,7 @@ fn source_nat(rules: &[&str]) -> String {
 #[track_caller]
 fn assert_lost(report: &ConvertReport, reason: &str) {
     let lost = report.skipped_access();
-    assert!(matches!(lost[..], [one] if one.reason.contains(reason)), "{reason}: {lost:?}");
+    assert_matches!(lost[..], [one] if one.reason.contains(reason), "{reason}: {lost:?}");
 }
 
 #[test]

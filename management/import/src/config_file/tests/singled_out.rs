@@ -2,6 +2,7 @@
 
 use super::access::{lost, with_rules};
 use super::*;
+use std::assert_matches;
 
 const MASQUERADE: &str = "\n/ip firewall nat\nadd action=masquerade chain=srcnat out-interface=wan";
 
@@ -32,7 +33,7 @@ fn an_unconverted_rule_for_a_list_needs_an_acknowledgement_and_names_the_list() 
     ];
     for rules in rows {
         let reasons = reasons(&format!("{rules}{MASQUERADE}"));
-        assert!(matches!(&reasons[..], [one] if one.contains("\"late\"")), "{rules}: {reasons:?}");
+        assert_matches!(&reasons[..], [one] if one.contains("\"late\""), "{rules}: {reasons:?}");
     }
 }
 

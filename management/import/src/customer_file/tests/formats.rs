@@ -2,6 +2,7 @@
 
 use super::*;
 use serde_json::json;
+use std::assert_matches;
 
 pub(super) const FILES: &[(&str, &[&str])] = &[
     (
@@ -140,11 +141,8 @@ fn whatever_may_block_a_customer_elsewhere_needs_an_option() {
         ),
         ("a1,x", json!({ "columns": "1=username,2=password" }), "a1 password=x"),
     ] {
-        assert!(
-            matches!(&read(text)[..], [one] if one.starts_with('!') && one.contains("--")),
-            "{:?}",
-            read(text)
-        );
+        assert_matches!(&read(text)[..], [one] if one.starts_with('!') && one.contains("--"), "{:?}",
+            read(text));
         assert_eq!(read_with(text.as_bytes(), &options(settled)), [want], "{text}");
     }
     assert_eq!(read(&listed("100.64.0.8")), ["a address=100.64.0.9 state=active"]);
@@ -177,7 +175,7 @@ fn a_limit_ends_the_reading() {
         (format!("user{}\n", ",a".repeat(600_000)), "longer than 1 MiB"),
     ] {
         let lines = read(&(text + "add \""));
-        assert!(matches!(&lines[..], [one] if one.contains(want)), "{lines:?}");
+        assert_matches!(&lines[..], [one] if one.contains(want));
     }
 }
 
@@ -222,10 +220,7 @@ fn vyos_commands_that_cannot_be_followed_are_refused_without_their_values() {
     let user = "service pppoe-server authentication local-users username a";
     for more in [format!("\ndelete {user}"), format!("set {user} disable")] {
         let got = read(&format!("set {user} password 'secret'{more}"));
-        assert!(
-            matches!(&got[..], [one] if one.starts_with("! line") && !one.contains("secret")),
-            "{got:?}"
-        );
+        assert_matches!(&got[..], [one] if one.starts_with("! line") && !one.contains("secret"));
     }
 }
 

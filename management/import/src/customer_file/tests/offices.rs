@@ -2,6 +2,7 @@
 
 use super::*;
 use serde_json::json;
+use std::assert_matches;
 
 fn file(text: &str) -> CustomerFile {
     CustomerFile::read(text.as_bytes(), &ImportQuery::default(), NOW).unwrap()
@@ -161,9 +162,7 @@ fn all_open_points_come_at_once_and_equal_errors_are_one() {
 
     let rows = (0..150).map(|n| format!("u{n},fast{n}\n"));
     let errors = read(&format!("user,rate_down\n{}", String::from_iter(rows)));
-    assert!(
-        matches!(&errors[..], [one] if one.ends_with("(likewise lines 3, 4, 5, 6, 7 and 144 more)"))
-    );
+    assert_matches!(&errors[..], [one] if one.ends_with("(likewise lines 3, 4, 5, 6, 7 and 144 more)"));
 }
 
 #[test]
@@ -268,7 +267,7 @@ fn the_customers_under_a_heading_of_debtors_are_kept_out() {
         assert_eq!(answers(text)[0], ["--column 4=state", "--column 4=skip"], "{text}");
         let mut rows = file(text).rows;
         rows.retain(|row| row.request.state != Some(UserState::Suspended));
-        assert!(matches!(&rows[..], [one] if one.username == "a"), "{text}");
+        assert_matches!(&rows[..], [one] if one.username == "a", "{text}");
     }
 }
 

@@ -1,5 +1,6 @@
 use super::*;
 use crate::v6::{Relay, Relayed};
+use std::assert_matches;
 
 /// A captured SOLICIT from dhcp6c with Rapid Commit.
 const SOLICIT: &str = "01b83b040001000e000100013295329a0200000003c10003000c0000000100000000000000\
@@ -98,7 +99,7 @@ fn relay_encapsulation_depth_is_limited() {
         assert_eq!(Relayed::decode(&relayed.encode_reply()).as_ref(), Ok(&relayed));
     }
     assert_eq!(Relayed::decode(&[12; 34]), Err(WireError::NothingRelayed));
-    assert!(matches!(Relayed::decode(&[13; 33]), Err(WireError::Truncated { .. })));
+    assert_matches!(Relayed::decode(&[13; 33]), Err(WireError::Truncated { .. }));
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use super::*;
 use crate::radius::accept;
 use ::radius::{Accept, Attributes, attr};
+use std::assert_matches;
 
 /// Returns what a PPPoE login is granted with this reply.
 fn granted(reply: &Attributes) -> Grant {
@@ -37,10 +38,7 @@ fn a_volume_that_is_not_applied_is_unusable() {
     let mut reply = Attributes::default();
     reply.push(attr::ERX_SERVICE_VOLUME, &1000_u32);
     let unusable = granted(&reply).authorisation.terms.unusable;
-    assert!(
-        matches!(&unusable[..], [one] if one.starts_with("ERX-Service-Volume")),
-        "{unusable:?}"
-    );
+    assert_matches!(&unusable[..], [one] if one.starts_with("ERX-Service-Volume"));
 }
 
 #[test]

@@ -5,6 +5,7 @@ use super::*;
 use model::{Authorisation, Collection, Terms};
 use ppp::{AuthProtocol, Credentials};
 use serde_json::json;
+use std::assert_matches;
 
 impl Fixture {
     /// Creates a fixture with a RADIUS server and the login order `login`.
@@ -78,7 +79,7 @@ fn subscriber_waits_for_radius_and_gets_its_attributes() {
     ppp_client.connect(&mut fixture);
     assert!(ppp_client.address.is_none() && !ppp_client.down, "pending");
     let (id, request) = fixture.take_login();
-    assert!(matches!(request.credentials, Credentials::Chap { .. }), "{request:?}");
+    assert_matches!(request.credentials, Credentials::Chap { .. }, "{request:?}");
     let Authorisation { username, nas_identifier, is_accounted, .. } = &request.names;
     assert_eq!((username.as_str(), nas_identifier.as_str()), ("user", "bng"));
     assert!(is_accounted);

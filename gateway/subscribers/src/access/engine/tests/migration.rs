@@ -4,6 +4,7 @@ use super::*;
 use dhcp::client::{Client, Config, Event};
 use model::{FirstPacketLogin, ServedHosts};
 use serde_json::json;
+use std::assert_matches;
 
 const GATEWAY: Ipv4Addr = Ipv4Addr::new(100, 65, 0, 1);
 const FORMER: Ipv4Addr = Ipv4Addr::new(100, 65, 0, 7);
@@ -109,7 +110,7 @@ fn a_former_client_keeps_its_address_unless_that_is_taken() {
     fixture.arp_reply(OTHER, FORMER);
 
     let session = fixture.state.session_by_address(FORMER).expect("a session");
-    assert!(matches!(session.kind, SessionKind::Dhcp(_)));
+    assert_matches!(session.kind, SessionKind::Dhcp(_));
     assert_eq!((session.attachment, fixture.state.sessions().len()), (HOST, 1));
     let mut client = Client::new(Config::new(MAC), 7);
     fixture.drive(&mut client, Event::Start);

@@ -6,6 +6,7 @@ use super::ipv6::{DUID, connect_subscriber, fixture as dual_stack};
 use super::ipv6_only::{solicitation, wall};
 use super::*;
 use ::dhcp::client::{Action, Client, Config, Event};
+use std::assert_matches;
 
 const OTHER: MacAddr = MacAddr([2, 0, 0, 0, 0, 10]);
 const LEASE_S: u32 = 600;
@@ -142,9 +143,7 @@ fn a_disconnect_is_committed_with_its_cause_when_the_quorum_returns() {
     fixture.settle();
     assert_eq!(fixture.revision, revision + 1, "one proposal for all copies");
     let reason = DownReason::UserRequest;
-    assert!(
-        matches!(fixture.committed.last(), Some(Change::SessionDown { reason: r, .. }) if *r == reason)
-    );
+    assert_matches!(fixture.committed.last(), Some(Change::SessionDown { reason: r, .. }) if *r == reason);
 }
 
 #[test]

@@ -7,6 +7,7 @@ use ::dhcp::v6::client::{Client, Config, Event};
 use ::radius::{Accept, FramedIp, Limits, attr};
 use model::Session;
 use serde_json::json;
+use std::assert_matches;
 
 const REJECTED: LoginOutcome = LoginOutcome::Rejected { message: String::new() };
 
@@ -268,10 +269,7 @@ fn a_dual_stack_host_renews_its_prefix_within_the_session_timeout() {
     fixture.lease(for_a_minute(0));
     let mut client = Client::new(Config::new(DUID.to_vec()), 7);
     let bound = Line { sid: None }.bind(&mut fixture, &mut client, Event::Start);
-    assert!(
-        matches!(bound, Some(::dhcp::v6::client::Action::Bound { valid_s: 60, .. })),
-        "{bound:?}"
-    );
+    assert_matches!(bound, Some(::dhcp::v6::client::Action::Bound { valid_s: 60, .. }));
 }
 
 impl Fixture {
