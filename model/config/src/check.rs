@@ -20,11 +20,10 @@ static SCHEMA: LazyLock<Value> = LazyLock::new(|| {
     let mut schemas =
         vec![("Configuration".to_owned(), <Configuration as PartialSchema>::schema())];
     Configuration::schemas(&mut schemas);
-    let mut schemas: serde_json::Map<_, _> = schemas
+    let schemas: serde_json::Map<_, _> = schemas
         .into_iter()
         .filter_map(|(name, schema)| Some((name, with_order(&schema)?)))
         .collect();
-    schemas.values_mut().for_each(inline_single_one_of);
     json!({
         "$schema": "https://json-schema.org/draft/2020-12/schema",
         "$ref": "#/components/schemas/Configuration",
@@ -44,24 +43,6 @@ fn with_order(schema: &RefOr<Schema>) -> Option<Value> {
         value["x-order"] = object.properties.keys().map(String::as_str).collect();
     }
     Some(value)
-}
-
-/// Inlines every `oneOf` that has a single alternative. Otherwise the validator reports errors inside it only as "no
-/// alternative matches".
-fn inline_single_one_of(schema: &mut Value) {
-    match schema {
-        Value::Object(object) => {
-            object.values_mut().for_each(inline_single_one_of);
-            if object.get("oneOf").and_then(Value::as_array).is_some_and(|all| all.len() == 1)
-                && let Some(Value::Array(mut all)) = object.remove("oneOf")
-                && let Some(Value::Object(only)) = all.pop()
-            {
-                object.extend(only);
-            }
-        }
-        Value::Array(items) => items.iter_mut().for_each(inline_single_one_of),
-        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
-    }
 }
 
 pub(super) fn schema() -> &'static Value {
