@@ -72,6 +72,30 @@ fn addresses_are_added_repaired_and_removed_and_foreign_ones_stay() {
 }
 
 #[test]
+fn a_listing_is_whole_although_another_program_changes_addresses() {
+    // So many that the kernel sends them in several parts, between which a change interrupts the dump.
+    const STANDING: usize = 2000;
+    run_bare("churn", async || {
+        let add = |n: usize| format!("addr add 10.1.{}.{}/32 dev core0\n", n / 250, n % 250 + 1);
+        let batch = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&batch, String::from_iter((0..STANDING).map(add))).unwrap();
+        ip(&format!("-batch {}", batch.path().display())).unwrap();
+        let interfaces = Interfaces::open().unwrap();
+        let other_program = std::thread::spawn(|| {
+            for _ in 0..15 {
+                ip("addr add 10.2.0.1/32 dev core0").unwrap();
+                ip("addr del 10.2.0.1/32 dev core0").unwrap();
+            }
+        });
+        while !other_program.is_finished() {
+            let listed = addresses(&interfaces, "core0").await;
+            assert_eq!(listed.iter().filter(|text| text.starts_with("10.1.")).count(), STANDING);
+        }
+        other_program.join().unwrap();
+    });
+}
+
+#[test]
 fn vlan_devices_are_created_repaired_and_removed_and_foreign_ones_stay() {
     run_bare("vlans", async || {
         if let Err(why) = ip("link add link core0 name core0.8 type vlan id 8") {
