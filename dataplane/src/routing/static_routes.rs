@@ -221,8 +221,8 @@ impl StaticRoutes {
     pub async fn list(&self) -> Result<BTreeSet<StaticRoute>, DataplaneError> {
         let mut found = BTreeSet::new();
         for family in [AddressFamily::Inet, AddressFamily::Inet6] {
-            let mut query = RouteMessageBuilder::<Ipv4Addr>::new_static()
-                .table_id(0) // all
+            // Without a table and a type, the query also finds `throw` routes.
+            let mut query = RouteMessageBuilder::<Ipv4Addr>::new()
                 .protocol(RouteProtocol::Other(self.protocol))
                 .build();
             query.header.address_family = family;

@@ -2,7 +2,7 @@
 
 use crate::frame::{Encap, read_udp, udp};
 use crate::lab::{ADDRESS, CLIENT_MAC, CORE_ADDRESS, GROUP, ROUTER_MAC, SERVER, VMAC};
-use crate::lab::{Lab, Setup, group, ip, receive, run, session};
+use crate::lab::{Lab, Setup, group, ip, receive, run, run_bare, session};
 use dataplane::{Drift, GroupConfig, INTERGROUP_TABLE, PoolRoute, SessionEntry, StaticRoutes};
 use model::{Attachment, GroupId, MacAddr, SessionId, StaticRoute};
 use std::collections::BTreeSet;
@@ -100,6 +100,31 @@ fn subscribers_reach_another_nodes_group_through_the_core() {
             |protocol| lab.node_command("ip", &format!("route get {theirs} ipproto {protocol}"));
         let (errors, others) = (path("icmp"), path("udp"));
         assert!(errors.contains("via 192.0.2.7") && others.contains("acc0"), "{errors} {others}");
+    });
+}
+
+#[test]
+fn a_restarted_daemon_keeps_or_removes_the_throw_routes_of_its_predecessor() {
+    run_bare("throw", async || {
+        let next_table = StaticRoutes::NEXT_TABLE.to_string();
+        let mut throws = BTreeSet::new();
+        for (network, metric) in
+            [("100.66.8.0/24", 0), ("2001:db8:8::/48", StaticRoute::DEFAULT_METRIC6)]
+        {
+            throws.insert(StaticRoute {
+                table: INTERGROUP_TABLE,
+                ..route(network, &next_table, metric)
+            });
+        }
+        let restart_with = async |wanted: &BTreeSet<StaticRoute>| {
+            let done = StaticRoutes::open_intergroup().unwrap().set(wanted).await.unwrap();
+            assert_eq!(done.refused, []);
+            done.drift
+        };
+        assert_eq!(restart_with(&throws).await, Drift { missing: 2, ..Drift::default() });
+        assert_eq!(restart_with(&throws).await, Drift::default());
+        assert_eq!(restart_with(&BTreeSet::new()).await, Drift { stale: 2, ..Drift::default() });
+        assert_eq!(restart_with(&throws).await, Drift { missing: 2, ..Drift::default() });
     });
 }
 
