@@ -176,9 +176,7 @@ pub enum DataplaneError {
         detail: String,
     },
     /// A tool timed out.
-    #[error(
-        "{program} did not finish within {bound_s} s; the kernel is overloaded, or has too many classes: use shaper = policer"
-    )]
+    #[error("{program} did not finish within {bound_s} s; {}", slow_tool_advice(program))]
     ToolSlow {
         /// The tool.
         program: &'static str,
@@ -244,6 +242,14 @@ impl DataplaneError {
             Self::Conntrack { .. } => "conntrack",
             Self::Sysctl { .. } => "sysctl",
         }
+    }
+}
+
+fn slow_tool_advice(program: &str) -> &'static str {
+    if program == crate::sys::tool::TC.program {
+        "the kernel is overloaded, or has too many classes: use shaper = policer"
+    } else {
+        "check the host's load and its system log"
     }
 }
 
