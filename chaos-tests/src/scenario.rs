@@ -22,8 +22,10 @@ const REJOIN: Duration = Duration::from_secs(30);
 /// A restarted node replays each login and compares each session with its kernel. A debug build that shares two cores
 /// with the rest of the lab takes about 3 ms for both.
 const REJOIN_PER_SESSION: Duration = Duration::from_millis(5);
-/// Timeout for probing every session; 20,000 sessions take 5 s.
+/// Timeout for probing every session.
 const PROBE_ALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// Further time for each session: two rounds at 4,000 probes a second, since a stall of the host can lose a probe.
+const PROBE_ALL_PER_SESSION: Duration = Duration::from_micros(500);
 /// Probing time before a fault, so that every session has carried traffic.
 pub(crate) const WARM_UP: Duration = Duration::from_millis(400);
 /// Duration of the `pause` fault.
@@ -172,10 +174,11 @@ impl Lab {
     /// Fails if a session carries no traffic.
     pub async fn probe_all(&self) -> Result<()> {
         let since = boottime_now();
+        let sessions = u32::try_from(self.subscribers.plan().total())?;
         self.subscribers.probe_all(true);
         let outcome = eventually(
             "every session carries traffic in both directions",
-            PROBE_ALL_TIMEOUT,
+            PROBE_ALL_TIMEOUT + PROBE_ALL_PER_SESSION * sessions,
             || async {
                 let silent = self.subscribers.silent(since);
                 let first = &silent[..silent.len().min(10)];
