@@ -5,6 +5,7 @@ use super::{disk, wall_clock};
 use anyhow::{Result, bail};
 pub use generators::network::{TARGET, TARGET6};
 use model::MacAddr;
+use nix::sched::{CloneFlags, unshare};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::fmt::Write as _;
@@ -374,13 +375,14 @@ pub fn mgmt_bytes() -> Result<u64> {
     Ok(node_ports.filter_map(|link| link["stats64"]["rx"]["bytes"].as_u64()).sum())
 }
 
-/// Gives this process and its children their own `/run` and BPF file system, so that several labs can run at once. Call
-/// before any other thread runs.
+/// Gives this process and its children their own `/run`, BPF file system and shared memory, so that several labs can run
+/// at once. Call before any other thread runs.
 ///
 /// # Errors
 /// Fails if the process is not root.
 pub fn isolate() -> Result<()> {
     netns::hide("/run")?;
+    unshare(CloneFlags::CLONE_NEWIPC)?;
     run("mount", &["-t", "bpf", "bpf", "/sys/fs/bpf"]).map(drop)
 }
 
