@@ -251,8 +251,8 @@ impl Site {
                 .map(str::to_owned)
                 .context("it has no title")
         };
-        // ReDoc draws all operations at once, which takes 15 s of an idle CPU. Other labs run beside this one.
-        eventually("the page is drawn", 18 * TIMEOUT, title).await
+        // ReDoc takes seconds to read the document, and other labs run beside this one.
+        eventually("the page is drawn", 6 * TIMEOUT, title).await
     }
 
     /// Connects the subscribers, which completes the last step that the overview lists.

@@ -13,8 +13,9 @@ const CSS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/swagger-ui.css"));
 const BUNDLE: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/swagger-ui-bundle.js"));
 const PAGE: &[u8] = include_bytes!("../../assets/docs.html");
 const INITIALIZER: &[u8] = include_bytes!("../../assets/docs.js");
+/// Switches off ReDoc's telemetry. Its content security policy also blocks the images that ReDoc takes from a CDN.
 const REDOC_PAGE: &[u8] = include_bytes!("../../assets/redoc.html");
-/// ReDoc 2.5.2, from its npm package.
+/// ReDoc 3.0.1, from its npm package.
 const REDOC: &[u8] = include_bytes!("../../assets/redoc/redoc.standalone.js.gz");
 
 /// Routes of the document and the page. They need no credentials.
