@@ -5,10 +5,10 @@ use anyhow::Result;
 use std::path::Path;
 
 /// Pinned, because the rules of a newer version could fail unchanged pages.
-const PACKAGE: &str = "axe-core@4.14.1";
+const PACKAGE: &str = "axe-core@4.14.2";
 /// The only file of the package that the lab uses.
 const FILE: &str = "axe.min.js";
-const PROVIDER: &str = "oidc-provider@8.8.1";
+const PROVIDER: &str = "oidc-provider@9.17.0";
 
 /// Fetches the packages if they are not cached and returns the lab's flags. If a download fails, the lab skips the
 /// checks that need it.

@@ -32,7 +32,7 @@ impl Site {
         let redirect = format!("https://{NAME}:8443/login/sso");
         let settings = json!({ "issuer": issuer, "redirect": redirect, "secret": SECRET, "pem": own.cert_pem + own.key_pem.expose() });
         let mut node = Command::new("node");
-        node.args(["-e", include_str!("sso.js")])
+        node.args(["--input-type=module", "-e", include_str!("sso.js")])
             .env("SETTINGS", settings.to_string())
             .current_dir(dir);
         let mut provider =
