@@ -49,10 +49,10 @@ pub(super) fn field_error(error: &ValidationError<'_>) -> FieldError {
         reason = "the other errors keep the validator's text"
     )]
     let message = match error.kind() {
-        // An optional section has two alternatives: null, and the section. `context` has the errors of each, in that
+        // An optional section has two alternatives: the section, and null. `context` has the errors of each, in that
         // order. The first error inside the section is more useful than "no alternative matches".
-        Kind::OneOfNotValid { context } if context.len() == 2 && !context[1].is_empty() => {
-            return field_error(&context[1][0]);
+        Kind::OneOfNotValid { context } if context.len() == 2 && !context[0].is_empty() => {
+            return field_error(&context[0][0]);
         }
         // The validator reports this at the section, but the operator needs the path of the missing key.
         Kind::Required { property } => {
