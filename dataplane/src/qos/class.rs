@@ -9,8 +9,9 @@ use crate::interfaces::setup::Links;
 use crate::sys::netlink::find;
 use crate::sys::rtnl::failed;
 use futures::TryStreamExt as _;
-use netlink_packet_route::tc::{TcAttribute, TcMessage, TcOption, TcStats2};
+use netlink_packet_route::tc::{TcAttribute, TcMessage, TcStats2};
 use rtnetlink::Handle;
+use rtnetlink::packet_core::{NLA_TYPE_MASK, Nla as _};
 use std::collections::{BTreeMap, BTreeSet};
 
 // Attributes of a class, `linux/pkt_sched.h`.
@@ -224,10 +225,13 @@ fn bytes_per_s(options: &[u8], wide: u16, parameters: &[u8], at: usize) -> Optio
 /// Parses a class message, without the leaf.
 fn class(message: &TcMessage) -> Option<Class> {
     let options = message.attributes.iter().find_map(|attribute| {
-        let TcAttribute::Options(options) = attribute else { return None };
         // The netlink library leaves HTB options undecoded.
-        let [TcOption::Other(all)] = options.as_slice() else { return None };
-        Some(all.value())
+        let TcAttribute::Other(undecoded) = attribute else { return None };
+        if undecoded.kind() & NLA_TYPE_MASK == libc::TCA_OPTIONS {
+            Some(undecoded.value())
+        } else {
+            None
+        }
     })?;
     let parameters = find(options, TCA_HTB_PARMS)?;
     let rate = bytes_per_s(options, TCA_HTB_RATE64, parameters, RATE_AT)?;
