@@ -215,8 +215,9 @@ fn query(socket: &Socket, family: u16, command: u8, attributes: &[u8]) -> io::Re
     request.extend([command, 1, 0, 0]);
     request.extend(attributes);
     socket.send(&request, 0)?;
-    let mut reply = Vec::with_capacity(ANSWER_BYTES);
-    socket.recv(&mut reply, libc::MSG_DONTWAIT)?;
+    let mut reply = vec![0; ANSWER_BYTES];
+    let length = socket.recv(&mut reply, libc::MSG_DONTWAIT)?;
+    reply.truncate(length);
     let kind = reply.get(4..6).and_then(|bytes| bytes.first_chunk());
     if kind.is_none_or(|kind| u16::from_ne_bytes(*kind) != family) {
         return Err(io::ErrorKind::Unsupported.into());
