@@ -127,13 +127,20 @@ fn end_rule(is_v6: bool) -> RuleMessage {
 
 /// Returns a comparison key that is the same for a rule as we send it and as the kernel lists it.
 fn key(rule: &RuleMessage) -> String {
+    // Only what `Rule::message` sends counts. The kernel adds defaults such as masks, and newer kernels add more.
     let is_significant = |attribute: &&RuleAttribute| {
-        !matches!(
+        matches!(
             attribute,
-            RuleAttribute::Table(0)
-                | RuleAttribute::FwMask(_)
-                | RuleAttribute::SuppressPrefixLen(_)
-                | RuleAttribute::Other(_)
+            RuleAttribute::Priority(_)
+                | RuleAttribute::Table(1..)
+                | RuleAttribute::Goto(_)
+                | RuleAttribute::IifName(_)
+                | RuleAttribute::FwMark(_)
+                | RuleAttribute::IpProtocol(_)
+                | RuleAttribute::Source(_)
+                | RuleAttribute::Destination(_)
+                | RuleAttribute::SourcePortRange(_)
+                | RuleAttribute::DestinationPortRange(_)
         )
     };
     let all: BTreeSet<_> =

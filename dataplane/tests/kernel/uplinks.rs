@@ -94,7 +94,9 @@ fn rules_are_idempotent_and_keep_the_fast_path() {
             table: Some(FIRST_TABLE),
             ..Rule::default()
         };
-        let ports = [None, Some(PortRange { first: 443, last: u16::MAX })];
+        // Newer kernels list a single port with a mask, which the request did not have.
+        let ports =
+            [PortRange { first: 53, last: 53 }, PortRange { first: 443, last: u16::MAX }].map(Some);
         let web = Rule {
             rank: 2,
             interface: Some(access),
