@@ -7,8 +7,7 @@ use crate::config::overhead::{Encoding, Overhead};
 use crate::error::DataplaneError;
 use crate::interfaces::setup::Links;
 use crate::sys::netlink::find;
-use crate::sys::rtnl::failed;
-use futures::TryStreamExt as _;
+use crate::sys::rtnl::{self, failed};
 use netlink_packet_route::tc::{TcAttribute, TcMessage, TcStats2};
 use rtnetlink::Handle;
 use rtnetlink::packet_core::{NLA_TYPE_MASK, Nla as _};
@@ -124,8 +123,8 @@ async fn dump(
     for interface in interfaces {
         let failed = |e| failed(format!("list the classes of {interface}"), &e);
         let request = handle.traffic_class().dump().dev(Links::index(interface)?);
-        let mut listed = request.map_err(failed)?.execute();
-        while let Some(message) = listed.try_next().await.map_err(failed)? {
+        let request = request.map_err(failed)?;
+        for message in rtnl::dump(|| request.clone().execute()).await.map_err(failed)? {
             let id = message.header.handle;
             if Trees::is_handle(id.major) {
                 let interface = (*interface).to_owned();
@@ -183,10 +182,8 @@ async fn add_queues(
     names: &BTreeMap<i32, String>,
     classes: &mut BTreeMap<ClassKey, Class>,
 ) -> Result<(), DataplaneError> {
-    let mut listed = handle.qdisc().dump().execute();
-    while let Some(queue) =
-        listed.try_next().await.map_err(|e| failed("list queues".to_owned(), &e))?
-    {
+    let listed = rtnl::dump(|| handle.qdisc().dump().execute()).await;
+    for queue in listed.map_err(|e| failed("list queues".to_owned(), &e))? {
         let parent = queue.header.parent;
         let Some(interface) = names.get(&queue.header.index) else {
             continue;

@@ -83,6 +83,12 @@ where
             Err(rtnetlink::Error::IncompleteDump) => {}
             // A socket has one dump at a time, and the rest of the incomplete one may still be unread.
             Err(rtnetlink::Error::NetlinkError(e)) if e.code == -libc::EBUSY => {}
+            // A table does not exist before its first route, and a host may have been booted without IPv6.
+            Err(rtnetlink::Error::NetlinkError(e))
+                if [libc::ENOENT, libc::EAFNOSUPPORT].contains(&-e.code) =>
+            {
+                return Ok(Vec::new());
+            }
             result => return result,
         }
         tokio::time::sleep(DUMP_RETRY_DELAY).await;
@@ -111,11 +117,8 @@ pub(crate) async fn dump_routes(
     let wanted = (query.header.address_family, query.header.protocol);
     let mut request = handle.route().dump();
     *request.message_mut() = query;
-    let mut routes = match dump(|| request.clone().execute()).await {
-        // A table does not exist before its first route.
-        Err(rtnetlink::Error::NetlinkError(e)) if e.code == -libc::ENOENT => Vec::new(),
-        routes => routes.map_err(|e| failed("list routes".to_owned(), &e))?,
-    };
+    let listed = dump(|| request.clone().execute()).await;
+    let mut routes = listed.map_err(|e| failed("list routes".to_owned(), &e))?;
     // Callers delete what they do not expect, so do not rely on the kernel's filter. Without IPv6, for example, it
     // replies with the routes of all other families.
     routes.retain(|route| (route.header.address_family, route.header.protocol) == wanted);
@@ -135,5 +138,19 @@ pub(crate) fn ignore_missing(result: Result<(), rtnetlink::Error>) -> Result<(),
             Ok(())
         }
         other => other,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use netlink_packet_route::AddressFamily;
+
+    #[tokio::test]
+    async fn a_family_that_the_kernel_lacks_has_no_rules() {
+        let (handle, _task) = connect().unwrap();
+        // No kernel has policy rules for MPLS. One without IPv6 gives the same error for that family.
+        let rules = dump(|| handle.rule().dump().match_family(AddressFamily::Mpls).execute()).await;
+        assert_eq!(rules.unwrap(), []);
     }
 }
