@@ -28,7 +28,9 @@ use crate::interfaces::settings::Link;
 use crate::interfaces::setup::Links;
 use crate::sys::{cpus, memory};
 use aya::maps::lpm_trie::LpmTrie;
-use aya::maps::{Array, HashMap, Map, MapData, MapError, PerCpuArray, PerCpuHashMap, RingBuf};
+use aya::maps::{
+    Array, HashMap, Map, MapData, MapError, MapInfo, PerCpuArray, PerCpuHashMap, RingBuf,
+};
 use aya::programs::tc::{NlOptions, SchedClassifierLink, TcAttach, TcHandle};
 use aya::programs::{Program, ProgramError, SchedClassifier, TcAttachType, tc};
 use aya::{Ebpf, EbpfLoader, Pod};
@@ -206,6 +208,36 @@ impl<V: Pod + Default> PinnedGlobal<V> {
     }
 }
 
+/// The number of entries for which each pinned map has room, by name.
+///
+/// The loader refuses a pinned map of another size than it would create. But the map holds live state, so it must keep its
+/// size when a release has raised a limit, or when the host's memory has changed.
+pub(super) struct PinnedSizes(BTreeMap<String, u32>);
+
+impl PinnedSizes {
+    pub(super) fn read(pins: &Path) -> Result<Self, DataplaneError> {
+        let failed = |source| DataplaneError::BpfFs { path: pins.to_owned(), source };
+        let mut sizes = BTreeMap::new();
+        for entry in fs::read_dir(pins).map_err(failed)? {
+            let entry = entry.map_err(failed)?;
+            // Links are pinned here too. No map has the name of one, so the loader ignores what is read for them.
+            if let Ok(name) = entry.file_name().into_string()
+                && let Ok(map) = MapInfo::from_pin(entry.path())
+            {
+                sizes.insert(name, map.max_entries());
+            }
+        }
+        Ok(Self(sizes))
+    }
+
+    /// Makes the loader expect these sizes, instead of any that it was given before.
+    pub(super) fn keep<'a>(&'a self, loader: &mut EbpfLoader<'a>) {
+        for (name, entries) in &self.0 {
+            loader.map_max_entries(name, *entries);
+        }
+    }
+}
+
 /// Sizes the maps for this host, and loads them with the tc programs. An XDP program is loaded when it is first used.
 fn load_programs(pins: &Path, flows: u32) -> Result<Ebpf, DataplaneError> {
     let sets = flow_cache::sets(memory::total_bytes());
@@ -218,6 +250,7 @@ fn load_programs(pins: &Path, flows: u32) -> Result<Ebpf, DataplaneError> {
     let settings = PinnedGlobal::<CoreValue>::read(pins, "core_device", SETTINGS)?;
     let lns = PinnedGlobal::<LnsValue>::read(pins, "lns_endpoint", LNS_ENDPOINT)?;
     let has_bans = PinnedGlobal::<u32>::read(pins, "has_bans", HAS_BANS)?;
+    let pinned_sizes = PinnedSizes::read(pins)?;
     let mut loader = EbpfLoader::new();
     settings.keep(&mut loader);
     lns.keep(&mut loader);
@@ -227,7 +260,7 @@ fn load_programs(pins: &Path, flows: u32) -> Result<Ebpf, DataplaneError> {
     for program in XdpProgram::ALL {
         loader.map_max_entries(program.names().queues, possible_cpus);
     }
-    let mut ebpf = loader
+    loader
         .default_map_pin_directory(pins)
         .map_max_entries("cache_entries", 2 * sets * flow_cache::WAYS)
         .map_max_entries("cache_directory", 2 * sets)
@@ -235,9 +268,9 @@ fn load_programs(pins: &Path, flows: u32) -> Result<Ebpf, DataplaneError> {
         .map_max_entries("routes6", present_cpus << ROUTES6_BITS)
         .map_max_entries("limit_views", present_cpus * shared_limits::VIEWS_PER_CPU)
         .map_max_entries("flow_table", flows)
-        .override_global("cache_sets", &sets, true)
-        .load(&super::objects::in_use().tandem)
-        .map_err(|e| load_error(&e))?;
+        .override_global("cache_sets", &sets, true);
+    pinned_sizes.keep(&mut loader);
+    let mut ebpf = loader.load(&super::objects::in_use().tandem).map_err(|e| load_error(&e))?;
 
     for name in TC_PROGRAMS {
         let tc: &mut SchedClassifier = program(&mut ebpf, name)?;

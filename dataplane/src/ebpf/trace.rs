@@ -3,7 +3,7 @@
 //! The programs count frames that the kernel loses outside the forwarding programs. One more program does the
 //! *billing*: it adds a shaped packet to its session's traffic counters when the packet has left its queue.
 
-use super::loader::{Programs, program, take};
+use super::loader::{PinnedSizes, Programs, program, take};
 use super::map::{ignore_missing, map_error};
 use super::xdp::XdpProgram;
 use crate::error::{DataplaneError, chain};
@@ -73,7 +73,10 @@ impl Programs {
         for (id, program) in queue_ids.iter_mut().zip(XdpProgram::ALL) {
             *id = self.queues_id(program.names().queues)?;
         }
-        let mut ebpf = EbpfLoader::new()
+        let pinned_sizes = PinnedSizes::read(&self.pins)?;
+        let mut loader = EbpfLoader::new();
+        pinned_sizes.keep(&mut loader);
+        let mut ebpf = loader
             .btf(&btf)
             .default_map_pin_directory(&self.pins)
             .override_global("net_cookie", &cookie, true)

@@ -47,6 +47,31 @@ fn second() -> SessionEntry {
 }
 
 #[test]
+fn a_restart_keeps_a_pinned_map_of_another_size() {
+    run("resized", Setup::default(), async move |lab: &mut Lab| {
+        // Release 0.4.0 made this map smaller.
+        let pin = lab.pin("exempt_networks");
+        let info = || aya::maps::MapInfo::from_pin(&pin).unwrap();
+        let (key, value) = (info().key_size(), info().value_size());
+        std::fs::remove_file(&pin).unwrap();
+        let create = format!(
+            "map create {pin} type lpm_trie key {key} value {value} entries 4096 name former flags 1"
+        );
+        assert!(
+            std::process::Command::new("bpftool")
+                .args(create.split(' '))
+                .status()
+                .unwrap()
+                .success()
+        );
+        let former = info().id();
+
+        lab.reopen().await;
+        assert_eq!((info().id(), info().max_entries()), (former, 4096));
+    });
+}
+
+#[test]
 fn a_restart_takes_over_what_is_pinned_and_traffic_does_not_notice() {
     for shaper in [Shaper::Policer, Shaper::Htb] {
         run("restart", Setup { shaper, ..Setup::default() }, async move |lab: &mut Lab| {
