@@ -91,6 +91,7 @@ where
             }
             result => return result,
         }
+        // The kernel does not announce the end of a burst of changes, so there is no condition to wait for.
         tokio::time::sleep(DUMP_RETRY_DELAY).await;
     }
     Err(rtnetlink::Error::IncompleteDump)

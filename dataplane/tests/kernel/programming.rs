@@ -52,18 +52,14 @@ fn a_restart_keeps_a_pinned_map_of_another_size() {
         // Release 0.4.0 made this map smaller.
         let pin = lab.pin("exempt_networks");
         let info = || aya::maps::MapInfo::from_pin(&pin).unwrap();
-        let (key, value) = (info().key_size(), info().value_size());
+        let key = info().key_size();
+        let value = info().value_size();
         std::fs::remove_file(&pin).unwrap();
         let create = format!(
             "map create {pin} type lpm_trie key {key} value {value} entries 4096 name former flags 1"
         );
-        assert!(
-            std::process::Command::new("bpftool")
-                .args(create.split(' '))
-                .status()
-                .unwrap()
-                .success()
-        );
+        let created = std::process::Command::new("bpftool").args(create.split(' ')).status();
+        assert!(created.unwrap().success());
         let former = info().id();
 
         lab.reopen().await;
