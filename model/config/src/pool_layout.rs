@@ -44,8 +44,20 @@ pub enum PoolLayoutError {
     },
 }
 
+/// Reads an address with a prefix length or a netmask. Routers' configurations put a slash or a space before a netmask.
+fn parse_network(text: &str) -> Option<Ipv4Net> {
+    if let Ok(network) = text.parse() {
+        return Some(network);
+    }
+    let (address, netmask) = text.split_once(['/', ' '])?;
+    let address = address.trim().parse().ok()?;
+    let netmask = netmask.trim().parse().ok()?;
+    Ipv4Net::with_netmask(address, netmask).ok()
+}
+
 impl PoolLayout {
-    /// Reads a network such as `100.70.0.0/22`, or a range such as `100.70.0.10-100.70.3.254`.
+    /// Reads a network such as `100.70.0.0/22` or `100.70.0.0 255.255.252.0`, or a range such as
+    /// `100.70.0.10-100.70.3.254`.
     ///
     /// The gateway is the network's first host address. The network of a range is the smallest that contains it.
     ///
@@ -54,7 +66,7 @@ impl PoolLayout {
     /// Fails if the text is neither, or if it leaves no room for the gateway.
     pub fn parse(text: &str) -> Result<Self, PoolLayoutError> {
         let text = text.trim();
-        if let Ok(network) = text.parse() {
+        if let Some(network) = parse_network(text) {
             return Self::of_network(network);
         }
         match text.parse() {
@@ -103,6 +115,8 @@ mod tests {
         let rows = [
             ("100.70.0.0/22", "100.70.0.2-100.70.3.254", 22, "100.70.0.1"),
             (" 100.70.0.1/22 ", "100.70.0.2-100.70.3.254", 22, "100.70.0.1"),
+            ("100.70.0.0/255.255.252.0", "100.70.0.2-100.70.3.254", 22, "100.70.0.1"),
+            ("100.70.0.1  255.255.252.0", "100.70.0.2-100.70.3.254", 22, "100.70.0.1"),
             ("192.0.2.4/30", "192.0.2.6-192.0.2.6", 30, "192.0.2.5"),
             ("100.70.0.10-100.70.3.254", "100.70.0.10-100.70.3.254", 22, "100.70.0.1"),
             ("192.0.2.100 - 200", "192.0.2.100-192.0.2.200", 24, "192.0.2.1"),
@@ -122,6 +136,8 @@ mod tests {
             ("", "type a network such as 100.70.0.0/22"),
             ("100.70.0.0", "type a network such as 100.70.0.0/22"),
             ("2001:db8::/48", "type a network such as 100.70.0.0/22"),
+            ("100.70.0.0 255.0.255.0", "type a network such as 100.70.0.0/22"),
+            ("100.70.0.10 100.70.3.254", "type a network such as 100.70.0.0/22"),
             ("100.70.1.0/22", "type 100.70.0.0/22"),
             ("255.255.255.255/32", "type a /30 or a larger network"),
             ("192.0.2.1-254", "type 192.0.2.0/24, or a range within 192.0.2.2-192.0.2.254"),
