@@ -24,9 +24,12 @@ pub enum ApiError {
     /// The 2FA code is wrong or already used.
     #[error("Incorrect code")]
     BadCode,
-    /// The caller lacks the permission of the operation.
+    /// The caller lacks the permission of the operation. Clients compare the message, so it cannot name the permission.
     #[error("Admin role required")]
-    Forbidden,
+    Forbidden {
+        /// The missing permission; `None` if no permission allows the operation.
+        permission: Option<String>,
+    },
     /// The caller may use the operation, but not with these arguments.
     #[error("{message}")]
     Denied {
@@ -217,7 +220,7 @@ impl ApiError {
             Self::Unauthorized => (StatusCode::UNAUTHORIZED, "unauthorized"),
             Self::BadCredentials => (StatusCode::UNAUTHORIZED, "bad_credentials"),
             Self::BadCode => (StatusCode::UNAUTHORIZED, "bad_code"),
-            Self::Forbidden => (StatusCode::FORBIDDEN, "forbidden"),
+            Self::Forbidden { .. } => (StatusCode::FORBIDDEN, "forbidden"),
             Self::Denied { .. } => (StatusCode::FORBIDDEN, "denied"),
             Self::LockedOut { .. } => (StatusCode::TOO_MANY_REQUESTS, "locked_out"),
             Self::NotFound { .. } => (StatusCode::NOT_FOUND, "not_found"),
@@ -268,7 +271,7 @@ impl ApiError {
             Self::Unauthorized
             | Self::BadCredentials
             | Self::BadCode
-            | Self::Forbidden
+            | Self::Forbidden { .. }
             | Self::Denied { .. }
             | Self::PreconditionFailed { .. }
             | Self::NotProvided { .. }
@@ -299,6 +302,8 @@ impl ApiError {
     pub fn body(&self) -> ErrorBody {
         let text = self.to_string();
         let errors = if let Self::Invalid { errors } = self { errors.clone() } else { vec![] };
+        let permission =
+            if let Self::Forbidden { permission } = self { permission.clone() } else { None };
         ErrorBody {
             status: ErrorStatus::Error,
             message: text.clone(),
@@ -306,6 +311,7 @@ impl ApiError {
             detail: text,
             code: self.label().to_owned(),
             errors,
+            permission,
         }
     }
 }

@@ -12,7 +12,7 @@ const STARTUP_TIMEOUT: Duration = Duration::from_secs(60);
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CliError {
     /// An API client error; with `json`, the error body is also printed to standard output.
-    #[error("{source}{}", hint(source))]
+    #[error("{source}{}{}", hint(source), missing_permission(source))]
     Client { source: Box<ClientError>, json: bool },
     #[error("{path}: {cause}", path = path.display())]
     File { path: PathBuf, cause: String },
@@ -79,7 +79,7 @@ fn hint(e: &ClientError) -> &'static str {
     match e.code() {
         Some("unauthorized") => "\nhint: log in with `bngctl login`, or pass --token",
         Some("forbidden") => {
-            "\nhint: your role lacks a permission for this, or you have yet to set up the required 2FA. An administrator sees the permission in the node's log (TANDEM-API-DENIED)"
+            "\nhint: your role lacks a permission for this, or you have yet to set up the required 2FA"
         }
         Some("not_initialised") => {
             "\nhint: run `bngctl setup`, or `bngctl cluster init` or `bngctl cluster join`, on that node"
@@ -92,6 +92,16 @@ fn hint(e: &ClientError) -> &'static str {
         }
         _ => "",
     }
+}
+
+/// Returns a line with the permission that a refused request needs, if the node has named one.
+fn missing_permission(e: &ClientError) -> String {
+    if let ClientError::Api { body, .. } = e
+        && let Some(permission) = &body.permission
+    {
+        return format!("\nmissing permission: {permission}");
+    }
+    String::new()
 }
 
 /// Exit codes. They are documented in `bngctl --help`, and scripts rely on them.

@@ -67,4 +67,8 @@ pub struct ErrorBody {
     /// Validation errors, if the request body was rejected.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub errors: Vec<FieldError>,
+    /// With the code `forbidden`, the permission that the caller lacks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(example = "subscribers:write")]
+    pub permission: Option<String>,
 }

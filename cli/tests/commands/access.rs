@@ -93,6 +93,7 @@ async fn a_login_lasts_until_logout_and_its_token_file_is_private() {
     oli.ok(&["group", "list"]);
     let refused = oli.fails(4, &["session", "disconnect", "1"]);
     assert!(refused.starts_with("bngctl: Admin role required\nhint: your role"), "{refused}");
+    assert!(refused.contains("\nmissing permission: subscribers:write"), "{refused}");
 
     let mode = |path| std::fs::metadata(path).unwrap().permissions().mode() & 0o777;
     let dir = oli.profile().parent().unwrap().to_owned();

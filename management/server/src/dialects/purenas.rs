@@ -80,7 +80,7 @@ impl IntoResponse for DialectError {
                 | ApiError::NotProvided { .. }
                 | ApiError::Denied { .. }
                 | ApiError::PreconditionFailed { .. }
-                | ApiError::Forbidden
+                | ApiError::Forbidden { .. }
                 | ApiError::LockedOut { .. }
                 | ApiError::NoSuchPath
                 | ApiError::MethodNotAllowed

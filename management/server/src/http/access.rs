@@ -182,7 +182,7 @@ pub(crate) async fn check(State(app): State<App>, request: Request, next: Next) 
     if let Err(error) = authorize(rule, &app, &mut parts).await {
         if error == ApiError::Unauthorized {
             app.counters.unauthorized.add();
-        } else if error == ApiError::Forbidden {
+        } else if let ApiError::Forbidden { .. } = error {
             app.counters.forbidden.add();
         }
         return error.into_response();
@@ -203,7 +203,7 @@ pub(crate) async fn check(State(app): State<App>, request: Request, next: Next) 
 async fn authorize(rule: Rule, shared: &Shared, parts: &mut Parts) -> Result<(), ApiError> {
     let (needs, ticket) = match rule {
         Rule::Open | Rule::Own => return Ok(()),
-        Rule::DenyAll => return Err(ApiError::Forbidden),
+        Rule::DenyAll => return Err(ApiError::Forbidden { permission: None }),
         Rule::Caller { needs, ticket } => (needs, ticket),
     };
     let (identity, credential, credential_ref) = authenticate(shared, parts, ticket).await?;
@@ -218,7 +218,7 @@ async fn authorize(rule: Rule, shared: &Shared, parts: &mut Parts) -> Result<(),
             path = truncate(parts.uri.path()),
             "request denied: permission missing"
         );
-        return Err(ApiError::Forbidden);
+        return Err(ApiError::Forbidden { permission: Some(needs.to_string()) });
     }
     if ticket {
         // Exactly the stream operations accept tickets.

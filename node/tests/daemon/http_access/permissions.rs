@@ -147,8 +147,9 @@ async fn every_operation_is_refused_without_its_credential_and_permission() {
                 assert_eq!(any, ANY_USER.contains(&row.as_str()), "{row} needs a permission");
             }
         }
-        if key.is_some() {
+        if let Some(needs) = operation.needs() {
             assert_eq!(refusal(&narrow), FORBIDDEN, "{row}");
+            assert_eq!(narrow.body["permission"], needs.as_str(), "{row}");
         }
         let allowed = patch.headers["allow"].to_str().unwrap();
         assert_eq!((patch.status, refusal(&patch).1), (405, "method_not_allowed"), "{row}");

@@ -193,7 +193,7 @@ async fn a_foreign_server_is_reported_and_its_redirect_is_not_followed() {
     let got = client(&[&url], None, TIMEOUT).health().await;
     assert_matches!(got, Err(ClientError::Foreign { status: 200, .. }));
 
-    let (elsewhere, requests) = refusing(ApiError::Forbidden).await;
+    let (elsewhere, requests) = refusing(ApiError::Forbidden { permission: None }).await;
     let moved = move |_: HeaderMap| {
         let to = [(LOCATION, elsewhere.clone())];
         std::future::ready((StatusCode::TEMPORARY_REDIRECT, to))
