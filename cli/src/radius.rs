@@ -39,7 +39,7 @@ pub(crate) enum RadiusCommand {
     /// With the last server, the login mode returns to `local`.
     ///
     /// Example: bngctl radius remove-server 192.0.2.10
-    #[command(alias = "delete")]
+    #[command(alias = "delete-server")]
     RemoveServer {
         /// The server's name or its address, with the port if several servers have that address.
         server: String,
@@ -92,6 +92,7 @@ pub(crate) enum RadiusCommand {
     /// Remove a user. For a server, see `remove-server`.
     ///
     /// Example: bngctl radius remove wifi1
+    #[command(alias = "delete")]
     Remove {
         /// Username.
         username: String,
@@ -168,7 +169,14 @@ pub(crate) async fn run(global: &Global, command: RadiusCommand) -> Result<(), C
         RadiusCommand::Enable { username } => activate(global, &username, true).await,
         RadiusCommand::Disable { username } => activate(global, &username, false).await,
         RadiusCommand::Remove { username } => {
-            let answer = client.remove_radius_user(&username).await?;
+            let removed = client.remove_radius_user(&username).await;
+            // `radius add` adds a server, so people expect `radius remove` to undo it.
+            if removed.as_ref().is_err_and(|error| error.code() == Some("not_found")) {
+                output::notice(
+                    "This command removes a user. For a server, use `bngctl radius remove-server`.",
+                );
+            }
+            let answer = removed?;
             output::answer(global.json, &answer, |done| format!("{} removed", done.name))
         }
         RadiusCommand::Batches => {

@@ -87,6 +87,10 @@ wifi  prefix  1  2099-12-31  *  yes",
         assert_table(&site.ok(&[&["radius"], *args].concat()), &[], want);
     }
     site.fails(5, &["radius", "disable", "nobody"]);
+    for verb in ["remove", "delete"] {
+        let error = site.fails(5, &["radius", verb, "192.0.2.10"]);
+        assert!(error.contains("For a server, use `bngctl radius remove-server`"), "{error}");
+    }
     fixed_addresses_and_bans_are_shown_and_changed(&site);
 }
 
