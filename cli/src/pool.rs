@@ -78,8 +78,18 @@ fn service(pool: &PoolInfo) -> String {
 
 /// Says whom a pool takes.
 fn purpose(pool: &PoolInfo) -> String {
-    match pool.default_order {
-        _ if pool.restricted => "restricted".to_owned(),
+    if pool.restricted {
+        "restricted".to_owned()
+    } else if pool.pppoe && pool.pppoe_default_order != pool.default_order {
+        format!("dhcp {}, pppoe {}", rank(pool.default_order), rank(pool.pppoe_default_order))
+    } else {
+        rank(pool.default_order)
+    }
+}
+
+/// Formats a pool's place among the default pools of one service.
+fn rank(default_order: Option<usize>) -> String {
+    match default_order {
         Some(1) => "default".to_owned(),
         Some(order) => format!("default {order}"),
         None => "selected".to_owned(),

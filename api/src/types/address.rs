@@ -52,6 +52,9 @@ pub struct PoolInfo {
     /// Whether PPPoE subscribers may use this DHCP pool too.
     #[serde(default)]
     pub pppoe: bool,
+    /// Like `default_order`, for the PPPoE subscribers of a DHCP pool. They try the PPPoE pools first.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pppoe_default_order: Option<usize>,
     /// Whether its sessions are in the walled garden.
     #[serde(default)]
     pub restricted: bool,

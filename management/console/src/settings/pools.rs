@@ -37,10 +37,15 @@ pub(super) async fn table(
             ServiceName::Dhcp if config.pppoe => "DHCP and PPPoE",
             ServiceName::Dhcp => "DHCP",
         };
+        let mut purpose = used_for(&pool.name, pool.default_order, &configs);
+        if pool.pppoe && pool.pppoe_default_order != pool.default_order {
+            let of_pppoe = used_for(&pool.name, pool.pppoe_default_order, &configs);
+            purpose = format!("DHCP: {purpose}. PPPoE: {of_pppoe}");
+        }
         rows.push(Row {
             link: super::entry_link("pools", &pool.name),
             service,
-            used_for: used_for(&pool.name, pool.default_order, &configs),
+            used_for: purpose,
             is_restricted: config.restricted,
             addresses: usage::of_addresses(&pool),
             port_blocks: usage::of_port_blocks(&pool),

@@ -12,7 +12,7 @@ use axum::extract::State;
 use management::audit::AuditEvent;
 use management::auth::caller::{Caller, Meta};
 use management::service::Api;
-use model::{Pool, Session, SessionKind};
+use model::{GroupService, Pool, Session, SessionKind};
 use serde_json::json;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -20,6 +20,8 @@ use std::sync::Arc;
 fn pool_info(state: &raft_store::State, pool: &Pool) -> PoolInfo {
     let usage = state.pool_usage(&pool.name).unwrap_or_default();
     let group = state.group(pool.group);
+    let pppoe_default_order =
+        if pool.options.has_pppoe { default_order(state, pool, GroupService::Pppoe) } else { None };
     PoolInfo {
         name: pool.name.clone(),
         group: group.map_or_else(|| pool.group.to_string(), |g| g.name.clone()),
@@ -36,15 +38,16 @@ fn pool_info(state: &raft_store::State, pool: &Pool) -> PoolInfo {
         free: usage.free,
         sessions: usage.sessions,
         nat: cgnat_pool(state, pool),
-        default_order: default_order(state, pool),
+        default_order: default_order(state, pool, pool.service),
         pppoe: pool.options.has_pppoe,
+        pppoe_default_order,
         restricted: pool.options.is_restricted,
     }
 }
 
 /// Returns a pool's place, from 1, among the pools for subscribers for whom none is named or selected.
-fn default_order(state: &raft_store::State, pool: &Pool) -> Option<usize> {
-    let mut defaults = state.pools_for((pool.group, pool.service), None, Default::default());
+fn default_order(state: &raft_store::State, pool: &Pool, service: GroupService) -> Option<usize> {
+    let mut defaults = state.pools_for((pool.group, service), None, Default::default());
     // A pool behind relay agents takes only the clients of those agents.
     defaults.retain(|other| !other.is_routed());
     let index = defaults.iter().position(|other| other.name == pool.name)?;
