@@ -64,6 +64,23 @@ dns  100.70.0.1, 192.0.2.53";
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_pool_for_both_services_shows_its_rank_for_each() {
+    let site = Site::start().await;
+    site.ok(&words("pool add more 100.69.0.0/255.255.255.0 --service pppoe"));
+    site.ok(&words("pool add homes 100.70.0.0/22"));
+    let list = site.ok(&words("pool list --columns pool,use"));
+    assert!(list.contains("dhcp default 2, pppoe default 3"), "{list}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_plan_whose_name_differs_only_in_case_gets_a_warning() {
+    let site = Site::start().await;
+    site.ok(&words("plan set gold --down 100M"));
+    let added = site.bash("bngctl plan set Gold --down 50M 2>&1", &[]);
+    assert!(added.contains("and Gold are two plans"), "{added}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_plan_that_customers_have_is_deleted_only_by_force() {
     let site = Site::start().await;
     site.ok(&words("plan set gold --down 100M"));

@@ -56,6 +56,7 @@ fn setting_warnings(state: &State, config: &Configuration) -> Vec<FieldError> {
         config.warnings(),
         crate::auth::radius::config_warnings(state, &config.operator_login),
         burst_warnings(config),
+        plan_name_warnings(config),
         source_nat_warnings(state, config),
         nas_warnings(state, config),
         on_link_warnings(state),
@@ -196,6 +197,20 @@ fn pool_sharing_address<'a>(state: &'a State, rule: &NatRuleConfig) -> Option<&'
     }
     let outside = rule.redirect_addr.as_deref()?.parse().ok()?;
     state.pools().find(|pool| pool.nat.as_ref().is_some_and(|nat| nat.public.contains(outside)))
+}
+
+/// Names the plans that only letter case tells apart. A customer record or RADIUS can easily name the wrong one.
+fn plan_name_warnings(config: &Configuration) -> Vec<FieldError> {
+    let mut warnings = Vec::new();
+    let mut spellings = BTreeMap::new();
+    for name in config.plans.keys() {
+        if let Some(other) = spellings.insert(name.to_lowercase(), name) {
+            let why =
+                format!("and {other} are two plans, because letter case counts in a plan's name");
+            warnings.push(FieldError::new(path(&["plans", name]), why));
+        }
+    }
+    warnings
 }
 
 /// Names the bursts that are lower or shorter than configured.
