@@ -63,13 +63,16 @@ pub(crate) enum SubscriberCommand {
     ///   bngctl subscriber set alice@example.net --without address
     #[command(verbatim_doc_comment, visible_alias = "add")]
     Set(SetArgs),
-    /// Remove a customer. An active session continues until `bngctl session disconnect`, unless `dhcp.customers_only` ends it.
+    /// Remove a customer. Without --disconnect, a session continues, unless `dhcp.customers_only` ends it.
     ///
-    /// Example: bngctl subscriber remove alice@example.net
+    /// Example: bngctl subscriber remove alice@example.net --disconnect
     #[command(visible_alias = "delete")]
     Remove {
         /// Username.
         name: String,
+        /// End the customer's sessions too.
+        #[arg(long)]
+        disconnect: bool,
     },
     /// Suspend a customer and disconnect all their sessions.
     ///
@@ -232,12 +235,8 @@ pub(crate) async fn run(global: &Global, command: SubscriberCommand) -> Result<(
             output::answer(json, &client.local_user(&name).await?, show)
         }
         SubscriberCommand::Set(args) => set(json, &client, args).await,
-        SubscriberCommand::Remove { name } => {
-            let answer = client.remove_local_user(&name).await?;
-            output::notice(
-                "Unless `dhcp.customers_only` ends it, a session that is online continues without the customer's rates and state. End it with `bngctl session disconnect`.",
-            );
-            output::answer(json, &answer, |done| format!("subscriber {} removed", done.id))
+        SubscriberCommand::Remove { name, disconnect } => {
+            remove(json, &client, &name, disconnect).await
         }
         SubscriberCommand::Disable { name } => {
             block(json, &client, &name, UserState::Suspended).await
@@ -261,6 +260,22 @@ pub(crate) async fn run(global: &Global, command: SubscriberCommand) -> Result<(
             output::answer(json, &answer, |list| refused(&list.refused))
         }
     }
+}
+
+async fn remove(json: bool, client: &Client, name: &str, disconnect: bool) -> Result<(), CliError> {
+    if disconnect {
+        // A suspension ends all sessions, and keeps the router from reconnecting until the record is gone. It would add
+        // a record for a misspelt name, so the name is looked up first.
+        let customer = client.local_user(name).await?.data;
+        client.set_user_state(&customer.username, UserState::Suspended).await?;
+    }
+    let answer = client.remove_local_user(name).await?;
+    if !disconnect {
+        output::notice(
+            "Unless `dhcp.customers_only` ends it, a session that is online continues without the customer's rates and state. End it with `bngctl session disconnect`.",
+        );
+    }
+    output::answer(json, &answer, |done| format!("subscriber {} removed", done.id))
 }
 
 /// Suspends or restricts a customer. An unknown name may be one that only RADIUS knows, or a misspelling.

@@ -7,7 +7,7 @@ use crate::layout::{Layout, html, redirect, with_error_status};
 use crate::text::{rate_input, url_encode};
 use api::types::Deleted;
 use api::types::address::PoolList;
-use api::types::local_user::{LocalUser, LocalUserRequest};
+use api::types::local_user::{LocalUser, LocalUserRequest, StateChanged, StateRequest, UserState};
 use askama::Template;
 use axum::Form;
 use axum::extract::{Path, Query};
@@ -189,8 +189,18 @@ pub(super) async fn save(
     submit(&user, Some(name), form).await
 }
 
-pub(super) async fn delete(user: User, Path(name): Path<String>) -> Result<Response, RequestError> {
-    user.send::<Deleted>(Method::DELETE, &api_path(&name), None::<&()>).await?;
+pub(super) async fn delete(
+    user: User,
+    Path(name): Path<String>,
+    Form(form): Form<FormData>,
+) -> Result<Response, RequestError> {
+    let path = api_path(&name);
+    if form.has("disconnect", "yes") {
+        // A suspension ends all sessions, and keeps the router from reconnecting until the record is gone.
+        let request = StateRequest { state: UserState::Suspended };
+        user.send::<StateChanged>(Method::PUT, &format!("{path}/state"), Some(&request)).await?;
+    }
+    user.send::<Deleted>(Method::DELETE, &path, None::<&()>).await?;
     Ok(redirect(&format!("{PATH}?changed=1")))
 }
 
