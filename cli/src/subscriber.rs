@@ -423,6 +423,9 @@ fn show(user: &LocalUser) -> String {
             all.push((what, text.clone()));
         }
     }
+    if let Some(other) = &user.address_used_by {
+        all.push(("warning", format!("{other} has this address now; disconnect that session")));
+    }
     if let Some(batch) = &user.batch {
         all.push(("batch", batch.clone()));
     }

@@ -137,6 +137,10 @@ pub struct LocalUser {
     /// Fixed address; null for dynamic assignment.
     #[schema(value_type = Option<String>, format = Ipv4)]
     pub address: Option<Ipv4Addr>,
+    /// The other subscriber whose session has the fixed address now, which keeps this customer from logging in. Lists do
+    /// not have this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub address_used_by: Option<String>,
     /// Address pool; null for any pool of the group.
     pub pool: Option<String>,
     /// Fixed delegated IPv6 prefix.
@@ -225,6 +229,7 @@ impl From<&Subscriber> for LocalUser {
             rate_down: user.rate.map(|rate| rate.down_bps),
             rate_up: user.rate.map(|rate| rate.up_bps),
             address: user.address,
+            address_used_by: None,
             pool: user.pool.clone(),
             state: match (user.is_suspended, user.is_restricted) {
                 (true, _) => UserState::Suspended,

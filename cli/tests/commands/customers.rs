@@ -94,6 +94,36 @@ wifi  prefix  1  2099-12-31  *  yes",
     fixed_addresses_and_bans_are_shown_and_changed(&site);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn removing_a_customer_ends_the_sessions_only_on_request() {
+    let site = Site::start().await;
+    for name in ["user0@dev", "user2@dev"] {
+        site.with_stdin(&["subscriber", "set", name], "a password\n");
+    }
+    site.ok(&["subscriber", "remove", "user0@dev"]);
+    site.ok(&["subscriber", "remove", "user2@dev", "--disconnect"]);
+    let sessions = site.ok(&["session", "list"]);
+    assert!(sessions.contains("user0@dev") && !sessions.contains("user2@dev"), "{sessions}");
+
+    site.fails(5, &["subscriber", "remove", "misspelt", "--disconnect"]);
+    let customers = site.ok(&["subscriber", "list"]);
+    assert!(!customers.contains("@dev") && !customers.contains("misspelt"), "{customers}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_fixed_address_that_another_subscriber_has_is_reported_until_that_session_ends() {
+    let site = Site::start().await;
+    let warning = "user0@dev has this address now";
+    let added = site.ok(&["subscriber", "set", "u1", "--address", "100.64.0.2"]);
+    assert!(added.contains(warning), "{added}");
+    assert!(site.ok(&["subscriber", "show", "u1"]).contains(warning));
+    site.ok(&["subscriber", "disable", "user0@dev"]);
+    assert!(!site.ok(&["subscriber", "show", "u1"]).contains("warning"));
+
+    let own = ["subscriber", "set", "user2@dev", "--address", "100.64.0.3"];
+    assert!(!site.with_stdin(&own, "a password\n").contains("warning"));
+}
+
 fn fixed_addresses_and_bans_are_shown_and_changed(site: &Site) {
     let rows: &[(&[&str], &str)] = &[
         (&["allow", "10.64.9.4"], "10.64.9.4: unseen"),

@@ -46,6 +46,17 @@ fn record(state: &raft_store::State, username: &str) -> Value {
     json!(customers::find(state, username))
 }
 
+/// Returns the name of another subscriber whose session has the customer's fixed address.
+fn address_used_by(state: &raft_store::State, customer: &LocalUser) -> Option<String> {
+    let session = state.session_by_address(customer.address?)?;
+    // A new customer has no record yet, but may already be online.
+    let holder = match state.customer_of(session) {
+        Some(record) => &record.username,
+        None => &*session.username,
+    };
+    if *holder == customer.username { None } else { Some(holder.to_owned()) }
+}
+
 /// Returns the page size for `limit`.
 fn page_size(limit: Option<u32>) -> usize {
     usize::try_from(limit.unwrap_or(LocalUserQuery::LIMIT_DEFAULT)).unwrap_or(usize::MAX)
@@ -179,7 +190,8 @@ pub async fn show_local_user(
 ) -> ApiResult<LocalUser> {
     let state = api.read(level).await?;
     let username = customers::stored_name(&state, &username);
-    let user = customers::find(&state, &username).ok_or_else(|| unknown(&username))?;
+    let mut user = customers::find(&state, &username).ok_or_else(|| unknown(&username))?;
+    user.address_used_by = address_used_by(&state, &user);
     Ok(Enveloped(user, Meta::at(state.applied())))
 }
 
@@ -215,7 +227,7 @@ pub async fn put_local_user(
     if !only_rates {
         check_customer_change(&api, &caller)?;
     }
-    let info = customers::describe(&state, &user);
+    let mut info = customers::describe(&state, &user);
     let change = Change::new(&state, user, request.password.as_ref(), request.state);
     let is_newly_suspended = change.suspends(&state);
     let mut after = json!(info);
@@ -227,6 +239,7 @@ pub async fn put_local_user(
     if is_newly_suspended {
         disconnect_suspended(&api, [username].into()).await?;
     }
+    info.address_used_by = address_used_by(&state, &info);
     Ok(Enveloped(info, Meta::at(committed.revision)))
 }
 
