@@ -433,6 +433,15 @@ impl Dataplane {
         }
     }
 
+    /// Returns the traffic of all sessions so far if the data plane is simulated, since it has no ports that count it.
+    #[must_use]
+    pub fn simulated_bytes(&self) -> Option<DownAndUp<u64>> {
+        match &self.inner {
+            Inner::Kernel(_) => None,
+            Inner::Simulated(s) => Some(s.bytes()),
+        }
+    }
+
     /// Returns the rate enforcement of a session, or `None` if it is unlimited or not programmed.
     #[must_use]
     pub fn shaped(&self, id: SessionId) -> Option<Shaped> {

@@ -22,6 +22,8 @@ struct State {
     fences: BTreeMap<GroupId, Tick>,
     table: Table,
     counts: BTreeMap<SessionId, Counters>,
+    /// The bytes of all sessions, including those that have ended.
+    bytes: DownAndUp<u64>,
     bans: BanTable,
     without_carrier: Vec<String>,
     heard_at: BTreeMap<PortId, Tick>,
@@ -142,7 +144,13 @@ impl Simulated {
         if known {
             let count = state.counts.entry(id).or_default();
             *count = count.plus(by);
+            let bytes = DownAndUp { down: by.bytes_down, up: by.bytes_up };
+            state.bytes = state.bytes.saturating_add(bytes);
         }
         known
+    }
+
+    pub(crate) fn bytes(&self) -> DownAndUp<u64> {
+        self.lock().bytes
     }
 }

@@ -271,8 +271,11 @@ impl NodeContext {
                 connectivity.insert(group.id, group_facts.connectivity.clone());
                 candidates.insert(group.id, self.candidate_of(&node_facts, group_facts));
             }
-            // In the simulation, the host's interface counters have nothing to do with this node.
-            if !plane.access.is_empty() && platform::simulated().is_none() {
+            // The host's interface counters have nothing to do with a simulated node.
+            if let Some(simulated) = self.dataplane.as_deref().and_then(Dataplane::simulated_bytes)
+            {
+                bytes = Some((simulated.up, simulated.down));
+            } else if !plane.access.is_empty() {
                 bytes = port_bytes(&plane.access);
             }
         }
