@@ -6,6 +6,7 @@ use api::types::past::{
     DisturbanceList, DisturbanceQuery, LineHistory, PastList, PastQuery, TakeoverList,
     TakeoverQuery,
 };
+use api::types::quality::QualityReport;
 use reqwest::Method;
 
 /// Session, outage and takeover history. All methods fail with [`ClientError`].
@@ -46,8 +47,10 @@ impl Client {
     }
 
     /// `GET /api/v1/subscribers/quality`.
-    pub async fn quality(&self) -> Result<Answer<api::types::quality::QualityReport>, ClientError> {
-        self.enveloped(Call::new(Method::GET, &["api", "v1", "subscribers", "quality"])).await
+    pub async fn quality(&self, place: Option<&str>) -> Result<Answer<QualityReport>, ClientError> {
+        let mut call = Call::new(Method::GET, &["api", "v1", "subscribers", "quality"]);
+        call.query = query_string(&[("place", place.map(str::to_owned))]);
+        self.enveloped(call).await
     }
 
     /// `GET /api/v1/subscribers/disturbances`.

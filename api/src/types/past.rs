@@ -206,6 +206,17 @@ pub struct PlaceQuery {
     pub name: String,
 }
 
+/// Query for the ranking of places and lines.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub struct QualityQuery {
+    /// List the online lines of this place, including the sound ones, instead of the worst lines of all places.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[param(example = "tower1/north")]
+    pub place: Option<String>,
+}
+
 /// One interval of a line's history. Rates and times are accurate to 5 %.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LineStep {

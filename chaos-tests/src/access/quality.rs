@@ -61,7 +61,7 @@ fn in_vlan(vlan: u16) -> String {
 }
 
 async fn report(cluster: &Cluster) -> Result<QualityReport> {
-    cluster.request_with_retry("the ranking", async |c| c.quality().await).await
+    cluster.request_with_retry("the ranking", async |c| c.quality(None).await).await
 }
 
 /// Records a figure, and checks that it is in a range.

@@ -10,18 +10,26 @@ use api::types::quality::{LineQuality, PlaceQuality, percent};
 #[derive(clap::Args)]
 pub(crate) struct QualityArgs {
     /// Show the last 24 hours of this place.
-    #[arg(conflicts_with = "lines")]
     place: Option<String>,
-    /// List the lines that lose the most, instead of the places.
+    /// List the lines that lose the most, instead of the places. With a place, list its lines.
     #[arg(long)]
     lines: bool,
 }
 
 pub(super) async fn run(global: &Global, args: QualityArgs) -> Result<(), CliError> {
-    if let Some(place) = &args.place {
+    if let Some(place) = &args.place
+        && !args.lines
+    {
         return history(global, place).await;
     }
-    let answer = global.client()?.quality().await?;
+    let answer = global.client()?.quality(args.place.as_deref()).await?;
+    if let Some(place) = &args.place
+        && answer.data.lines.is_empty()
+    {
+        let why =
+            format!("no line is online at {place:?}; `bngctl session quality` lists the places");
+        return Err(CliError::NotFound(why));
+    }
     output::answer(global.json, &answer, |report| {
         if args.lines { lines(&report.lines) } else { places(&report.places) }
     })?;
@@ -66,13 +74,14 @@ fn places(places: &[PlaceQuality]) -> String {
 }
 
 fn lines(lines: &[LineQuality]) -> String {
-    let mut table = output::table(&["USER", "PLACE", "LOSS", "RTT"]);
+    let mut table = output::table(&["USER", "PLACE", "LOSS", "RTT", "FINDING"]);
     for line in lines {
         table.add_row([
             line.username.clone(),
             or_dash(line.place.as_ref()),
             or_dash(line.loss_permille.map(percent)),
             milliseconds(line.rtt_ms),
+            line.summary.clone(),
         ]);
     }
     output::rows(&table)

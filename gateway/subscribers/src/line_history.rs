@@ -258,6 +258,13 @@ impl LineHistory {
         }
     }
 
+    /// Returns the worst online lines of a place. Takes time in proportion to all sessions, and holds no lock meanwhile.
+    #[must_use]
+    pub fn lines_at(&self, place: &str, state: &State) -> Vec<LineQuality> {
+        let copy = self.lines().clone();
+        copy.worst_at(place, state, &limit_tree(state), &self.survey(), self.context.store.now())
+    }
+
     /// Copies a peer's recent probes. Otherwise this node would take a dead line for one that cannot be measured.
     async fn copy_lines(&self, from: NodeId) {
         let mut request = request::ProbedLines { after: None };

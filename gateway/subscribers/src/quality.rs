@@ -249,6 +249,31 @@ impl Lines {
         survey
     }
 
+    /// Returns the worst online lines of a place: the silent ones first, and then by their loss. Takes time in proportion
+    /// to all sessions.
+    pub(crate) fn worst_at(
+        &self,
+        place: &str,
+        state: &State,
+        limits: &LimitTree,
+        survey: &Survey,
+        now: UnixMs,
+    ) -> Vec<LineQuality> {
+        let mut lines = Vec::new();
+        for session in state.sessions() {
+            let places = places_of(&location_of(session, limits), limits);
+            if places.iter().any(|name| name == place) {
+                lines.push(self.judge(session, limits, survey, now));
+            }
+        }
+        lines.sort_by_key(|line| {
+            let is_silent = matches!(line.fault, LineFault::Silent | LineFault::PlaceSilent);
+            Reverse((is_silent, line.loss_permille, line.rtt_ms))
+        });
+        lines.truncate(RANKED_MAX);
+        lines
+    }
+
     /// Returns the figures of a session's line, and the one finding that support needs first.
     pub(crate) fn judge(
         &self,

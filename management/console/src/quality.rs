@@ -1,4 +1,4 @@
-//! The page of the worst places and lines, and that of one place's last day.
+//! The page of the worst places and lines, and that of one place's last day and lines.
 
 use crate::chart::{Axis, Chart, PeriodParam};
 use crate::client::{Console, RequestError, User};
@@ -44,6 +44,8 @@ struct PlacePage {
     link: String,
     period_s: u64,
     charts: Vec<Chart>,
+    /// The ranking with this place's lines.
+    report: QualityReport,
 }
 
 async fn show_place(
@@ -51,17 +53,19 @@ async fn show_place(
     Query(PlaceParams { name, period }): Query<PlaceParams>,
 ) -> Result<Response, RequestError> {
     let path = format!("/api/v1/subscribers/place?name={}", url_encode(&name));
+    let lines_path = format!("/api/v1/subscribers/quality?place={}", url_encode(&name));
     let link = format!("/quality/place?name={}&", url_encode(&name));
-    let (layout, history) = tokio::join!(
+    let (layout, history, report) = tokio::join!(
         Layout::of(&user, "/quality", format!("Place {name}")),
-        user.get::<LineHistory>(&path)
+        user.get::<LineHistory>(&path),
+        user.get(&lines_path)
     );
     let history = history?;
     let now_s = layout.clock.now.as_secs();
     let recorded_s = history.steps.first().map_or(0, |first| now_s.saturating_sub(first.at));
     let period_s = PeriodParam { period }.or_default(charts::PERIODS, recorded_s);
     let charts = charts::charts(&history, &Axis::of(&user, &layout.clock, period_s).await);
-    Ok(html(&PlacePage { layout, link, period_s, charts }))
+    Ok(html(&PlacePage { layout, link, period_s, charts, report: report? }))
 }
 
 pub(crate) fn routes() -> Router<Console> {

@@ -96,7 +96,8 @@ pub struct QualityReport {
     pub not_measurable: u32,
     /// Up to 100 places: those with an outage first, then the lossy and the slow ones.
     pub places: Vec<PlaceQuality>,
-    /// Up to 100 lines that lose packets, by their loss.
+    /// Up to 100 lines that lose packets, by their loss. With the parameter `place`, up to 100 lines of that place: the
+    /// silent ones first, and then by their loss.
     pub lines: Vec<LineQuality>,
 }
 

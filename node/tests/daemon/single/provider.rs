@@ -55,9 +55,43 @@ async fn the_simulated_provider_has_customers_a_past_day_and_its_faults() {
         ("/quality", "Most lines lose packets"),
         ("/quality/place?name=hilltop/south", "Packet loss"),
         ("/quality/place?name=hilltop/south", a_day),
+        ("/quality/place?name=hilltop/south", "berg1@example.net"),
         ("/quality/place?name=%3Cb%3E", "Nothing is recorded"),
     ] {
         let page = site.page(&token, path).await;
         assert!(page.contains(want) && page.contains(BANNER), "{path} lacks {want}: {page}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_place_lists_its_own_lines_and_those_of_the_places_below_it() {
+    let site = Site::provider(120).await;
+    let client = site.client().await;
+    let south = client.quality(Some("hilltop/south")).await.unwrap().data.lines;
+    assert_eq!(south.len(), 30);
+    assert!(south.is_sorted_by(|worse, better| worse.loss_permille >= better.loss_permille));
+
+    // The north sector is sound, and has the customer who cannot log in.
+    let hilltop = client.quality(Some("hilltop")).await.unwrap().data.lines;
+    assert_eq!(hilltop.len(), 60);
+    assert_eq!(hilltop.last().unwrap().loss_permille, Some(0));
+    assert_eq!(client.quality(Some("hill")).await.unwrap().data.lines, []);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deleted_customer_is_disconnected_and_the_node_counts_the_simulated_traffic() {
+    let site = Site::provider(8).await;
+    let token = site.token("admin", "tandem-dev").await;
+    let client = site.client().await;
+    site.submit(&token, "/customer/abara0@example.net/delete", &[("disconnect", "yes")]).await;
+    let state = site.daemon.member.get().unwrap().context.store.state();
+    assert_eq!(state.subscriber("abara0@example.net"), None);
+    assert!(state.sessions().all(|one| one.username != "abara0@example.net"));
+
+    let counted = async {
+        while client.cluster().await.unwrap().data.nodes[0].octets_out.unwrap() == 0 {
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(30), counted).await.unwrap();
 }

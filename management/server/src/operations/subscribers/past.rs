@@ -1,12 +1,12 @@
 //! Session history, 24-hour line statistics and outage detection.
 
-use crate::http::extract::{ApiResult, Enveloped, NoQuery, Read, check_limit};
+use crate::http::extract::{ApiResult, Enveloped, Read, check_limit};
 use crate::http::routes::{Routes, routes};
 use api::types::Envelope;
 use api::types::local_user::customer_name;
 use api::types::past::{
     Disturbance, DisturbanceList, DisturbanceQuery, LineHistory, LineQuery, LineStep, PastList,
-    PastQuery, PastSession, PlaceQuery,
+    PastQuery, PastSession, PlaceQuery, QualityQuery,
 };
 use api::types::quality::QualityReport;
 use api::{ApiError, ReadLevel};
@@ -160,16 +160,22 @@ async fn read_history(api: &Api, key: &str, level: ReadLevel) -> ApiResult<LineH
 /// From the probes of `line_probes`. A place is a shared limit, or else a VLAN, a port or an L2TP tunnel. The figures are
 /// a few seconds old. A node that has just started has fewer probes to judge by.
 #[utoipa::path(
-    get, path = "/api/v1/subscribers/quality", tag = "subscribers",
+    get, path = "/api/v1/subscribers/quality", tag = "subscribers", params(QualityQuery),
     responses((status = 200, description = "The ranking", body = Envelope<QualityReport>)),
     security(("jwt" = ["subscribers:read"])),
 )]
 pub async fn line_quality(
     State(api): State<Arc<Api>>,
-    Read { level, .. }: Read<NoQuery>,
+    Read { level, query }: Read<QualityQuery>,
 ) -> ApiResult<QualityReport> {
     let state = api.read(level).await?;
-    Ok(Enveloped(api.member()?.line_history.ranking(&state), Meta::at(state.applied())))
+    let meta = Meta::at(state.applied());
+    let history = api.member()?.line_history.clone();
+    let mut report = history.ranking(&state);
+    if let Some(place) = query.place {
+        report.lines = scan(move || history.lines_at(place.trim(), &state)).await?;
+    }
+    Ok(Enveloped(report, meta))
 }
 
 /// Returns whether a session was lost instead of ended deliberately. That includes a subscriber who reconnects before
