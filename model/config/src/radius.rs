@@ -27,15 +27,15 @@ const SECRET_LEN_ADVISED: usize = 8;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct RadiusConfig {
-    /// Authentication order. `local-then-radius` uses RADIUS for unknown usernames; `radius-then-local` falls back to
-    /// local users if no server responds.
+    /// Who checks PPPoE and L2TP logins. `local-then-radius` asks RADIUS about names without a customer record.
+    /// `radius-then-local` uses the records if no server responds.
     #[serde(skip_serializing_if = "super::is_default")]
     pub login: LoginOrder,
-    /// RADIUS authentication of DHCP clients. `open` accepts every client; `mac` and `circuit-id` send the MAC address
-    /// or the circuit ID of option 82 as username and password.
+    /// Whether RADIUS checks DHCP clients. With `open` it does not. `mac` and `circuit-id` send the MAC address or the
+    /// circuit ID of option 82 as username and password.
     #[serde(skip_serializing_if = "super::is_default")]
     pub dhcp: DhcpLogin,
-    /// NAS-Identifier, the same on all nodes; the cluster ID if empty.
+    /// The name by which the servers know this gateway, the same on all nodes. If empty, it is the cluster ID.
     #[schema(max_length = 253)]
     #[serde(skip_serializing_if = "String::is_empty")]
     pub nas_identifier: String,
@@ -46,7 +46,7 @@ pub struct RadiusConfig {
     /// Source address of requests: each `node`'s own, or the `nas-address`, for which servers need only one client entry.
     #[serde(skip_serializing_if = "super::is_default")]
     pub source: RadiusSource,
-    /// Meanings of reply attributes, by a name of your choice.
+    /// Tell Tandem what an attribute in your server's replies means, if it is not one that Tandem knows already.
     #[serde(skip_serializing_if = "super::is_default")]
     pub attributes: BTreeMap<String, AttributeConfig>,
     /// Templates for request attributes.
@@ -76,13 +76,13 @@ pub struct RadiusConfig {
     /// or `ignore` the attribute. If absent, it is ignored, except that a PPPoE subscriber without its pool is refused.
     #[serde(skip_serializing_if = "super::is_default")]
     pub on_unusable: Option<OnUnusable>,
-    /// Authentication servers.
+    /// The servers that check logins, and how long to wait for them.
     #[serde(skip_serializing_if = "super::is_default")]
     pub authentication: AuthenticationConfig,
-    /// Accounting servers.
+    /// The servers that record sessions and usage, and how often they get updates.
     #[serde(skip_serializing_if = "super::is_default")]
     pub accounting: AccountingConfig,
-    /// CoA and Disconnect-Request (RFC 5176).
+    /// The servers that may change or end a session, by CoA or Disconnect-Request (RFC 5176).
     #[serde(skip_serializing_if = "super::is_default")]
     pub coa: CoaConfig,
 }
