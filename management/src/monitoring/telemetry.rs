@@ -173,10 +173,12 @@ fn alias_copies<'a>(directives: impl Iterator<Item = &'a str>) -> Vec<String> {
 /// [`TelemetryError`].
 pub fn init(settings: &Settings) -> Result<Guard, TelemetryError> {
     // openraft logs every step, missed heartbeat and unanswered vote request; the store logs an unreachable member once a minute instead.
+    // It also logs an error for each call that meets a stopped Raft, even in a clean stop; the caller gets that error too.
     // The trace exporter logs every failed batch; `collector` logs once per outage instead.
     let quiet = [
         ("openraft", "openraft=warn,openraft::core=error,openraft::replication=error"),
         ("openraft", "openraft::engine::handler::replication_handler=error"),
+        ("openraft", "openraft::raft::raft_inner=off,openraft::raft::stream_append=off"),
         (EXPORTER, "opentelemetry=off"),
     ];
     let quiet = quiet.iter().filter(|(of, _)| !settings.filter.contains(of));
