@@ -9,8 +9,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-/// The commit of the latest release, 0.4.0.
-pub(crate) const LATEST_RELEASE: &str = "1e305c94";
+/// The commit of the latest release, 0.5.0.
+pub(crate) const LATEST_RELEASE: &str = "11080d4b";
 
 /// Flags of `upgrade`.
 #[derive(clap::Args)]
