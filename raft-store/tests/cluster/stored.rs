@@ -115,6 +115,26 @@ fn assert_daemon_0_4(state: &State) {
     assert!(state.document(Collection::Webhook, "799c463c").is_some());
 }
 
+/// Checks the `daemon-0.5` fixture, above all the fields of level 14.
+fn assert_daemon_0_5(state: &State) {
+    let rates = Vec::from_iter(state.sessions().map(|s| (&*s.username, s.rate.down_bps)));
+    let want =
+        [("user0@dev", 150_000_000), ("02:00:00:00:00:01", 30_000_000), ("02:00:00:00:00:03", 0)];
+    assert_eq!(rates, want);
+    assert_eq!(state.past_sessions_of("user2@dev").count(), 1);
+
+    let served = state.group_by_name("dev").unwrap().served_hosts.as_ref().unwrap();
+    assert_eq!(served.percent, 100);
+    let dhcp = state.pools().find(|pool| pool.name == "dhcp").unwrap();
+    assert!(dhcp.options.is_beside);
+    assert_eq!(dhcp.options.first_packet, Some(model::FirstPacketLogin::Dhcp));
+
+    assert_eq!(state.subscriber("alice").unwrap().street_address, "1 Example Road");
+    assert_eq!(state.subscriber("carol").unwrap().email, "carol@example.net");
+    let issuers = Vec::from_iter(state.join_tokens().map(|(_, token)| token.issuer.as_deref()));
+    assert_eq!(issuers, [Some("admin")], "one of the two tokens is revoked");
+}
+
 /// Checks that a fixture opens with the state that its writer had, and keeps it across a write and a restart.
 async fn assert_opens(name: &str, id: &str, node: NodeId, assert_contents: fn(&State)) {
     let mut cluster = cluster_from(name, id, node);
@@ -163,6 +183,11 @@ async fn a_store_of_release_0_3_opens_with_all_its_data_and_accepts_writes() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_store_of_release_0_4_opens_with_all_its_data_and_accepts_writes() {
     assert_opens("daemon-0.4", "dev-c885d850", NodeId(1_048_594), assert_daemon_0_4).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_store_of_release_0_5_opens_with_all_its_data_and_accepts_writes() {
+    assert_opens("daemon-0.5", "dev-7c984bc9", NodeId(1_048_597), assert_daemon_0_5).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

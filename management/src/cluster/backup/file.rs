@@ -205,4 +205,19 @@ mod tests {
         assert_eq!(config["l2tp"]["lacs"]["wholesaler"]["address"], "198.51.100.0/28");
         assert_eq!(config["flow_export"]["sampling"], 500);
     }
+
+    #[tokio::test]
+    async fn a_backup_of_release_0_5_has_its_sessions_and_a_configuration_that_is_understood() {
+        let (info, state) = read_stored("tests/stored/0.5").await;
+        assert_eq!((&*info.cluster_id.0, info.revision.0), ("dev-d39f9d00", 21));
+        assert_eq!((state.level(), state.sessions().len()), (14, 4));
+        assert_eq!(state.check_invariants(), Ok(()));
+        let running = context::settings::running(&state);
+        assert_eq!(running.unknown_paths, [""; 0]);
+        let config = serde_json::to_value(&running.config).unwrap();
+        assert_eq!(config["api"]["allowed"][0], "127.0.0.0/8");
+        assert_eq!(config["line_probes"]["interval_s"], 10);
+        let served = state.group_by_name("dev").unwrap().served_hosts.as_ref().unwrap();
+        assert_eq!(served.vlans, "100-199,300".parse().unwrap());
+    }
 }

@@ -278,22 +278,32 @@ fn the_files_of_release_0_3_give_their_holders() {
     }
 }
 
-#[test]
-fn the_file_of_release_0_4_gives_its_holders() {
-    const RELEASED_S: u64 = 1_798_983_216;
-    let dir = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stored/0.4/assignments");
+/// Checks a stored file in which `user2@dev` disconnects at `ended_s`, while the other subscribers stay.
+fn assert_stored_holders(release: &str, ended_s: u64) {
+    let stored = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stored");
+    let dir = stored.join(release).join("assignments");
     let rows = [
-        ("100.64.0.2", RELEASED_S + 1, Some("user0@dev")),
-        ("100.65.0.3", RELEASED_S + 1, Some("02:00:00:00:00:03")),
-        ("100.64.0.3", RELEASED_S - 1, Some("user2@dev")),
-        ("100.64.0.3", RELEASED_S + 1, None),
+        ("100.64.0.2", ended_s + 1, Some("user0@dev")),
+        ("100.65.0.3", ended_s + 1, Some("02:00:00:00:00:03")),
+        ("100.64.0.3", ended_s - 1, Some("user2@dev")),
+        ("100.64.0.3", ended_s + 1, None),
     ];
     for (address, at, want) in rows {
         let query = Assignments { address: address.parse().unwrap(), port: None, at: Some(at) };
-        let (found, _) = search_files(&dir, query, UnixMs((RELEASED_S + 1) * 1000)).unwrap();
+        let (found, _) = search_files(&dir, query, UnixMs((ended_s + 1) * 1000)).unwrap();
         let holders: Vec<_> = found.holders.iter().map(|holder| &*holder.username).collect();
         assert_eq!(holders, want.as_slice(), "{address} at {at}");
     }
+}
+
+#[test]
+fn the_file_of_release_0_4_gives_its_holders() {
+    assert_stored_holders("0.4", 1_798_983_216);
+}
+
+#[test]
+fn the_file_of_release_0_5_gives_its_holders() {
+    assert_stored_holders("0.5", 1_799_428_414);
 }
 
 #[test]
