@@ -68,6 +68,9 @@ impl Fence {
 /// A frame in a receive queue.
 struct Queued {
     frame: ReceivedFrame,
+    /// When it entered the queue. Its age counts from here and not from the kernel's timestamp, which is in wall time:
+    /// a step of the wall clock must not make a frame stale.
+    queued_at: Tick,
     /// The name of its drop counter.
     counter: &'static str,
 }
@@ -163,17 +166,18 @@ impl Shared {
     }
 
     /// Queues a frame. If its queue is full, the line with the most frames in it loses one.
-    fn push(&self, port: PortId, epoch: Epoch, bytes: &[u8], at: Tick) {
+    fn push(&self, port: PortId, epoch: Epoch, bytes: &[u8], arrived_at: Tick, now: Tick) {
         let vlans = Frame::parse(bytes).map_or(Vlans::NONE, |frame| frame.vlans);
         let counter = discovery_counter(bytes).unwrap_or("access_drop");
-        let frame = ReceivedFrame { port, frame: bytes.to_vec(), arrived_at: at, epoch };
+        let frame = ReceivedFrame { port, frame: bytes.to_vec(), arrived_at, epoch };
+        let queued = Queued { frame, queued_at: now, counter };
         let mut queues = self.queues();
         let queue = match counter {
             "access_drop" => &mut queues.frames,
             "pppoe_drop" => &mut queues.pppoe,
             _dhcp => &mut queues.dhcp,
         };
-        if let Some(shed) = queue.push(Line { port, vlans }, Queued { frame, counter }) {
+        if let Some(shed) = queue.push(Line { port, vlans }, queued) {
             self.counters.add(shed.counter, "shed");
         }
     }
@@ -200,7 +204,7 @@ impl Shared {
 
     /// Returns whether a frame is recent and was read in `epoch`. Counts a frame that has waited too long.
     fn check_current(&self, queued: &Queued, epoch: Epoch, now: Tick) -> bool {
-        if now.since(queued.frame.arrived_at) > AGE_MAX {
+        if now.since(queued.queued_at) > AGE_MAX {
             self.counters.add(queued.counter, "stale");
             return false;
         }
@@ -257,7 +261,7 @@ async fn read(port: PortId, vlans: Option<VlanSet>, socket: Arc<dyn FrameSocket>
             let frame = &buf[..got.len.min(buf.len())];
             if is_for(vlans.as_ref(), frame) {
                 to.tags.learn(port, frame);
-                shared.push(port, epoch, frame, got.at.unwrap_or(now));
+                shared.push(port, epoch, frame, got.at.unwrap_or(now), now);
             }
         }
         shared.arrived.notify_one();
@@ -290,7 +294,8 @@ mod tests {
 
     impl Intake {
         fn push_at(&self, frame: &[u8], ms: u64) {
-            self.0.push(PortId(1), FIRST, frame, Tick::from_ms(ms));
+            let now = Tick::from_ms(ms);
+            self.0.push(PortId(1), FIRST, frame, now, now);
         }
 
         fn take_at(&self, accepted: AcceptedQueues, epoch: Epoch, ms: u64) -> Vec<Vec<u8>> {
@@ -354,5 +359,15 @@ mod tests {
         assert!(intake.take_at(ALL, FIRST, 10_001).is_empty());
         let counted = [("access_drop", "stale", 1), ("pppoe_drop", "stale", 2)];
         assert_eq!(intake.0.counters.all(), counted);
+    }
+
+    #[test]
+    fn a_step_of_the_wall_clock_makes_no_frame_stale() {
+        const STEP_MS: u64 = 3 * 3600 * 1000;
+        let intake = Intake::new(Arc::default());
+        let padi = discovery(Padi, 20);
+        // The clock steps between the frame's arrival and its reading, so the kernel's timestamp looks old.
+        intake.0.push(PortId(1), FIRST, &padi, Tick::ZERO, Tick::from_ms(STEP_MS));
+        assert_eq!(intake.take_at(ALL, FIRST, STEP_MS), [padi]);
     }
 }
