@@ -59,6 +59,11 @@ async fn a_wiped_node_returns_under_a_new_id_through_a_snapshot() {
         s.peers.get(&new).is_some_and(|m| m.is_some_and(|m| m + 10 > s.last_log))
     })
     .await;
+    // The leader can see the learner's progress before the learner itself knows where to forward a request.
+    until(cluster.store(4), "the learner knows the leader's address", |s| {
+        s.leader.is_some_and(|leader| s.membership.addresses.contains_key(&leader))
+    })
+    .await;
     cluster.stores[&new].promote(new).await.unwrap();
     let status = until(cluster.store(4), "the new voter", |s| {
         s.membership.voters.len() == 1 && s.membership.voters[0].contains(&new)
