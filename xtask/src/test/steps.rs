@@ -64,7 +64,7 @@ pub(super) enum Load {
     Alone,
     /// It has deadlines that a second lab can break. Only idle steps run beside it.
     Exclusive,
-    /// It uses one core, or the `wan` timers. Two of these run at once; three miss their deadlines on a slow host.
+    /// It uses at most one core. Two of these run at once; three miss their deadlines on a slow host.
     Paired,
     /// It has no deadlines, and runs at idle priority on the CPU time that the others leave.
     Idle,
@@ -214,6 +214,7 @@ fn alone() -> Vec<Step> {
 fn exclusive() -> Vec<Step> {
     use Load::Exclusive;
     const MODEL_LAB: &[Program] = &[Program::Reference, Program::Bngd];
+    let routed_l2tp = "l2tp --quick --core bgp --takeovers 3";
     vec![
         Exclusive.step("unit", 12, unit::short).runs(&[Program::UnitTests]).reads(EVERYTHING),
         Exclusive.step("unit-long", 5, unit::long).runs(&[Program::UnitTests]).long(),
@@ -223,6 +224,12 @@ fn exclusive() -> Vec<Step> {
             .runs_lab("install")
             .reads(PACKAGING)
             .long(),
+        // Each of these uses more than one core. On a slow host, a pair with one of them misses even the `wan` timers.
+        Exclusive.lab("routed", 3, "routed --quick", check_counts).short(),
+        Exclusive.lab("routed-bgp", 2, "routed --quick --only bgp", check_counts).long(),
+        Exclusive.lab("routed-ospf", 3, "routed --quick --only ospf", check_counts).long(),
+        Exclusive.lab("l2tp", 2, "l2tp --quick --sessions 40 --takeovers 3", check_counts).short(),
+        Exclusive.lab("l2tp-routed", 2, routed_l2tp, check_counts).long(),
         Exclusive.lab("interrupted", 1, "interrupted", verdicts::interrupted).long(),
         Exclusive.step("model-lab", 6, work::model_lab).runs(MODEL_LAB).long(),
         Exclusive
@@ -241,7 +248,6 @@ fn exclusive() -> Vec<Step> {
 fn paired() -> Vec<Step> {
     use Load::Paired;
     const KERNEL: &[Program] = &[Program::Guests, Program::KernelTests];
-    let routed_l2tp = "l2tp --quick --core bgp --takeovers 3";
     let mut steps = vec![
         Paired.step("hardware", 3, work::hardware).runs(GUESTS).short(),
         Paired.step("kernel", 5, work::kernel).runs(KERNEL).short(),
@@ -257,12 +263,7 @@ fn paired() -> Vec<Step> {
         Paired.step("console-long", 8, work::long_console).runs_lab("console").long(),
         Paired.lab("billing", 3, "billing", check_counts),
         Paired.lab("import", 1, "import", check_counts).long(),
-        Paired.lab("routed", 3, "routed --quick", check_counts).short(),
-        Paired.lab("routed-bgp", 2, "routed --quick --only bgp", check_counts).long(),
-        Paired.lab("routed-ospf", 3, "routed --quick --only ospf", check_counts).long(),
-        Paired.lab("l2tp", 2, "l2tp --quick --sessions 40 --takeovers 3", check_counts).short(),
         Paired.lab("l2tp-only", 1, "l2tp --only-tunnels", check_counts).long(),
-        Paired.lab("l2tp-routed", 2, routed_l2tp, check_counts).long(),
         Paired.lab("site", 2, "site --quick", check_counts).short(),
         Paired.lab("site-long", 5, "site", check_counts).long(),
         Paired.lab("noc", 1, "noc", check_counts),
