@@ -1,5 +1,6 @@
 //! Test lab of three network namespaces: subscriber, node and core router.
 
+pub(crate) mod bill;
 mod maps;
 pub(crate) mod pair;
 

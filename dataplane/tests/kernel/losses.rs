@@ -3,6 +3,7 @@
 use crate::firewall::{filter, port, random_below, rule, set};
 use crate::frame::{Encap, ping, udp, update_checksum};
 use crate::ipv6;
+use crate::lab::bill::{Volume, check_bill};
 use crate::lab::{
     ADDRESS, CLIENT_MAC, GATEWAY, Lab, ROUTER_MAC, SERVER, Setup, VMAC, can_trace, drain, pin_to,
     receive, run, run_both_paths, run_nft_optional, session,
@@ -56,10 +57,14 @@ fn lengths(socket: &dataplane::PacketSocket, at: usize) -> Vec<u64> {
     drain(socket).iter().filter(|frame| frame.get(at) == Some(&0x45)).map(length).collect()
 }
 
-/// Floods the session in both directions. Returns the packets and bytes that were delivered, upstream and downstream.
-async fn flood(lab: &Lab, offered: u64) -> [[u64; 2]; 2] {
+/// Floods the session in both directions, and checks that it counts its dropped packets. Returns what was delivered,
+/// upstream and downstream.
+async fn flood(lab: &Lab, offered: u64) -> [Volume; 2] {
+    let counters = || lab.dp().counters(session(ENCAP).id).unwrap();
+    let before = counters();
     let dropped = || drops(lab).values().sum::<u64>();
     let (mut random, dropped_before) = (random_below(1), dropped());
+    lab.open_fence();
     for _ in 0..offered {
         let bytes = [4, 10, 300, 1400][random(4)];
         let is_ping = random(8) == 0;
@@ -73,15 +78,17 @@ async fn flood(lab: &Lab, offered: u64) -> [[u64; 2]; 2] {
         (to_core.len() + to_client.len()) as u64 + dropped() - dropped_before == 2 * offered
     })
     .await;
-    [to_core, to_client].map(|all| [all.len() as u64, all.iter().sum()])
+    let volume = |all: Vec<u64>| Volume { packets: all.len() as u64, bytes: all.iter().sum() };
+    let (up, down) = (volume(to_core), volume(to_client));
+    let after = counters();
+    assert_eq!(after.dropped_up - before.dropped_up, offered - up.packets);
+    assert_eq!(after.dropped_down - before.dropped_down, offered - down.packets);
+    [up, down]
 }
 
 #[test]
 fn a_flood_is_billed_only_as_far_as_it_is_delivered() {
     const OFFERED: u64 = 600;
-    // Some kernels leave out a tracepoint's program for about one packet in 3,000. No flood may be billed too high, and
-    // one must be exact. The hardware lab requires every flood to be exact on Debian's kernels.
-    const FLOODS_MAX: u32 = 8;
     if is_skipped() {
         return;
     }
@@ -92,30 +99,7 @@ fn a_flood_is_billed_only_as_far_as_it_is_delivered() {
             lab.put(entry).await;
             // The programs of the previous process must not bill a second time.
             lab.reopen().await;
-            let counted = || {
-                let c = lab.dp().counters(entry.id).unwrap();
-                [
-                    [c.packets_up, c.bytes_up, c.dropped_up],
-                    [c.packets_down, c.bytes_down, c.dropped_down],
-                ]
-            };
-            for attempt in 1.. {
-                lab.open_fence();
-                let before = counted();
-                let delivered = flood(lab, OFFERED).await;
-                let (after, mut is_exact) = (counted(), true);
-                for ((before, after), [packets, bytes]) in before.iter().zip(after).zip(delivered) {
-                    let billed = [0, 1, 2].map(|at| after[at] - before[at]);
-                    println!("billed {billed:?} for {packets} packets and {bytes} bytes");
-                    assert!(billed[0] <= packets && billed[1] <= bytes);
-                    assert_eq!(billed[2], OFFERED - packets);
-                    is_exact &= billed[..2] == [packets, bytes];
-                }
-                if is_exact {
-                    break;
-                }
-                assert!(attempt < FLOODS_MAX, "every flood was billed too low");
-            }
+            check_bill(lab, entry.id, async || flood(lab, OFFERED).await).await;
             let reason = if shaper == Shaper::Policer { "policed" } else { "shaped" };
             assert!(drops(lab).keys().all(|found| *found == reason), "{:?}", drops(lab));
         });

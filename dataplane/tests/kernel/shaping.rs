@@ -1,11 +1,12 @@
 //! Rate limits with the policer and with HTB.
 
 use crate::frame::{Encap, udp};
+use crate::lab::bill::{Volume, check_bill};
 use crate::lab::{
-    ADDRESS, CLIENT_MAC, Lab, ROUTER_MAC, SERVER, Setup, VMAC, changed, receive, run_both_paths,
-    run_nft_optional, run_nft_optional_both_paths, session,
+    ADDRESS, CLIENT_MAC, Lab, ROUTER_MAC, SERVER, Setup, VMAC, can_trace, changed, receive,
+    run_both_paths, run_nft_optional, run_nft_optional_both_paths, session,
 };
-use dataplane::{SessionEntry, Shaper};
+use dataplane::{PacketSocket, SessionEntry, Shaper};
 use model::Rate;
 
 const RATE_BPS: u64 = 8_000_000;
@@ -74,52 +75,52 @@ fn an_unlimited_session_is_not_policed() {
     });
 }
 
+/// Sends a burst in each direction. Returns what was delivered, upstream and downstream.
+async fn send_burst(lab: &Lab) -> [Volume; 2] {
+    // 90 packets fit the queue; 10 are the burst of the class, 80 take 80 ms.
+    for marker in 0..90 {
+        lab.core.send(&down(marker)).unwrap();
+        lab.client.send(&up(marker)).unwrap();
+    }
+    [receive_burst(&lab.core, "up").await, receive_burst(&lab.client, "down").await]
+}
+
+/// Receives one direction of a burst, and checks that it was spread over time.
+async fn receive_burst(socket: &PacketSocket, direction: &str) -> Volume {
+    // If the host stalls, the queue gets old and CoDel drops a few packets, but never the last one.
+    let mut times = Vec::new();
+    loop {
+        let (frame, at) = receive(socket, direction, |f| marker_of(f).is_some()).await;
+        times.push(at);
+        if marker_of(&frame) == Some(89) {
+            break;
+        }
+    }
+    let count = times.len();
+    let took = times[count - 1].since(times[0]);
+    assert!(count >= 85, "{direction}: {count} of 90 packets arrived");
+    assert!(took.as_millis() >= 60, "{direction}: {took:?} for {count} packets of 1 ms");
+    Volume { packets: count as u64, bytes: (count * PACKET_BYTES) as u64 }
+}
+
 #[test]
 fn an_htb_class_spreads_a_burst_over_time() {
-    run_nft_optional(
-        "htb",
-        Setup { shaper: Shaper::Htb, ..Setup::default() },
-        async |lab: &mut Lab| {
-            lab.open_fence();
-            lab.client.stamp().unwrap();
-            lab.core.stamp().unwrap();
-            let entry = limited(Encap::pppoe(7));
-            lab.put(entry).await;
-            // 90 packets fit the queue; 10 are the burst of the class, 80 take 80 ms.
-            for marker in 0..90 {
-                lab.core.send(&down(marker)).unwrap();
-                lab.client.send(&up(marker)).unwrap();
-            }
-            let mut delivered = Vec::new();
-            for (direction, socket) in [("up", &lab.core), ("down", &lab.client)] {
-                // If the host stalls, the queue gets old and CoDel drops a few packets, but never the last one.
-                let mut times = Vec::new();
-                loop {
-                    let (frame, at) = receive(socket, direction, |f| marker_of(f).is_some()).await;
-                    times.push(at);
-                    if marker_of(&frame) == Some(89) {
-                        break;
-                    }
-                }
-                let (count, took) = (times.len(), times[times.len() - 1].since(times[0]));
-                assert!(count >= 85, "{direction}: {count} of 90 packets arrived");
-                assert!(
-                    took.as_millis() >= 60,
-                    "{direction}: {took:?} for {count} packets of 1 ms"
-                );
-                delivered.push(count as u64);
-            }
+    let setup = Setup { shaper: Shaper::Htb, ..Setup::default() };
+    run_nft_optional("htb", setup, async |lab: &mut Lab| {
+        lab.open_fence();
+        lab.client.stamp().unwrap();
+        lab.core.stamp().unwrap();
+        let entry = limited(Encap::pppoe(7));
+        lab.put(entry).await;
+        if can_trace() {
+            check_bill(lab, entry.id, async || send_burst(lab).await).await;
+        } else {
+            // Without tracepoints, a packet is billed before its queue, which may yet drop it.
+            send_burst(lab).await;
             let counters = lab.dp().counters(entry.id).unwrap();
-            for (billed, delivered) in
-                [counters.packets_up, counters.packets_down].into_iter().zip(delivered)
-            {
-                assert!(
-                    (delivered..=90).contains(&billed),
-                    "{billed} billed, {delivered} delivered"
-                );
-            }
-        },
-    );
+            assert_eq!([counters.packets_up, counters.packets_down], [90, 90]);
+        }
+    });
 }
 
 #[test]
