@@ -94,7 +94,8 @@ fn nextest(command: &mut Command, notes: &mut Notes) -> Result<Done> {
 struct FailedTest<'a> {
     krate: &'a str,
     name: &'a str,
-    /// The element of the report that describes the failure.
+    /// The element of the report that describes the failure, without the backtrace. The summary quotes only the last
+    /// lines, and those must show the failed assertion.
     xml: &'a str,
 }
 
@@ -109,7 +110,8 @@ fn failed_test(case: &str) -> Option<FailedTest<'_>> {
     // The class is `crate`, or `crate::program` for an integration test.
     let (_, class) = rest.split_once("classname=\"")?;
     let krate = class.split(['"', ':']).next()?;
-    let xml = case[failure..].split("<system-").next()?;
+    let element = case[failure..].split("<system-").next()?;
+    let xml = element.split("stack backtrace:").next()?;
     Some(FailedTest { krate, name, xml })
 }
 
@@ -140,6 +142,16 @@ mod tests {
             <testcase name="a::bad" classname="node::daemon"><failure type="test failure"/></testcase><testcase name="last"/>"#;
         let failed = Vec::from_iter(failed_tests(junit).iter().map(|test| (test.krate, test.name)));
         assert_eq!(failed, [("node", "a::bad")]);
+    }
+
+    #[test]
+    fn a_failure_ends_with_its_message_and_not_with_a_backtrace() {
+        let junit = r#"<testcase name="a::bad" classname="api"><failure type="test failure">panicked at a.rs:1:1:
+86 billed, 90 delivered
+stack backtrace:
+   0: __rustc::rust_begin_unwind</failure></testcase>"#;
+        let failed = failed_tests(junit);
+        assert_eq!(failed[0].xml.lines().last(), Some("86 billed, 90 delivered"));
     }
 
     #[test]
