@@ -9,10 +9,10 @@ use crate::lab::{
     receive, run, run_both_paths, run_nft_optional, session,
 };
 use dataplane::{SessionEntry, Shaper, XdpMode};
-use model::Rate;
 use model::firewall::{
     Endpoint, Firewall, Interface, NatRule, Protocol, Traffic, Translation, Verdict,
 };
+use model::{DownAndUp, Rate};
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
@@ -57,9 +57,8 @@ fn lengths(socket: &dataplane::PacketSocket, at: usize) -> Vec<u64> {
     drain(socket).iter().filter(|frame| frame.get(at) == Some(&0x45)).map(length).collect()
 }
 
-/// Floods the session in both directions, and checks that it counts its dropped packets. Returns what was delivered,
-/// upstream and downstream.
-async fn flood(lab: &Lab, offered: u64) -> [Volume; 2] {
+/// Floods the session in both directions, and checks that it counts its dropped packets. Returns what was delivered.
+async fn flood(lab: &Lab, offered: u64) -> DownAndUp<Volume> {
     let counters = || lab.dp().counters(session(ENCAP).id).unwrap();
     let before = counters();
     let dropped = || drops(lab).values().sum::<u64>();
@@ -79,11 +78,12 @@ async fn flood(lab: &Lab, offered: u64) -> [Volume; 2] {
     })
     .await;
     let volume = |all: Vec<u64>| Volume { packets: all.len() as u64, bytes: all.iter().sum() };
-    let (up, down) = (volume(to_core), volume(to_client));
+    let up = volume(to_core);
+    let down = volume(to_client);
     let after = counters();
     assert_eq!(after.dropped_up - before.dropped_up, offered - up.packets);
     assert_eq!(after.dropped_down - before.dropped_down, offered - down.packets);
-    [up, down]
+    DownAndUp { down, up }
 }
 
 #[test]

@@ -7,7 +7,7 @@ use crate::lab::{
     run_both_paths, run_nft_optional, run_nft_optional_both_paths, session,
 };
 use dataplane::{PacketSocket, SessionEntry, Shaper};
-use model::Rate;
+use model::{DownAndUp, Rate};
 
 const RATE_BPS: u64 = 8_000_000;
 /// IPv4 bytes of each packet; 1 ms at the rate.
@@ -75,14 +75,17 @@ fn an_unlimited_session_is_not_policed() {
     });
 }
 
-/// Sends a burst in each direction. Returns what was delivered, upstream and downstream.
-async fn send_burst(lab: &Lab) -> [Volume; 2] {
+/// Sends a burst in each direction. Returns what was delivered.
+async fn send_burst(lab: &Lab) -> DownAndUp<Volume> {
     // 90 packets fit the queue; 10 are the burst of the class, 80 take 80 ms.
     for marker in 0..90 {
         lab.core.send(&down(marker)).unwrap();
         lab.client.send(&up(marker)).unwrap();
     }
-    [receive_burst(&lab.core, "up").await, receive_burst(&lab.client, "down").await]
+    DownAndUp {
+        up: receive_burst(&lab.core, "up").await,
+        down: receive_burst(&lab.client, "down").await,
+    }
 }
 
 /// Receives one direction of a burst, and checks that it was spread over time.

@@ -2,7 +2,7 @@
 
 use super::Lab;
 use dataplane::Counters;
-use model::SessionId;
+use model::{DownAndUp, SessionId};
 
 /// Returns how often traffic may be sent until it is billed exactly.
 ///
@@ -20,16 +20,20 @@ pub(crate) struct Volume {
     pub(crate) bytes: u64,
 }
 
-/// Returns the volumes that the counters bill, upstream and downstream.
-fn volumes(counters: Counters) -> [Volume; 2] {
+/// Returns the volumes that the counters bill.
+fn volumes(counters: Counters) -> DownAndUp<Volume> {
     let up = Volume { packets: counters.packets_up, bytes: counters.bytes_up };
     let down = Volume { packets: counters.packets_down, bytes: counters.bytes_down };
-    [up, down]
+    DownAndUp { down, up }
 }
 
-/// Checks that a session is billed for exactly what `send` has delivered, upstream and downstream. A bill that is too
-/// high fails at once, on every kernel.
-pub(crate) async fn check_bill(lab: &Lab, id: SessionId, send: impl AsyncFn() -> [Volume; 2]) {
+/// Checks that a session is billed for exactly what `send` has delivered. A bill that is too high fails at once, on
+/// every kernel.
+pub(crate) async fn check_bill(
+    lab: &Lab,
+    id: SessionId,
+    send: impl AsyncFn() -> DownAndUp<Volume>,
+) {
     let counters = || lab.dp().counters(id).unwrap();
     for _ in 0..attempts() {
         let before = counters();
@@ -39,7 +43,7 @@ pub(crate) async fn check_bill(lab: &Lab, id: SessionId, send: impl AsyncFn() ->
         if billed == delivered {
             return;
         }
-        for (billed, delivered) in billed.into_iter().zip(delivered) {
+        for (billed, delivered) in [(billed.down, delivered.down), (billed.up, delivered.up)] {
             let is_too_high = billed.packets > delivered.packets || billed.bytes > delivered.bytes;
             assert!(!is_too_high, "billed {billed:?} for {delivered:?}");
         }
