@@ -4,9 +4,17 @@ use model::Collection;
 use node::daemon::Daemon;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// State sections that change without an API write: internal counters, cached replies for retries, ended sessions until
-/// their final counters arrive, and session traffic.
-const VOLATILE_SECTIONS: [u32; 7] = [1, 12, 50, 150, 151, 152, 240];
+/// State sections that change without an API write.
+const VOLATILE_SECTIONS: [u32; 8] = [
+    1,   // The cluster time and internal counters.
+    12,  // Cached replies for retries.
+    50,  // Accounting records that wait to be sent.
+    150, // Usage.
+    151, // Usage marks.
+    152, // Ended sessions, which get their final counters later.
+    153, // Takeovers, which get their outage a second later. A takeover also changes its group, which is compared.
+    240, // Checkpoints of the sessions' counters.
+];
 /// The section of documents, which are compared by collection instead.
 const DOCUMENTS_SECTION: u32 = 13;
 /// Collections that change on their own: refusals are audited, and webhooks are delivered in the background.
