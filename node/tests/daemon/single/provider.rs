@@ -36,7 +36,8 @@ async fn a_rate_that_support_has_set_is_named_and_can_be_reset() {
 async fn the_simulated_provider_has_customers_a_past_day_and_its_faults() {
     let site = Site::provider(120).await;
     let token = site.token("admin", "tandem-dev").await;
-    wait_for(&site, &token, "/quality", "hilltop/south").await;
+    // A survey from before the past was made up lists the same places, all as sound.
+    wait_for(&site, &token, "/quality", "Most lines lose packets").await;
 
     let a_day = r#"aria-current="true">24 hours"#;
     for (path, want) in [
@@ -52,7 +53,7 @@ async fn the_simulated_provider_has_customers_a_past_day_and_its_faults() {
         ("/customer/abara0@example.net", "Lowest <b>7 ms"),
         ("/customer/costa2@example.net", "Two invoices are unpaid"),
         ("/customer/evans4@example.net", "rong password"),
-        ("/quality", "Most lines lose packets"),
+        ("/quality", "hilltop/south"),
         ("/quality/place?name=hilltop/south", "Packet loss"),
         ("/quality/place?name=hilltop/south", a_day),
         ("/quality/place?name=hilltop/south", "berg1@example.net"),
