@@ -41,7 +41,8 @@ impl Upgrade {
             None => build_release(&self.from, log)?,
         };
         ensure!(old_bin.join("bngd").is_file(), "there is no bngd in {}", old_bin.display());
-        let mut command = lab::prepare_lab(&["upgrade"], &[], Profile::Debug, self.json)?;
+        let mut command =
+            lab::prepare_lab(&["upgrade"], &[debian::RADIUS], Profile::Debug, self.json)?;
         command.arg("--old-bin").arg(old_bin);
         lab::start(command, self.json)
     }

@@ -4,7 +4,7 @@ use crate::cluster::Cluster;
 use crate::lock;
 use crate::site::Node;
 use anyhow::{Result, bail, ensure};
-use model::{NodeRole, Revision, Secret, Subscriber, UnixMs};
+use model::{KnownNames, PlanSet, Revision, Secret, Subscriber};
 use raft_store::{Command, RequestId, State, Store};
 use rand::RngExt as _;
 use rand_pcg::Pcg64;
@@ -14,9 +14,6 @@ use std::time::Duration;
 
 pub(crate) const INTERVAL_MS: u128 = 50;
 const TIMEOUT: Duration = Duration::from_secs(2);
-const TOKEN_DIGEST: [u8; 32] = [1; 32];
-/// The year 2100, which no run reaches.
-const TOKEN_EXPIRY: UnixMs = UnixMs(4_102_444_800_000);
 
 #[derive(Default)]
 struct Ledger {
@@ -38,29 +35,25 @@ pub(crate) struct Writes {
 #[derive(Clone, Debug)]
 enum Written {
     Customer(Box<Subscriber>),
-    /// A join token with its issuer, which the previous cluster level cannot store.
-    IssuedToken,
+    /// Plans with the known names, which the previous cluster level cannot store.
+    KnownNames,
 }
 
 impl Written {
     fn command(&self) -> Command {
         match self {
             Self::Customer(customer) => Command::PutSubscriber(Subscriber::clone(customer)),
-            Self::IssuedToken => Command::PutJoinToken {
-                hash: TOKEN_DIGEST.to_vec(),
-                role: NodeRole::Data,
-                expires_at: TOKEN_EXPIRY,
-                issuer: Some("written".to_owned()),
-            },
+            Self::KnownNames => {
+                let known = Some(KnownNames::default());
+                Command::PutPlans(PlanSet { known, ..PlanSet::default() })
+            }
         }
     }
 
     fn is_in(&self, state: &State) -> bool {
         match self {
             Self::Customer(customer) => state.subscriber(&customer.username) == Some(customer),
-            Self::IssuedToken => {
-                state.join_token(&TOKEN_DIGEST).is_some_and(|token| token.issuer.is_some())
-            }
+            Self::KnownNames => state.plans().known.is_some(),
         }
     }
 }
@@ -80,11 +73,11 @@ impl Writes {
         self.count += 1;
         let (count, sent) = (self.count, cluster.now);
         let node = Node(rng.random_range(0..cluster.site.witnesses + cluster.site.data_nodes));
-        // An older release would not send the issuer itself.
+        // An older release would not send the known names itself.
         let tests_the_level =
             cluster.site.has_older_witness && !cluster.machine(node).state().is_older_release;
         let written = if rng.random::<bool>() && tests_the_level {
-            Written::IssuedToken
+            Written::KnownNames
         } else {
             Written::Customer(Box::new(Subscriber {
                 username: format!("written{count}"),

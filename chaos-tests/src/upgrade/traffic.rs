@@ -197,7 +197,7 @@ impl Site {
         Ok("PPPoE and DHCP".to_owned())
     }
 
-    async fn log_in_again(&self, returning: &[usize]) -> Result<()> {
+    pub(super) async fn log_in_again(&self, returning: &[usize]) -> Result<()> {
         let subscribers = &self.lab.subscribers;
         for &i in returning {
             subscribers.disconnect(i);

@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 /// Pause between two writes through one node.
 const WRITE_INTERVAL: Duration = Duration::from_millis(300);
 /// Keys of the newest level, with valid values.
-const NEW_SETTINGS: &[(u32, &str, &str)] = &[(14, "api.allowed", "0.0.0.0/0")];
+const NEW_SETTINGS: &[(u32, &str, &str)] = &[(15, "radius.ignored", "harmless")];
 
 /// The users whose creation a node has acknowledged, as they must read back.
 type Acknowledged = Arc<Mutex<Vec<LocalUser>>>;
@@ -47,7 +47,6 @@ fn user(node: NodeName, n: u64) -> (LocalUserRequest, LocalUser) {
         rate_down: Some(n * 2_000_000),
         rate_up: Some(n * 1_000_000),
         state: n.is_multiple_of(2).then_some(UserState::Suspended),
-        plan: text("plan"),
         note: text("note"),
         ..LocalUserRequest::default()
     };

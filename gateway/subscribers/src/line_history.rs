@@ -42,8 +42,6 @@ const COPY_DELAY: Duration = Duration::from_secs(5);
 const COPY_PAGE_DELAY: Duration = Duration::from_millis(20);
 /// Interval between surveys of the places.
 const SURVEY_INTERVAL: Duration = Duration::from_secs(5);
-/// The cluster level from which every node knows a line's probes, and the lowest and highest times of a history.
-const QUALITY_LEVEL: u32 = 14;
 /// Interval between sweeps for expired histories.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(3600);
 
@@ -146,9 +144,7 @@ impl LineHistory {
             }
             history.change(session.account(), |day| {
                 day.add_echo(answered_ms, now);
-                if let Some(rtt_ms) = answered_ms
-                    && state.level() >= QUALITY_LEVEL
-                {
+                if let Some(rtt_ms) = answered_ms {
                     day.add_to_range(rtt_ms, now);
                 }
             });
@@ -289,10 +285,8 @@ impl LineHistory {
     /// Copies each peer's history. Otherwise a rolling upgrade would lose all of it.
     async fn copy_from_peers(self: Arc<Self>) {
         clock::until(Some(clock::now() + COPY_DELAY)).await;
-        if self.context.store.state().level() >= QUALITY_LEVEL {
-            for from in self.others() {
-                self.copy_lines(from).await;
-            }
+        for from in self.others() {
+            self.copy_lines(from).await;
         }
         for from in self.others() {
             let mut after = String::new();

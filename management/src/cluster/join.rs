@@ -70,11 +70,7 @@ pub async fn make_token(
     let expires_at = store.now().plus_secs(ttl_s);
     let hash = digest(&secret, scope);
     let id = id_of(&hash);
-    // Nodes must be able to join during a rolling upgrade, when the cluster cannot record the issuer yet.
-    let mut command = Command::PutJoinToken { hash: hash.clone(), role, expires_at, issuer };
-    if !command.fits_level(store.state().level()) {
-        command = Command::PutJoinToken { hash, role, expires_at, issuer: None };
-    }
+    let command = Command::PutJoinToken { hash, role, expires_at, issuer };
     let (name, replace) = match scope {
         TokenScope::Any => (None, false),
         TokenScope::Named(name) => (Some(name), false),

@@ -19,10 +19,6 @@ pub(crate) const SECTIONS: &[Section] = &[Section {
 
 /// A login must end within the timeout of its HTTP request.
 const TOTAL_TIMEOUT_S: usize = 120;
-/// The limit of release 0.4.0, whose nodes cannot read a configuration that exceeds it.
-const SHORT_TOTAL_TIMEOUT_S: usize = 20;
-/// The cluster level that allows longer timeouts.
-const LEVEL_LONG_TIMEOUT: u32 = 14;
 
 /// Operators' login by RADIUS, for the web console, the API and `bngctl`. Every member is a client of the servers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -79,18 +75,6 @@ impl OperatorLoginConfig {
         !self.servers.is_empty()
     }
 
-    /// Returns an error if the timeouts need a higher cluster level than `level`.
-    #[must_use]
-    pub fn level_error(&self, level: u32) -> Option<FieldError> {
-        if level >= LEVEL_LONG_TIMEOUT || self.total_timeout_s() <= SHORT_TOTAL_TIMEOUT_S {
-            return None;
-        }
-        let why = format!(
-            "needs cluster level {LEVEL_LONG_TIMEOUT} for more than {SHORT_TOTAL_TIMEOUT_S} s for all servers together, and the cluster is at level {level}: finish the upgrade of all nodes first"
-        );
-        Some(FieldError::new("operator_login.timeout_s", why))
-    }
-
     fn total_timeout_s(&self) -> usize {
         // The limit also applies before the first server is added.
         self.servers.len().max(1) * usize::from(self.timeout_s)
@@ -112,18 +96,5 @@ impl OperatorLoginConfig {
             &format!("must be at most {TOTAL_TIMEOUT_S} s for all servers together"),
         );
         problems.into_errors()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_timeout_that_the_former_release_refuses_waits_for_its_level() {
-        let config = |timeout_s| OperatorLoginConfig { timeout_s, ..Default::default() };
-        assert_eq!(config(20).level_error(13), None);
-        assert!(config(21).level_error(13).is_some());
-        assert_eq!(config(120).level_error(14), None);
     }
 }

@@ -7,7 +7,7 @@
 //! then. No code outside [`crate::State`] may depend on them.
 
 /// The highest level that this build supports. A node stops if the cluster level exceeds it.
-pub const LEVEL_SUPPORTED: u32 = 14;
+pub const LEVEL_SUPPORTED: u32 = 15;
 
 /// The lowest level at which this build proposes commands. An older store is raised first.
 pub const LEVEL_OLDEST: u32 = LEVEL_SUPPORTED - 1;
@@ -65,3 +65,7 @@ pub(crate) const LEVEL_RETURNING_USERS: u32 = 14;
 
 /// Level at which an operator's rate stays the operator's although it equals a CoA's, and ends with an upload policy.
 pub(crate) const LEVEL_EXACT_OWN_RATE: u32 = 14;
+
+/// Level at which what is missing, mistyped or deleted gives no service: a customer's plan must exist, and a session is
+/// restricted while RADIUS names something that Tandem cannot honour.
+pub(crate) const LEVEL_SAFE_DEFAULTS: u32 = 15;

@@ -1,6 +1,6 @@
 //! The operations that a group's owner proposes for its sessions.
 
-use super::{HostUp, LEVEL_SUPPORTED, LeaseGrant, LeaseIpv6, PppUp, TunnelChange};
+use super::{HostUp, LeaseGrant, LeaseIpv6, PppUp, TunnelChange};
 use model::{Attachment, Authorisation, DownReason, Epoch, GroupId, NodeId, Rate, SessionId};
 use std::net::Ipv4Addr;
 
@@ -142,17 +142,30 @@ pub enum SessionOp {
 }
 
 impl SessionOp {
-    /// Returns whether every member of a cluster at `level` can apply it. Otherwise its whole batch is refused.
-    #[must_use]
-    pub fn fits_level(&self, level: u32) -> bool {
-        level >= LEVEL_SUPPORTED || !self.is_of_newest_level()
-    }
-
-    pub(super) fn is_of_newest_level(&self) -> bool {
-        matches!(
-            self,
-            Self::SetCallRates { .. } | Self::MarkIpcp { .. } | Self::ReturnPortBlock { .. }
-        )
+    /// Returns the RADIUS attributes that it stores.
+    pub(super) fn authorisation(&self) -> Option<&Authorisation> {
+        match self {
+            Self::PppUp(up) => up.authorisation.as_deref(),
+            Self::LeaseGrant(grant) => grant.authorisation.as_deref(),
+            Self::HostUp(host) => host.authorisation.as_deref(),
+            Self::Reauthorise { authorisation, .. } | Self::SourceUp { authorisation, .. } => {
+                Some(authorisation)
+            }
+            Self::LeaseRenew { .. }
+            | Self::Down { .. }
+            | Self::Decline { .. }
+            | Self::StaticSeen { .. }
+            | Self::Ipv6Link { .. }
+            | Self::Ipv6Lease(_)
+            | Self::Ipv6Decline { .. }
+            | Self::MarkQuota { .. }
+            | Self::SetRelayInfo { .. }
+            | Self::MarkRejected { .. }
+            | Self::SetCallRates { .. }
+            | Self::MarkIpcp { .. }
+            | Self::ReturnPortBlock { .. }
+            | Self::Tunnel(_) => None,
+        }
     }
 
     /// Returns the stable name used in metrics and traces.

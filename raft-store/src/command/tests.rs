@@ -509,36 +509,31 @@ fn assert_frozen<T: PartialEq + fmt::Debug>(
 }
 
 #[test]
-fn the_issuer_and_the_revocation_of_a_join_token_wait_for_their_level() {
+fn the_issuer_of_a_join_token_survives_the_log() {
     let issued = Command::PutJoinToken {
         hash: vec![0xaa; 4],
         role: NodeRole::Witness,
         expires_at: UnixMs(1),
         issuer: Some("ann".to_owned()),
     };
-    let audited = Command::Documents(DocumentBatch { ops: vec![], also: vec![issued.clone()] });
-    for command in [&issued, &audited, &Command::RevokeJoinToken { hash: vec![0xaa; 4] }] {
-        assert!(command.fits_level(LEVEL_SUPPORTED) && !command.fits_level(LEVEL_OLDEST));
-    }
     let samples = vec![("with_issuer.put_join_token".to_owned(), issued)];
     assert_frozen(samples, Command::encode, Command::decode);
 }
 
 #[test]
-fn the_addresses_of_a_customer_survive_the_log_and_wait_for_their_level() {
+fn the_addresses_of_a_customer_survive_the_log() {
     let with_email = Subscriber { email: "ann@example.net".into(), ..Subscriber::default() };
     let with_street = Subscriber { street_address: "2 Mill Lane".into(), ..Subscriber::default() };
     let mut samples = Vec::new();
     for command in [Command::PutSubscriber(with_email), Command::PutSubscribers(vec![with_street])]
     {
-        assert!(command.fits_level(LEVEL_SUPPORTED) && !command.fits_level(LEVEL_OLDEST));
         samples.push((format!("with_addresses.{}", command.label()), command));
     }
     assert_frozen(samples, Command::encode, Command::decode);
 }
 
 #[test]
-fn a_share_and_its_pools_survive_the_log_and_wait_for_their_level() {
+fn a_share_and_its_pools_survive_the_log() {
     let share = model::ServedHosts {
         percent: 10,
         vlans: "100-199,300".parse().unwrap(),
@@ -552,7 +547,6 @@ fn a_share_and_its_pools_survive_the_log_and_wait_for_their_level() {
         Command::PutGroup(Group { served_hosts: Some(share.into()), ..group() }),
         Command::PutPool(beside),
     ] {
-        assert!(command.fits_level(LEVEL_SUPPORTED) && !command.fits_level(LEVEL_OLDEST));
         samples.push((format!("with_share.{}", command.label()), command));
     }
     assert_frozen(samples, Command::encode, Command::decode);

@@ -50,8 +50,8 @@ pub(super) fn decode_exactly(bytes: &[u8]) -> Result<Option<Command>, CommandErr
 
 /// Does what the decoder of the previous release would do. Only the simulation has such a node.
 fn forget_newest_fields(command: &mut Command) {
-    if let Command::PutJoinToken { issuer, .. } = command {
-        *issuer = None;
+    if let Command::PutPlans(plans) = command {
+        *plans = plans.clone().without_checks();
     }
 }
 

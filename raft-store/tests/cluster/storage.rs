@@ -251,7 +251,6 @@ async fn an_old_store_is_raised_before_its_first_write_although_a_member_is_lost
 
 /// Returns a command that the level before [`LEVEL_SUPPORTED`] does not have.
 fn of_newest_level() -> Command {
-    const YEAR_2100: UnixMs = UnixMs(4_102_444_800_000);
-    let issuer = Some("admin".to_owned());
-    Command::PutJoinToken { hash: vec![1; 32], role: NodeRole::Data, expires_at: YEAR_2100, issuer }
+    let known = Some(model::KnownNames::default());
+    Command::PutPlans(model::PlanSet { known, ..model::PlanSet::default() })
 }

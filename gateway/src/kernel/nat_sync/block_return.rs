@@ -66,7 +66,7 @@ async fn propose(context: &NodeContext, batch: SessionBatch) {
     let blocks = batch.ops.len();
     let command = Command::Sessions(batch);
     // Without a quorum the entry could commit much later, when the block is in use again.
-    if !context.store.has_leader() || !command.fits_level(context.store.state().level()) {
+    if !context.store.has_leader() {
         return;
     }
     match context.store.propose(command).await {

@@ -242,11 +242,7 @@ impl L2tpAccess {
                 let session = state.session_by_link(wire.group, LinkId::L2tp(call))?.id;
                 let op =
                     SessionOp::SetCallRates { session, down_bps: rates.down, up_bps: rates.up };
-                if op.fits_level(state.level()) {
-                    wire.propose(Pending::Nothing, op);
-                } else {
-                    self.counters.add("l2tp_drop", "speed_update_during_upgrade");
-                }
+                wire.propose(Pending::Nothing, op);
             }
             Action::Disconnected { call, reason } => {
                 self.queue.end(call);

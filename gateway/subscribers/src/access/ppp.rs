@@ -119,11 +119,11 @@ impl Link {
     }
 
     /// Commits whether IPCP has failed, so that the session shows it on every node.
-    fn record_ipcp(&mut self, wire: &mut Wire, state: &State) {
+    fn record_ipcp(&mut self, wire: &mut Wire) {
         let Some(session) = self.session else { return };
         let has_failed = self.ppp.unfinished() == Some(Unfinished::Ipcp);
         let op = SessionOp::MarkIpcp { session, has_failed };
-        if has_failed != self.has_failed_ipcp && op.fits_level(state.level()) {
+        if has_failed != self.has_failed_ipcp {
             self.has_failed_ipcp = has_failed;
             wire.propose(Pending::Nothing, op);
         }
@@ -303,7 +303,7 @@ impl PppLinks {
         if link.ppp.is_ipcp_over() {
             link.record_failure(&self.shared.counters, state);
             link.login = None;
-            link.record_ipcp(wire, state);
+            link.record_ipcp(wire);
         }
         for action in actions {
             self.act(wire, id, action, state, now);

@@ -152,7 +152,6 @@ pub async fn list_join_tokens(
     responses(
         (status = 200, description = "Revoked", body = Envelope<Deleted>),
         (status = 404, description = "No such token, or it has been used", body = ErrorBody),
-        (status = 409, description = "The upgrade to cluster level 14 is not finished", body = ErrorBody),
     ),
     security(("jwt" = ["ha:manage"])),
 )]

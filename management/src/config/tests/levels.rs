@@ -72,12 +72,12 @@ fn every_key_has_the_level_that_introduced_it() {
 #[test]
 fn a_new_key_is_refused_until_the_cluster_has_its_level() {
     // An older build does not know the key, whatever its value.
-    for value in [json!(["192.0.2.0/24"]), json!([])] {
-        let tree = with(tree().into(), "api.allowed", value);
-        let errors = commit::dry_run(&tree, &cluster_at(13)).unwrap_err();
-        let want = "needs cluster level 14, and the cluster is at level 13: finish the upgrade of all nodes first";
-        assert_eq!(errors, [FieldError::new("api.allowed", want)]);
-        assert_eq!(commit::dry_run(&tree, &cluster_at(14)), Ok(()));
+    for value in [json!(["default"]), json!([])] {
+        let tree = with(tree().into(), "radius.ignored", value);
+        let errors = commit::dry_run(&tree, &cluster_at(14)).unwrap_err();
+        let want = "needs cluster level 15, and the cluster is at level 14: finish the upgrade of all nodes first";
+        assert_eq!(errors, [FieldError::new("radius.ignored", want)]);
+        assert_eq!(commit::dry_run(&tree, &cluster_at(15)), Ok(()));
     }
 }
 
@@ -90,6 +90,7 @@ fn the_keys_of_the_latest_release_are_accepted_during_an_upgrade() {
         ("flow_export", json!({"sampling": 1000})),
         ("operator_login", json!({"timeout_s": 4})),
         ("snmp", json!({"enabled": false})),
+        ("api.allowed", json!(["192.0.2.0/24"])),
     ];
     for (path, value) in rows {
         let tree = with(tree().into(), path, value);
