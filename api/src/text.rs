@@ -1,6 +1,6 @@
 //! Text that people type, read, search for, put into a URL or open in a spreadsheet.
 
-pub use status::duration;
+pub use status::{duration, unusable};
 
 use crate::types::problem::Problem;
 use model::UnixMs;

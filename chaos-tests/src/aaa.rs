@@ -39,7 +39,7 @@ const STARTED: usize = UNKNOWN + 1;
 /// Lease time in seconds, sent by the server as Session-Timeout.
 const LEASE_S: u64 = 600;
 /// RADIUS shared secret.
-const SECRET: &str = "shared-in-the-lab";
+pub(crate) const SECRET: &str = "shared-in-the-lab";
 /// The Class attribute set by CoA, as it appears in the server's detail file.
 const COA_CLASS: &str = "0x6d6f766564";
 /// General timeout: the server delays a reject by a second, and accounting retries take several.
@@ -131,6 +131,8 @@ impl Run {
             "login": "radius",
             "dhcp": "mac",
             "nas_identifier": "lab",
+            // The alias `walled` is added later.
+            "ignored": ["home", "walled"],
             "nas_address": topology::CORE_VIP,
             "authentication": {"servers": {"a": server}, "status_server": true},
             "accounting": {"servers": {"a": server}, "timeout_s": 3, "status_server": true},
@@ -367,12 +369,22 @@ impl Run {
                 "{change}: {rate_down}/{rate_up}, {answer}"
             );
         }
-        for (change, wanted) in [
-            (r#"Filter-Id = "unknown""#, "Error-Cause = Invalid-Attribute-Value"),
-            (r#"Mikrotik-Address-List = "unknown""#, "Received CoA-ACK"),
+        // An unknown list may be a block. Only a CoA with the same attribute lifts it.
+        for (change, restricted) in [
+            (r#"Mikrotik-Address-List = "unknown""#, Some("unusable")),
+            (r#"Filter-Id = "11000/1000""#, Some("unusable")),
+            (r#"Mikrotik-Address-List = "home""#, None),
         ] {
             let answer = coa(change)?;
-            ensure!(answer.contains(wanted), "{change}: {answer}");
+            ensure!(answer.contains("Received CoA-ACK"), "{change}: {answer}");
+            let id = self.session(3).await?.id;
+            let level = api::ReadLevel::Linearizable;
+            let session = self.cluster.request(async |c| c.subscriber(id, level).await).await?;
+            ensure!(
+                session.restricted.as_deref() == restricted,
+                "{change}: {:?}",
+                session.restricted
+            );
         }
         Ok(())
     }

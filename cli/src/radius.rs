@@ -1,5 +1,6 @@
 //! `bngctl radius`: servers, batch users and accounting records.
 
+mod map;
 mod rehearse;
 mod server;
 
@@ -44,6 +45,15 @@ pub(crate) enum RadiusCommand {
         /// The server's name or its address, with the port if several servers have that address.
         server: String,
     },
+    /// Say what a value means that RADIUS sends and Tandem cannot honour, and commit.
+    ///
+    /// It applies to running sessions at once. If the candidate has changes, it is added to those instead.
+    ///
+    /// Examples:
+    ///   bngctl radius map Reject_1 walled-garden
+    ///   bngctl radius map default ignore
+    #[command(verbatim_doc_comment)]
+    Map(map::MapArgs),
     /// Test a login at a RADIUS server, and show the packets. Fails unless the server accepts it.
     ///
     /// The password is prompted for, or read as the first line of standard input.
@@ -155,6 +165,7 @@ pub(crate) async fn run(global: &Global, command: RadiusCommand) -> Result<(), C
         RadiusCommand::RemoveServer { server } => {
             server::remove(global.json, &client, &server).await
         }
+        RadiusCommand::Map(args) => map::run(global.json, &client, args).await,
         RadiusCommand::Test { username, server, operator } => {
             test(global, &client, username, server, operator).await
         }

@@ -118,7 +118,7 @@ pub enum LoginResult {
     Rejected,
     /// No server responded: the session has provisional attributes.
     Unanswered,
-    /// Access-Accept with a rate, plan or pool that cannot be honoured: the session is in the walled garden.
+    /// Access-Accept with a value that cannot be honoured, below cluster level 15: the session is in the walled garden.
     Unusable,
 }
 
@@ -149,8 +149,10 @@ pub struct Terms {
     pub idle_timeout_s: Option<u32>,
     /// Seconds between interim updates.
     pub interim_s: Option<u32>,
-    /// Filter-Id values.
+    /// The names of its filters.
     pub filters: Vec<String>,
+    /// The same names by attribute. Empty below cluster level 15.
+    pub filter_groups: Vec<crate::FilterGroup>,
     /// Class attributes: opaque, echoed in every accounting record.
     pub class: Vec<Vec<u8>>,
     /// Name of the plan.
@@ -161,6 +163,8 @@ pub struct Terms {
     pub burst: Option<Burst>,
     /// How the session was admitted.
     pub result: LoginResult,
+    /// Whether a RADIUS server has sent them. A local login has terms too. Not recorded below cluster level 15.
+    pub is_from_server: bool,
     /// Download rate.
     pub down_bps: Option<u64>,
     /// Upload rate.
@@ -169,6 +173,8 @@ pub struct Terms {
     pub pool: Option<String>,
     /// Describes each rate, plan or pool that could not be honoured.
     pub unusable: Vec<String>,
+    /// The values that could not be honoured, apart from the names in `plan` and `filters`.
+    pub unusable_values: Vec<crate::UnusableValue>,
     /// Name of a plan whose upload rate replaces that of `plan`.
     pub upload_plan: Option<String>,
     /// The active services.

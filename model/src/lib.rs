@@ -9,6 +9,7 @@ mod authorisation;
 mod direction;
 mod document;
 mod domain;
+mod filter_groups;
 pub mod firewall;
 pub mod fnv;
 mod host;
@@ -34,6 +35,7 @@ mod takeover;
 mod terms;
 mod terms_patch;
 mod time;
+mod unusable;
 mod vlans;
 
 pub use addr::{
@@ -50,6 +52,7 @@ pub use domain::{
     Pool, PppSession, PppTransport, Rate, SESSIONS_MAX, Session, SessionCounts, SessionKind,
     Subscriber, lease_timers,
 };
+pub use filter_groups::FilterGroup;
 pub use host::{LinkSettings, StaticRoute, VlanLink};
 pub use id::{ClusterId, Epoch, GroupId, NodeId, Revision, SessionId};
 pub use ipnet::IpNet;
@@ -83,4 +86,5 @@ pub use takeover::{FenceGap, MoveReason};
 pub use terms::{Resolved, Source, Sources, fold_name};
 pub use terms_patch::{TermsPatch, Update};
 pub use time::{Tick, UnixMs};
+pub use unusable::{KnownNames, UnusableKind, UnusableValue, unquoted};
 pub use vlans::{ParseVlansError, VlanSet};

@@ -1,6 +1,9 @@
 //! Service plans, and the policy that they give a session.
 
-use crate::{DownAndUp, Ipv4Net, LineShare, Rate, ServiceAccount, TermsPatch, VlanSet};
+use crate::{
+    DownAndUp, Ipv4Net, KnownNames, LineShare, Rate, ServiceAccount, TermsPatch, UnusableValue,
+    VlanSet,
+};
 use serde::{Deserialize, Serialize};
 
 /// Peak rates that a subscriber may use for a limited time after a pause. A peak of 0 is no burst.
@@ -61,6 +64,10 @@ pub struct Plan {
     pub line_share: Option<LineShare>,
     /// The rates that a full shared limit leaves its sessions; 0 is none.
     pub guaranteed: Option<Rate>,
+    /// Whether it expects the download rate as a parameter from RADIUS.
+    pub expects_down: bool,
+    /// The same for the upload.
+    pub expects_up: bool,
 }
 
 impl Plan {
@@ -87,9 +94,35 @@ pub struct PlanSet {
     pub plans: Vec<Plan>,
     /// Filter names that put a session in the walled garden.
     pub restricting_filters: Vec<String>,
+    /// The other names that RADIUS may send. It is `None` in an upgraded cluster until the migration to level 15 has
+    /// listed the values that running sessions have. No session is checked before that.
+    pub known: Option<KnownNames>,
 }
 
 impl PlanSet {
+    /// Returns the plans without what the checks of level 15 need, which an older release cannot store.
+    #[must_use]
+    pub fn without_checks(mut self) -> Self {
+        self.known = None;
+        for plan in &mut self.plans {
+            plan.expects_down = false;
+            plan.expects_up = false;
+        }
+        self
+    }
+
+    /// Whether a name from RADIUS puts a session in the walled garden.
+    #[must_use]
+    pub fn restricts(&self, name: &str) -> bool {
+        self.restricting_filters.iter().any(|filter| filter == name)
+    }
+
+    /// Whether the operator has said what an unusable value means: nothing, or the walled garden.
+    #[must_use]
+    pub fn explains(&self, value: &str) -> bool {
+        self.restricts(value) || self.known.as_ref().is_some_and(|known| known.lists(value))
+    }
+
     /// Whether any plan has a guaranteed rate.
     #[must_use]
     pub fn has_guarantees(&self) -> bool {
@@ -204,8 +237,11 @@ pub enum Restriction {
     Pool,
     /// It has used up its quota.
     Quota,
-    /// RADIUS has given a rate, plan or pool that cannot be honoured.
+    /// RADIUS has given a value that cannot be honoured.
     Unusable,
+    /// RADIUS has deactivated its plan, and nothing else gives it one.
+    #[serde(rename = "no_service")]
+    NoService,
 }
 
 impl Restriction {
@@ -220,6 +256,7 @@ impl Restriction {
             Self::Pool => "pool",
             Self::Quota => "quota",
             Self::Unusable => "unusable",
+            Self::NoService => "no_service",
         }
     }
 }
@@ -248,6 +285,8 @@ pub struct SessionPolicy {
     pub routes: Vec<Ipv4Net>,
     /// Why it is in the walled garden, if it is.
     pub restriction: Option<Restriction>,
+    /// The values from RADIUS that it lacks, and that the operator has not explained.
+    pub unusable: Vec<UnusableValue>,
     /// The networks that should be routed to it, but that another session has.
     pub withheld_routes: Vec<crate::IpNet>,
     /// The accounting sessions of its active services.

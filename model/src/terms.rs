@@ -7,9 +7,11 @@
 //! plan on top of it, such as a speed boost. An *upload policy* is a plan of which RADIUS has requested the upload rate
 //! in place of that of the session's plan.
 
+mod restriction;
+
 use crate::{
-    Authorisation, Burst, Direction, DownAndUp, LoginResult, Plan, PlanSet, Pool, Quota, Rate,
-    Restriction, Service, Session, SessionPolicy, Subscriber, Terms, TermsPatch,
+    Authorisation, Burst, Direction, DownAndUp, Plan, PlanSet, Pool, Quota, Rate, Restriction,
+    Service, Session, SessionPolicy, Subscriber, Terms, TermsPatch, UnusableValue,
 };
 use ipnet::IpNet;
 use std::borrow::Cow;
@@ -75,7 +77,7 @@ pub struct Sources<'a> {
 }
 
 /// The terms in effect.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Resolved<'a> {
     /// The plan, and who has named it.
     pub plan: Option<(&'a Plan, Source)>,
@@ -89,6 +91,8 @@ pub struct Resolved<'a> {
     pub guaranteed: Option<Rate>,
     /// Why the session is in the walled garden, if it is.
     pub restriction: Option<Restriction>,
+    /// The values from RADIUS that the session lacks, and that the operator has not explained.
+    pub unusable: Vec<UnusableValue>,
 }
 
 impl<'a> Sources<'a> {
@@ -111,7 +115,8 @@ impl<'a> Sources<'a> {
             rate_sources: DownAndUp { down: down_source, up: up_source },
             burst: Burst::join(self.burst(down_source, own_plan), self.burst(up_source, own_plan)),
             guaranteed: None,
-            restriction: self.restriction(own_plan),
+            restriction: None,
+            unusable: Vec::new(),
         };
         if let Some(share) = own_plan.and_then(|plan| plan.line_share).or(pool.options.line_share) {
             let line = session.agent_ids().line_bps();
@@ -120,6 +125,7 @@ impl<'a> Sources<'a> {
                 up: line.up.map(|bps| bps / 100 * u64::from(share.up_percent)),
             });
         }
+        self.restrict(&mut terms);
         // The guarantee comes last, because it must not exceed the final rates.
         terms.guaranteed = self.guaranteed(own_plan, terms.rate);
         terms
@@ -213,33 +219,6 @@ impl<'a> Sources<'a> {
             Source::Plan | Source::Pool => plan?.burst,
         }
     }
-
-    /// Returns the first reason for which the session belongs in the walled garden.
-    fn restriction(&self, plan: Option<&Plan>) -> Option<Restriction> {
-        let Self { session, is_restricted, pool, plans, .. } = *self;
-        let result = session.accepted().map(|terms| terms.result);
-        let all = || plan.into_iter().chain(self.further_plans());
-        let mut filters =
-            session.radius_filters().iter().chain(all().flat_map(|plan| &plan.filters));
-        let is_throttled = plan.is_some_and(|plan| plan.over_quota_rate.is_some());
-        if result == Some(LoginResult::Rejected) {
-            Some(Restriction::Reject)
-        } else if result == Some(LoginResult::Unusable) {
-            Some(Restriction::Unusable)
-        } else if is_restricted {
-            Some(Restriction::Customer)
-        } else if filters.any(|name| plans.restricting_filters.contains(name)) {
-            Some(Restriction::Filter)
-        } else if all().any(|plan| plan.is_restricted) {
-            Some(Restriction::Plan)
-        } else if pool.options.is_restricted {
-            Some(Restriction::Pool)
-        } else if session.policy.is_over_quota && !is_throttled {
-            Some(Restriction::Quota)
-        } else {
-            None
-        }
-    }
 }
 
 impl Resolved<'_> {
@@ -286,7 +265,8 @@ impl Rate {
 
 impl Terms {
     /// Returns the rate that RADIUS has set in one direction.
-    fn bps(&self, direction: Direction) -> Option<u64> {
+    #[must_use]
+    pub fn bps(&self, direction: Direction) -> Option<u64> {
         match direction {
             Direction::Down => self.down_bps,
             Direction::Up => self.up_bps,
@@ -296,7 +276,8 @@ impl Terms {
 
 impl Plan {
     /// Returns the rate that the plan sets in one direction.
-    fn bps(&self, direction: Direction) -> Option<u64> {
+    #[must_use]
+    pub fn bps(&self, direction: Direction) -> Option<u64> {
         match direction {
             Direction::Down => self.down_bps,
             Direction::Up => self.up_bps,
@@ -360,6 +341,13 @@ impl Session {
             Some(coa) => (coa.plan.value().map(String::as_str), Source::Coa),
             None => (self.accepted().and_then(|terms| terms.plan.as_deref()), Source::Radius),
         }
+    }
+
+    /// Returns the names of all plans that RADIUS has given it.
+    pub fn radius_plans(&self) -> impl Iterator<Item = &str> {
+        let (plan, _) = self.radius_plan();
+        let services = self.services().iter().map(Service::name);
+        plan.into_iter().chain(self.upload_plan()).chain(services)
     }
 
     /// Returns the name of its upload policy. A CoA that names a plan ends that of the Access-Accept.

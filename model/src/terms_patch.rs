@@ -3,7 +3,7 @@
 //! An Access-Accept is a value, [`Terms`]. A CoA is a patch, and so is the sum of a session's CoAs.
 //! [`TermsPatch::add`] is the only place that decides what a later message does to an earlier one.
 
-use crate::{Burst, Direction, Quota, Rate, Service, Terms};
+use crate::{Burst, Direction, FilterGroup, Quota, Rate, Service, Terms};
 
 /// A patch's effect on a value that a session can be without.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -65,8 +65,10 @@ pub struct TermsPatch {
     pub upload_plan: Option<String>,
     /// All active services.
     pub services: Option<Vec<Service>>,
-    /// All Filter-Id values.
+    /// The names of all filters.
     pub filters: Option<Vec<String>>,
+    /// The same names by attribute. Empty below cluster level 15.
+    pub filter_groups: Vec<FilterGroup>,
     /// All Class attributes.
     pub class: Option<Vec<Vec<u8>>>,
     /// Limits on the traffic since the session's start.
@@ -122,6 +124,8 @@ impl TermsPatch {
         }
 
         let earlier = std::mem::take(self);
+        let filter_groups =
+            if later.filters.is_some() { later.filter_groups } else { earlier.filter_groups };
         *self = Self {
             down_bps: later.down_bps.or(earlier.down_bps),
             up_bps: later.up_bps.or(earlier.up_bps),
@@ -131,6 +135,7 @@ impl TermsPatch {
             upload_plan: later.upload_plan.or(earlier.upload_plan),
             services: later.services.or(earlier.services),
             filters: later.filters.or(earlier.filters),
+            filter_groups,
             class: later.class.or(earlier.class),
             quota: later.quota.or(earlier.quota),
             limit: latest(later.limit, earlier.limit),
@@ -189,10 +194,7 @@ impl TermsPatch {
             });
             services.extend(added);
         }
-        // Both lists come from Filter-Id, and any change of that attribute ends the CoAs' filters.
-        if old.filters != new.filters || old.rate_filters != new.rate_filters {
-            self.filters = None;
-        }
+        self.forget_changed_filters(old, new);
         if old.class != new.class {
             self.class = None;
         }
@@ -231,6 +233,7 @@ impl From<Terms> for TermsPatch {
             upload_plan: terms.upload_plan,
             services: unless_empty(terms.services),
             filters: unless_empty(terms.filters),
+            filter_groups: terms.filter_groups,
             class: unless_empty(terms.class),
             quota: terms.quota,
             limit: terms.limit,
@@ -255,6 +258,7 @@ impl Terms {
             upload_plan: sum.upload_plan,
             services: sum.services.unwrap_or_default(),
             filters: sum.filters.unwrap_or_default(),
+            filter_groups: sum.filter_groups,
             class: sum.class.unwrap_or_default(),
             quota: sum.quota,
             limit: sum.limit,

@@ -123,8 +123,10 @@ pub enum Command {
     PutSubscriber(Subscriber),
     /// Adds or changes several local subscribers atomically.
     PutSubscribers(Vec<Subscriber>),
-    /// Removes a local subscriber. Running sessions continue.
+    /// Removes a local subscriber's record. Running sessions continue.
     RemoveSubscriber(String),
+    /// Ends the sessions that these customers' records or logins have admitted, before those are removed. Since level 15.
+    DismissCustomers(Vec<String>),
     /// Adds or changes an API user.
     PutApiUser(ApiUser),
     /// Removes an API user; refused for the last administrator.
@@ -294,6 +296,7 @@ impl Command {
             Self::PutSubscriber(_) => "put_subscriber",
             Self::PutSubscribers(_) => "put_subscribers",
             Self::RemoveSubscriber(_) => "remove_subscriber",
+            Self::DismissCustomers(_) => "dismiss_customers",
             Self::PutApiUser(_) => "put_api_user",
             Self::RemoveApiUser(_) => "remove_api_user",
             Self::Acquire { .. } => "acquire",
@@ -338,29 +341,16 @@ impl Command {
             return batch.also.iter().any(Self::is_of_newest_level);
         }
         if let Self::Sessions(batch) = self {
-            return batch.ops.iter().any(SessionOp::is_of_newest_level);
+            let mut stored = batch.ops.iter().filter_map(SessionOp::authorisation);
+            return stored.any(has_newest_fields);
         }
-        if let Self::PutGroup(group) = self {
-            return group.served_hosts.is_some();
+        if let Self::PutPlans(plans) = self {
+            return plans.clone().without_checks() != *plans;
         }
-        if let Self::PutPool(pool) = self {
-            return has_newest_options(pool);
+        if let Self::ChangeTerms(change) = self {
+            return !change.patch.filter_groups.is_empty();
         }
-        if let Self::EditPool { pool, .. } = self {
-            return has_newest_options(pool);
-        }
-        if let Self::PutSubscriber(customer) = self {
-            return has_newest_fields(customer);
-        }
-        if let Self::PutSubscribers(customers) = self {
-            return customers.iter().any(has_newest_fields);
-        }
-        matches!(
-            self,
-            Self::PutJoinToken { issuer: Some(_), .. }
-                | Self::RevokeJoinToken { .. }
-                | Self::ResetRate(_)
-        )
+        matches!(self, Self::DismissCustomers(_))
     }
 
     /// Returns whether every member of a cluster at `level` can apply this command.
@@ -384,12 +374,9 @@ impl Command {
     }
 }
 
-fn has_newest_options(pool: &Pool) -> bool {
-    pool.options.is_beside || pool.options.first_packet == Some(model::FirstPacketLogin::Dhcp)
-}
-
-fn has_newest_fields(customer: &Subscriber) -> bool {
-    !customer.email.is_empty() || !customer.street_address.is_empty()
+fn has_newest_fields(authorisation: &model::Authorisation) -> bool {
+    let terms = &authorisation.terms;
+    terms.is_from_server || !terms.filter_groups.is_empty() || !terms.unusable_values.is_empty()
 }
 
 /// A Raft log entry: a command and its metadata.

@@ -39,9 +39,9 @@ pub use raft::feed::{BATCHES_MAX as FEED_BATCHES_MAX, ChangeFeed, Lagged};
 pub use raft::logged_holds::LoggedHolds;
 pub use state::{
     AccountingKey, AccountingRecord, CustomerClass, CustomerNames, DayUsage, Document, Hold,
-    InvariantViolation, Ipv6Usage, JoinToken, KeptLease, LeaseHolder, LeasePolicy, NatRecord,
-    NatUsage, PastSession, PoolUsage, ReturnedBlock, SID_MAX, Section, SessionEnd, SnapshotError,
-    State, Takeover, Tunnel, UsageMark, hash_name,
+    InvariantViolation, Ipv6Usage, JoinToken, KeptLease, LeaseHolder, LeasePolicy, NameInUse,
+    NatRecord, NatUsage, PastSession, PoolUsage, ReturnedBlock, SID_MAX, Section, SessionEnd,
+    SnapshotError, State, Takeover, Tunnel, UsageMark, hash_name,
 };
 pub use store::{
     BackupError, CallError, Clock, Committed, DiskProblem, Engine, InitializeError, MemberError,

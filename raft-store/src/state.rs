@@ -13,7 +13,9 @@ mod apply;
 mod authorisation;
 mod clients;
 mod config;
+mod counts;
 mod customer_counts;
+mod dismissal;
 mod documents;
 mod expiry;
 mod extra_blocks;
@@ -36,6 +38,7 @@ mod pool_choice;
 mod ranges;
 mod read;
 mod recovery;
+mod references;
 mod renumbering;
 mod reservations;
 mod routes;
@@ -51,7 +54,7 @@ mod usage;
 
 use accounting::Accounting;
 use clients::Clients;
-use customer_counts::CustomerCounts;
+use counts::Counts;
 use documents::Documents;
 use imbl::{OrdMap, OrdSet};
 use ipv6::Ipv6Space;
@@ -88,6 +91,7 @@ pub use nat::NatUsage;
 pub use nat_log::NatRecord;
 pub use past_sessions::PastSession;
 pub use pool::PoolUsage;
+pub use references::NameInUse;
 pub use snapshot::{Section, SnapshotError};
 pub use takeovers::Takeover;
 pub use tunnels::Tunnel;
@@ -168,7 +172,9 @@ pub struct State {
     tunnels: OrdMap<(GroupId, u16), Tunnel>,
     subscribers: OrdMap<String, Arc<Subscriber>>,
     customer_spellings: Spellings,
-    customer_counts: CustomerCounts,
+    customer_counts: Counts<CustomerClass>,
+    /// The number of customers who name each plan.
+    customers_by_plan: Counts<String>,
     api_users: OrdMap<String, Arc<ApiUser>>,
     clients: Clients,
     documents: Documents,
@@ -212,6 +218,8 @@ pub struct State {
     /// The spellings of the names in `by_user` and `by_account`.
     login_spellings: Spellings,
     route_claims: RouteClaims,
+    /// The number of sessions that have each unusable value from RADIUS.
+    unusable_counts: Counts<model::UnusableValue>,
     kept_leases: KeptLeases,
     by_client: OrdSet<(ClientKey, SessionId)>,
     by_nat: OrdMap<(Ipv4Addr, u16), SessionId>,
@@ -339,6 +347,7 @@ impl State {
             self.by_early_id.insert((early_id, id));
         }
         self.route_claims.insert(&session);
+        self.unusable_counts.add_all(&session.policy.unusable);
         self.lease_policies.index_session(&session);
         self.sessions.insert(id, session);
         self.refresh_address(address);
@@ -389,13 +398,14 @@ impl State {
             self.by_early_id.remove(&(early_id, id));
         }
         self.route_claims.remove(&session);
+        self.unusable_counts.remove_all(&session.policy.unusable);
         self.lease_policies.unindex_session(&session);
         self.refresh_address(address);
         Some(session)
     }
 
     /// Replaces a session with its new version. Of the indexed fields, only the expiry time, the IPv6 state, the
-    /// routes, a DHCP session's client identifier and `disallowed` flag, and a static subscriber's attachment may
+    /// routes, the unusable values, a DHCP session's client identifier and `disallowed` flag, and a static subscriber's attachment may
     /// differ. The other indexes are not updated. The session must exist.
     fn replace(&mut self, session: &Arc<Session>) {
         let Session { id, group, attachment, .. } = **session;
@@ -405,6 +415,8 @@ impl State {
 
         self.route_claims.remove(&old);
         self.route_claims.insert(session);
+        self.unusable_counts.remove_all(&old.policy.unusable);
+        self.unusable_counts.add_all(&session.policy.unusable);
         if old.ipv6 != session.ipv6 {
             self.release_ipv6(&old);
             self.hold_ipv6(session);

@@ -440,8 +440,8 @@ pub struct SubscriberDetail {
     /// Its shared limit, and whether that slows it now.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shared_limit: Option<super::limits::SessionLimit>,
-    /// Why the session is in the walled garden, if it is: `reject`, `customer`, `filter`, `plan`, `pool`, `quota` or
-    /// `unusable`.
+    /// Why the session is in the walled garden, if it is: `reject`, `customer`, `filter`, `plan`, `pool`, `quota`,
+    /// `unusable` or `no_service`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restricted: Option<String>,
     /// Whether its quota is used up.

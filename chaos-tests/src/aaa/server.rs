@@ -105,35 +105,43 @@ fn pool(dir: &Path) -> Result<()> {
 /// # Errors
 /// Fails if the configuration cannot be written or the process does not start.
 pub(super) fn start() -> Result<FreeRadius> {
+    let mut users = String::new();
+    for i in (0..PPPOE).filter(|i| *i != UNKNOWN) {
+        let (down, up) = rates(i);
+        let filter = if i == FILTERED { ",\n\tFilter-Id = \"walled\"" } else { "" };
+        let address = if POOLED.contains(&i) {
+            ", Pool-Name := \"lab\"".to_owned()
+        } else {
+            format!("\n\tFramed-IP-Address = {},", framed(i))
+        };
+        writeln!(
+            users,
+            "{} Cleartext-Password := \"{PASSWORD}\"{address}\n\
+                 \tWISPr-Bandwidth-Max-Down = {down},\n\tWISPr-Bandwidth-Max-Up = {up},\n\
+                 \tAcct-Interim-Interval = 60,\n\tClass = \"home-{i}\"{filter}",
+            user_name(i)
+        )?;
+    }
+    let mac = mac_of(IPOE);
+    writeln!(
+        users,
+        "{mac} Cleartext-Password := \"{mac}\"\n\tFramed-IP-Address = {},\n\tSession-Timeout = {LEASE_S}",
+        framed(IPOE)
+    )?;
+    start_with(&users)
+}
+
+/// Starts the server with this `users` file. It listens on the management network.
+///
+/// # Errors
+/// Fails if the configuration cannot be written or the process does not start.
+pub(crate) fn start_with(users: &str) -> Result<FreeRadius> {
     FreeRadius::start(|dir: &Path| {
         fs::write(dir.join("sites-enabled/lab"), SITE)?;
         let mut clients = fs::read_to_string(dir.join("clients.conf"))?;
         writeln!(clients, "client nodes {{\n\tipaddr = 10.255.0.0/24\n\tsecret = {SECRET}\n}}")?;
         fs::write(dir.join("clients.conf"), clients)?;
         pool(dir)?;
-        let mut users = String::new();
-        for i in (0..PPPOE).filter(|i| *i != UNKNOWN) {
-            let (down, up) = rates(i);
-            let filter = if i == FILTERED { ",\n\tFilter-Id = \"walled\"" } else { "" };
-            let address = if POOLED.contains(&i) {
-                ", Pool-Name := \"lab\"".to_owned()
-            } else {
-                format!("\n\tFramed-IP-Address = {},", framed(i))
-            };
-            writeln!(
-                users,
-                "{} Cleartext-Password := \"{PASSWORD}\"{address}\n\
-                 \tWISPr-Bandwidth-Max-Down = {down},\n\tWISPr-Bandwidth-Max-Up = {up},\n\
-                 \tAcct-Interim-Interval = 60,\n\tClass = \"home-{i}\"{filter}",
-                user_name(i)
-            )?;
-        }
-        let mac = mac_of(IPOE);
-        writeln!(
-            users,
-            "{mac} Cleartext-Password := \"{mac}\"\n\tFramed-IP-Address = {},\n\tSession-Timeout = {LEASE_S}",
-            framed(IPOE)
-        )?;
         fs::write(dir.join("mods-config/files/authorize"), users)?;
         Ok(())
     })

@@ -26,6 +26,7 @@ mod socket;
 mod status;
 mod table;
 mod test_login;
+pub mod unusable;
 
 pub use self::status::ServerState;
 use crate::access::EventCounters;

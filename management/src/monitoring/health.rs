@@ -16,6 +16,7 @@ mod ports;
 mod radius;
 mod snmp;
 mod stored;
+pub(crate) mod unknown_names;
 
 use crate::cluster::switchover::STATUS_TIMEOUT;
 use crate::monitoring::{resources, view};

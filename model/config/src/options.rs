@@ -20,14 +20,15 @@ type Options = BTreeMap<String, String>;
 pub type OptionOctets = BTreeMap<u8, Vec<u8>>;
 
 /// DHCPv4 server settings, and the options sent to clients that request them.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct DhcpConfig {
     /// Stop answering DHCPv4 clients in all groups. Existing leases run until they expire.
     #[serde(skip_serializing_if = "super::is_default")]
     pub stopped: bool,
     /// Admit only hosts that have a customer record or a reservation. With `radius.dhcp`, the RADIUS server decides instead.
-    #[serde(skip_serializing_if = "super::is_default")]
+    #[serde(skip_serializing_if = "super::is_true")]
+    #[schema(default = true)]
     pub customers_only: bool,
     /// Set the M flag in router advertisements of pools that only delegate prefixes, for routers that otherwise ask for none.
     #[serde(skip_serializing_if = "super::is_default")]
@@ -55,6 +56,23 @@ pub struct DhcpConfig {
     /// Free-text descriptions, by pool name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub descriptions: BTreeMap<String, String>,
+}
+
+impl Default for DhcpConfig {
+    fn default() -> Self {
+        Self {
+            stopped: false,
+            customers_only: true,
+            managed_flag: false,
+            routed_ipv6_only: false,
+            first_lease_s: None,
+            leases: LeaseLimits::default(),
+            options: BTreeMap::new(),
+            pools: BTreeMap::new(),
+            addresses: BTreeMap::new(),
+            descriptions: BTreeMap::new(),
+        }
+    }
 }
 
 /// Minimum initial lease time, in seconds.

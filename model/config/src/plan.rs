@@ -5,8 +5,8 @@
 
 use super::{Configuration, is_default, path};
 use crate::firewall::parse_schedule;
-use crate::{BitRate, FieldError, Section, zone};
-use model::{Burst, LineShare, Plan, PlanSet, Quota, Rate, UnixMs};
+use crate::{BitRate, FieldError, OnUnusable, Section, no_such_name, zone};
+use model::{Burst, KnownNames, LineShare, Plan, PlanSet, Quota, Rate, UnixMs};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
@@ -297,7 +297,17 @@ impl PlanConfig {
             over_quota_rate: self.quota.as_ref().and_then(QuotaConfig::over_quota_rate),
             line_share: self.line_rate.map(Into::into),
             guaranteed: if guaranteed == Rate::default() { None } else { Some(guaranteed) },
+            expects_down: self.expects(&ServiceParameter::RateDown),
+            expects_up: self.expects(&ServiceParameter::RateUp),
         }
+    }
+
+    /// Whether a session needs the rate of this parameter.
+    fn expects(&self, direction: &ServiceParameter) -> bool {
+        // The walled garden needs no rates.
+        !self.restricted
+            && (self.parameters.contains(direction)
+                || self.parameters.contains(&ServiceParameter::Rate))
     }
 
     fn guarantee_problems(&self) -> Vec<(Vec<&str>, String)> {
@@ -389,7 +399,7 @@ impl PlanConfig {
             ));
         }
         for pool in self.pools.iter().filter(|pool| !config.pools.contains_key(*pool)) {
-            problems.push((vec!["pools"], format!("there is no pool {pool:?}")));
+            problems.push((vec!["pools"], no_such_name("pool", pool, config.pools.keys())));
         }
         // A filter acts only through a firewall alias of its name, or by putting the session in the walled garden. Any
         // other name would have no effect.
@@ -409,7 +419,14 @@ impl Configuration {
     pub fn plans_at(&self, now: UnixMs) -> PlanSet {
         let local_time = zone::local(&self.system.timezone, now);
         let plans = self.plans.iter().map(|(name, plan)| plan.at(name, local_time)).collect();
-        PlanSet { plans, restricting_filters: self.walled_garden.filters.clone() }
+        let mut known = KnownNames {
+            aliases: self.firewall.aliases.keys().cloned().collect(),
+            ignored: self.radius.ignored.clone(),
+            ignores_all: self.radius.on_unusable == Some(OnUnusable::Ignore),
+        };
+        known.ignored.sort();
+        let restricting_filters = self.walled_garden.filters.clone();
+        PlanSet { plans, restricting_filters, known: Some(known) }
     }
 
     /// Whether a session's filter of this name has an effect.
@@ -444,7 +461,7 @@ impl Configuration {
             if let Some(name) = name
                 && !self.plans.contains_key(name)
             {
-                errors.push(FieldError::new(at, format!("there is no plan {name:?}")));
+                errors.push(FieldError::new(at, no_such_name("plan", name, self.plans.keys())));
             }
         }
         errors

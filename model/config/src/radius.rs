@@ -16,6 +16,7 @@ pub(crate) const SECTIONS: &[Section] = &[
         ..Section::new("radius")
     },
     Section { level: 13, ..Section::new("radius.attributes.*.meaning.=limit") },
+    Section { level: 15, ..Section::new("radius.ignored") },
 ];
 
 /// Maximum number of authentication servers, of accounting servers and of CoA clients.
@@ -65,17 +66,21 @@ pub struct RadiusConfig {
     /// The plan of DHCP clients that are admitted while no server responds.
     #[serde(skip_serializing_if = "super::is_default")]
     pub timeout_plan: Option<String>,
-    /// Seconds after which a subscriber admitted by `on_reject` or `on_timeout` is authenticated again; default 300.
+    /// Seconds after which a subscriber admitted by `on_reject`, `on_timeout` or `on_unusable` is authenticated again; default 300.
     #[serde(skip_serializing_if = "super::is_default")]
     #[schema(minimum = 60, maximum = 86_400)]
     pub retry_s: Option<u32>,
     /// When a session has used up a volume that RADIUS set: `disconnect` it, or `restrict` it.
     #[serde(skip_serializing_if = "super::is_default")]
     pub on_quota: OnQuota,
-    /// When an Access-Accept has a rate, plan or pool that cannot be honoured: treat it as a `reject`, `restrict` the session,
-    /// or `ignore` the attribute. If absent, it is ignored, except that a PPPoE subscriber without its pool is refused.
+    /// When an Access-Accept has a rate, plan, filter or pool that cannot be honoured: `restrict` the session, treat it as
+    /// a `reject`, or `ignore` every such value, which may give unlimited service; default `restrict`.
     #[serde(skip_serializing_if = "super::is_default")]
     pub on_unusable: Option<OnUnusable>,
+    /// Values in replies that Tandem cannot honour, and that do no harm: the session does without them.
+    #[serde(skip_serializing_if = "super::is_default")]
+    #[schema(max_items = 1024, example = json!(["default", "paid"]))]
+    pub ignored: Vec<String>,
     /// The servers that check logins, and how long to wait for them.
     #[serde(skip_serializing_if = "super::is_default")]
     pub authentication: AuthenticationConfig,
@@ -133,7 +138,7 @@ pub enum OnQuota {
     Restrict,
 }
 
-/// The treatment of an Access-Accept with a rate, plan or pool that cannot be honoured.
+/// The treatment of an Access-Accept with a value that cannot be honoured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum OnUnusable {
@@ -164,7 +169,7 @@ pub enum LoginOrder {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum DhcpLogin {
-    /// No authentication: every client gets an address.
+    /// No authentication: `dhcp.customers_only` decides.
     #[default]
     Open,
     /// The MAC address, such as `02:00:00:00:00:01`.
@@ -309,6 +314,9 @@ impl CoaSenderConfig {
 }
 
 impl RadiusConfig {
+    /// Maximum number of values in `ignored`.
+    pub const IGNORED_MAX: usize = 1024;
+
     /// Returns the NAS-IP-Address.
     #[must_use]
     pub fn nas_address(&self) -> Option<Ipv4Addr> {

@@ -21,6 +21,7 @@ pub mod resource_history;
 pub mod routing;
 pub mod service;
 pub mod trace;
+pub mod unusable;
 pub mod uplinks;
 pub mod vpn;
 

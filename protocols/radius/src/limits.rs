@@ -10,7 +10,7 @@ use crate::dictionary::attr;
 use crate::error::{BadValue, Problem};
 use crate::rates::{self, RateLimit};
 use crate::table::{self, Meaning};
-use model::{Burst, DhcpSettings, Quota, Rate, Service, parse_rate};
+use model::{Burst, DhcpSettings, FilterGroup, Quota, Rate, Service, parse_rate};
 
 /// Minimum interim update interval. RFC 2869 §5.16. A smaller value is reported and raised to this.
 pub const INTERIM_S_MIN: u32 = 60;
@@ -30,6 +30,8 @@ pub struct Limits {
     pub filters: Vec<String>,
     /// Filter names from other attributes, such as Mikrotik-Address-List.
     pub lists: Vec<(AttributeId, String)>,
+    /// All filters by attribute, after [`Limits::resolve`].
+    pub filter_groups: Vec<FilterGroup>,
     /// Names that may be that of a plan, the preferred one first.
     pub plans: Vec<(AttributeId, String)>,
     /// The name of a plan for the upload.
@@ -93,6 +95,10 @@ impl Limits {
     /// Interprets the names. A Filter-Id is a filter, else a plan, else a rate. Afterwards all filters are in `filters`.
     /// Returns the names that mean nothing; they stay, since the configuration may get them later.
     pub fn resolve(&mut self, Names { is_filter, is_plan }: Names<'_>) -> Vec<Problem> {
+        // A Filter-Id replaces the earlier Filter-Ids even if it names a plan or a rate.
+        if !self.filters.is_empty() {
+            self.filter_group(attr::FILTER_ID);
+        }
         let mut filters = Vec::new();
         for name in std::mem::take(&mut self.filters) {
             if is_filter(&name) {
@@ -134,8 +140,23 @@ impl Limits {
         }
         problems.extend(unused_plans);
 
-        self.filters = filters.into_iter().map(|(_, name)| name).collect();
+        for (attribute, name) in filters {
+            self.filter_group(attribute).push(name.clone());
+            self.filters.push(name);
+        }
         problems
+    }
+
+    /// Returns the filters of an attribute, and adds their group if it is new.
+    fn filter_group(&mut self, attribute: AttributeId) -> &mut Vec<String> {
+        let attribute = attribute.to_string();
+        let groups = &mut self.filter_groups;
+        let at =
+            groups.iter().position(|group| group.attribute == attribute).unwrap_or(groups.len());
+        if at == groups.len() {
+            groups.push(FilterGroup { attribute, names: Vec::new() });
+        }
+        &mut groups[at].names
     }
 
     /// Reduces `plans` to the first name that is a plan, and returns why each other name is not used. If no name is a
@@ -362,6 +383,12 @@ mod tests {
         let (limits, problems) = resolved(&["100", "2000/500", "gold"], &["debtors", "10M"]);
         assert_eq!(limits.rate, RateLimit { down_bps: Some(2_000_000), up_bps: Some(500_000) });
         assert_eq!(limits.filters, ["100", "gold", "debtors", "10M"]);
+        let groups =
+            limits.filter_groups.iter().map(|group| (&*group.attribute, group.names.len()));
+        assert_eq!(
+            Vec::from_iter(groups),
+            [(FilterGroup::FILTER_ID, 2), ("Mikrotik-Address-List", 2)]
+        );
         assert_eq!(problems, [r#"Filter-Id "gold""#, r#"Mikrotik-Address-List "10M""#]);
     }
 }

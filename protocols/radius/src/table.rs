@@ -140,6 +140,15 @@ pub fn is_allowance(id: AttributeId) -> bool {
     all.contains(&id) || MIKROTIK_LIMITS.iter().any(|(low, high)| id == *low || id == *high)
 }
 
+/// Whether an attribute names a plan, a service, a filter or a pool.
+#[must_use]
+pub fn is_name(id: AttributeId) -> bool {
+    let meanings =
+        [Meaning::Plan, Meaning::UploadPlan, Meaning::Activate, Meaning::Filter, Meaning::Pool];
+    id == attr::FILTER_ID
+        || BUILT_IN.iter().any(|row| row.attribute == id && meanings.contains(&row.meaning))
+}
+
 /// Whether a built-in row applies to this value.
 pub(crate) fn is_built_in(id: AttributeId, octets: &[u8]) -> bool {
     BUILT_IN.iter().any(|row| row.value(id, octets).is_some())

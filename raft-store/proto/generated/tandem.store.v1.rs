@@ -188,6 +188,27 @@ pub struct Terms {
     pub limit: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(message, optional, tag = "22")]
     pub guaranteed: ::core::option::Option<Rate>,
+    /// Since level 15.
+    #[prost(message, repeated, tag = "23")]
+    pub filter_groups: ::prost::alloc::vec::Vec<FilterGroup>,
+    #[prost(message, repeated, tag = "24")]
+    pub unusable_values: ::prost::alloc::vec::Vec<UnusableValue>,
+    #[prost(bool, tag = "25")]
+    pub from_server: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FilterGroup {
+    #[prost(string, tag = "1")]
+    pub attribute: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "2")]
+    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UnusableValue {
+    #[prost(enumeration = "UnusableKind", tag = "1")]
+    pub kind: i32,
+    #[prost(string, tag = "2")]
+    pub value: ::prost::alloc::string::String,
 }
 /// Bits per second; 0 means unlimited.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -368,6 +389,44 @@ pub struct ServiceAccount {
     pub started_at_ms: u64,
     #[prost(message, optional, tag = "4")]
     pub before: ::core::option::Option<Usage>,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum UnusableKind {
+    Unspecified = 0,
+    Plan = 1,
+    Filter = 2,
+    Pool = 3,
+    Rate = 4,
+    Other = 5,
+}
+impl UnusableKind {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "UNUSABLE_KIND_UNSPECIFIED",
+            Self::Plan => "UNUSABLE_KIND_PLAN",
+            Self::Filter => "UNUSABLE_KIND_FILTER",
+            Self::Pool => "UNUSABLE_KIND_POOL",
+            Self::Rate => "UNUSABLE_KIND_RATE",
+            Self::Other => "UNUSABLE_KIND_OTHER",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "UNUSABLE_KIND_UNSPECIFIED" => Some(Self::Unspecified),
+            "UNUSABLE_KIND_PLAN" => Some(Self::Plan),
+            "UNUSABLE_KIND_FILTER" => Some(Self::Filter),
+            "UNUSABLE_KIND_POOL" => Some(Self::Pool),
+            "UNUSABLE_KIND_RATE" => Some(Self::Rate),
+            "UNUSABLE_KIND_OTHER" => Some(Self::Other),
+            _ => None,
+        }
+    }
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -757,6 +816,11 @@ pub struct Plan {
     /// Since level 13.
     #[prost(message, optional, tag = "10")]
     pub guaranteed: ::core::option::Option<Rate>,
+    /// Since level 15.
+    #[prost(bool, tag = "11")]
+    pub expects_down: bool,
+    #[prost(bool, tag = "12")]
+    pub expects_up: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PlanSet {
@@ -764,6 +828,18 @@ pub struct PlanSet {
     pub plans: ::prost::alloc::vec::Vec<Plan>,
     #[prost(string, repeated, tag = "2")]
     pub restricting_filters: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Since level 15.
+    #[prost(message, optional, tag = "3")]
+    pub known: ::core::option::Option<KnownNames>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KnownNames {
+    #[prost(string, repeated, tag = "1")]
+    pub aliases: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "2")]
+    pub ignored: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(bool, tag = "3")]
+    pub ignores_all: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PoolOptions {
@@ -844,6 +920,9 @@ pub struct SessionPolicy {
     pub failed_ipcp: bool,
     #[prost(message, optional, tag = "20")]
     pub missing_prefix: ::core::option::Option<Ipv6Net>,
+    /// Since level 15.
+    #[prost(message, repeated, tag = "25")]
+    pub unusable: ::prost::alloc::vec::Vec<UnusableValue>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct OwnRate {
@@ -918,6 +997,8 @@ pub enum Restriction {
     Quota = 6,
     /// Since level 11.
     Unusable = 7,
+    /// Since level 15.
+    NoService = 8,
 }
 impl Restriction {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -934,6 +1015,7 @@ impl Restriction {
             Self::Pool => "RESTRICTION_POOL",
             Self::Quota => "RESTRICTION_QUOTA",
             Self::Unusable => "RESTRICTION_UNUSABLE",
+            Self::NoService => "RESTRICTION_NO_SERVICE",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -947,6 +1029,7 @@ impl Restriction {
             "RESTRICTION_POOL" => Some(Self::Pool),
             "RESTRICTION_QUOTA" => Some(Self::Quota),
             "RESTRICTION_UNUSABLE" => Some(Self::Unusable),
+            "RESTRICTION_NO_SERVICE" => Some(Self::NoService),
             _ => None,
         }
     }
@@ -1140,7 +1223,7 @@ pub struct Client {
 pub struct Command {
     #[prost(
         oneof = "command::Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 30, 31, 32, 33, 34, 40, 50, 51, 80, 110, 130, 150, 151, 152, 153, 154, 190, 191, 192, 193, 200, 210"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 30, 31, 32, 33, 34, 40, 50, 51, 80, 110, 130, 150, 151, 152, 153, 154, 190, 191, 192, 193, 200, 210, 220"
     )]
     pub kind: ::core::option::Option<command::Kind>,
 }
@@ -1239,7 +1322,15 @@ pub mod command {
         /// Since level 14.
         #[prost(bytes, tag = "210")]
         RevokeJoinToken(::prost::alloc::vec::Vec<u8>),
+        /// Since level 15.
+        #[prost(message, tag = "220")]
+        DismissCustomers(super::CustomerNames),
     }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CustomerNames {
+    #[prost(string, repeated, tag = "1")]
+    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Bootstrap {

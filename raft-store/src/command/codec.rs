@@ -80,6 +80,10 @@ impl TryFrom<proto::Bootstrap> for Bootstrap {
     }
 }
 
+fn names_message(names: &[String]) -> proto::CustomerNames {
+    proto::CustomerNames { names: names.to_vec() }
+}
+
 impl From<&Command> for proto::Command {
     fn from(command: &Command) -> Self {
         let kind = match command {
@@ -105,6 +109,7 @@ impl From<&Command> for proto::Command {
                 Kind::PutSubscribers(proto::Subscribers { subscribers: all.to_wire() })
             }
             Command::RemoveSubscriber(username) => Kind::RemoveSubscriber(username.clone()),
+            Command::DismissCustomers(names) => Kind::DismissCustomers(names_message(names)),
             Command::PutApiUser(user) => Kind::PutApiUser(user.into()),
             Command::RemoveApiUser(username) => Kind::RemoveApiUser(username.clone()),
             // `Acquire` and `Place` share one message, whose `reason` only `Place` uses.
@@ -209,6 +214,7 @@ impl TryFrom<proto::Command> for Command {
                 Self::PutSubscribers(Field::read(subscribers, "subscribers")?)
             }
             Kind::RemoveSubscriber(username) => Self::RemoveSubscriber(username),
+            Kind::DismissCustomers(customers) => Self::DismissCustomers(customers.names),
             Kind::PutApiUser(user) => Self::PutApiUser(user.try_into()?),
             Kind::RemoveApiUser(username) => Self::RemoveApiUser(username),
             Kind::Acquire(proto::Acquire { group, node, epoch, .. }) => {

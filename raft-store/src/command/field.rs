@@ -5,7 +5,7 @@ use model::l2tp::TunnelEnd;
 use model::{
     Arrival, BanScope, ClusterId, DownReason, EarlyId, Epoch, GroupId, GroupService, LoginResult,
     MacAddr, MoveReason, NodeId, NodeRole, PortId, Restriction, Revision, Secret, SessionId,
-    UnixMs,
+    UnixMs, UnusableKind,
 };
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -226,7 +226,8 @@ enumeration! {
     NodeRole { Data, Witness }
     TunnelEnd { Drain, Close }
     LoginResult { Accepted, Rejected, Unanswered, Unusable }
-    Restriction { Reject, Customer, Filter, Plan, Pool, Quota, Unusable }
+    Restriction { Reject, Customer, Filter, Plan, Pool, Quota, Unusable, NoService }
+    UnusableKind { Plan, Filter, Pool, Rate, Other }
 }
 
 impl<T: Field<W>, W> Field<Option<W>> for Option<T> {

@@ -3,8 +3,8 @@
 use super::field::{Field, message};
 use super::{CommandError, own_rate_of_pair, proto};
 use model::{
-    Burst, DhcpSettings, DownAndUp, FirstPacketLogin, LineShare, Plan, PlanSet, PoolOptions, Quota,
-    SessionPolicy, StationIds, TermsPatch, VlanSet,
+    Burst, DhcpSettings, DownAndUp, FilterGroup, FirstPacketLogin, KnownNames, LineShare, Plan,
+    PlanSet, PoolOptions, Quota, SessionPolicy, StationIds, TermsPatch, UnusableValue, VlanSet,
 };
 
 message!(Burst = Burst, "burst" { down_bps, up_bps, down_ms, up_ms, });
@@ -13,10 +13,13 @@ message!(StationIds = StationIds, "station_ids" { port_id, calling, called, });
 message!(DhcpSettings = DhcpSettings, "dhcp_settings" { gateway, prefix_len, lease_s, });
 message!(Plan = Plan, "plan" {
     name, down_bps, up_bps, burst, pools, filters, is_restricted = restricted, over_quota_rate, line_share,
-    guaranteed,
+    guaranteed, expects_down, expects_up,
 });
 message!(LineShare = LineShare, "line_share" { down_percent, up_percent, });
-message!(PlanSet = PlanSet, "plan_set" { plans, restricting_filters, });
+message!(PlanSet = PlanSet, "plan_set" { plans, restricting_filters, known, });
+message!(KnownNames = KnownNames, "known_names" { aliases, ignored, ignores_all, });
+message!(FilterGroup = FilterGroup, "filter_group" { attribute, names, });
+message!(UnusableValue = UnusableValue, "unusable_value" { kind, value, });
 
 /// The default is omitted, so that the encoding matches older builds.
 impl Field<Option<proto::PoolOptions>> for PoolOptions {
@@ -96,6 +99,7 @@ impl Field<Option<proto::SessionPolicy>> for SessionPolicy {
             filters: self.filters.to_wire(),
             routes: self.routes.to_wire(),
             restriction: self.restriction.to_wire(),
+            unusable: self.unusable.to_wire(),
             before_quota_down_bytes: self.before_quota_down_bytes.to_wire(),
             before_quota_up_bytes: self.before_quota_up_bytes.to_wire(),
             withheld_routes: self.withheld_routes.to_wire(),
@@ -130,6 +134,7 @@ impl Field<Option<proto::SessionPolicy>> for SessionPolicy {
             filters: Field::read(message.filters, "session_policy.filters")?,
             routes: Field::read(message.routes, "session_policy.routes")?,
             restriction: Field::read(message.restriction, "session_policy.restriction")?,
+            unusable: Field::read(message.unusable, "session_policy.unusable")?,
             before_quota_down_bytes: Field::read(
                 message.before_quota_down_bytes,
                 "session_policy.before_quota_down_bytes",

@@ -80,7 +80,9 @@ fn session_size(session: &Session) -> usize {
 
 /// Estimates the heap memory that a session's terms own.
 fn terms_size(terms: &model::Terms) -> usize {
-    let texts = terms.filters.iter().chain(&terms.unusable).chain(terms.limit.value());
+    let grouped = terms.filter_groups.iter().flat_map(|group| &group.names);
+    let texts =
+        terms.filters.iter().chain(&terms.unusable).chain(terms.limit.value()).chain(grouped);
     heap_size(texts, &terms.class)
 }
 

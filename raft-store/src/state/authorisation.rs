@@ -15,8 +15,8 @@ use super::accounting::check_authorisation;
 use super::apply::Effects;
 use crate::command::{ChangeTerms, LEVEL_EXACT_OWN_RATE, LEVEL_SOURCES, OpReply, Refusal};
 use model::{
-    Authorisation, Direction, LoginResult, Rate, Service, Session, SessionKind, Terms, TermsPatch,
-    UnixMs,
+    Authorisation, Direction, LoginResult, Rate, Restriction, Service, Session, SessionKind, Terms,
+    TermsPatch, UnixMs,
 };
 use platform::Bug;
 use std::sync::Arc;
@@ -25,6 +25,7 @@ use std::sync::Arc;
 fn add_coa(session: &mut Session, change: &ChangeTerms, now: UnixMs) {
     let mut patch = change.patch.clone();
     session.resolve_services(&change.deactivated, &change.activated, &mut patch);
+    session.resolve_filters(&mut patch);
 
     // For a DHCP session, a CoA's Session-Timeout is the time that is left. It matters only if it is over before the
     // lease, whose end also ends the session.
@@ -42,8 +43,8 @@ fn add_coa(session: &mut Session, change: &ChangeTerms, now: UnixMs) {
         let old = given.terms.session_timeout_s;
         let new = change.session_timeout_s;
         // In the walled garden the timeout is the time of the next login, which only an Access-Accept may postpone.
-        let awaits_next_login =
-            matches!(given.terms.result, LoginResult::Rejected | LoginResult::Unusable);
+        let awaits_next_login = given.terms.result == LoginResult::Rejected
+            || session.policy.restriction == Some(Restriction::Unusable);
         given.terms.session_timeout_s = match (old, new) {
             (Some(old), Some(new)) if awaits_next_login => Some(old.min(new)),
             _ => new.or(old),

@@ -2,7 +2,6 @@
 //! checks need not read all records.
 
 use super::State;
-use imbl::OrdMap;
 use model::{GroupService, MacAddr, Subscriber};
 
 /// The parts of a customer's record that choose the pool.
@@ -33,25 +32,25 @@ impl CustomerClass {
     }
 }
 
-/// The number of customers of each class. No count is 0.
-pub(super) type CustomerCounts = OrdMap<CustomerClass, u64>;
-
 impl State {
     /// Returns the number of customers of each class.
     pub fn customer_counts(&self) -> impl Iterator<Item = (&CustomerClass, u64)> + '_ {
-        self.customer_counts.iter().map(|(class, count)| (class, *count))
+        self.customer_counts.iter()
     }
 
     /// Updates the counts for a record that has changed from `old` to `new`.
     pub(super) fn recount_customer(&mut self, old: Option<&Subscriber>, new: Option<&Subscriber>) {
-        if let Some(class) = old.and_then(CustomerClass::of)
-            && let Some(count) = self.customer_counts.remove(&class)
-            && count > 1
-        {
-            self.customer_counts.insert(class, count - 1);
+        if let Some(old) = old {
+            if let Some(class) = CustomerClass::of(old) {
+                self.customer_counts.remove(&class);
+            }
+            self.customers_by_plan.remove(&old.plan);
         }
-        if let Some(class) = new.and_then(CustomerClass::of) {
-            *self.customer_counts.entry(class).or_default() += 1;
+        if let Some(new) = new {
+            if let Some(class) = CustomerClass::of(new) {
+                self.customer_counts.add(class);
+            }
+            self.customers_by_plan.add(new.plan.clone());
         }
     }
 }

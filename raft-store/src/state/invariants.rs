@@ -118,6 +118,12 @@ impl State {
         // An early id is an Acct-Session-Id that was chosen for the Access-Request, before the session had an id.
         check_set("by_early_id", &self.by_early_id, self.per_session(|s| s.policy.early_id))?;
 
+        let mut unusable_counts = super::Counts::default();
+        for session in self.sessions() {
+            unusable_counts.add_all(&session.policy.unusable);
+        }
+        check_index("unusable_counts", unusable_counts == self.unusable_counts)?;
+
         // A newer session may take over a NAS-Port, so not every session has an entry.
         let holders_have_port = self.by_nas_port.iter().all(|(port, id)| {
             self.session(*id).and_then(|s| s.authorisation.as_ref()?.nas_port) == Some(*port)

@@ -61,6 +61,10 @@ impl State {
             cookie_key: bootstrap.cookie_key,
         }));
         trial.level = trial.level.max(bootstrap.level);
+        // A new cluster has no sessions from before the checks, so it needs no migration.
+        if trial.level >= crate::command::LEVEL_SAFE_DEFAULTS {
+            Arc::make_mut(&mut trial.plans).known = Some(model::KnownNames::default());
+        }
         done.push(Change::ClusterChanged);
         for node in &bootstrap.nodes {
             trial.put_node(node, &mut done)?;

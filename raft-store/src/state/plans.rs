@@ -14,8 +14,8 @@ use crate::command::{
     LEVEL_EXACT_OWN_RATE, LEVEL_PLANS, LEVEL_SOURCES, OpReply, Refusal, own_rate_of_pair,
 };
 use model::{
-    Authorisation, GroupId, Plan, PlanSet, Rate, Resolved, Session, SessionId, Source, Sources,
-    Subscriber,
+    Authorisation, GroupId, Plan, PlanSet, Rate, Resolved, Restriction, Session, SessionId, Source,
+    Sources, Subscriber,
 };
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -58,9 +58,39 @@ impl State {
         if !plans.plans.is_sorted_by(|a, b| a.name < b.name) {
             return invalid("plans are sorted by name, and each name is used once");
         }
-        self.plans = Arc::new(plans.clone());
+        self.check_names_in_use(plans)?;
+
+        let mut new = plans.clone();
+        let starts_checks = self.plans.known.is_none() && new.known.is_some();
+        // A commit that was planned before the migration must not switch the checks off again.
+        if new.known.is_none() {
+            new.known.clone_from(&self.plans.known);
+        }
+        self.plans = Arc::new(new);
+        if starts_checks {
+            self.keep_rates_without_service(effects);
+        }
         effects.outdated.is_all = true;
         Ok(())
+    }
+
+    /// Gives the running sessions whose plan was deactivated before the upgrade their present rates as their own. They
+    /// would otherwise be restricted, although billing has left them online under the former rules.
+    fn keep_rates_without_service(&mut self, effects: &mut Effects) {
+        let has_no_service = |session: &&Arc<Session>| {
+            let restriction = self.resolve(session).and_then(|terms| terms.restriction);
+            restriction == Some(Restriction::NoService)
+        };
+        let sessions: Vec<_> = self.sessions().filter(has_no_service).cloned().collect();
+        for session in sessions {
+            self.change(&session, effects, |new| new.policy.set_own_rate(Some(session.rate)));
+        }
+    }
+
+    /// Returns the plans as this cluster can store them now.
+    #[must_use]
+    pub fn storable_plans(&self, plans: PlanSet) -> PlanSet {
+        if self.plans.known.is_some() { plans } else { plans.without_checks() }
     }
 
     /// Returns whether two versions of a customer's record differ in something that a session's policy is derived from.
@@ -139,7 +169,8 @@ impl State {
     }
 
     /// Returns what a session's terms are derived from, or `None` at a cluster level without plans.
-    fn sources<'a>(&'a self, session: &'a Session) -> Option<Sources<'a>> {
+    #[must_use]
+    pub fn sources<'a>(&'a self, session: &'a Session) -> Option<Sources<'a>> {
         if self.level < LEVEL_PLANS {
             return None;
         }
@@ -156,7 +187,7 @@ impl State {
     pub(super) fn derive_policy(&self, session: &mut Session) {
         // At a cluster level without plans there is nothing to derive, and the session keeps the rate of its login.
         let Some(sources) = self.sources(session) else { return };
-        let Resolved { plan, rate, rate_sources, burst, guaranteed, restriction } =
+        let Resolved { plan, rate, rate_sources, burst, guaranteed, restriction, unusable } =
             sources.resolve();
         let routes = sources.customer.map(|user| user.routes.clone()).unwrap_or_default();
 
@@ -188,6 +219,7 @@ impl State {
         policy.burst = burst;
         policy.guaranteed = guaranteed;
         policy.restriction = restriction;
+        policy.unusable = unusable;
         // A network is routed to only one session. Those that another session or the cluster has are withheld. This
         // comes last, because it reads the new `routes`.
         session.policy.withheld_routes = self.withheld_routes(session);

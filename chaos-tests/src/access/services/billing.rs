@@ -92,6 +92,7 @@ fn settings() -> [(&'static str, Value); 5] {
         "login": "radius", "dhcp": "mac", "nas_address": CORE_VIP, "source": "nas-address",
         "formats": { "dhcp_username": "{mac:plain}", "dhcp_password": "ipoe", "nas_port_id": "ae{port}:{outer_vlan}" },
         "on_reject": "restrict", "on_timeout": "last-reply", "timeout_plan": "basic", "on_quota": "restrict",
+        "ignored": ["paid"],
         // FreeRADIUS delays an Access-Reject by one second.
         "authentication": { "servers": { "a": server }, "timeout_s": 2, "tries": 1 },
         "accounting": { "servers": { "a": server }, "timeout_s": 1 },

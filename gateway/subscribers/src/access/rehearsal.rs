@@ -96,6 +96,9 @@ fn set_terms(outcome: &mut RehearsedOutcome, session: &Session) {
     outcome.plan.clone_from(&session.policy.plan);
     outcome.pool = Some(session.pool.clone());
     outcome.filters = session.radius_filters().to_vec();
+    for value in &session.policy.unusable {
+        add_once(&mut outcome.remarks, &status::unusable::advice(value));
+    }
 }
 
 /// Says where a session would be online, but its addresses might not work.

@@ -7,24 +7,22 @@
 //! limit* is a rate that several sessions share. `Bug::is_planted` is true only in tests that inject a fault to prove
 //! that they detect it.
 
-use super::attributes;
+use super::{attributes, unusable};
 use crate::access::{Grant, LoginOutcome, LoginRequest};
 use ::radius::{
     Accept, AttributeId, BadValue, FramedIp, Limits, Meaning, Names, Problem, RateLimit, Request,
     Route, attr,
 };
-use config::{OnUnusable, PlanConfig, ServiceParameter};
+use config::{PlanConfig, ServiceParameter};
 use context::settings::running;
 use model::{
-    Authorisation, DhcpSettings, GroupService, Ipv4Net, Ipv6Request, LoginResult, Rechallenge,
-    Service, Session, Terms, TermsPatch,
+    Authorisation, DhcpSettings, GroupService, Ipv4Net, Ipv6Request, Rechallenge, Service, Session,
+    Terms, TermsPatch,
 };
 use platform::Bug;
 use ppp::Credentials;
 use raft_store::State;
 
-/// Maximum number of attributes that a session lists as not honoured.
-const UNUSABLE_MAX: usize = 4;
 const ETHERNET_MTU: u32 = 1500;
 
 /// Returns the Access-Request of a login.
@@ -78,13 +76,6 @@ pub fn outcome(
     problems.extend(inapplicable(&accept, login, state));
     problems.extend(remove_unroutable(&mut accept, login, state));
 
-    let has_rates = accept.limits.rate.down_bps.is_some() && accept.limits.rate.up_bps.is_some();
-    let unusable =
-        problems.iter().filter(|problem| is_unusable(problem, has_rates)).take(UNUSABLE_MAX);
-    let unusable: Vec<String> = unusable
-        .map(|Problem { attribute, value, why }| format!("{attribute} {value}: {why}"))
-        .collect();
-
     let mut grant = grant(accept, login.names.clone());
     grant.authorisation.rechallenge = rechallenge;
     if login.service != GroupService::Dhcp {
@@ -101,35 +92,17 @@ pub fn outcome(
         terms.down_bps = grant.down_bps.take();
         terms.up_bps = grant.up_bps.take();
     }
-    // Stored to detect a later Access-Accept that names another pool.
-    terms.pool.clone_from(&grant.pool);
     terms.rate_filters = rate_filters;
+    // A node of the former release could not store this.
+    terms.is_from_server = state.plans().known.is_some();
+    // Only a CoA needs to say that an attribute has named no filter.
+    terms.filter_groups.retain(|group| !group.names.is_empty());
 
-    // `on_unusable` decides about a rate, plan or pool that cannot be honoured. If it is unset, the session does
-    // without the attribute, which may mean an unlimited rate.
-    let config = &running(state).config.radius;
-    if let Some(treatment) = config.on_unusable
-        && let Some(first) = unusable.first()
-    {
-        if treatment == OnUnusable::Reject {
-            return (LoginOutcome::Rejected { message: first.clone() }, problems);
-        }
-        // A PPPoE subscriber would be refused for a pool that it cannot have, so the pool is left out.
-        let has_unusable_pool = problems.iter().any(|problem| {
-            problem.attribute == attr::FRAMED_POOL && problem.why == BadValue::NoPool
-        });
-        if has_unusable_pool {
-            grant.pool = None;
-        }
-        if treatment == OnUnusable::Restrict {
-            terms.result = LoginResult::Unusable;
-            // The session is in the walled garden. The server is asked again after `retry_s` at the latest, so that a
-            // corrected reply takes effect.
-            let timeout_s = terms.session_timeout_s.unwrap_or(u32::MAX);
-            terms.session_timeout_s = Some(timeout_s.min(config.retry_s()));
-        }
+    if let Err(message) = unusable::handle(&mut grant, &mut problems, login, state) {
+        return (LoginOutcome::Rejected { message }, problems);
     }
-    terms.unusable = unusable;
+    // Stored to detect a later Access-Accept that names another pool.
+    grant.authorisation.terms.pool.clone_from(&grant.pool);
     (LoginOutcome::Accepted(Box::new(grant)), problems)
 }
 
@@ -259,24 +232,6 @@ fn remove_unroutable(accept: &mut Accept, login: &LoginRequest, state: &State) -
         .collect()
 }
 
-/// Returns whether a problem leaves the session without a rate, plan, pool or allowance that the server has meant it to have.
-fn is_unusable(problem: &Problem, has_rates: bool) -> bool {
-    let may_hold_rate =
-        ::radius::is_rate(problem.attribute) || problem.attribute == attr::FILTER_ID;
-    let is_bad_rate = matches!(problem.why, BadValue::Rate(_) | BadValue::Slow(_))
-        || (may_hold_rate && matches!(problem.why, BadValue::Syntax(_)));
-    let lacks_plan_or_pool = matches!(
-        problem.why,
-        BadValue::NoPlan
-            | BadValue::NoPool
-            | BadValue::Inactive
-            | BadValue::Parameter(_)
-            | BadValue::MissingParameter(_)
-    );
-    // A bad rate does no harm if other attributes give the rates of both directions.
-    lacks_plan_or_pool || ::radius::is_allowance(problem.attribute) || (is_bad_rate && !has_rates)
-}
-
 /// Returns what a plan's parameter means in a service activation.
 fn meaning(parameter: &ServiceParameter) -> Meaning {
     match parameter {
@@ -298,6 +253,10 @@ pub(super) fn resolve_names(limits: &mut Limits, state: &State) -> Vec<Problem> 
     limits.mark_additive(|name| config.plans.get(name).is_some_and(|plan| plan.additive));
     let mut problems =
         limits.resolve(Names { is_filter: &|name| config.is_filter(name), is_plan: &is_plan });
+    // A node of the former release could not store the groups.
+    if state.plans().known.is_none() {
+        limits.filter_groups.clear();
+    }
     problems.extend(limits.read_services(|name| match config.plans.get(name) {
         Some(plan) => plan.parameters.iter().map(meaning).collect(),
         None => Vec::new(),

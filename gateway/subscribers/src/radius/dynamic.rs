@@ -52,7 +52,8 @@ pub fn command(
     let only_policy = matches!(&limits.plans[..], [only] if limits.is_policy(only));
     let has_unknown_service =
         limits.services.iter().any(|(_, service)| state.plans().get(service.name()).is_none());
-    let unknown = accept::resolve_names(&mut limits, state);
+    let mut unknown = accept::resolve_names(&mut limits, state);
+    unknown.retain(|problem| !state.plans().explains(&model::unquoted(&problem.value)));
     // Resolving drops a service that has no plan, and tolerates it beside another vendor's plan. An ACK would tell the
     // server that the service is active.
     if has_unknown_service {
@@ -72,9 +73,11 @@ pub fn command(
     }
 
     let mut change = change_of(session, limits, now, state);
-    // A Filter-Id replaces the session's filters, even if it names a plan or a rate.
+    // A Filter-Id replaces the session's Filter-Ids, even if it names a plan or a rate.
     if has_filter_id && session.authorisation.is_some() {
         change.patch.filters.get_or_insert_default();
+    } else {
+        change.patch.filter_groups.retain(|group| !group.names.is_empty());
     }
     match &session.authorisation {
         // The accounting records of services that start or stop now need the session's counters.
@@ -128,7 +131,8 @@ fn check(
     let is_used_up =
         limits.quota.is_some_and(|quota| quota.is_used_up(usage.octets_down, usage.octets_up));
     // Three problems do not fail the request. An unknown filter is handled below. `OtherPlan` is an unknown name beside
-    // a known plan, as servers send several vendors' attributes. For a missing parameter, the pool's rate applies.
+    // a known plan, as servers send several vendors' attributes. For a missing parameter, the pool's rate applies,
+    // or the walled garden if the pool has none.
     let has_unusable = unknown.iter().any(|problem| {
         !matches!(
             problem.why,
@@ -139,14 +143,22 @@ fn check(
         return Err(ErrorCause::InvalidAttributeValue);
     }
 
-    // Even an unknown Filter-Id replaces the session's filters, which is how billing systems lift a block. So unknown
-    // filters are refused only if the request has nothing else, and the session has no filters to lift.
+    // An unknown filter may be a block, so it is accepted and restricts the session.
+    if state.plans().known.as_ref().is_some_and(|known| !known.ignores_all) {
+        return Ok(());
+    }
+    // Where unknown filters are ignored, they still replace the session's filters. So they are refused only if the
+    // request has nothing else, and the session has no filters to lift.
     let unknown_filters = unknown
         .iter()
         .filter(|problem| problem.attribute == attr::FILTER_ID && problem.why == BadValue::NoAlias)
         .count();
     let are_all_unknown = unknown_filters > 0 && unknown_filters == limits.filters.len();
-    let only_filters = Limits { filters: limits.filters.clone(), ..Limits::default() };
+    let only_filters = Limits {
+        filters: limits.filters.clone(),
+        filter_groups: limits.filter_groups.clone(),
+        ..Limits::default()
+    };
     if session.radius_filters().is_empty() && are_all_unknown && *limits == only_filters {
         return Err(ErrorCause::InvalidAttributeValue);
     }

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const OUTCOMES_MAX: usize = 1000;
 
 /// What to do about a rehearsal that has not passed.
-pub const ADVICE: &str = "The rehearsal has found problems. Add the missing plans, pools or walled_garden.filters to the candidate. \
+pub const ADVICE: &str = "The rehearsal has found problems. Add the missing plans and pools to the candidate, and map other names with `bngctl radius map`. \
     An attribute without effect may be what blocks debtors: see its value with `bngctl radius test`, and give it a meaning or `ignore` in radius.attributes";
 
 /// The result of a rehearsal.

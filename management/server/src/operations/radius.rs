@@ -51,7 +51,12 @@ async fn change_user(
         let state = api.read(ReadLevel::Linearizable).await?;
         let (user, revision) = find(&state, username).ok_or_else(|| no_user(username))?;
         let audit = audit.clone().before(user.record());
-        let write = Write::from(vec![change(user, Expect::Revision(revision))])
+        let op = change(user, Expect::Revision(revision));
+        let mut also = Vec::new();
+        if matches!(op, DocumentOp::Delete { .. }) {
+            also.extend(state.dismissal(vec![username.to_owned()]));
+        }
+        let write = Write { also, ..Write::from(vec![op]) }
             .attempt(attempt)
             .about(Subject::document(Collection::RadiusUser, username));
         match api.commit(&caller.into(), write, audit).await {
@@ -147,6 +152,8 @@ pub async fn update_radius_user(
 }
 
 /// Delete a RADIUS user
+///
+/// The sessions that the cluster has admitted with its password end.
 #[utoipa::path(
     delete, path = "/api/v1/radius/users/{username}", tag = "radius",
     params(("username" = String, Path, description = "Name of the user")),

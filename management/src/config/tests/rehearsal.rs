@@ -50,14 +50,14 @@ fn rehearsed(tree: &Value, exchanges: Vec<CapturedExchange>) -> RehearsalRespons
 
 #[test]
 fn each_reply_gives_the_terms_of_a_real_login() {
-    use RehearsedResult::{Offline, Online, Refused, Restricted};
+    use RehearsedResult::{Offline, Online, Restricted};
     let (exchanges, expected): (Vec<_>, Vec<_>) = [
         (accept(attr::MIKROTIK_GROUP, "gold"), (Online, 100_000_000, 0)),
-        (accept(attr::MIKROTIK_GROUP, "silver"), (Online, 1_000_000, 1)),
+        (accept(attr::MIKROTIK_GROUP, "silver"), (Restricted, 1_000_000, 1)),
         (accept(attr::MIKROTIK_RATE_LIMIT, "2M/8M"), (Online, 8_000_000, 0)),
         (accept(attr::MIKROTIK_ADDRESS_LIST, "unpaid"), (Restricted, 1_000_000, 0)),
-        (accept(attr::MIKROTIK_ADDRESS_LIST, "Reject_1"), (Online, 1_000_000, 1)),
-        (accept(attr::FRAMED_POOL, "expired"), (Refused, 0, 1)),
+        (accept(attr::MIKROTIK_ADDRESS_LIST, "Reject_1"), (Restricted, 1_000_000, 1)),
+        (accept(attr::FRAMED_POOL, "expired"), (Restricted, 1_000_000, 1)),
         (login(Code::AccessReject, &[]), (Offline, 0, 0)),
     ]
     .into_iter()
@@ -66,6 +66,7 @@ fn each_reply_gives_the_terms_of_a_real_login() {
     let found = outcomes.iter().map(|one| (one.result, one.rate_down, one.problems.len()));
     assert_eq!(Vec::from_iter(found), expected, "{outcomes:#?}");
     assert!(outcomes[4].ignores_filter && outcomes[4].problems[0].contains("Reject_1"));
+    assert!(outcomes[4].remarks[0].contains("`bngctl radius map Reject_1 walled-garden`"));
 }
 
 #[test]

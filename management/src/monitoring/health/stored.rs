@@ -40,6 +40,8 @@ pub(super) fn problems(state: &State, now: UnixMs) -> Vec<Problem> {
         let next_step = format!("Cause: {error}. Its events wait, and then become dead letters.");
         HealthCheck::Services.warning(format!("The webhook {id} fails"), next_step)
     }));
+    all.extend(super::unknown_names::problems(state));
+    all.extend(crate::config::upgrade::problem(state, now));
     all.extend(crate::config::rollback_problem(state, now));
     all.extend(crate::monitoring::mail::problem(state));
     all.extend(crate::addons::acme::problems(state));

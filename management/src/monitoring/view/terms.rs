@@ -3,8 +3,9 @@
 use api::types::config::ServiceParameter;
 use api::types::{TermSources, VolumeInfo};
 use dataplane::Networks6;
-use model::{IpNet, LoginResult, Service, Session, SessionKind, Source, UnixMs};
+use model::{IpNet, LoginResult, Session, SessionKind, Source, UnixMs};
 use raft_store::State;
+use subscribers::radius::unusable::value_in;
 
 pub(super) fn sources(state: &State, session: &Session) -> Option<TermSources> {
     let terms = state.resolve(session)?;
@@ -54,9 +55,13 @@ fn is_covered(state: &State, route: IpNet) -> bool {
 
 /// Returns the parts of a session's terms that have no effect, each with the reason.
 pub(crate) fn warnings(state: &State, session: &Session) -> Vec<String> {
-    let unusable = session.authorisation.iter().flat_map(|given| &given.terms.unusable);
-    let mut all: Vec<String> =
-        unusable.map(|problem| format!("not honoured at the login: {problem}")).collect();
+    let mut all = Vec::new();
+    for problem in session.authorisation.iter().flat_map(|given| &given.terms.unusable) {
+        // The operator may have explained the value since the login.
+        if !value_in(problem).is_some_and(|value| state.plans().explains(&value)) {
+            all.push(format!("not honoured at the login: {problem}"));
+        }
+    }
     if session.policy.has_failed_ipcp {
         all.push(api::refusal::IPCP_FAILED.to_owned());
     }
@@ -91,16 +96,8 @@ pub(crate) fn warnings(state: &State, session: &Session) -> Vec<String> {
             Networks6::MAX
         ));
     }
-    let config = &context::settings::running(state).config;
-    for name in session.radius_filters().iter().filter(|name| !config.is_filter(name)) {
-        all.push(format!("{name:?} from RADIUS is no filter, plan or rate"));
-    }
-    let given = session.current_authorisation().and_then(|given| given.terms.plan);
-    let named = given.as_deref().into_iter().chain(session.upload_plan());
-    for name in named.chain(session.services().iter().map(Service::name)) {
-        if state.plans().get(name).is_none() && !all.iter().any(|warning| warning.contains(name)) {
-            all.push(format!("the plan {name:?} from RADIUS does not exist"));
-        }
+    for value in &session.policy.unusable {
+        all.push(format!("RADIUS has sent {value}. {}", api::text::unusable::advice(value)));
     }
     if let Some(name) = context::settings::limit_tree(state).unknown_name(session) {
         all.push(format!("the shared limit {name:?} from RADIUS does not exist"));
@@ -116,7 +113,7 @@ fn plan_warnings(state: &State, session: &Session) -> Vec<String> {
     let named =
         state.customer_of(session).map(|customer| &customer.plan).filter(|name| !name.is_empty());
     match (named, terms.plan) {
-        (Some(name), _) if state.plans().get(name).is_none() && !state.plans().plans.is_empty() => {
+        (Some(name), _) if state.plans().get(name).is_none() => {
             all.push(format!("the customer's plan {name:?} does not exist"));
         }
         (Some(name), Some((plan, Source::Coa | Source::Radius))) if *name != plan.name => {

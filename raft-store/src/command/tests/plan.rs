@@ -48,8 +48,7 @@ pub(super) fn commands() -> [Command; 6] {
         filters: names("kids"),
         is_restricted: true,
         over_quota_rate: Some(RATE),
-        line_share: None,
-        guaranteed: None,
+        ..Plan::default()
     };
     let quota = Some(Quota { total_bytes: 1, down_bytes: 2, up_bytes: 3 });
     let authorisation = Box::new(Authorisation {
@@ -81,7 +80,11 @@ pub(super) fn commands() -> [Command; 6] {
         })
     };
     [
-        Command::PutPlans(PlanSet { plans: vec![plan], restricting_filters: names("late") }),
+        Command::PutPlans(PlanSet {
+            plans: vec![plan],
+            restricting_filters: names("late"),
+            known: None,
+        }),
         batch(SessionOp::MarkQuota { session: SessionId(9), is_used_up: true }),
         batch(SessionOp::Reauthorise {
             session: SessionId(9),
@@ -200,4 +203,33 @@ fn a_patch_that_removes_values_has_the_encoding_of_former_releases() {
     };
     assert_eq!(proto::Terms::from(&patch), stored);
     assert_eq!(TermsPatch::try_from(stored), Ok(patch));
+}
+
+#[test]
+fn the_checks_of_unusable_values_are_frozen_and_wait_for_their_level() {
+    use crate::{ChangeTerms, LEVEL_OLDEST, LEVEL_SUPPORTED};
+    use model::{FilterGroup, KnownNames, UnusableKind, UnusableValue};
+    let known = KnownNames { aliases: names("kids"), ignored: names("paid"), ignores_all: true };
+    let plan = Plan { expects_down: true, expects_up: true, ..Plan::default() };
+    let group = FilterGroup { attribute: "Filter-Id".into(), names: names("kids") };
+    let filters = Terms { filters: names("kids"), filter_groups: vec![group], ..Terms::default() };
+    let unusable_values = vec![UnusableValue::new(UnusableKind::Pool, "expired")];
+    let terms = Terms { unusable_values, is_from_server: true, ..Terms::default() };
+    let authorisation = Box::new(Authorisation { terms, ..Authorisation::default() });
+    let op =
+        SessionOp::Reauthorise { session: SessionId(9), rate: None, authorisation, usage: None };
+    let batch = SessionBatch { group: GroupId(1), node: NodeId(2), epoch: Epoch(3), ops: vec![op] };
+    let commands = [
+        ("known", Command::PutPlans(PlanSet { known: Some(known), ..PlanSet::default() })),
+        ("parameters", Command::PutPlans(PlanSet { plans: vec![plan], ..PlanSet::default() })),
+        ("filters", Command::ChangeTerms(ChangeTerms::new(SessionId(9), filters))),
+        ("unusable", Command::Sessions(batch)),
+        ("dismissal", Command::DismissCustomers(names("ann"))),
+    ];
+    let mut samples = Vec::new();
+    for (name, command) in commands {
+        assert!(command.fits_level(LEVEL_SUPPORTED) && !command.fits_level(LEVEL_OLDEST), "{name}");
+        samples.push((format!("with_checks.{name}"), command));
+    }
+    assert_frozen(samples, Command::encode, Command::decode);
 }

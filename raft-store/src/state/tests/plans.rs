@@ -19,7 +19,11 @@ pub(super) fn plan(name: &str, down_bps: u64) -> Plan {
 }
 
 pub(super) fn put(plans: impl Into<Vec<Plan>>) -> Command {
-    Command::PutPlans(PlanSet { plans: plans.into(), restricting_filters: vec!["late".to_owned()] })
+    Command::PutPlans(PlanSet {
+        plans: plans.into(),
+        restricting_filters: vec!["late".to_owned()],
+        known: None,
+    })
 }
 
 pub(super) fn customer(name: &str, plan: &str) -> Subscriber {

@@ -59,7 +59,8 @@ pub(super) fn needs_other_pool(session: &Session, grant: &Grant, state: &State) 
 
     // Only a changed answer moves a client. Otherwise a client whose relay agent does not fit the named pool would lose
     // its address at every renewal.
-    let has_changed = (old.result, &old.pool, &old.plan) != (new.result, &new.pool, &new.plan);
+    let has_changed = (old.result, &old.pool, &old.plan, &old.unusable)
+        != (new.result, &new.pool, &new.plan, &new.unusable);
     // A fixed address decides the pool by itself.
     let is_fixed = grant.address.or(user.and_then(|user| user.address)).is_some()
         || state.reserved_for(session.address).is_some();

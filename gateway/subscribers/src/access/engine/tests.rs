@@ -145,12 +145,21 @@ impl Fixture {
             jwt_secret: Secret::new("s"),
             cookie_key: [7; 32],
         };
+        // The DHCP clients of these tests are no customers, and only some tests expect probes.
+        let config = serde_json::json!({"config": {"dhcp": {"customers_only": false}, "line_probes": {"interval_s": 0}}});
+        let open_dhcp = context::settings::document::put(
+            model::Collection::Config,
+            context::settings::RUNNING,
+            &config,
+            raft_store::Expect::Any,
+        );
         let counters = Arc::new(EventCounters::default());
         let mut state = State::new();
         let mut revision = 0;
         for command in [
             Command::Bootstrap(Box::new(bootstrap)),
             Command::Acquire { group: GROUP, node: ME, epoch: EPOCH },
+            Command::Documents(vec![open_dhcp].into()),
         ] {
             revision += 1;
             let reply = commit(&mut state, revision, command);

@@ -396,7 +396,7 @@ fn a_dhcp_client_that_the_server_refuses_gets_no_offer() {
 fn on_unusable_decides_about_a_pool_of_another_service() {
     use model::Restriction::Unusable;
     let rows = [
-        (None, None),
+        (None, Some(Some(Unusable))),
         (Some("reject"), None),
         (Some("restrict"), Some(Some(Unusable))),
         (Some("ignore"), Some(None)),
@@ -405,6 +405,9 @@ fn on_unusable_decides_about_a_pool_of_another_service() {
         let mut config = radius("radius");
         config["on_unusable"] = json!(setting);
         let (mut fixture, mut client) = (Fixture::with(&config), PppoeClient::new("any"));
+        fixture.run(Command::PutPlans(
+            context::settings::settings(&fixture.state).plans_at(UnixMs(0)),
+        ));
         client.connect(&mut fixture);
         let (id, request) = fixture.take_login();
         let accept = ::radius::Accept { pool: Some("dhcp".to_owned()), ..Default::default() };
@@ -446,6 +449,48 @@ fn accept_of(texts: &[(::radius::AttributeId, &str)]) -> ::radius::Accept {
         attributes.push(*id, &(*text).to_owned());
     }
     ::radius::Accept::read(&attributes)
+}
+
+#[test]
+fn an_unusable_value_restricts_and_is_asked_about_again_unless_the_operator_has_mapped_it() {
+    use ::radius::attr::{
+        ERX_SERVICE_VOLUME, FILTER_ID, FRAMED_POOL, MIKROTIK_ADDRESS_LIST, MIKROTIK_GROUP,
+        MIKROTIK_RATE_LIMIT,
+    };
+    use model::Restriction::{Filter, Unusable};
+    let rows = [
+        (MIKROTIK_GROUP, "home-50", "home-50"),
+        (MIKROTIK_ADDRESS_LIST, "Reject_1", "Reject_1"),
+        (FILTER_ID, "10x/5", "10x/5"),
+        (FRAMED_POOL, "expired", "expired"),
+        (MIKROTIK_RATE_LIMIT, "512/768", "512/768"),
+        (ERX_SERVICE_VOLUME, "\u{1}abc", "ERX-Service-Volume"),
+    ];
+    for (attribute, text, name) in rows {
+        let outcome = |ignored: &[&str], blocking: &[&str]| {
+            let mut config =
+                json!({"radius": radius("radius"), "walled_garden": {"filters": blocking}});
+            config["radius"]["ignored"] = json!(ignored);
+            let fixture = with_sessions(&config, vec![accept_of(&[(attribute, text)])]);
+            let session = fixture.state.sessions().next().unwrap();
+            let named = Vec::from_iter(session.policy.unusable.iter().map(|one| one.value.clone()));
+            (session.policy.restriction, session.session_timeout_s(), named)
+        };
+        assert_eq!(outcome(&[], &[]), (Some(Unusable), Some(300), vec![name.to_owned()]), "{text}");
+        assert_eq!(outcome(&[name], &[]), (None, None, vec![]), "{text}");
+        assert_eq!(outcome(&[], &[name]), (Some(Filter), None, vec![]), "{text}");
+    }
+}
+
+#[test]
+fn an_unusable_rate_falls_back_on_finite_rates_without_ending_the_session() {
+    use ::radius::attr::{MIKROTIK_GROUP, MIKROTIK_RATE_LIMIT};
+    let plans = json!({"gold": {"rate_down": "100M", "rate_up": "20M"}});
+    let accept = accept_of(&[(MIKROTIK_GROUP, "gold"), (MIKROTIK_RATE_LIMIT, "512/768")]);
+    let fixture = with_sessions(&json!({"radius": radius("radius"), "plans": plans}), vec![accept]);
+    let session = fixture.state.sessions().next().unwrap();
+    assert_eq!((session.policy.restriction, session.session_timeout_s()), (None, None));
+    assert_eq!((session.rate.down_bps, session.policy.unusable.len()), (100_000_000, 1));
 }
 
 #[test]
