@@ -63,14 +63,14 @@ pub(crate) enum SubscriberCommand {
     ///   bngctl subscriber set alice@example.net --without address
     #[command(verbatim_doc_comment, visible_alias = "add")]
     Set(SetArgs),
-    /// Remove a customer. Without --disconnect, a session continues, unless `dhcp.customers_only` ends it.
+    /// Remove a customer, and end the sessions that its record has admitted.
     ///
-    /// Example: bngctl subscriber remove alice@example.net --disconnect
+    /// Example: bngctl subscriber remove alice@example.net
     #[command(visible_alias = "delete")]
     Remove {
         /// Username.
         name: String,
-        /// End the customer's sessions too.
+        /// Also end the sessions that RADIUS has authorised.
         #[arg(long)]
         disconnect: bool,
     },
@@ -270,11 +270,6 @@ async fn remove(json: bool, client: &Client, name: &str, disconnect: bool) -> Re
         client.set_user_state(&customer.username, UserState::Suspended).await?;
     }
     let answer = client.remove_local_user(name).await?;
-    if !disconnect {
-        output::notice(
-            "Unless `dhcp.customers_only` ends it, a session that is online continues without the customer's rates and state. End it with `bngctl session disconnect`.",
-        );
-    }
     output::answer(json, &answer, |done| format!("subscriber {} removed", done.id))
 }
 

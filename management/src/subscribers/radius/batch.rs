@@ -277,13 +277,16 @@ impl BatchWriter {
             removed.map_err(|error| if error.is_unknown() { unknown() } else { error.into() })?;
 
         let state = self.fresh().await?;
-        let orphaned = scan(move || users_without_batch(&state)).await?;
+        let scanned = state.clone();
+        let orphaned = scan(move || users_without_batch(&scanned)).await?;
         for chunk in orphaned.chunks(DocumentBatch::OPS_MAX) {
             let delete = |(name, modified): &(String, Revision)| {
                 document::delete(Collection::RadiusUser, name, Expect::Revision(*modified))
             };
             let ops: Vec<_> = chunk.iter().map(delete).collect();
-            match self.journal.propose(Command::Documents(ops.into()), None).await {
+            let names = chunk.iter().map(|(name, _)| name.clone()).collect();
+            let batch = DocumentBatch { ops, also: Vec::from_iter(state.dismissal(names)) };
+            match self.journal.propose(Command::Documents(batch), None).await {
                 Ok(_) => {}
                 // Another batch took one of the names; the next removal deletes the rest.
                 Err(error) if error.is_conflict() => break,
