@@ -6,10 +6,8 @@ use crate::global::Global;
 use crate::{config, output};
 use api::model::parse_rate;
 use api::types::config::{path, rate_text};
-use api::types::local_user::LocalUserQuery;
 use api::types::plan::PlanList;
 use clap::Subcommand;
-use client::Client;
 
 #[derive(Subcommand)]
 pub(crate) enum PlanCommand {
@@ -40,9 +38,6 @@ pub(crate) enum PlanCommand {
     Delete {
         /// Name of the plan.
         name: String,
-        /// Delete it even if sessions or customers have it. They lose its rates and restrictions.
-        #[arg(long)]
-        force: bool,
     },
 }
 
@@ -65,32 +60,11 @@ pub(crate) async fn run(global: &Global, command: PlanCommand) -> Result<(), Cli
             let answer = config::commit_values(&client, values, format!("plan {name}")).await?;
             output::answer(global.json, &answer, config::committed)
         }
-        PlanCommand::Delete { name, force } => {
-            if !force {
-                check_unused(&client, &name).await?;
-            }
+        PlanCommand::Delete { name } => {
             let answer = config::commit_deletion(&client, "plans", "plan", &name).await?;
             output::answer(global.json, &answer, config::committed)
         }
     }
-}
-
-/// Fails if sessions or customers have the plan. The node would accept the deletion, and they would fall back to
-/// their pool's rates, which may be unlimited.
-async fn check_unused(client: &Client, name: &str) -> Result<(), CliError> {
-    let plans = client.plans().await?.data.plans;
-    // The deletion itself reports a plan that does not exist.
-    let Some(plan) = plans.iter().find(|plan| plan.name == name) else { return Ok(()) };
-    let query =
-        LocalUserQuery { plan: Some(name.to_owned()), limit: Some(1), ..Default::default() };
-    let holders = match client.local_users(&query).await?.data.users.first() {
-        Some(customer) => format!("customers, such as {}", customer.username),
-        None if plan.sessions > 0 => "sessions".to_owned(),
-        None => return Ok(()),
-    };
-    Err(CliError::Refused(format!(
-        "the plan {name} has {holders}; give them another plan first, or add --force"
-    )))
 }
 
 fn plans(list: &PlanList) -> String {

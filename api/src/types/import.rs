@@ -209,7 +209,8 @@ pub struct ImportReport {
     /// Existing customers who change, each with the names of its changed fields.
     #[serde(default)]
     pub updated: Sample,
-    /// Plans of the file that are not configured, and so set no rate.
+    /// Plans of the file that are not configured. If the file defines their rates, the customers get those as their own.
+    /// Otherwise their rows are errors.
     #[serde(default)]
     pub unknown_plans: Sample,
     /// Rows that are left out, expiry dates that are not stored, and shared limits that cannot keep their customers' guarantees afterwards.

@@ -122,8 +122,8 @@ pub struct NatInit {
     /// Number of ports in a subscriber's block, 16 to 32768.
     pub ports_per_block: u32,
     /// Number of further blocks that a subscriber may get when it runs out of ports.
-    #[serde(default, skip_serializing_if = "crate::types::config::is_default")]
-    #[schema(maximum = 3, default = 0)]
+    #[serde(default = "crate::types::config::NatConfig::default_extra_blocks")]
+    #[schema(maximum = 3, default = 1)]
     pub extra_blocks: u8,
 }
 

@@ -175,7 +175,7 @@ fn summary(report: &ImportReport) -> String {
         ("let in", &report.let_in),
         ("suspended or restricted", &report.suspended),
         ("changed", &report.updated),
-        ("plans that are not configured, and so set no rate", &report.unknown_plans),
+        ("plans that are not configured, and so are not stored", &report.unknown_plans),
         ("warnings", &report.warnings),
     ];
     lines.extend(lists.into_iter().filter_map(|(label, sample)| names(label, sample)));

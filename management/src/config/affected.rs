@@ -262,8 +262,7 @@ fn plan_warnings(before: &State, after: &State) -> Vec<FieldError> {
                 "customers who have this plan but keep their own rates"
             }
             (false, true) => "customers who have this plan",
-            (true, false) => "customers who lose the rates and restrictions of this plan",
-            (false, false) | (true, true) => continue,
+            (false, false) | (true, _) => continue,
         };
         names.entry((path(&["plans", &user.plan]), what)).or_default().push(&user.username);
     }

@@ -137,14 +137,14 @@ pub(super) fn compiled(tree: &Tree, state: &State) -> Result<Compiled, Vec<Field
     errors.extend(address_conflicts(&config, state));
     errors.extend(super::l2tp::address_error(&config, state));
     errors.extend(crate::auth::radius::config_errors(&config.operator_login));
-    errors.extend(config.operator_login.level_error(state.level()));
     errors.extend(subscribers::radius::table_errors(&config.radius));
     if !errors.is_empty() {
         return Err(errors);
     }
     let mut commands = compile::commands(&config, &delta.removed_reservations, state)?;
-    let plans = config.plans_at(state.time().max(clock::wall()));
+    let plans = state.storable_plans(config.plans_at(state.time().max(clock::wall())));
     if plans != *state.plans() {
+        super::references::check_deletions(state, &plans)?;
         commands.push(Command::PutPlans(plans));
     }
     check_member_reachability(state, &commands)?;
@@ -489,7 +489,7 @@ fn running_text(tree: &Tree) -> Vec<u8> {
         // The section may be absent.
         let _ = tree::delete(&mut settings, &[section]);
     }
-    settings.embed("config", &json!({}))
+    settings.to_stored().embed("config", &json!({}))
 }
 
 /// Returns whether `path` is in a section that each host applies on its own, skipping what it cannot support.

@@ -227,11 +227,13 @@ impl ConfigStore {
         let back_to = Some(pending.previous_version);
         let running = running_tree(&state)?;
         let mut tree = for_current_members(&rollback_tree(&pending, &running), &state)?;
-        let kept = Vec::from_iter(keep_pools_in_use(&mut tree, &running, &state)).join(", ");
+        let mut kept = super::references::keep_names_in_use(&mut tree, &running, &state);
+        kept.extend(keep_pools_in_use(&mut tree, &running, &state));
+        let kept = Vec::from_iter(kept).join(", ");
         let but = if kept.is_empty() {
             String::new()
         } else {
-            format!("; pools in use keep changes: {kept}")
+            format!("; those in use keep changes: {kept}")
         };
         let comment = format!("rollback: changes by {} not confirmed in time{but}", pending.author);
         let subject = Subject::New;

@@ -1,4 +1,4 @@
-//! The names of nodes and customers.
+//! The names of nodes and customers, and the message for a name that does not exist.
 
 use model::MacAddr;
 
@@ -24,5 +24,46 @@ pub fn check_node_name(name: &str) -> Result<(), String> {
         Ok(())
     } else {
         Err(format!("{name:?} is not 1 to 32 characters of a-z, 0-9 and '-'"))
+    }
+}
+
+/// The Jaro similarity from which a name is proposed in place of a mistyped one.
+const SIMILARITY_MIN: f64 = 0.75;
+
+/// Says that there is no `noun` of this name, and proposes the nearest of the `existing` names.
+#[must_use]
+pub fn no_such_name<'a, S: AsRef<str> + ?Sized + 'a>(
+    noun: &str,
+    name: &str,
+    existing: impl IntoIterator<Item = &'a S>,
+) -> String {
+    let typed = name.to_lowercase();
+    let scored = existing.into_iter().map(|other| {
+        let other = other.as_ref();
+        (strsim::jaro(&typed, &other.to_lowercase()), other)
+    });
+    match scored.max_by(|(a, _), (b, _)| a.total_cmp(b)) {
+        Some((similarity, nearest)) if similarity >= SIMILARITY_MIN => {
+            format!("there is no {noun} {name:?}; did you mean {nearest:?}?")
+        }
+        Some(_) | None => format!("there is no {noun} {name:?}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_similar_name_is_proposed() {
+        let rows = [
+            ("GOLD", r#"there is no plan "GOLD"; did you mean "gold"?"#),
+            ("Gold 100", r#"there is no plan "Gold 100"; did you mean "gold"?"#),
+            ("home50", r#"there is no plan "home50"; did you mean "home-50"?"#),
+            ("tin", r#"there is no plan "tin""#),
+        ];
+        for (name, want) in rows {
+            assert_eq!(no_such_name("plan", name, ["gold", "home-50", "home-100"]), want);
+        }
     }
 }

@@ -89,6 +89,7 @@ impl State {
         {
             return Err(Refusal::UnknownPool);
         }
+        self.check_plan_of(subscriber)?;
         // The address must not be another subscriber's fixed address, or reserved for a DHCP client.
         if let Some(address) = subscriber.address
             && (self.fixed_addresses.get(&address).is_some_and(|holder| holder != username)

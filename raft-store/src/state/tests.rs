@@ -23,6 +23,7 @@ mod pool_choice;
 mod replays;
 mod reservations;
 mod routed;
+mod safe_defaults;
 mod sessions;
 mod snapshots;
 mod sources;

@@ -41,7 +41,7 @@ impl Preview {
             ("Let in", let_in),
             ("Suspended or restricted", suspended),
             ("Changed", updated),
-            ("Plans that are not configured, and so set no rate", unknown_plans),
+            ("Plans that are not configured, and so are not stored", unknown_plans),
             ("Warnings", warnings),
         ];
         lists.into_iter().filter(|(_, list)| list.count > 0)

@@ -121,7 +121,7 @@ async fn try_set_state(
     let state = api.read(ReadLevel::Linearizable).await?;
     let customer =
         customers::record(&state, username).unwrap_or_else(|| customers::empty_record(username));
-    let mut write = Change::new(&state, customer, None, Some(wanted)).write_state(&state);
+    let mut write = Change::new(&state, customer, None, Some(wanted))?.write_state(&state);
     let mut sessions = Vec::new();
     if wanted == UserState::Suspended {
         sessions = customers::session_ids(&state, [username.to_owned()].into()).await?;
@@ -228,7 +228,7 @@ pub async fn put_local_user(
         check_customer_change(&api, &caller)?;
     }
     let mut info = customers::describe(&state, &user);
-    let change = Change::new(&state, user, request.password.as_ref(), request.state);
+    let change = Change::new(&state, user, request.password.as_ref(), request.state)?;
     let is_newly_suspended = change.suspends(&state);
     let mut after = json!(info);
     after["new_password"] = json!(request.password.is_some());
@@ -245,7 +245,7 @@ pub async fn put_local_user(
 
 /// Delete a local user
 ///
-/// The user can no longer log in. An active session continues until `DELETE /api/v1/subscribers/{id}`.
+/// The sessions that the record has admitted end. A session that RADIUS has authorised continues without the record.
 #[utoipa::path(
     delete, path = "/api/v1/subscribers/users/{username}", tag = "subscribers",
     params(("username" = String, Path, description = "Name of the user")),

@@ -8,8 +8,7 @@ use std::assert_matches;
 /// Returns the warnings of a session with this Access-Accept, after this CoA.
 fn warnings(authorisation: Authorisation, coa: Terms) -> Vec<String> {
     let (mut state, mut tree) = (cluster(), tree());
-    tree["plans"] =
-        json!({"gold": {}, "internet": {"parameters": ["rate"]}, "moved": {"pools": ["other"]}});
+    tree["plans"] = json!({"gold": {}, "internet": {"parameters": ["rate-down"]}, "moved": {"pools": ["other"]}});
     tree["pools"]["other"] = json!({
         "group": "south", "service": "pppoe", "range": "100.65.0.2-100.65.0.9", "prefix_len": 24, "gateway": "100.65.0.1",
     });
@@ -48,14 +47,14 @@ fn each_setting_without_an_effect_is_named() {
     for (accept, coa, want) in [
         (route("10.0.0.0/28"), none(), "overlaps a core network"),
         (route("198.18.0.0/16"), none(), "without a static route"),
-        (plain(), plan("gone"), "\"gone\" from RADIUS does not exist"),
+        (plain(), plan("gone"), "unknown plan \"gone\""),
         (
             plain(),
             Terms { upload_plan: Some("gone".into()), ..plan("gold") },
-            "\"gone\" from RADIUS",
+            "unknown plan \"gone\"",
         ),
-        (plain(), Terms { services: vec![service], ..none() }, "\"tv\" from RADIUS"),
-        (plain(), Terms { filters: vec!["typo".into()], ..none() }, "is no filter"),
+        (plain(), Terms { services: vec![service], ..none() }, "unknown plan \"tv\""),
+        (plain(), Terms { filters: vec!["typo".into()], ..none() }, "unknown filter \"typo\""),
         (
             plain(),
             Terms { limit: model::Update::Set("gone".into()), ..none() },

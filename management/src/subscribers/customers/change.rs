@@ -2,6 +2,8 @@
 
 use crate::audit::Write;
 use api::ApiError;
+use api::types::FieldError;
+use api::types::config::no_such_name;
 use api::types::local_user::UserState;
 use context::settings::{document, users};
 use model::{Collection, Secret, Subscriber};
@@ -19,12 +21,19 @@ pub struct Change {
 
 impl Change {
     /// Takes the other fields from `record`, and keeps the stored password and state unless new ones are given.
+    ///
+    /// # Errors
+    /// The record names a plan that does not exist.
     pub fn new(
         state: &State,
         mut record: Subscriber,
         password: Option<&Secret>,
         wanted: Option<UserState>,
-    ) -> Self {
+    ) -> Result<Self, FieldError> {
+        if !state.has_valid_plan(&record) {
+            let names = state.plans().plans.iter().map(|plan| &plan.name);
+            return Err(FieldError::new("plan", no_such_name("plan", &record.plan, names)));
+        }
         let stored = state.subscriber(&record.username);
         match wanted {
             Some(wanted) => {
@@ -39,7 +48,7 @@ impl Change {
 
         let Some((old, revision)) = users::find(state, &record.username) else {
             record.password = password.cloned().unwrap_or_default();
-            return Self { record, login: None };
+            return Ok(Self { record, login: None });
         };
 
         // A batch user's password is only in its login document, which must also agree with the state.
@@ -47,12 +56,12 @@ impl Change {
         let password = password.unwrap_or(&old.password).clone();
         let is_active = wanted.map_or(old.is_active, |wanted| wanted != UserState::Suspended);
         if password == old.password && is_active == old.is_active {
-            return Self { record, login: None };
+            return Ok(Self { record, login: None });
         }
         let new = users::UserDoc { password, is_active, ..old };
         let expect = Expect::Revision(revision);
         let login = document::put(Collection::RadiusUser, &record.username, &new, expect);
-        Self { record, login: Some(login) }
+        Ok(Self { record, login: Some(login) })
     }
 
     /// Returns the record as it will be stored.
@@ -126,7 +135,9 @@ pub fn write_all<'a>(
         write.also.push(Command::PutSubscribers(records));
     }
 
-    for name in removed {
+    let removed = Vec::from_iter(removed.into_iter().cloned());
+    write.also.extend(state.dismissal(removed.clone()));
+    for name in &removed {
         let login = users::find(state, name).map(|(_, revision)| revision);
         // For an unknown name, the state machine refuses the command or repeats its earlier result.
         if login.is_none() || state.subscriber(name).is_some() {

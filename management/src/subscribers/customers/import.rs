@@ -20,8 +20,6 @@ use std::net::Ipv4Addr;
 
 /// Rows between two reports of progress.
 const PROGRESS_ROWS: usize = 1000;
-/// The cluster level from which a customer has an email address and a street address.
-const CONTACT_LEVEL: u32 = 14;
 /// Maximum number of plans to ask about.
 const DEBTORS_PLANS_MAX: usize = 20;
 
@@ -108,7 +106,7 @@ impl ImportPlan {
     /// Plans an import. `on_progress` gets the number of rows checked so far, and of all rows.
     pub fn new(state: &State, file: CustomerFile, on_progress: impl Fn(usize, usize)) -> Self {
         let CustomerFile {
-            mut rows,
+            rows,
             questions,
             password_question,
             errors,
@@ -145,11 +143,6 @@ impl ImportPlan {
             planned,
             ..Self::default()
         };
-
-        // A billing system's nightly import must still work during an upgrade.
-        if state.level() < CONTACT_LEVEL {
-            plan.leave_out_new_fields(&mut rows);
-        }
 
         let total = rows.len();
         for (done, mut row) in rows.into_iter().enumerate() {
@@ -189,33 +182,25 @@ impl ImportPlan {
         plan
     }
 
-    fn leave_out_new_fields(&mut self, rows: &mut [CustomerRow]) {
-        let mut had_any = false;
-        for row in rows {
-            had_any |= row.request.email.take().is_some();
-            had_any |= row.request.street_address.take().is_some();
-        }
-        if had_any {
-            let why = "email and street addresses are left out until all nodes are upgraded";
-            self.report.warnings.push(|| why.to_owned());
-        }
-    }
-
     fn leave_out(&mut self, line: u64, reason: &str) {
         self.report.skipped += 1;
         self.report.warnings.push(|| format!("line {line} is left out: {reason}"));
     }
 
-    /// Returns an error's message, with the option that imports the file without its addresses.
+    /// Returns an error's message, with the option that imports the file without its addresses or plans.
     fn with_advice(&self, error: &FieldError) -> String {
+        let (field, advice) = match &*error.path {
+            "address" => (Field::Address, "To import no addresses"),
+            "plan" => (Field::Plan, "Add it with `bngctl plan set`, or to import no plans"),
+            _ => return error.message.clone(),
+        };
         let mut columns = self.report.columns.iter();
-        let address =
-            columns.position(|column| column.field.as_deref() == Some(Field::Address.name()));
-        match address {
-            Some(at) if error.path == "address" => {
-                format!("{}. To import no addresses, use --column {}=skip", error.message, at + 1)
+        match columns.position(|column| column.field.as_deref() == Some(field.name())) {
+            Some(at) => {
+                let stop = if error.message.ends_with('?') { "" } else { "." };
+                format!("{}{stop} {advice}, use --column {}=skip", error.message, at + 1)
             }
-            Some(_) | None => error.message.clone(),
+            None => error.message.clone(),
         }
     }
 
@@ -310,19 +295,7 @@ impl ImportPlan {
             request.state = Some(UserState::Suspended);
         }
 
-        // If the plan is not configured, the rates that the file defines for it become the customer's own.
-        if let Some(plan) = &request.plan
-            && !plan.is_empty()
-            && state.plans().get(plan).is_none()
-            && request.rate_down.is_none()
-        {
-            if let Some(rate) = plan_rate {
-                request.rate_down = Some(rate.down_bps);
-                request.rate_up = Some(rate.up_bps);
-            } else if self.unknown_plans.insert(plan.clone()) {
-                self.report.unknown_plans.push(|| plan.clone());
-            }
-        }
+        self.resolve_unknown_plan(state, &mut request, plan_rate, existing.as_ref());
         if let Some(guarantee) = guarantee {
             self.choose_guarantee_plan(state, guarantee, &mut request, existing.as_ref());
         }
@@ -348,17 +321,45 @@ impl ImportPlan {
             return Ok(());
         }
 
+        // A disabled batch user is exported as suspended, and enabling it must remain enough to let it in.
+        let existing_state = existing.as_ref().map(|old| LocalUser::from(old).state);
+        let wanted = if request.state == existing_state { None } else { request.state };
+        let change = Change::new(state, new.clone(), request.password.as_ref(), wanted)
+            .map_err(|error| vec![error])?;
         self.count(state, existing.as_ref(), &new);
         self.keep_for_checks(state, line, &new);
-        // A disabled batch user is exported as suspended, and enabling it must remain enough to let it in.
-        let existing_state = existing.map(|old| LocalUser::from(&old).state);
-        let wanted = if request.state == existing_state { None } else { request.state };
-        let change = Change::new(state, new, request.password.as_ref(), wanted);
         if change.suspends(state) {
             self.suspended.insert(username);
         }
         self.changes.push(change);
         Ok(())
+    }
+
+    /// Notes a plan that is not configured. If the file defines its rates, they become the customer's own in place of the
+    /// plan. Any other unknown plan stays in the request, and fails the row.
+    fn resolve_unknown_plan(
+        &mut self,
+        state: &State,
+        request: &mut LocalUserRequest,
+        plan_rate: Option<Rate>,
+        existing: Option<&Subscriber>,
+    ) {
+        let Some(plan) = &request.plan else { return };
+        if plan.is_empty() || state.plans().get(plan).is_some() {
+            return;
+        }
+        if self.unknown_plans.insert(plan.clone()) {
+            self.report.unknown_plans.push(|| plan.clone());
+        }
+        let Some(rate) = plan_rate else { return };
+        if request.rate_down.is_none() {
+            request.rate_down = Some(rate.down_bps);
+            request.rate_up = Some(rate.up_bps);
+        }
+        // The customer's present plan may restrict it, and stays.
+        if existing.is_none_or(|old| old.plan != *plan) {
+            request.plan = None;
+        }
     }
 
     /// Asks once for each plan whether it blocks its customers.

@@ -50,7 +50,7 @@ fn plan(
             continue;
         }
         let new = Subscriber { plan: request.plan.clone().unwrap_or(old.plan), ..old };
-        let change = Change::new(state, new, None, request.state);
+        let change = Change::new(state, new, None, request.state)?;
         // A customer whom the request names twice is changed once.
         if change.has_effect(state) && changed.insert(name) {
             changes.push(change);
@@ -64,7 +64,7 @@ fn plan(
 /// Change or remove several customers
 ///
 /// Sets the state or plan of up to 100,000 customers, or removes up to 1,000, all or nothing. Suspension ends their
-/// sessions; removal does not.
+/// sessions, and removal those that RADIUS has not authorised.
 #[utoipa::path(
     post, path = "/api/v1/subscribers/bulk", tag = "subscribers",
     request_body = BulkRequest,
