@@ -35,7 +35,7 @@ pub(super) async fn run(global: &Global, args: QualityArgs) -> Result<(), CliErr
     })?;
     if answer.data.interval_s == 0 {
         output::notice(
-            "Probes are off, so only PPP keepalives are counted. Set line_probes.interval_s to 10.",
+            "Probes are off, so only PPP keepalives are counted. Delete line_probes.interval_s to switch them on.",
         );
     }
     Ok(())

@@ -319,8 +319,6 @@ fn parse_nat(
         nat.ports_per_block = 256;
         nat.extra_blocks = 3;
         nat.last_port = Some(LAST_SHARED_PORT);
-    } else {
-        nat.extra_blocks = 1;
     }
     Ok((core, nat))
 }
@@ -547,9 +545,8 @@ impl GatewayPlan {
         );
         let config = json!({
             "groups": { &node.group: group }, "pools": pools, "radius": radius,
-            "dhcp": { "customers_only": true }, "firewall": { "isolate_nat": true },
+            "firewall": { "isolate_nat": true },
             "api": { "allowed": allowed },
-            "line_probes": { "interval_s": 10 },
         });
         let admin = AdminInit { username: ADMIN.to_owned(), password };
         let request = InitRequest {

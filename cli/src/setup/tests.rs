@@ -99,7 +99,7 @@ fn the_defaults_are_one_server_with_cgnat_on_its_own_address() {
     assert_eq!(node.file().parse::<toml::Table>().unwrap(), want);
     let config = gateway.request.config.unwrap();
     assert_eq!(config["groups"]["main"]["core_address"], "192.0.2.11/24");
-    assert_eq!(config["dhcp"]["customers_only"], true);
+    assert_eq!((config.get("dhcp"), config.get("line_probes")), (None, None), "the defaults hold");
     let nat = json!({ "public": "192.0.2.11", "ports_per_block": 256, "extra_blocks": 3, "last_port": 32_767 });
     // The machine has an address in 100.64.0.0/16, and subscribers cannot reach its first resolver.
     for (pool, gateway) in [("pppoe", "100.65.0.1"), ("dhcp", "100.66.0.1")] {

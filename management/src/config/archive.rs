@@ -79,7 +79,7 @@ fn summary(tree: &Tree) -> (usize, String) {
 impl Archived {
     pub(super) fn new(tree: &Tree, author: &str, comment: &str) -> Result<Self, ApiError> {
         let mut text = Vec::new();
-        tree.write(&mut text);
+        tree.to_stored().write(&mut text);
         let text = String::from_utf8(text).map_err(unreadable)?;
         Ok(Self {
             tree: Some(text.into()),
@@ -205,7 +205,7 @@ impl Version<'_> {
     }
 
     fn tree(&self) -> Option<Tree> {
-        serde_json::from_str(self.text.as_deref()?).ok()
+        Tree::from_stored(&mut serde_json::Deserializer::from_str(self.text.as_deref()?)).ok()
     }
 }
 

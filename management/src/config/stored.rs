@@ -20,7 +20,7 @@ const TREE_BYTES_MAX: usize = 2 << 20;
 /// The candidate configuration.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Candidate {
-    #[serde(skip_serializing)]
+    #[serde(skip_serializing, deserialize_with = "Tree::from_stored")]
     pub(super) tree: Tree,
     pub(super) author: String,
     /// All users who edited it; empty if an older build wrote it.
@@ -32,7 +32,7 @@ pub(super) struct Candidate {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Confirm {
     pub(super) deadline_ms: u64,
-    #[serde(skip_serializing)]
+    #[serde(skip_serializing, deserialize_with = "Tree::from_stored")]
     pub(super) previous: Tree,
     pub(super) previous_version: u64,
     pub(super) author: String,
@@ -49,7 +49,7 @@ pub(super) struct Confirm {
 
 impl Candidate {
     pub(super) fn text(&self) -> Vec<u8> {
-        self.tree.embed("tree", self)
+        self.tree.to_stored().embed("tree", self)
     }
 
     /// Returns the operation that stores this as the candidate.
@@ -62,7 +62,7 @@ impl Candidate {
 
 impl Confirm {
     pub(super) fn text(&self) -> Vec<u8> {
-        self.previous.embed("previous", self)
+        self.previous.to_stored().embed("previous", self)
     }
 
     /// Returns the operation that stores this as the pending commit.

@@ -20,8 +20,10 @@ mod archive;
 mod delta;
 mod levels;
 mod limits;
+mod references;
 mod rehearsal;
 mod session_warnings;
+mod upgrade;
 
 fn node(id: u64) -> Node {
     let addr = format!("10.255.0.{id}:1").parse().unwrap();
@@ -106,11 +108,41 @@ pub(crate) fn write(state: &mut State, config: &Value) {
     let op = DocumentOp::Put {
         collection: Collection::Config,
         key: DocKey::Named(RUNNING.to_owned()),
-        value: json!({ "config": config }).to_string().into_bytes(),
+        value: Tree::from(config.clone()).to_stored().embed("config", &json!({})),
         expect: Expect::Any,
     };
     let reply = run(state, Command::Documents(DocumentBatch::from(vec![op])));
     assert_matches!(reply, Reply::Documents { .. });
+}
+
+/// Applies a whole tree as a commit does.
+fn commit_whole(state: &mut State, tree: &Tree) {
+    let commit::Compiled { config, commands, .. } = compiled(tree, state).unwrap();
+    let ops = vec![commit::running_op(state, tree, config).unwrap()];
+    let reply = run(state, Command::Documents(DocumentBatch { ops, also: commands }));
+    assert_matches!(reply, Reply::Documents { .. });
+}
+
+/// Starts a session in the group `south`.
+fn start_session(state: &mut State, op: raft_store::SessionOp) -> model::SessionId {
+    let group = state.group_by_name("south").unwrap().id;
+    run(state, Command::Acquire { group, node: NodeId(1), epoch: model::Epoch(1) });
+    let raft_store::OpReply::Session(session) = state.try_session_op(group, op) else {
+        panic!("the session is refused");
+    };
+    session.id
+}
+
+/// Returns the login of subscriber `n` with these terms from RADIUS.
+fn radius_login(n: u8, terms: model::Terms) -> raft_store::SessionOp {
+    let authorisation = Some(Box::new(model::Authorisation { terms, ..Default::default() }));
+    let up = raft_store::PppUp::new(host(n), n.into(), format!("user{n}"));
+    raft_store::SessionOp::PppUp(raft_store::PppUp { authorisation, ..up })
+}
+
+fn host(n: u8) -> model::Attachment {
+    let mac = model::MacAddr([2, 0, 0, 0, 0, n]);
+    model::Attachment { port: model::PortId(1), vlans: model::Vlans::NONE, mac }
 }
 
 #[test]

@@ -22,10 +22,11 @@ pub(crate) async fn run(context: NodeContext) {
         if !leads(&context) {
             continue;
         }
+        crate::config::upgrade::migrate_if_due(&context).await;
         let state = store.state();
         let Some(version) = version(&state) else { continue };
         let running = running(&state);
-        let plans = running.config.plans_at(store.now());
+        let plans = state.storable_plans(running.config.plans_at(store.now()));
         if plans == *state.plans() || running.unsupported().is_some() {
             continue;
         }

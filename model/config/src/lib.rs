@@ -16,6 +16,7 @@ mod dns;
 mod field_error;
 pub mod firewall;
 mod flow_export;
+pub mod former_defaults;
 mod host_bits;
 mod ids;
 mod ids_rule;
@@ -95,7 +96,7 @@ pub use l2tp::{L2tpConfig, LacConfig};
 pub use limits::{LimitConfig, LimitMatch, LimitNode, LimitTree, RateExemptConfig, username_key};
 pub use line_probes::LineProbesConfig;
 pub use mail::{MailConfig, MailEvent, MailTls};
-pub use names::{check_node_name, customer_name};
+pub use names::{check_node_name, customer_name, no_such_name};
 pub use node::{InterfaceConfig, InterfaceLabel, NodeConfig, VlanConfig};
 pub use ntp::{TimeConfig, TimeSourceConfig};
 pub use oauth::{OauthConfig, OauthProviderConfig, OauthProviderType, OauthRoleConfig};
@@ -332,6 +333,11 @@ pub struct Configuration {
 /// Returns whether a value can be left out of the stored JSON.
 pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
+}
+
+/// Like [`is_default`], for a switch that is on by default.
+fn is_true(value: &bool) -> bool {
+    *value
 }
 
 impl Configuration {

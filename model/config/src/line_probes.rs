@@ -11,13 +11,19 @@ pub(crate) const SECTIONS: &[Section] =
 const INTERVAL_MIN_S: u32 = 4;
 
 /// Measures the latency and loss of every line, by LCP echo, ARP or neighbour solicitation.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct LineProbesConfig {
-    /// Seconds between two probes of a line, at least 4; 0 sends none. `bngctl setup` sets 10. A node sends at most 2,000
+    /// Seconds between two probes of a line, at least 4; 0 sends none. A node sends at most 2,000
     /// probes a second.
     #[schema(maximum = 300)]
     pub interval_s: u32,
+}
+
+impl Default for LineProbesConfig {
+    fn default() -> Self {
+        Self { interval_s: 10 }
+    }
 }
 
 fn errors(config: &Configuration) -> Vec<FieldError> {

@@ -268,8 +268,11 @@ pub struct NatConfig {
     #[schema(minimum = 16, maximum = 32_768)]
     pub ports_per_block: u16,
     /// Number of further blocks that a subscriber may get when it runs out of ports.
-    #[serde(default, skip_serializing_if = "is_default")]
-    #[schema(maximum = 3, default = 0)]
+    #[serde(
+        default = "NatConfig::default_extra_blocks",
+        skip_serializing_if = "NatConfig::is_default_extra_blocks"
+    )]
+    #[schema(maximum = 3, default = 1)]
     pub extra_blocks: u8,
     /// The highest port of any block. Default: 65535, or 32767 if `public` has the group's core address, whose other
     /// ports the nodes use themselves.
@@ -288,7 +291,22 @@ impl NatConfig {
     /// Returns CGNAT with the defaults of the other settings.
     #[must_use]
     pub fn new(public: String, ports_per_block: u16) -> Self {
-        Self { public, ports_per_block, extra_blocks: 0, last_port: None }
+        Self {
+            public,
+            ports_per_block,
+            extra_blocks: Self::default_extra_blocks(),
+            last_port: None,
+        }
+    }
+
+    /// Returns the default of `extra_blocks`. Without a further block, a busy household loses connections.
+    #[must_use]
+    pub const fn default_extra_blocks() -> u8 {
+        1
+    }
+
+    fn is_default_extra_blocks(blocks: &u8) -> bool {
+        *blocks == Self::default_extra_blocks()
     }
 
     /// Returns the public addresses, if they are valid.

@@ -77,7 +77,6 @@ pub(super) fn config() -> Value {
             "village-olt": {"rate_down": "2400M", "rate_up": "1200M", "vlans": "104"},
         },
         "walled_garden": {"url": "http://192.0.2.80/pay", "allowed": ["192.0.2.80"]},
-        "line_probes": {"interval_s": 10},
     })
 }
 

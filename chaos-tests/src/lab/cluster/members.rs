@@ -5,11 +5,13 @@ use super::{
 };
 use crate::lab::topology::{self, VRID};
 use anyhow::{Context as _, Result, anyhow, ensure};
+use api::types::config::{ApplyRequest, SetRequest};
 use api::types::{
     AdminInit, ClusterStatus, GroupInit, InitRequest, JoinRequest, JoinTokenRequest, LoginRequest,
     PoolInit, SubscriberInit,
 };
 use model::{NodeId, NodeRole, Secret};
+use serde_json::json;
 use std::time::Duration;
 
 impl Cluster {
@@ -27,7 +29,16 @@ impl Cluster {
         self.wait_for_api(NodeName(0)).await?;
         let slow = client_of(0, JOIN_TIMEOUT)?;
         slow.cluster_init(&self.init_request(), &self.bootstrap(NodeName(0))?).await?;
-        self.join_others(&slow).await
+        self.join_others(&slow).await?;
+        // The labs' DHCP clients are no customers, and a lab that counts frames must see no probes.
+        let settings =
+            [("dhcp.customers_only", json!(false)), ("line_probes.interval_s", json!(0))];
+        let changes = settings.map(|(path, value)| SetRequest { path: path.to_owned(), value });
+        let request = ApplyRequest { changes: changes.into(), comment: "lab".to_owned() };
+        let apply =
+            async |c: &client::Client| c.with_timeout(JOIN_TIMEOUT).config_apply(&request).await;
+        self.request_with_retry("the lab's settings are committed", apply).await?;
+        Ok(())
     }
 
     /// Replaces the cluster with one that is restored from a backup file.

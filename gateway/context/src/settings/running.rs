@@ -16,12 +16,11 @@ use tracing::{error, info};
 pub const RUNNING: &str = "running";
 
 /// The running configuration, without the groups and pools that the state holds directly.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default)]
 pub struct Running {
     /// The part that this build understands.
     pub config: Configuration,
     /// Paths that this build does not understand.
-    #[serde(skip)]
     pub unknown_paths: Vec<String>,
 }
 
@@ -30,8 +29,12 @@ pub struct Running {
 #[must_use]
 pub fn running(state: &State) -> Arc<Running> {
     static DEFAULT: LazyLock<Arc<Running>> = LazyLock::new(Arc::default);
+    static FORMER: LazyLock<Arc<Running>> =
+        LazyLock::new(|| Arc::new(Running::read(br#"{"config": {}}"#)));
     let Some(document) = state.document(Collection::Config, RUNNING) else {
-        return Arc::clone(&DEFAULT);
+        // A cluster that the former release has created keeps that release's defaults until its migration.
+        let awaits_migration = state.level() > 0 && state.plans().known.is_none();
+        return Arc::clone(if awaits_migration { &FORMER } else { &DEFAULT });
     };
     let Ok(running) = parsed::read::<Running, !>(&document.value, |text| Ok(Running::read(text)));
     running
@@ -81,13 +84,14 @@ impl Running {
         struct Untyped {
             config: Value,
         }
-        serde_json::from_slice(text).unwrap_or_else(|_| {
-            let (config, unknown_paths) = match serde_json::from_slice::<Untyped>(text) {
-                Ok(Untyped { config }) => Configuration::parse_lenient(config),
-                Err(error) => (Configuration::default(), vec![error.to_string()]),
-            };
-            Self { config, unknown_paths }
-        })
+        let (config, unknown_paths) = match serde_json::from_slice::<Untyped>(text) {
+            Ok(Untyped { mut config }) => {
+                config::former_defaults::read_stored(&mut config);
+                Configuration::parse_lenient(config)
+            }
+            Err(error) => (Configuration::default(), vec![error.to_string()]),
+        };
+        Self { config, unknown_paths }
     }
 
     /// Returns an error message if part of the configuration was not understood.

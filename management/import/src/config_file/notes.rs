@@ -107,7 +107,7 @@ pub(super) fn add(
     note_access(site, &pools, text, |_, pool| pool.is_restricted);
 
     let text = if candidate.dhcp.customers_only {
-        "These pools admit only known customers. For every DHCP client, delete `dhcp.customers_only`"
+        "These pools admit only known customers. For every DHCP client, set `dhcp.customers_only` to false"
     } else {
         "These pools admit every DHCP client, on all access ports"
     };

@@ -54,7 +54,7 @@ impl Arp {
         for (origin, interface) in &self.entries {
             let reason = if self.reply_only.contains(interface) {
                 Access(
-                    "with `arp=reply-only`, is an allow list, which is not converted: add its hosts as customers, and set `dhcp.customers_only`",
+                    "with `arp=reply-only`, is an allow list, which is not converted: add its hosts as customers",
                 )
             } else {
                 super::reason(ARP)

@@ -1,0 +1,105 @@
+//! Tests of the migration to the safe defaults.
+
+use super::*;
+use crate::config::stored::{self, CANDIDATE, Candidate};
+use crate::config::tree::delete;
+use crate::config::upgrade::{Migration, finish, problem};
+use context::settings::{document, running};
+use model::{LoginResult, Restriction, Terms};
+use raft_store::{LEVEL_OLDEST, LEVEL_SUPPORTED, LeaseGrant, SessionOp};
+
+/// Returns a cluster as release 0.5.0 leaves it, with these stored settings.
+fn former_site(settings: &Value) -> State {
+    let mut state = cluster_at(LEVEL_OLDEST);
+    let mut tree = tree();
+    tree["pools"]["home"]["nat"]["extra_blocks"] = json!(0);
+    tree["pools"]["hosts"] = json!({
+        "group": "south", "service": "dhcp", "range": "100.65.0.2-100.65.0.9", "prefix_len": 24, "gateway": "100.65.0.1",
+    });
+    commit(&mut state, &tree);
+    let op = document::put(Collection::Config, RUNNING, &json!({"config": settings}), Expect::Any);
+    run(&mut state, Command::Documents(vec![op].into()));
+    state
+}
+
+/// Raises the level and runs the migration. No session may be restricted by any of its steps.
+fn migrate(state: &mut State) {
+    let restrictions =
+        |state: &State| Vec::from_iter(state.sessions().map(|session| session.policy.restriction));
+    let before = restrictions(state);
+    run(state, Command::RaiseLevel { level: LEVEL_SUPPORTED });
+    let Migration { amendments, kept } = Migration::plan(state).unwrap();
+    let mut tree = running_tree(state).unwrap();
+    for amendment in amendments {
+        amendment.apply(&mut tree).unwrap();
+    }
+    commit_whole(state, &tree);
+    assert_eq!(restrictions(state), before);
+
+    // Another leader may have to continue from here.
+    let again = Migration::plan(state).unwrap();
+    assert_eq!((again.amendments, &again.kept), (vec![], &kept));
+    assert_matches!(run(state, finish(&state.clone(), &kept)), Reply::Documents { .. });
+    assert_eq!(restrictions(state), before);
+}
+
+#[test]
+fn a_site_whose_sessions_need_nothing_gets_all_safe_defaults_and_no_warning() {
+    let mut state = former_site(&json!({}));
+    assert!(!running(&state).config.dhcp.customers_only);
+    start_session(&mut state, radius_login(1, Terms::default()));
+    migrate(&mut state);
+    assert_eq!(running(&state).config, Configuration::default());
+    assert_eq!(state.pool("home").unwrap().nat.as_ref().unwrap().extra_blocks, 1);
+    assert_eq!(problem(&state, state.time()), None);
+}
+
+#[test]
+fn what_running_sessions_need_is_kept_and_listed_until_the_operator_changes_it() {
+    let mut state = former_site(&json!({}));
+    start_session(&mut state, SessionOp::LeaseGrant(LeaseGrant::new(host(9), 600)));
+    let terms = Terms {
+        plan: Some("home-50".into()),
+        filters: vec!["Reject_1".into()],
+        unusable: vec![r#"Mikrotik-Rate-Limit "512/768": too low"#.into()],
+        ..Terms::default()
+    };
+    let paying = start_session(&mut state, radius_login(1, terms));
+    let blocked =
+        Terms { plan: Some("debt".into()), result: LoginResult::Unusable, ..Terms::default() };
+    start_session(&mut state, radius_login(2, blocked));
+    migrate(&mut state);
+
+    let config = running(&state).config.clone();
+    assert!(!config.dhcp.customers_only);
+    assert_eq!(config.radius.ignored, ["512/768", "Reject_1", "home-50"]);
+    let text = problem(&state, state.time()).unwrap().next_step;
+    assert!(text.contains("dhcp.customers_only is false") && text.contains("Reject_1"), "{text}");
+    assert_eq!(problem(&state, state.time().plus_secs(31 * 86_400)), None);
+
+    let mut tree = running_tree(&state).unwrap();
+    delete(&mut tree, &["dhcp"]).unwrap();
+    delete(&mut tree, &["radius"]).unwrap();
+    commit_whole(&mut state, &tree);
+    assert_eq!(problem(&state, state.time()), None);
+    assert_eq!(state.session(paying).unwrap().policy.restriction, Some(Restriction::Unusable));
+}
+
+#[test]
+fn a_commit_during_the_upgrade_stores_what_the_former_release_reads_alike() {
+    let mut state = former_site(&json!({"dhcp": {"customers_only": true}}));
+    let tree = running_tree(&state).unwrap();
+    assert_eq!(tree.at(&["dhcp"]), None, "it is this build's default");
+    commit_whole(&mut state, &tree);
+    let stored: Value =
+        document::read(state.document(Collection::Config, RUNNING).unwrap()).unwrap();
+    assert_eq!(stored["config"]["dhcp"], json!({"customers_only": true}));
+    assert_eq!(stored["config"]["line_probes"], json!({"interval_s": 0}));
+
+    // The former release leaves its defaults out of a candidate.
+    let text = json!({"tree": {"system": {"name": "a"}}, "author": "ann"});
+    let op = document::put(Collection::Config, CANDIDATE, &text, Expect::Any);
+    run(&mut state, Command::Documents(vec![op].into()));
+    let Candidate { tree, .. } = &*stored::candidate(&state).unwrap();
+    assert_eq!(tree.at(&["dhcp", "customers_only"]), Some(&json!(false).into()));
+}
