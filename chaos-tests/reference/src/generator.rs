@@ -3,8 +3,8 @@
 use crate::limits::{Limits, Listed, Named};
 use crate::manual::Manual;
 use crate::step::{
-    Attributes, Customer, Event, Extra, Filter, NETWORKS, Plan, Pool, Rates, SUBSCRIBERS, Sequence,
-    Spelling, Standing, Step, Vendor, is_dhcp,
+    Attributes, Customer, Event, Extra, Filter, Mistake, NETWORKS, Plan, Pool, Rates, SUBSCRIBERS,
+    Sequence, Spelling, Standing, Step, Vendor, is_dhcp,
 };
 use rand::{RngExt as _, SeedableRng as _};
 use rand_pcg::Pcg64;
@@ -72,13 +72,19 @@ impl Dice {
     }
 
     fn step(&mut self, subscribers: &[usize]) -> Step {
-        match self.0.random_range(0..33) {
+        match self.0.random_range(0..36) {
             0 => Step::Takeover,
             1 => {
                 Step::EditPlan(self.pick(&Plan::ALL), self.rates().map(|mbps| self.maybe(&[mbps])))
             }
             2 => Step::EditPools(self.rates(), self.maybe(&[Plan::Gold, Plan::Half])),
             3..6 => Step::EditLimits(self.limits()),
+            6 => {
+                let rates = self.rates().map(|mbps| self.pick(&[0, 0, mbps]));
+                Step::EditPools(rates, self.maybe(&[Plan::Gold, Plan::Half]))
+            }
+            7 => Step::DeletePlan(self.pick(&Plan::ALL)),
+            8 => Step::IgnoreMistakes(self.0.random_ratio(1, 2)),
             _ => {
                 let subscriber = self.pick(subscribers);
                 Step::Subscriber(subscriber, self.event(is_dhcp(subscriber)))
@@ -87,21 +93,26 @@ impl Dice {
     }
 
     fn event(&mut self, is_dhcp: bool) -> Event {
-        match self.0.random_range(0..46) {
+        match self.0.random_range(0..48) {
             0 => Event::Billing(None),
-            1..5 => Event::Billing(Some(Attributes {
-                pool: self.maybe(&Pool::ALL),
-                route: self.route(),
-                has_timeout: is_dhcp && self.0.random_ratio(3, 4),
-                ..self.attributes()
-            })),
+            1..5 => {
+                let reply = Attributes {
+                    pool: self.maybe(&Pool::ALL),
+                    route: self.route(),
+                    has_timeout: is_dhcp && self.0.random_ratio(3, 4),
+                    ..self.attributes()
+                };
+                Event::Billing(Some(self.maybe_mistaken(reply, &Mistake::ALL)))
+            }
             5..12 if is_dhcp => Event::Connect(Spelling::Exact),
             5..12 => Event::Connect(self.pick(&Spelling::ALL)),
             12 => Event::Logout,
             13..20 => Event::Renew,
             20..26 => {
                 let has_timeout = !is_dhcp && self.0.random_ratio(1, 8);
-                Event::Coa(Attributes { has_timeout, ..self.attributes() })
+                let change = Attributes { has_timeout, ..self.attributes() };
+                // A CoA cannot change the pool, and one with a bad rate is refused as it is read.
+                Event::Coa(self.maybe_mistaken(change, &[Mistake::UnknownPlan]))
             }
             26 => Event::DisconnectRequest,
             27 => Event::IdleTimeout,
@@ -111,8 +122,29 @@ impl Dice {
             40..43 => Event::Activate(self.pick(&EXTRAS)),
             43 | 44 => Event::Deactivate(self.pick(&EXTRAS)),
             45 => Event::DeactivatePlan(self.pick(&Plan::ALL)),
+            46 => Event::MistypePlan,
+            47 => Event::RemoveCustomer,
             _ => Event::EditCustomer(self.customer()),
         }
+    }
+
+    /// Replaces a value of a message by one of `mistakes`, in a quarter of the draws.
+    fn maybe_mistaken(&mut self, mut given: Attributes, mistakes: &[Mistake]) -> Attributes {
+        if !self.0.random_ratio(1, 4) {
+            return given;
+        }
+        let mistake = self.pick(mistakes);
+        match mistake {
+            // In Filter-Id, an unknown plan is an unknown filter.
+            Mistake::UnknownPlan if given.vendor == Vendor::AccelPpp => return given,
+            Mistake::UnknownPlan => given.plan = None,
+            Mistake::UnknownPool => given.pool = None,
+            Mistake::BadRate => {
+                given.rates = [None; 2];
+                given.has_minimum = false;
+            }
+        }
+        Attributes { mistake: Some(mistake), ..given }
     }
 
     fn attributes(&mut self) -> Attributes {
@@ -132,7 +164,7 @@ impl Dice {
             limit: self.maybe(&[Named::Tower, Named::Tower, Named::Spare, Named::Withdrawn]),
             rates: self.rates().map(|mbps| if has_both { Some(mbps) } else { self.maybe(&[mbps]) }),
             plan: self.maybe(&Plan::ALL),
-            filter: self.maybe(&[Filter::Debtors, Filter::Debtors, Filter::Other]),
+            filter: self.maybe(&[Filter::Debtors, Filter::Debtors, Filter::Other, Filter::Unknown]),
             ..Attributes::default()
         }
     }

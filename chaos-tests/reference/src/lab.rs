@@ -37,7 +37,10 @@ fn is_playable(step: Step) -> bool {
     let Step::Subscriber(_, event) = step else { return true };
     !matches!(
         event,
-        Event::IdleTimeout | Event::Traffic | Event::Coa(Attributes { has_timeout: true, .. })
+        Event::IdleTimeout
+            | Event::Traffic
+            | Event::MistypePlan
+            | Event::Coa(Attributes { has_timeout: true, .. })
     )
 }
 
@@ -110,7 +113,7 @@ async fn play(sequence: &Sequence, end: Tick, played: &mut Vec<Step>) -> Result<
         site.apply(step).await?;
         let may_restore = matches!(
             step,
-            Step::Subscriber(i, Event::DisconnectRequest | Event::EditCustomer(_) | Event::Packet)
+            Step::Subscriber(i, Event::DisconnectRequest | Event::EditCustomer(_) | Event::RemoveCustomer | Event::Packet)
                 if is_dhcp(i) && manual.has_address(i)
         );
         pause(if may_restore { SETTLE_LEASE } else { SETTLE }).await;

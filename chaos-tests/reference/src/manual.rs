@@ -1,11 +1,14 @@
 //! The manual's rules, as plainly as possible. This file uses nothing of the product.
 
+mod filters;
+
 use crate::limits::{Identity, Limits, Named, PLAN_MINIMUM, RADIUS_MINIMUM};
 use crate::step::{
-    Account, Attributes, Customer, Event, Extra, Filter, NETWORKS, POOL_RATES, Plan, Pool,
+    Account, Attributes, Customer, Event, Extra, Filter, Mistake, NETWORKS, POOL_RATES, Plan, Pool,
     QUOTA_BYTES, RENAMED, Rates, STEP_S, SUBSCRIBERS, Service, SomeRates, Standing, Step, THROTTLE,
     TOP_UP_S, TRAFFIC_BYTES, Tunnelled, Vendor, is_dhcp,
 };
+use filters::Filters;
 
 #[derive(Clone, Default)]
 struct Session {
@@ -20,7 +23,13 @@ struct Session {
     /// What the answers and CoA-Requests have set so far.
     rates: SomeRates,
     plan: Option<Plan>,
-    filter: Option<Filter>,
+    /// Whether the plan that RADIUS has named last does not exist.
+    has_unknown_plan: bool,
+    /// Whether a CoA has deactivated the plan, and nothing has named another since.
+    is_deactivated: bool,
+    /// Whether a renewal asks the server again.
+    asks_again: bool,
+    filters: Filters,
     limit: Option<Named>,
     /// Whether the CoA that has last set a rate or the plan had guaranteed rates.
     coa_has_minimum: Option<bool>,
@@ -45,6 +54,7 @@ struct Subscriber {
     reply: Attributes,
     is_rejected: bool,
     customer: Customer,
+    has_record: bool,
     session: Option<Session>,
     lease: Option<Lease>,
     used_bytes: u64,
@@ -59,6 +69,7 @@ pub(crate) struct Manual {
     pool_rates: Rates,
     pool_plan: Option<Plan>,
     limits: Limits,
+    ignores_mistakes: bool,
     /// The subscriber to which each network is routed.
     pub(crate) holders: [Option<usize>; NETWORKS.len()],
     sessions: u32,
@@ -74,6 +85,7 @@ impl Manual {
             pool_rates: POOL_RATES,
             pool_plan: None,
             limits: Limits::default(),
+            ignores_mistakes: false,
             holders: Default::default(),
             sessions: 0,
         }
@@ -82,11 +94,18 @@ impl Manual {
     /// Returns whether a step can happen now. A renewal that gets no answer is left out, since the client would repeat it
     /// at random times.
     pub(crate) fn allows(&self, step: Step) -> bool {
+        if let Step::DeletePlan(plan) = step {
+            return self.subscribers.iter().any(|Subscriber { customer, session, .. }| {
+                customer.plan == Some(plan)
+                    || session.as_ref().is_some_and(|own| own.plan == Some(plan))
+            });
+        }
         let Step::Subscriber(i, event) = step else { return true };
-        let Subscriber { session, lease, is_rejected, .. } = &self.subscribers[i];
+        let Subscriber { session, lease, is_rejected, has_record, .. } = &self.subscribers[i];
         let has_lease = is_dhcp(i) && (session.is_some() || lease.is_some());
         match event {
-            Event::Billing(_) | Event::EditCustomer(_) => true,
+            Event::Billing(_) | Event::EditCustomer(_) | Event::MistypePlan => true,
+            Event::RemoveCustomer => *has_record,
             Event::Connect(_) => {
                 !has_lease && (session.is_none() || (self.admits(i) && !is_rejected))
             }
@@ -113,7 +132,9 @@ impl Manual {
             Step::EditPlan(plan, rates) => self.plans[plan as usize] = rates,
             Step::EditPools(rates, plan) => (self.pool_rates, self.pool_plan) = (rates, plan),
             Step::EditLimits(limits) => self.limits = limits,
-            Step::Takeover => {}
+            Step::IgnoreMistakes(ignores) => self.ignores_mistakes = ignores,
+            // The deletion is refused.
+            Step::DeletePlan(_) | Step::Takeover => {}
         }
         self.route(None);
         let mut expired = Vec::new();
@@ -128,14 +149,23 @@ impl Manual {
     }
 
     fn on_event(&mut self, i: usize, event: Event) {
+        let is_unusable = self.service(i).is_some_and(|own| own.restricted_by == Some("unusable"));
         let subscriber = &mut self.subscribers[i];
         match (event, &mut subscriber.session) {
+            // The change is refused.
+            (Event::MistypePlan, _) => {}
+            // RADIUS has admitted every session here, so the record was only a supplement.
+            (Event::RemoveCustomer, _) => {
+                self.on_event(i, Event::EditCustomer(Customer::default()));
+                self.subscribers[i].has_record = false;
+            }
             (Event::Billing(reply), _) => {
                 (subscriber.reply, subscriber.is_rejected) =
                     (reply.unwrap_or_default(), reply.is_none());
             }
             (Event::EditCustomer(customer), session) => {
                 subscriber.customer = customer;
+                subscriber.has_record = true;
                 let is_named = session.as_ref().is_some_and(|session| session.is_named);
                 if is_named && customer.standing == Standing::Suspended {
                     self.cut_off(i, true);
@@ -160,7 +190,11 @@ impl Manual {
             (Event::DisconnectRequest, _) => self.cut_off(i, true),
             (Event::IdleTimeout, _) => self.cut_off(i, false),
             (Event::Packet, _) => self.restore(i),
-            (Event::Coa(change), Some(session)) => session.change(change, &self.limits),
+            (Event::Coa(change), Some(session)) => {
+                if accepts_coa(change, &self.limits, self.ignores_mistakes) {
+                    session.change(change, is_unusable);
+                }
+            }
             (Event::Activate(extra), Some(session)) => {
                 if !session.extras.contains(&extra) {
                     session.extras.retain(|one| one.name() != extra.name());
@@ -173,6 +207,7 @@ impl Manual {
                 if session.plan == Some(plan) {
                     (session.plan, session.rates, session.operator_rates) = Default::default();
                     session.coa_has_minimum = Some(false);
+                    session.is_deactivated = true;
                 }
             }
             (Event::OperatorRates(rates), Some(session)) => {
@@ -201,6 +236,7 @@ impl Manual {
             return;
         }
         self.sessions += 1;
+        let asks_again = self.asks_again(i);
         let subscriber = &mut self.subscribers[i];
         let Subscriber { reply, is_rejected, .. } = *subscriber;
         subscriber.lease = None;
@@ -213,41 +249,71 @@ impl Manual {
             reply,
             rates: reply.rates,
             plan: reply.plan,
-            filter: reply.filter,
+            has_unknown_plan: reply.has(Mistake::UnknownPlan),
+            asks_again,
+            filters: Filters::of(reply),
             limit: reply.limit,
             ..Session::default()
         });
         self.route(Some(i));
     }
 
+    /// Returns whether the server's present answer lasts only until the next renewal. One that restricts the session
+    /// because it cannot be honoured does.
+    fn asks_again(&self, i: usize) -> bool {
+        let Subscriber { reply, customer, .. } = self.subscribers[i];
+        let is_mistaken = |mistake| reply.has(mistake) && !self.ignores_mistakes;
+        let has_unknown_name = is_mistaken(Mistake::UnknownPlan)
+            || is_mistaken(Mistake::UnknownPool)
+            || (reply.filter == Some(Filter::Unknown) && !self.ignores_mistakes);
+
+        let lacks_rate = |plan: Option<Plan>, direction: usize| {
+            reply.rates[direction].is_none()
+                && plan.is_none_or(|plan| self.plans[plan as usize][direction].is_none())
+        };
+        let lacks_parameter = reply.plan.is_some_and(|plan| plan != Plan::Blocked)
+            && (0..2).any(|direction| lacks_rate(reply.plan, direction));
+        let plan = reply.plan.or(customer.plan).or(self.pool_plan);
+        let has_own_rates = reply.plan.is_none() && customer.rates.is_some();
+        let would_be_unlimited = !has_own_rates
+            && (0..2)
+                .any(|direction| lacks_rate(plan, direction) && self.pool_rates[direction] == 0);
+
+        reply.has_timeout
+            || has_unknown_name
+            || (would_be_unlimited && (lacks_parameter || is_mistaken(Mistake::BadRate)))
+    }
+
     /// The server's new answer applies. It ends what a CoA or an operator has set, as far as it differs from the last.
     fn renew(&mut self, i: usize) {
+        let asks_again = self.asks_again(i);
         let Subscriber { session: Some(session), reply, is_rejected, .. } =
             &mut self.subscribers[i]
         else {
             return;
         };
-        if !session.reply.has_timeout && !session.is_rejected {
+        if !session.asks_again && !session.is_rejected {
             return;
         }
         if !*is_rejected && (!session.is_named || session.pool != reply.pool.unwrap_or_default()) {
             self.end(i);
             return self.login(i, None);
         }
-        if (reply.rates, reply.plan) != (session.reply.rates, session.reply.plan) {
+        let tariff = |given: Attributes| (given.rates, given.plan, given.has(Mistake::UnknownPlan));
+        if tariff(*reply) != tariff(session.reply) {
             // A reply that only catches up with a CoA changes no rate.
-            if (reply.rates, reply.plan) != (session.rates, session.plan) {
+            if tariff(*reply) != (session.rates, session.plan, session.has_unknown_plan) {
                 session.operator_rates = [None; 2];
             }
-            (session.rates, session.plan) = (reply.rates, reply.plan);
+            (session.rates, session.plan, session.has_unknown_plan) = tariff(*reply);
+            session.is_deactivated = false;
             session.coa_has_minimum = None;
         }
         if reply.limit != session.reply.limit {
             session.limit = reply.limit;
         }
-        if (reply.filter, filter_ids(*reply)) != (session.reply.filter, filter_ids(session.reply)) {
-            session.filter = reply.filter;
-        }
+        session.filters.on_reply(session.reply, *reply);
+        session.asks_again = asks_again;
         (session.reply, session.is_rejected) = (*reply, *is_rejected);
     }
 
@@ -327,7 +393,8 @@ impl Manual {
         let plan = session.plan.or(customer.plan).or(self.pool_plan);
         let is_throttled =
             plan == Some(Plan::Small) && session.is_named && *used_bytes >= QUOTA_BYTES;
-        let rate = |direction: usize| {
+        // The rate that something other than the pool gives.
+        let granted = |direction: usize| {
             let candidates = [
                 is_throttled.then_some(THROTTLE[direction]),
                 session.operator_rates[direction],
@@ -339,25 +406,40 @@ impl Manual {
                 customer.rates.filter(|_| session.plan.is_none()).map(|rates| rates[direction]),
                 plan.and_then(|plan| self.plans[plan as usize][direction]),
             ];
-            candidates.into_iter().flatten().next().unwrap_or(self.pool_rates[direction])
+            candidates.into_iter().flatten().next()
         };
+        let granted = [granted(0), granted(1)];
+        let rates =
+            [0, 1].map(|direction| granted[direction].unwrap_or(self.pool_rates[direction]));
+
+        // A session never has more than something explicitly grants. Every plan here expects its rates as parameters.
+        let is_unlimited = rates.contains(&0);
+        let has_mistake = session.has_unknown_plan
+            || session.filters.contains(Filter::Unknown)
+            || session.reply.has(Mistake::UnknownPool)
+            || (session.reply.has(Mistake::BadRate) && is_unlimited);
+        let is_unusable =
+            (has_mistake && !self.ignores_mistakes) || (plan.is_some() && is_unlimited);
+        let has_no_service = session.is_deactivated && plan.is_none() && granted.contains(&None);
         let restrictions = [
             (session.is_rejected, "reject"),
             (customer.standing == Standing::Restricted, "customer"),
-            (session.filter == Some(Filter::Debtors), "filter"),
+            (session.filters.contains(Filter::Debtors), "filter"),
             (plan == Some(Plan::Blocked) || session.extras.contains(&Extra::Redirect), "plan"),
             (session.pool == Pool::Restricted, "pool"),
+            (is_unusable, "unusable"),
+            (has_no_service, "no_service"),
         ];
         let routes = NETWORKS.iter().zip(self.holders).filter(|(_, holder)| *holder == Some(i));
         Some(Service {
             pool: session.pool.name(i),
-            rates: [rate(0), rate(1)],
+            rates,
             plan: plan.map(|plan| plan.name().to_owned()),
             restricted_by: restrictions
                 .into_iter()
                 .find_map(|(applies, why)| applies.then_some(why)),
             routes: routes.map(|(network, _)| (*network).to_owned()).collect(),
-            limit: self.limit(i, session, plan, [rate(0), rate(1)]),
+            limit: self.limit(i, session, plan, rates),
         })
     }
 
@@ -383,38 +465,43 @@ impl Manual {
             [0; 2]
         };
         let name = self.limits.of(i, &identity)?.to_owned();
-        Some((name, [0, 1].map(|direction| minimum[direction].min(rates[direction]))))
+        let within_rate = |direction: usize| match rates[direction] {
+            0 => minimum[direction],
+            rate => minimum[direction].min(rate),
+        };
+        Some((name, [0, 1].map(within_rate)))
     }
 }
 
-/// Returns the plan and the rates that a message has in Filter-Id.
-fn filter_ids(given: Attributes) -> (Option<Plan>, Option<SomeRates>) {
-    let rates = Some(given.rates).filter(|rates| rates.iter().all(Option::is_some));
-    if given.vendor == Vendor::AccelPpp { (given.plan, rates) } else { (None, None) }
+/// Returns whether a CoA-Request is acknowledged. One that names an unknown limit, plan or service is not.
+fn accepts_coa(change: Attributes, limits: &Limits, ignores_mistakes: bool) -> bool {
+    // An acknowledgement would tell the server that a service is active, even if its name is ignored.
+    let is_ignored = ignores_mistakes && change.vendor != Vendor::Juniper;
+    change.limit.is_none_or(|named| limits.knows(named))
+        && (is_ignored || !change.has(Mistake::UnknownPlan))
 }
 
 impl Session {
-    /// Applies a CoA-Request, unless it names an unknown limit.
-    fn change(&mut self, change: Attributes, limits: &Limits) {
-        if change.limit.is_some_and(|named| !limits.knows(named)) {
-            return;
-        }
+    /// Applies a CoA-Request. `is_unusable` says whether an unusable value restricts the session now.
+    fn change(&mut self, change: Attributes, is_unusable: bool) {
+        let names_plan = change.plan.is_some() || change.has(Mistake::UnknownPlan);
         self.limit = change.limit.or(self.limit);
-        if change.plan.is_some() || change.rates != [None; 2] {
+        if names_plan || change.rates != [None; 2] {
             self.coa_has_minimum = Some(change.has_minimum);
         }
-        if change.plan.is_some() {
+        if names_plan {
             (self.plan, self.rates, self.operator_rates) = (change.plan, [None; 2], [None; 2]);
+            self.has_unknown_plan = change.has(Mistake::UnknownPlan);
+            self.is_deactivated = false;
         }
         for direction in (0..2).filter(|direction| change.rates[*direction].is_some()) {
             (self.rates[direction], self.operator_rates[direction]) =
                 (change.rates[direction], None);
         }
-        if change.filter.is_some() || filter_ids(change) != (None, None) {
-            self.filter = change.filter;
-        }
-        // Nothing postpones a rejected session's next login.
-        if change.has_timeout && !(self.is_rejected && self.seconds_left.is_some()) {
+        self.filters.on_coa(change);
+        // Nothing postpones the next login of a session that waits for a better answer.
+        let awaits_login = (self.is_rejected || is_unusable) && self.seconds_left.is_some();
+        if change.has_timeout && !awaits_login {
             self.seconds_left = Some(TOP_UP_S);
         }
     }

@@ -3,13 +3,12 @@
 pub(crate) mod billing;
 pub(crate) mod site;
 
-use crate::limits::Limits;
 use crate::node::Node;
 use crate::step::{
-    Account, Event, Plan, STEP_S, SUBSCRIBERS, Service, SomeRates, Spelling, Step, TRAFFIC_BYTES,
+    Account, Customer, Event, Mistake, STEP_S, SUBSCRIBERS, Service, Spelling, Step, TRAFFIC_BYTES,
     Tunnelled, is_dhcp,
 };
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use billing::Billing;
 use chaos_tests::lab::cluster::user_name;
 use chaos_tests::lab::subscribers::{Host, Relay, index_of};
@@ -19,7 +18,8 @@ use dataplane::UnknownSource;
 use management::subscribers::assignments::search_alone;
 use model::{DownReason, Session, Vlans};
 use radius::coa;
-use raft_store::{Command, SessionOp};
+use raft_store::{Command, DocumentBatch, SessionOp};
+use site::Edited;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use subscribers::radius::dynamic;
@@ -29,9 +29,7 @@ const QUIET_S: u32 = 25;
 
 pub(crate) struct Product {
     pub(crate) node: Node<Billing>,
-    restricts_rejected: bool,
-    plans: [SomeRates; Plan::ALL.len()],
-    limits: Limits,
+    edited: Edited,
 }
 
 /// Returns a router that writes its user name in this way.
@@ -46,25 +44,30 @@ fn host(i: usize) -> Host {
 
 impl Product {
     pub(crate) fn new(restricts_rejected: bool, tunnelled: Tunnelled) -> Result<Self> {
-        let plans = Plan::FIRST_RATES;
-        let limits = Limits::default();
+        let edited = Edited::new(restricts_rejected);
         let has_lac = tunnelled.contains(&true);
         let mut node = Node::new(
             (0..SUBSCRIBERS).map(host).collect(),
             tunnelled.to_vec(),
             Billing::new(tunnelled),
             site::bootstrap()?,
-            |now| site::commit(restricts_rejected, has_lac, (&plans, &limits), now),
+            |now| site::commit(&edited, has_lac, now),
         )?;
         node.run_for(STEP_S)?;
-        Ok(Self { node, restricts_rejected, plans, limits })
+        Ok(Self { node, edited })
     }
 
     fn configure(&mut self) -> Result<()> {
         let has_lac = self.node.tunnelled.contains(&true);
-        let edited = (&self.plans[..], &self.limits);
-        let commit = site::commit(self.restricts_rejected, has_lac, edited, self.node.wall())?;
+        let commit = site::commit(&self.edited, has_lac, self.node.wall())?;
         self.node.commit(commit).map(drop)
+    }
+
+    /// Fails unless the state machine refuses an operator's slip.
+    fn refuses(&self, command: &Command) -> Result<()> {
+        let is_refused = !self.node.state.refusals(std::slice::from_ref(command)).is_empty();
+        ensure!(is_refused, "{} should be refused, but is accepted", command.label());
+        Ok(())
     }
 
     /// Performs a step, and lets its time pass.
@@ -72,7 +75,7 @@ impl Product {
         match step {
             Step::Subscriber(i, event) => self.on_event(i, event)?,
             Step::EditPlan(plan, rates) => {
-                self.plans[plan as usize] = rates;
+                self.edited.plans[plan as usize] = rates;
                 self.configure()?;
             }
             Step::EditPools(rates, plan) => {
@@ -81,7 +84,16 @@ impl Product {
                 }
             }
             Step::EditLimits(limits) => {
-                self.limits = limits;
+                self.edited.limits = limits;
+                self.configure()?;
+            }
+            Step::DeletePlan(plan) => {
+                let mut plans = self.node.state.plans().clone();
+                plans.plans.retain(|one| one.name != plan.name());
+                self.refuses(&Command::PutPlans(plans))?;
+            }
+            Step::IgnoreMistakes(ignores) => {
+                self.edited.ignores_mistakes = ignores;
                 self.configure()?;
             }
             Step::Takeover => self.node.take_over()?,
@@ -125,6 +137,17 @@ impl Product {
             Event::OperatorRates(rates) => {
                 self.node
                     .commit(Command::SetRate { session: session?, rate: site::rate(rates) })?;
+            }
+            Event::MistypePlan => {
+                let mut record = site::customer(i, Customer::default())?;
+                Mistake::UnknownPlan.text().clone_into(&mut record.plan);
+                self.refuses(&Command::PutSubscriber(record))?;
+            }
+            Event::RemoveCustomer => {
+                let name = site::customer(i, Customer::default())?.username;
+                let mut also = Vec::from_iter(self.node.state.dismissal(vec![name.clone()]));
+                also.push(Command::RemoveSubscriber(name));
+                self.node.commit(Command::Documents(DocumentBatch { ops: Vec::new(), also }))?;
             }
             Event::EditCustomer(customer) => {
                 let record = site::customer(i, customer)?;

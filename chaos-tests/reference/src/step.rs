@@ -20,7 +20,7 @@ pub(crate) const THROTTLE: Rates = [2, 1];
 /// The pools' first rates.
 pub(crate) const POOL_RATES: Rates = [10, 5];
 
-/// Mbit/s down and up.
+/// Mbit/s down and up. A pool's rate can be 0, which sets no limit.
 pub(crate) type Rates = [u32; 2];
 /// The same, if given.
 pub(crate) type SomeRates = [Option<u32>; 2];
@@ -95,7 +95,40 @@ impl Pool {
 pub(crate) enum Filter {
     /// It is in `walled_garden.filters`.
     Debtors,
+    /// It is in `radius.ignored`.
     Other,
+    /// The configuration does not have it.
+    Unknown,
+}
+
+impl Filter {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Debtors => "debtors",
+            Self::Other => "other",
+            Self::Unknown => "Reject_1",
+        }
+    }
+}
+
+/// A value of a message that the gateway cannot honour. It takes the place of the message's plan, pool or rates.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mistake {
+    UnknownPlan,
+    UnknownPool,
+    BadRate,
+}
+
+impl Mistake {
+    pub(crate) const ALL: [Self; 3] = [Self::UnknownPlan, Self::UnknownPool, Self::BadRate];
+
+    pub(crate) fn text(self) -> &'static str {
+        match self {
+            Self::UnknownPlan => "platinum",
+            Self::UnknownPool => "expired",
+            Self::BadRate => "512/768",
+        }
+    }
 }
 
 /// Whose attributes a server uses.
@@ -126,6 +159,13 @@ pub(crate) struct Attributes {
     pub(crate) limit: Option<Named>,
     /// Whether a Mikrotik-Rate-Limit has guaranteed rates.
     pub(crate) has_minimum: bool,
+    pub(crate) mistake: Option<Mistake>,
+}
+
+impl Attributes {
+    pub(crate) fn has(&self, mistake: Mistake) -> bool {
+        self.mistake == Some(mistake)
+    }
 }
 
 impl fmt::Debug for Attributes {
@@ -140,6 +180,7 @@ impl fmt::Debug for Attributes {
             self.has_timeout.then(|| "Session-Timeout".to_owned()),
             self.limit.map(|limit| format!("limit {limit:?}")),
             self.has_minimum.then(|| "guaranteed rates".to_owned()),
+            self.mistake.map(|mistake| format!("{mistake:?}")),
         ];
         write!(f, "{:?}: {}", self.vendor, Vec::from_iter(all.into_iter().flatten()).join(", "))
     }
@@ -201,6 +242,9 @@ pub(crate) enum Event {
     Packet,
     Traffic,
     EditCustomer(Customer),
+    /// An operator tries to give the customer a plan that does not exist.
+    MistypePlan,
+    RemoveCustomer,
     /// `bngctl session rate`.
     OperatorRates(Rates),
 }
@@ -212,6 +256,10 @@ pub(crate) enum Step {
     /// Sets the rates and the plan of all pools.
     EditPools(Rates, Option<Plan>),
     EditLimits(Limits),
+    /// An operator tries to delete a plan that a customer has, or that RADIUS has given to a session.
+    DeletePlan(Plan),
+    /// Adds the unknown filter and the values of all mistakes to `radius.ignored`, or removes them.
+    IgnoreMistakes(bool),
     /// A node that has only a snapshot and the assignment log's files becomes active.
     Takeover,
 }

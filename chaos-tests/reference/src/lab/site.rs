@@ -1,15 +1,12 @@
 //! Performs a step on a real cluster, and reads what each subscriber has.
 
 use super::network::{Network, SERVER};
-use crate::limits::Limits;
 use crate::product::billing::{self, LEASE_S};
 use crate::product::{router, site};
-use crate::step::{
-    Customer, Event, POOL_RATES, Plan, Rates, SUBSCRIBERS, Service, SomeRates, Step, is_dhcp,
-};
+use crate::step::{Customer, Event, POOL_RATES, Plan, Rates, SUBSCRIBERS, Service, Step, is_dhcp};
 use anyhow::{Context as _, Result, bail, ensure};
 use api::ReadLevel;
-use api::types::config::{CommitRequest, SetRequest};
+use api::types::config::{ApplyRequest, CommitRequest, SetRequest};
 use api::types::local_user::{LocalUser, LocalUserRequest};
 use api::types::{RateRequest, SubscriberDetail, SubscriberQuery};
 use chaos_tests::lab::cluster::{
@@ -32,9 +29,7 @@ const COA_PORT: u16 = 3799;
 pub(super) struct Site {
     pub(super) cluster: Cluster,
     pub(super) network: Network,
-    restricts_rejected: bool,
-    plans: [SomeRates; Plan::ALL.len()],
-    limits: Limits,
+    edited: site::Edited,
     /// When each subscriber's answer or record last changed.
     changed_at: [Tick; SUBSCRIBERS],
 }
@@ -68,17 +63,16 @@ impl Site {
     pub(super) async fn start(restricts_rejected: bool) -> Result<Self> {
         let settings = Settings::plain(0, LEASE_S, "policer")?;
         let cluster = Cluster::start(Topology { nodes: DATA_NODES + 1 }, settings).await?;
-        let (plans, changed_at) = (Plan::FIRST_RATES, [Tick::ZERO; SUBSCRIBERS]);
-        let (network, limits) = (Network::start()?, Limits::default());
-        let this = Self { cluster, network, restricts_rejected, plans, limits, changed_at };
+        let network = Network::start()?;
+        let edited = site::Edited::new(restricts_rejected);
+        let this = Self { cluster, network, edited, changed_at: [Tick::ZERO; SUBSCRIBERS] };
         this.commit(json!({"pools": pools(POOL_RATES, None)?})).await?;
         this.configure().await?;
         Ok(this)
     }
 
     async fn configure(&self) -> Result<()> {
-        let edited = (&self.plans[..], &self.limits);
-        self.commit(site::config(self.restricts_rejected, edited, SERVER)).await
+        self.commit(site::config(&self.edited, SERVER)).await
     }
 
     /// Replaces these sections of the configuration.
@@ -100,15 +94,27 @@ impl Site {
         match step {
             Step::Subscriber(i, event) => self.on_event(i, event).await,
             Step::EditPlan(plan, rates) => {
-                self.plans[plan as usize] = rates;
+                self.edited.plans[plan as usize] = rates;
                 self.configure().await
             }
             Step::EditLimits(limits) => {
-                self.limits = limits;
+                self.edited.limits = limits;
                 self.configure().await
             }
             Step::EditPools(rates, plan) => {
                 self.commit(json!({"pools": pools(rates, plan)?})).await
+            }
+            Step::IgnoreMistakes(ignores) => {
+                self.edited.ignores_mistakes = ignores;
+                self.configure().await
+            }
+            Step::DeletePlan(plan) => {
+                let changes =
+                    vec![SetRequest { path: format!("plans.{}", plan.name()), value: Value::Null }];
+                let request = ApplyRequest { changes, comment: String::new() };
+                let answer = self.cluster.request(async |c| c.config_apply(&request).await).await;
+                ensure!(answer.is_err(), "the plan is deleted although it is in use");
+                Ok(())
             }
             Step::Takeover => {
                 let (owner, cluster) = (self.cluster.owner().await?, &mut self.cluster);
@@ -168,7 +174,14 @@ impl Site {
             | Event::DisconnectRequest => {
                 tokio::task::block_in_place(|| send_dynamic(i, event))?;
             }
-            Event::IdleTimeout | Event::Traffic => bail!("{event:?} is not played in the lab"),
+            Event::RemoveCustomer => {
+                self.changed_at[i] = now;
+                let name = site::customer(i, Customer::default())?.username;
+                self.cluster.request(async |c| c.remove_local_user(&name).await).await?;
+            }
+            Event::IdleTimeout | Event::Traffic | Event::MistypePlan => {
+                bail!("{event:?} is not played in the lab")
+            }
         }
         Ok(())
     }
@@ -211,7 +224,7 @@ impl Site {
     /// Returns what the API shows of a subscriber, without the routes.
     pub(super) async fn service(&self, i: usize) -> Result<Option<Service>> {
         let mbps = |bps: u64| u32::try_from(bps / 1_000_000).unwrap_or(u32::MAX);
-        let reasons = ["reject", "customer", "filter", "plan", "pool"];
+        let reasons = ["reject", "customer", "filter", "plan", "pool", "unusable", "no_service"];
         Ok(self.session(i).await?.map(|session| Service {
             pool: session.pool,
             rates: [session.rate_down_bps, session.rate_up_bps].map(mbps),

@@ -3,7 +3,7 @@
 use crate::limits::RADIUS_MINIMUM;
 use crate::node::Surroundings;
 use crate::step::{
-    Account, Attributes, Event as Change, Extra, Filter, NETWORKS, RENAMED, SUBSCRIBERS, TOP_UP_S,
+    Account, Attributes, Event as Change, Extra, Mistake, NETWORKS, RENAMED, SUBSCRIBERS, TOP_UP_S,
     Tunnelled, Vendor, is_dhcp,
 };
 use anyhow::{Context as _, Result, bail};
@@ -246,15 +246,22 @@ fn encode(given: Attributes, i: usize) -> radius::Attributes {
         ),
         Vendor::AccelPpp => ((attr::FILTER_ID, ""), (attr::FILTER_ID, ""), (attr::FRAMED_POOL, "")),
     };
-    let filter_name = |filter| if filter == Filter::Debtors { "debtors" } else { "other" };
+    let mistake = given.mistake.map(|mistake| {
+        let attribute = match mistake {
+            Mistake::UnknownPlan => plan,
+            Mistake::UnknownPool => pool,
+            Mistake::BadRate => (attr::MIKROTIK_RATE_LIMIT, ""),
+        };
+        (attribute, Some(mistake.text().to_owned()))
+    });
     let texts = [
         (plan, given.plan.map(|plan| plan.name().to_owned() + &parameters)),
-        (filter, given.filter.map(|filter| filter_name(filter).to_owned())),
+        (filter, given.filter.map(|filter| filter.name().to_owned())),
         (pool, given.pool.map(|pool| pool.name(i))),
         ((attr::FRAMED_ROUTE, ""), given.route.map(|route| NETWORKS[route].to_owned())),
         ((attr::TANDEM_LIMIT, ""), given.limit.map(|limit| limit.text().to_owned())),
     ];
-    for ((attribute, prefix), text) in texts {
+    for ((attribute, prefix), text) in texts.into_iter().chain(mistake) {
         all.push_some(attribute, text.map(|text| format!("{prefix}{text}")).as_ref());
     }
     let timeout_s = if is_dhcp(i) { LEASE_S } else { TOP_UP_S };

@@ -3,8 +3,8 @@
 use super::billing::{ADDRESS, LEASE_S, SECRET};
 use crate::limits::{Limits, Listed, PLAN_MINIMUM};
 use crate::step::{
-    Customer, NETWORKS, POOL_RATES, Plan, Pool, QUOTA_BYTES, RENAMED, Rates, SomeRates, Standing,
-    THROTTLE, is_dhcp,
+    Customer, Filter, Mistake, NETWORKS, POOL_RATES, Plan, Pool, QUOTA_BYTES, RENAMED, Rates,
+    SomeRates, Standing, THROTTLE, is_dhcp,
 };
 use anyhow::Result;
 use api::types::Configuration;
@@ -129,12 +129,29 @@ fn limits(limits: &Limits) -> Value {
     all.into_iter().chain(spare).chain([("tower", json!({"rate_down": "10G"}))]).collect()
 }
 
-/// Returns the sections `radius`, `plans`, `limits` and `walled_garden`.
-pub(crate) fn config(
+/// The settings that a sequence chooses or edits.
+pub(crate) struct Edited {
     restricts_rejected: bool,
-    (rates, members): (&[SomeRates], &Limits),
-    server: Ipv4Addr,
-) -> Value {
+    pub(crate) plans: [SomeRates; Plan::ALL.len()],
+    pub(crate) limits: Limits,
+    pub(crate) ignores_mistakes: bool,
+}
+
+impl Edited {
+    pub(crate) fn new(restricts_rejected: bool) -> Self {
+        let limits = Limits::default();
+        Self { restricts_rejected, plans: Plan::FIRST_RATES, limits, ignores_mistakes: false }
+    }
+}
+
+/// Returns the sections `radius`, `plans`, `limits` and `walled_garden`.
+pub(crate) fn config(edited: &Edited, server: Ipv4Addr) -> Value {
+    let Edited { restricts_rejected, plans: rates, limits: members, ignores_mistakes } = edited;
+    let mut ignored = vec![Filter::Other.name()];
+    if *ignores_mistakes {
+        ignored.push(Filter::Unknown.name());
+        ignored.extend(Mistake::ALL.map(Mistake::text));
+    }
     let plan = |(plan, rates): (Plan, &SomeRates)| {
         let [down, up] = rates.map(|rate| rate.map(|mbps| format!("{mbps}M")));
         let [slow_down, slow_up] = THROTTLE.map(|mbps| format!("{mbps}M"));
@@ -160,7 +177,7 @@ pub(crate) fn config(
     let servers = json!({"aaa": {"address": server, "secret": SECRET}});
     let radius = json!({
         "login": "radius", "dhcp": "mac", "retry_s": LEASE_S,
-        "on_reject": if restricts_rejected { "restrict" } else { "refuse" },
+        "on_reject": if *restricts_rejected { "restrict" } else { "refuse" }, "ignored": ignored,
         "authentication": {"servers": servers}, "accounting": {"servers": servers, "services": true},
         "coa": {"senders": servers}, "nas_address": CORE_VIP,
     });
@@ -168,13 +185,8 @@ pub(crate) fn config(
 }
 
 /// Returns the commit of the configuration.
-pub(super) fn commit(
-    restricts_rejected: bool,
-    has_lac: bool,
-    edited: (&[SomeRates], &Limits),
-    now: UnixMs,
-) -> Result<Command> {
-    commit_of(config(restricts_rejected, edited, ADDRESS), has_lac, now)
+pub(super) fn commit(edited: &Edited, has_lac: bool, now: UnixMs) -> Result<Command> {
+    commit_of(config(edited, ADDRESS), has_lac, now)
 }
 
 pub(crate) fn commit_of(mut config: Value, has_lac: bool, now: UnixMs) -> Result<Command> {
