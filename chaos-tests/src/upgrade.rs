@@ -1,6 +1,7 @@
 //! Upgrade test: a former release and this build in one cluster. It follows `docs/operate/upgrade.md` through an
 //! upgrade of the data nodes, their rollback and a full upgrade, with sessions, traffic and writes throughout.
 
+mod slips;
 mod traffic;
 mod writes;
 
@@ -96,6 +97,7 @@ pub async fn run(args: UpgradeArgs) -> Result<()> {
 
 async fn scenario(checks: &mut Checks, args: &UpgradeArgs) -> Result<()> {
     let mut site = Site::start(args).await?;
+    let _radius = site.add_slips().await?;
     site.block_subscribers(checks).await?;
     for (number, (section, role, build)) in (1..).zip(STEPS) {
         let node = site.node(role).await?;
@@ -120,6 +122,14 @@ async fn scenario(checks: &mut Checks, args: &UpgradeArgs) -> Result<()> {
             );
         }
     }
+    let before = site.mark().await.context("after the upgrade")?;
+    checks.note(
+        "migration",
+        "the values that sessions need are kept",
+        site.check_migration().await,
+    );
+    checks.note("migration", "sessions carry traffic", site.check_traffic(&before).await);
+    checks.note("migration", "their subscribers log in", site.check_logins_with_slips().await);
     checks.note("run", "one node at a time is active on the wire", site.check_wire());
     Ok(())
 }
