@@ -89,7 +89,7 @@ pub struct WebhookDeleted {
     pub id: String,
 }
 
-/// A dead letter: a delivery abandoned after its last attempt.
+/// A dead letter: an event that its receiver has refused, or a range of events that were lost.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DeadLetter {
     /// Dead letter ID, for deletion and pagination.

@@ -9,6 +9,6 @@ mod post;
 mod store;
 
 pub use deliver::run;
-pub(crate) use deliver::{Delivery, Source, Worker};
+pub(crate) use deliver::{Delivery, Failure, Source, Worker};
 pub use store::Webhooks;
 pub(crate) use store::{Cursor, PLUGIN_ID, cursor, failing};

@@ -48,7 +48,7 @@ pub struct SystemConfig {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct WebhooksConfig {
-    /// Maximum number of delivery attempts. The delay between them doubles from 1 second up to 60.
+    /// Number of refusals (status 400, 409, 413 or 422) after which an event is given up. After any other failure it waits.
     #[schema(minimum = 1, maximum = 100)]
     pub attempts: u32,
 }

@@ -122,8 +122,8 @@ pub async fn list_webhooks(
 /// Each selected event is posted to the URL as JSON, in order, one at a time and at least once. The headers are
 /// `X-Tandem-Event`, `X-Tandem-Delivery` (webhook ID and event ID; unchanged on redelivery) and `X-Tandem-Signature:
 /// sha256=` followed by the HMAC-SHA256 of the body, keyed with the secret. Without a 2xx response within ten seconds,
-/// the delivery is retried after 1, 2, 4 … 60 seconds. After ten attempts the event becomes a dead letter and delivery
-/// continues with the next one.
+/// the delivery is retried after 1, 2, 4 … 60 seconds. Only after ten refusals with status 400, 409, 413 or 422 does the
+/// event become a dead letter, and delivery continues with the next one.
 #[utoipa::path(
     post, path = "/api/v1/webhooks", tag = "events", request_body = WebhookRequest,
     responses(

@@ -3,9 +3,9 @@
 use super::{Event, Kind, Log};
 use crate::audit::Journal;
 use crate::cluster::job::{config_version, leader_turn, leads, next_turn};
-use crate::outbound::{call, trusting_client};
+use crate::outbound::{HttpError, call, trusting_client};
 use crate::subscribers::events::{follow, resync};
-use crate::subscribers::webhook::{Cursor, Delivery, PLUGIN_ID, Source, Worker, cursor};
+use crate::subscribers::webhook::{Cursor, Delivery, Failure, PLUGIN_ID, Source, Worker, cursor};
 use api::types::config::WebhookPluginConfig;
 use api::types::event::{EventId, Resync};
 use context::settings::{document, running};
@@ -96,7 +96,7 @@ impl Source for Batches<'_> {
         EventId::all_of(self.feed.position())
     }
 
-    async fn post(&self, delivery: &Delivery) -> Result<(), String> {
+    async fn post(&self, delivery: &Delivery) -> Result<(), Failure> {
         let url = config(&self.store.state()).url;
         let attempt = async {
             let request =
@@ -110,7 +110,12 @@ impl Source for Batches<'_> {
             Err(why) => format!("cannot post the events up to {}: {why}", delivery.id),
         };
         self.log.add(self.store.now().as_secs(), std::iter::once(line), LOG_MAX);
-        outcome.map_err(|why| why.to_string())
+        match outcome {
+            // A body is read only after a success, and its size must not make the same events repeat for ever.
+            Ok(()) | Err(HttpError::TooLarge(_)) => Ok(()),
+            Err(HttpError::Status(status)) => Err(Failure::of_status(status)),
+            Err(other) => Err(Failure::Unavailable(other.to_string())),
+        }
     }
 }
 

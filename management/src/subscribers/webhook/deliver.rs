@@ -9,6 +9,7 @@ use api::types::webhook::WebhookFailing;
 use context::settings::settings;
 use context::{NodeContext, clock};
 use model::Tick;
+use reqwest::StatusCode;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -97,6 +98,33 @@ pub(crate) struct Delivery {
     pub(crate) event: Option<SubscriberEvent>,
 }
 
+/// Why an attempt has failed, with a message for the operator.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Failure {
+    /// The receiver works, but does not take this event.
+    #[error("{0}")]
+    Refused(String),
+    /// The receiver takes no events at present.
+    #[error("{0}")]
+    Unavailable(String),
+}
+
+impl Failure {
+    /// Classifies a response that is no success.
+    pub(crate) fn of_status(status: StatusCode) -> Self {
+        let why = format!("returned {status}");
+        // Only these statuses are about the request's content. The other 4xx, such as those for a wrong token, a missing
+        // route during an update or a rate limit, would hit every event alike, so giving up would lose them all.
+        match status {
+            StatusCode::BAD_REQUEST
+            | StatusCode::CONFLICT
+            | StatusCode::PAYLOAD_TOO_LARGE
+            | StatusCode::UNPROCESSABLE_ENTITY => Self::Refused(why),
+            _ => Self::Unavailable(why),
+        }
+    }
+}
+
 /// What one webhook posts, and how.
 pub(crate) trait Source: Send + Sync {
     /// Waits for the next deliveries, or for a gap in the events. Cancel safe.
@@ -105,8 +133,8 @@ pub(crate) trait Source: Send + Sync {
     /// Returns the position up to which [`Source::next`] has returned everything.
     fn position(&self) -> EventId;
 
-    /// Makes one attempt. The error is a message for the operator.
-    fn post(&self, delivery: &Delivery) -> impl Future<Output = Result<(), String>> + Send;
+    /// Makes one attempt.
+    fn post(&self, delivery: &Delivery) -> impl Future<Output = Result<(), Failure>> + Send;
 }
 
 /// Delivers the events of one webhook.
@@ -159,18 +187,23 @@ impl<S: Source> Worker<S> {
         }
     }
 
-    fn attempts_max(&self) -> u32 {
+    fn refusals_max(&self) -> u32 {
         settings(&self.webhooks.context.store.state()).webhooks.attempts
     }
 
-    /// Posts one delivery until it is accepted or dead-lettered.
+    /// Posts one delivery until it is accepted, or has been refused so often that it becomes a dead letter.
     async fn deliver(&mut self, delivery: Delivery) -> Result<(), Stopped> {
-        let mut failed = 0;
+        let mut failed = 0_u32;
+        let mut refusals = 0;
         loop {
-            let Err(why) = self.source.post(&delivery).await else { break };
-            let why = truncate(&why);
-            failed += 1;
-            if failed >= self.attempts_max() {
+            let Err(failure) = self.source.post(&delivery).await else { break };
+            let why = truncate(&failure.to_string());
+            failed = failed.saturating_add(1);
+            let is_refused = matches!(failure, Failure::Refused(_));
+            if is_refused {
+                refusals += 1;
+            }
+            if is_refused && refusals >= self.refusals_max() {
                 warn!(
                     event = "TANDEM-WEBHOOK-DEAD-LETTER", webhook = self.id, delivery = %delivery.id, attempts = failed, why,
                     "webhook delivery abandoned"
@@ -271,5 +304,14 @@ mod tests {
         let delays: Vec<u64> = (1..10).map(|n| backoff(n).as_secs()).collect();
         assert_eq!(delays, [1, 2, 4, 8, 16, 32, 60, 60, 60]);
         assert_eq!(backoff(40), RETRY_MAX, "no overflow");
+    }
+
+    #[test]
+    fn only_a_status_about_the_content_refuses_an_event() {
+        let is_refusal = |code: &u16| {
+            let status = StatusCode::from_u16(*code).unwrap();
+            matches!(Failure::of_status(status), Failure::Refused(_))
+        };
+        assert_eq!(Vec::from_iter((300..600).filter(is_refusal)), [400, 409, 413, 422]);
     }
 }

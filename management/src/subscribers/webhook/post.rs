@@ -1,7 +1,7 @@
 //! Posts each subscriber event as a signed request.
 
 use super::backfill;
-use super::deliver::{Delivery, Source};
+use super::deliver::{Delivery, Failure, Source};
 use super::store::Hook;
 use crate::outbound::web_client;
 use crate::subscribers::events::Reader;
@@ -74,7 +74,7 @@ impl Source for SubscriberEvents {
         self.reader.position()
     }
 
-    async fn post(&self, delivery: &Delivery) -> Result<(), String> {
+    async fn post(&self, delivery: &Delivery) -> Result<(), Failure> {
         let signature = hex::encode(sign(self.hook.secret.expose(), &delivery.body));
         let request = self
             .poster
@@ -88,9 +88,9 @@ impl Source for SubscriberEvents {
             .header("X-Tandem-Delivery", format!("{}:{}", self.id, delivery.id))
             .header("X-Tandem-Signature", format!("sha256={signature}"))
             .body(delivery.body.clone());
-        let response = request.send().await.map_err(|e| causes(&e.without_url()))?;
-        let status = response.status();
-        if status.is_success() { Ok(()) } else { Err(format!("returned {status}")) }
+        let response = request.send().await;
+        let status = response.map_err(|e| Failure::Unavailable(causes(&e.without_url())))?.status();
+        if status.is_success() { Ok(()) } else { Err(Failure::of_status(status)) }
     }
 }
 

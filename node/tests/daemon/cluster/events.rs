@@ -259,7 +259,7 @@ async fn a_leader_crash_loses_no_event_and_no_write() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_failed_delivery_becomes_a_dead_letter_and_the_next_event_is_sent() {
+async fn a_refused_event_becomes_a_dead_letter_and_the_next_event_is_sent() {
     let dir = tempfile::tempdir().unwrap();
     let trio = Trio::start(dir.path()).await;
     let client = trio.client(0);
@@ -269,7 +269,7 @@ async fn a_failed_delivery_becomes_a_dead_letter_and_the_next_event_is_sent() {
     client.config_commit(&commit).await.unwrap();
 
     let receiver = Receiver::start().await;
-    receiver.respond_with(503);
+    receiver.respond_with(422);
     let request = WebhookRequest {
         url: receiver.url.clone(),
         events: vec![EventKind::SessionUp, EventKind::SessionDown],
@@ -287,7 +287,7 @@ async fn a_failed_delivery_becomes_a_dead_letter_and_the_next_event_is_sent() {
     let list = client.dead_letters(&DeadLetterQuery::default()).await.unwrap().data;
     let letter = &list.dead_letters[0];
     assert_eq!((list.count, letter.attempts, &letter.webhook), (1, 2, &hook.id));
-    assert_eq!(letter.error, "returned 503 Service Unavailable");
+    assert_eq!(letter.error, "returned 422 Unprocessable Entity");
     assert_eq!(letter.event.as_ref().unwrap().data.username, "user1");
     client.dead_letter_delete(&letter.id).await.unwrap();
     eventually("the dead letter is removed", || (dead() == 0).then_some(())).await;

@@ -11,6 +11,7 @@ use client::Client;
 use futures::future::join_all;
 use model::{Collection, Revision, Secret, SessionId};
 use raft_store::{Command, DocKey, DocumentBatch, DocumentOp, Expect, Store};
+use serde_json::json;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -90,6 +91,29 @@ async fn a_consumer_that_is_too_far_behind_gets_a_resync_and_continues() {
     assert_eq!((event.id, event.data.rate_up), (new, 3_000_000));
     let rates = || receiver.events().iter().map(|e| e.data.rate_up).collect::<Vec<_>>();
     eventually("delivery continues", || (rates() == [1_000_000, 3_000_000]).then_some(())).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_event_waits_for_a_receiver_that_is_down_or_rejects_the_secret() {
+    let site = Site::start(&[("webhooks.attempts", json!(1))]).await;
+    let client = site.client().await;
+    let session = a_session(&client).await;
+    let receiver = Receiver::start().await;
+    let request = WebhookRequest {
+        url: receiver.url.clone(),
+        events: vec![EventKind::SessionChanged],
+        secret: Some(Secret::new(SECRET)),
+    };
+    receiver.respond_with(503);
+    client.webhook_add(&request).await.unwrap();
+    change(&client, session, 1_000_000).await;
+    for (attempts, next_status) in [(1, 401), (2, 200)] {
+        let has_failed = || (receiver.refused.load(Ordering::SeqCst) >= attempts).then_some(());
+        eventually("the event is tried again", has_failed).await;
+        receiver.respond_with(next_status);
+    }
+    eventually("it is delivered", || (receiver.events().len() == 1).then_some(())).await;
+    assert_eq!(client.dead_letters(&DeadLetterQuery::default()).await.unwrap().data.count, 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
