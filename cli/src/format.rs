@@ -60,7 +60,7 @@ pub(crate) fn parse_time(text: &str) -> Result<u64, String> {
     }
     match zone::parse_time(text) {
         Ok(at) => Ok(at.as_secs()),
-        Err(error @ (TimeError::Skipped | TimeError::Repeated(..))) => {
+        Err(error @ (TimeError::NoZone | TimeError::Skipped | TimeError::Repeated(..))) => {
             Err(format!("{text:?} {error}"))
         }
         Err(TimeError::Malformed) => Err(format!(

@@ -2,7 +2,7 @@
 
 use crate::cluster::clock::offset_text;
 use crate::error::CliError;
-use crate::format::{or_dash, parse_time, time};
+use crate::format::{or_dash, time};
 use crate::global::Global;
 use crate::output;
 use crate::session::parse_id;
@@ -36,7 +36,7 @@ pub(crate) enum NatCommand {
     ///
     /// Examples:
     ///   bngctl nat lookup 203.0.113.17 40123
-    ///   bngctl nat lookup 203.0.113.17 40123 --at '2026-11-02 14:05:07 Europe/Berlin'
+    ///   bngctl nat lookup 203.0.113.17 40123 --at '2026-11-02 14:05 Europe/Berlin'
     ///   bngctl nat lookup 2001:db8:100:7::1 --at 2026-11-02T13:05:00Z
     #[command(verbatim_doc_comment)]
     Lookup {
@@ -45,10 +45,10 @@ pub(crate) enum NatCommand {
         address: (IpAddr, Option<u16>),
         /// The public port; default: all subscribers behind the address.
         port: Option<u16>,
-        /// The second of use: ISO 8601 (UTC unless followed by an offset or zone name), Unix seconds, or as in a mail header or
-        /// web log. Default: any time.
-        #[arg(long, value_name = "TIME", value_parser = parse_instant)]
-        at: Option<u64>,
+        /// The second, minute or day of use: ISO 8601, Unix seconds, or as in a mail header or web log. It needs an offset or
+        /// a zone name unless it is in `system.timezone`. Default: any time.
+        #[arg(long, value_name = "TIME")]
+        at: Option<String>,
     },
 }
 
@@ -73,7 +73,7 @@ pub(crate) async fn run(global: &Global, command: NatCommand) -> Result<(), CliE
                 return Err(CliError::Usage("the port is given twice".to_owned()));
             }
             let port = port.or(attached);
-            let answer = client.nat_holders(address, NatQuery { port, at }).await?;
+            let answer = client.nat_holders(address, NatQuery { port, at, zone: None }).await?;
             output::answer(global.json, &answer, |found| holders(&found.holders))?;
             if let Some(since) = answer.data.known_since {
                 output::notice(format!(
@@ -95,7 +95,7 @@ pub(crate) async fn run(global: &Global, command: NatCommand) -> Result<(), CliE
                     offset_text(Some(-offset_s))
                 ));
             }
-            output::notice(log_coverage(&answer.data, at));
+            output::notice(log_coverage(&answer.data));
             if answer.data.holders.is_empty() && !global.json {
                 return Err(CliError::NotFound(format!(
                     "no subscriber is known to have used {address} at that time"
@@ -106,25 +106,12 @@ pub(crate) async fn run(global: &Global, command: NatCommand) -> Result<(), CliE
     }
 }
 
-/// Parses the time of a lookup. One second is searched, so a date alone would stand for midnight and miss the day.
-fn parse_instant(text: &str) -> Result<u64, String> {
-    let at = parse_time(text)?;
-    let first_word = text.split_whitespace().next().unwrap_or_default();
-    let is_date = first_word.contains('-') && !first_word.contains('T') && !text.contains(':');
-    if is_date {
-        return Err(format!(
-            "{text:?} has no time of day; an address can have many users in a day"
-        ));
-    }
-    Ok(at)
-}
-
-/// Returns the note on how far back the assignment log goes, and whether it is complete for the time `at`.
-fn log_coverage(found: &NatHolders, at: Option<u64>) -> String {
+/// Returns the note on how far back the assignment log goes, and whether it is complete for the time that was searched.
+fn log_coverage(found: &NatHolders) -> String {
     let Some(since) = found.logged_since.map(time) else {
         return "there is no assignment log".to_owned();
     };
-    let Some(at) = at.map(time) else {
+    let Some(at) = found.searched.map(|period| period.text(time)) else {
         return format!("with --at, the assignment log answers for any time since {since}");
     };
     if found.complete {

@@ -268,7 +268,8 @@ impl Client {
         let mut call = Call::new(Method::GET, &path);
         call.query = query_string(&[
             ("port", query.port.map(|n| n.to_string())),
-            ("at", query.at.map(|n| n.to_string())),
+            ("at", query.at),
+            ("zone", query.zone),
         ]);
         self.enveloped(call).await
     }

@@ -2,7 +2,7 @@
 
 use model::{GroupService, MacAddr, SessionId};
 use serde::{Deserialize, Serialize};
-pub use status::assignments::{NatHolder, NatHolders, NatRuleUse};
+pub use status::assignments::{LookupPeriod, NatHolder, NatHolders, NatRuleUse};
 use std::net::Ipv4Addr;
 use utoipa::{IntoParams, ToSchema};
 
@@ -115,14 +115,19 @@ pub struct LeaseList {
 }
 
 /// CGNAT lookup: finds the subscriber behind a public address and port.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct NatQuery {
     /// Public port; all subscribers behind the address if absent.
     pub port: Option<u16>,
-    /// Time of use (Unix seconds); all current and past assignments if absent.
-    pub at: Option<u64>,
+    /// Time of use: Unix seconds, ISO 8601 with an optional offset or zone name, or as in a mail header or web log. All
+    /// of it is searched: `14:05` is a minute, and a date is a day. Running and recent sessions if absent.
+    #[param(example = "2026-11-02 14:05 Europe/Berlin")]
+    pub at: Option<String>,
+    /// Time zone of an `at` that names none; default: `system.timezone`. Without any zone, the request is refused.
+    #[param(example = "Europe/Berlin")]
+    pub zone: Option<String>,
 }
 
 /// An encrypted file of the assignment log. A backup has one on each line.

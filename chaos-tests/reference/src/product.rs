@@ -215,7 +215,8 @@ impl Product {
         port: u16,
         second: u64,
     ) -> Result<(Vec<usize>, bool)> {
-        let query = Assignments { address: address.into(), port: Some(port), at: Some(second) };
+        let query =
+            Assignments { address: address.into(), port: Some(port), at: Some(second), last: None };
         let found = search_alone(self.node.directory.path(), &self.node.state, query)?;
         let holders = found.holders.iter().filter_map(|holder| {
             let has_line =

@@ -30,8 +30,12 @@ impl Clock {
         Self { now, ..self.clone() }
     }
 
+    pub(crate) fn configured_zone(&self) -> Option<&str> {
+        if self.zone.is_empty() { None } else { Some(&self.zone) }
+    }
+
     pub(crate) fn zone(&self) -> &str {
-        if self.zone.is_empty() { "UTC" } else { &self.zone }
+        self.configured_zone().unwrap_or("UTC")
     }
 
     /// Formats date and time, such as `2026-12-24 14:03:07`.

@@ -7,9 +7,8 @@ use crate::clock::Clock;
 use crate::form::{FormData, invalid};
 use crate::layout::{Layout, html, with_error_status};
 use crate::text;
-use api::types::address::{NatHolder, NatHolders};
+use api::types::address::{LookupPeriod, NatHolder, NatHolders};
 use api::types::clock::ClockInfo;
-use api::types::zone::parse_time;
 use api::types::{AuditEntry, AuditList};
 use askama::Template;
 use axum::Router;
@@ -21,19 +20,18 @@ use std::net::{IpAddr, SocketAddr};
 
 /// Smallest cluster clock offset that gets a caveat, in seconds.
 const OFFSET_MIN_S: u64 = 5;
-/// Tolerance for a lookup time in the future, since node clocks differ.
-const FUTURE_MS: u64 = 60_000;
 /// Audit action of a lookup.
 const LOOKUP_ACTION: &str = "address.ask";
 /// Number of earlier lookups shown.
 const HISTORY_ROWS: usize = 20;
 
-/// A parsed lookup form.
+/// What a lookup is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Lookup {
     address: IpAddr,
     port: Option<u16>,
-    at: Option<UnixMs>,
+    /// The time, as the API has read it.
+    at: Option<LookupPeriod>,
 }
 
 /// A subscriber who held the address.
@@ -75,8 +73,8 @@ struct PastLookup {
     about: String,
 }
 
-/// Parses the form. The address may have the form `address:port`, as in log files.
-fn lookup(form: &FormData, now: UnixMs) -> Result<Lookup, RequestError> {
+/// Parses the form's address and port. The address may have the form `address:port`, as in log files.
+fn lookup(form: &FormData) -> Result<Lookup, RequestError> {
     let address = form.text("address");
     let (address, port) = match (address.parse::<IpAddr>(), address.parse::<SocketAddr>()) {
         (Ok(address), _) => (address, None),
@@ -91,23 +89,17 @@ fn lookup(form: &FormData, now: UnixMs) -> Result<Lookup, RequestError> {
             Some(text.parse().map_err(|_| invalid("port", "must be a number from 0 to 65535"))?)
         }
     };
-    let at = match form.text("at") {
-        "" => None,
-        text => {
-            let at = parse_time(&format!("{text} {}", form.text("clock")));
-            Some(at.map_err(|error| invalid("at", error.to_string()))?)
-        }
-    };
-    if at.is_some_and(|at| at.0 > now.0 + FUTURE_MS) {
-        return Err(invalid("at", "is in the future"));
-    }
-    Ok(Lookup { address, port, at })
+    Ok(Lookup { address, port, at: None })
 }
 
 /// Formats a lookup as address, port and time.
 fn describe(lookup: &Lookup, clock: &Clock) -> String {
     let port = lookup.port.map(|port| format!(" port {port}")).unwrap_or_default();
-    let at = lookup.at.map(|at| format!(" at {} ({})", clock.exact(at), clock.zone()));
+    let at = lookup.at.map(|period| {
+        let preposition = if period.first == period.last { "at" } else { "in the time from" };
+        let time = period.text(|s| clock.exact(UnixMs(s.saturating_mul(1000))));
+        format!(" {preposition} {time} ({})", clock.zone())
+    });
     format!("{}{port}{}", lookup.address, at.unwrap_or_default())
 }
 
@@ -118,7 +110,9 @@ fn past_lookup(entry: &AuditEntry, about: Option<IpAddr>, clock: &Clock) -> Opti
     if entry.action != LOOKUP_ACTION || is_other_address {
         return None;
     }
-    let at = entry.after["at"].as_u64().map(|s| UnixMs(s.saturating_mul(1000)));
+    let last = entry.after["last"].as_u64();
+    let at =
+        entry.after["at"].as_u64().map(|first| LookupPeriod { first, last: last.unwrap_or(first) });
     let port = entry.after["port"].as_u64().and_then(|port| u16::try_from(port).ok());
     let lookup = Lookup { address, port, at };
     Some(PastLookup {
@@ -146,7 +140,7 @@ fn summary(lookup: &Lookup, holders: &[Holder], clock: &Clock) -> String {
             let what = match (lookup.port, lookup.at) {
                 (None, _) => "Enter the port to narrow the result.",
                 (Some(_), None) => "Enter the time to narrow the result.",
-                (Some(_), Some(_)) => "It was reassigned during that second.",
+                (Some(_), Some(_)) => "It was reassigned during that time.",
             };
             format!("{} subscribers match {requested}. {what}", text::count(holders.len() as u64))
         }
@@ -158,7 +152,7 @@ fn caveats(lookup: &Lookup, known_since: Option<u64>, clock: &Clock) -> Vec<Stri
     let mut caveats = Vec::new();
     let since = known_since.map(|s| UnixMs(s * 1000));
     if let Some(since) = since
-        && lookup.at.is_none_or(|at| at < since)
+        && lookup.at.is_none_or(|at| at.first < since.as_secs())
     {
         caveats.push(format!(
             "The records begin at {}. Sessions that ended earlier are unknown.",
@@ -187,20 +181,33 @@ impl From<NatHolder> for Holder {
 }
 
 /// Fetches the subscribers who held the address, or port blocks of it.
-async fn holders(user: &User, lookup: &Lookup) -> Result<NatHolders, RequestError> {
+async fn holders(
+    user: &User,
+    lookup: &Lookup,
+    form: &FormData,
+) -> Result<NatHolders, RequestError> {
     let mut query = Vec::new();
     if let Some(port) = lookup.port {
         query.push(format!("port={port}"));
     }
-    if let Some(at) = lookup.at {
-        query.push(format!("at={}", at.as_secs()));
+    if let Some(at) = form.given("at") {
+        query.push(format!("at={}", text::url_encode(&at)));
+    }
+    if let Some(zone) = form.given("clock") {
+        query.push(format!("zone={}", text::url_encode(&zone)));
     }
     let path = format!("/api/v1/cgnat/holders/{}?{}", lookup.address, query.join("&"));
     user.get(&path).await
 }
 
-async fn result(user: &User, lookup: &Lookup, clock: &Clock) -> Result<LookupResult, RequestError> {
-    let found = holders(user, lookup).await?;
+async fn result(
+    user: &User,
+    lookup: &Lookup,
+    form: &FormData,
+    clock: &Clock,
+) -> Result<LookupResult, RequestError> {
+    let found = holders(user, lookup, form).await?;
+    let lookup = &Lookup { at: found.searched, ..*lookup };
     let mut caveats = caveats(lookup, found.known_since, clock);
     if lookup.at.is_some() && !found.complete {
         let since = match found.logged_since {
@@ -232,13 +239,10 @@ async fn result(user: &User, lookup: &Lookup, clock: &Clock) -> Result<LookupRes
 
 async fn show(user: User, Query(form): Query<FormData>) -> Result<Response, RequestError> {
     let mut layout = Layout::of(&user, "/address", "IP lookup").await;
-    let requested = if form.text("address").is_empty() {
-        Ok(None)
-    } else {
-        lookup(&form, layout.clock.now).map(Some)
-    };
+    let requested =
+        if form.text("address").is_empty() { Ok(None) } else { lookup(&form).map(Some) };
     let found = match &requested {
-        Ok(Some(lookup)) => result(&user, lookup, &layout.clock).await.map(Some),
+        Ok(Some(lookup)) => result(&user, lookup, &form, &layout.clock).await.map(Some),
         Ok(None) => Ok(None),
         Err(refused) => Err(refused.clone()),
     };
@@ -246,9 +250,9 @@ async fn show(user: User, Query(form): Query<FormData>) -> Result<Response, Requ
     let audit = user.get::<AuditList>("/api/v1/auth/audit?kind=lookup&limit=1000").await.ok();
     let about = requested.ok().flatten().map(|lookup| lookup.address);
     let history = audit.map(|list| past_lookups(&list.audit, about, &layout.clock));
-    let mut zones = vec![layout.clock.zone().to_owned(), "UTC".to_owned()];
-    zones.dedup();
-    let zones = zones.into_iter().map(|zone| (zone.clone(), zone)).collect();
+    // The first choice leaves the zone to the API, which refuses a time if the site has none.
+    let site_zone = layout.clock.configured_zone().unwrap_or("Choose, or type it after the time");
+    let zones = vec![(String::new(), site_zone.to_owned()), ("UTC".to_owned(), "UTC".to_owned())];
     match found {
         Ok(result) => {
             if let Some(result) = &result {
@@ -281,9 +285,8 @@ mod tests {
     /// 2026-12-24 14:03:07 in Berlin.
     const AT: UnixMs = UnixMs(1_798_117_387_000);
 
-    fn form(address: &str, port: &str, at: &str) -> FormData {
-        let fields = [("address", address), ("port", port), ("at", at), ("clock", ZONE)];
-        FormData::from(fields.map(|(name, value)| (name, value.to_owned())))
+    fn form(address: &str, port: &str) -> FormData {
+        FormData::from([("address", address.to_owned()), ("port", port.to_owned())])
     }
 
     fn holder(name: &str, until: Option<UnixMs>) -> Holder {
@@ -299,22 +302,15 @@ mod tests {
     }
 
     #[test]
-    fn the_form_accepts_common_address_and_time_formats() {
-        let now = UnixMs(AT.0 + 1);
-        let parse = |address, port, at| lookup(&form(address, port, at), now);
-        let address = [203, 0, 113, 7].into();
-        let want = Lookup { address, port: Some(40213), at: Some(AT) };
-        assert_eq!(parse("203.0.113.7", "40213", "2026-12-24T14:03:07").unwrap(), want);
-        assert_eq!(parse(" 203.0.113.7:40213 ", "", "2026-12-24 14:03:07").unwrap(), want);
-        assert_eq!(parse("203.0.113.7", "", "").unwrap(), Lookup { port: None, at: None, ..want });
-        for (address, port, at, field) in [
-            ("home", "", "", "address"),
-            ("203.0.113.7", "65536", "", "port"),
-            ("203.0.113.7", "", "yesterday", "at"),
-            ("203.0.113.7", "", "2026-12-24T15:03", "at"),
-        ] {
-            let refused = parse(address, port, at).unwrap_err();
-            assert_eq!(refused.body.errors[0].path, field, "{address} {port} {at}");
+    fn the_form_accepts_common_address_formats() {
+        let parse = |address, port| lookup(&form(address, port));
+        let want = Lookup { address: [203, 0, 113, 7].into(), port: Some(40213), at: None };
+        assert_eq!(parse("203.0.113.7", "40213").unwrap(), want);
+        assert_eq!(parse(" 203.0.113.7:40213 ", "").unwrap(), want);
+        assert_eq!(parse("203.0.113.7", "").unwrap(), Lookup { port: None, ..want });
+        for (address, port, field) in [("home", "", "address"), ("203.0.113.7", "65536", "port")] {
+            let refused = parse(address, port).unwrap_err();
+            assert_eq!(refused.body.errors[0].path, field, "{address} {port}");
         }
     }
 
@@ -322,7 +318,7 @@ mod tests {
     fn the_summary_names_a_subscriber_only_if_the_match_is_unique() {
         let address = [203, 0, 113, 7].into();
         let all = Lookup { address, port: None, at: None };
-        let one = Lookup { port: Some(40213), at: Some(AT), ..all };
+        let one = Lookup { port: Some(40213), at: Some(LookupPeriod::second(AT.as_secs())), ..all };
         let summarise = |lookup, holders: &[Holder]| summary(lookup, holders, &clock());
         let then = "203.0.113.7 port 40213 at 2026-12-24 14:03:07 (Europe/Berlin)";
         assert_eq!(summarise(&one, &[holder("ann", None)]), format!("ann had {then}."));
@@ -335,13 +331,10 @@ mod tests {
 
     #[test]
     fn a_time_before_the_first_record_gets_a_caveat() {
-        let at = |text| Lookup {
-            address: [203, 0, 113, 7].into(),
-            port: None,
-            at: parse_time(&format!("{text} {ZONE}")).ok(),
-        };
-        assert_eq!(caveats(&at("2026-12-24 14:03"), Some(AT.as_secs() - 3600), &clock()).len(), 0);
-        assert_eq!(caveats(&at("2026-12-24 14:03"), Some(AT.as_secs() + 3600), &clock()).len(), 1);
+        let minute = LookupPeriod { first: AT.as_secs(), last: AT.as_secs() + 59 };
+        let lookup = Lookup { address: [203, 0, 113, 7].into(), port: None, at: Some(minute) };
+        assert_eq!(caveats(&lookup, Some(AT.as_secs() - 3600), &clock()).len(), 0);
+        assert_eq!(caveats(&lookup, Some(AT.as_secs() + 30), &clock()).len(), 1);
     }
 
     #[test]

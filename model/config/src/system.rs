@@ -34,7 +34,7 @@ pub struct SystemConfig {
     #[schema(max_length = 255)]
     #[serde(skip_serializing_if = "String::is_empty")]
     pub contact: String,
-    /// Time zone for schedules and daily usage totals, such as `Europe/Berlin`; UTC if empty.
+    /// Time zone for schedules, daily usage and address lookups, such as `Europe/Berlin`. If empty, it is UTC, and a lookup must name its zone.
     #[schema(max_length = 63, example = "Europe/Berlin")]
     #[serde(skip_serializing_if = "String::is_empty")]
     pub timezone: String,

@@ -5,13 +5,17 @@
 
 use super::parse_timestamp;
 use jiff::Timestamp;
+use jiff::civil::{Date, DateTime};
+use jiff::fmt::temporal::DateTimeParser;
 use jiff::fmt::{rfc2822, strtime};
 use jiff::tz::{AmbiguousOffset, TimeZone, TimeZoneDatabase};
 use model::UnixMs;
+use std::ops::Range;
 use std::sync::LazyLock;
 
 /// Seconds per day.
 const DAY_S: u64 = 86_400;
+const SECOND_MS: u64 = 1000;
 const HOST_RULES_DIR: &str = "/usr/share/zoneinfo";
 /// The names of zones in RFC 2822 §4.3. Others, such as IST, have several meanings.
 const MAIL_ZONES: [&str; 10] =
@@ -43,7 +47,8 @@ pub fn host_has_rules() -> bool {
 }
 
 /// Returns whether `name` is a known time zone; empty means UTC.
-pub(crate) fn is_zone(name: &str) -> bool {
+#[must_use]
+pub fn is_zone(name: &str) -> bool {
     find(name).is_some()
 }
 
@@ -64,12 +69,17 @@ pub fn local(zone: &str, at: UnixMs) -> UnixMs {
     UnixMs(at.0.saturating_add_signed(i64::from(offset_s) * 1000))
 }
 
-/// Why a text names no single instant.
+/// Why a text names no single time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TimeError {
     /// It has no known form.
     #[error("is not a time such as 2026-11-02 14:05:07")]
     Malformed,
+    /// It is a local time, and nothing says of which zone.
+    #[error(
+        "has no time zone: add one, as in \"2026-11-02 14:05 Europe/Berlin\" or \"2026-11-02 14:05 UTC\", or set system.timezone"
+    )]
+    NoZone,
     /// It is in the hour that the start of daylight saving skips.
     #[error("does not exist, because the clocks were put forward")]
     Skipped,
@@ -82,32 +92,113 @@ pub enum TimeError {
     Repeated(UnixMs, UnixMs),
 }
 
-/// Parses a time like [`parse_timestamp`], optionally followed by an offset or a time zone name, or one from a mail
-/// header or a web server's log.
+/// Returns the start of the period that [`parse_period`] reads. A time without a zone is in UTC.
 ///
 /// # Errors
 /// The text is no time, or a local time that a change of the clocks skips or repeats.
 pub fn parse_time(text: &str) -> Result<UnixMs, TimeError> {
-    let text = text.trim();
-    let parse = |text: &str| parse_timestamp(text).ok_or(TimeError::Malformed);
-    let unix = |at: Option<Timestamp>| at.and_then(to_unix).ok_or(TimeError::Malformed);
-    if let Some(at) = of_mail(text).or_else(|| of_web_log(text)) {
-        return unix(Some(at));
-    }
-    let Some((clock, last)) = text.rsplit_once(' ') else { return parse(text) };
-    if last.starts_with(['+', '-']) {
-        return parse(&format!("{}{last}", clock.trim()));
-    }
-    let Some(zone) = find(last) else { return parse(text) };
+    Ok(parse_period(text, "UTC")?.start)
+}
 
-    let as_utc = to_timestamp(parse(clock)?).ok_or(TimeError::Malformed)?;
-    let at = zone.to_ambiguous_timestamp(TimeZone::UTC.to_datetime(as_utc));
-    let earlier = unix(at.earlier().ok())?;
+/// Returns all of the time that a text names: `14:05` is a minute, and a date is a day.
+///
+/// The text is like that of [`parse_timestamp`], optionally followed by an offset or a time zone name, or it is from a
+/// mail header or a web server's log. A time that names no zone is in `default_zone`.
+///
+/// # Errors
+/// The text is no time, a change of the clocks skips or repeats it, or it has no zone and `default_zone` is empty.
+pub fn parse_period(text: &str, default_zone: &str) -> Result<Range<UnixMs>, TimeError> {
+    let text = text.trim();
+    if let Some(at) = of_web_log(text) {
+        return period(at, SECOND_MS);
+    }
+    if let Some(at) = of_mail(text) {
+        let clock = text.split_whitespace().find(|word| word.contains(':'));
+        return period(at, precision_ms(clock.unwrap_or_default())?);
+    }
+
+    let (local, named_zone) = split_zone(text)?;
+    let as_utc = parse_timestamp(local).and_then(to_timestamp).ok_or(TimeError::Malformed)?;
+    let start = TimeZone::UTC.to_datetime(as_utc);
+    let zone = match named_zone {
+        Some(zone) => zone,
+        None if default_zone.is_empty() => return Err(TimeError::NoZone),
+        None => find(default_zone).ok_or(TimeError::NoZone)?,
+    };
+    match local.split_once(['T', ' ']) {
+        Some((_, clock)) => period(instant_in(&zone, start)?, precision_ms(clock)?),
+        None => day_in(&zone, start.date()).ok_or(TimeError::Malformed),
+    }
+}
+
+/// Separates the date and the time of day from the zone that follows them, if any does.
+fn split_zone(text: &str) -> Result<(&str, Option<TimeZone>), TimeError> {
+    if let Some((local, name)) = text.rsplit_once(' ')
+        && let Some(zone) = find(name)
+    {
+        return without_offset(local.trim_end(), zone);
+    }
+    // The search for an offset begins after the date, which has dashes of its own.
+    let Some(date_end) = text.find(['T', ' ']) else { return Ok((text, None)) };
+    let Some(clock_length) = text[date_end..].find(['Z', '+', '-']) else {
+        return Ok((text, None));
+    };
+    let (local, offset) = text.split_at(date_end + clock_length);
+    let zone = match offset {
+        "Z" => TimeZone::UTC,
+        _ if offset.starts_with('Z') => return Err(TimeError::Malformed),
+        _ => DateTimeParser::new().parse_time_zone(offset).map_err(|_| TimeError::Malformed)?,
+    };
+    Ok((local.trim_end(), Some(zone)))
+}
+
+/// Refuses a time that has an offset besides the name of a zone, because the two may contradict each other.
+fn without_offset(local: &str, zone: TimeZone) -> Result<(&str, Option<TimeZone>), TimeError> {
+    match local.split_once(['T', ' ']) {
+        Some((_, clock)) if clock.contains(['Z', '+', '-']) => Err(TimeError::Malformed),
+        Some(_) | None => Ok((local, Some(zone))),
+    }
+}
+
+/// Returns the length of the last unit in a time of day, such as a minute for `14:05`.
+fn precision_ms(clock: &str) -> Result<u64, TimeError> {
+    let whole = clock.split(['.', ',']).next().unwrap_or_default();
+    let has_fraction = whole.len() < clock.len();
+    match (whole.bytes().filter(u8::is_ascii_digit).count(), has_fraction) {
+        (2, false) => Ok(3600 * SECOND_MS),
+        (4, false) => Ok(60 * SECOND_MS),
+        (6, false) => Ok(SECOND_MS),
+        (6, true) => Ok(1),
+        _ => Err(TimeError::Malformed),
+    }
+}
+
+fn period(start: Timestamp, length_ms: u64) -> Result<Range<UnixMs>, TimeError> {
+    let start = to_unix(start).ok_or(TimeError::Malformed)?;
+    Ok(start..UnixMs(start.0 + length_ms))
+}
+
+/// Returns the only instant at which the clocks of `zone` show `local`.
+fn instant_in(zone: &TimeZone, local: DateTime) -> Result<Timestamp, TimeError> {
+    let at = zone.to_ambiguous_timestamp(local);
+    let earlier = at.earlier().map_err(|_| TimeError::Malformed)?;
     match at.offset() {
         AmbiguousOffset::Unambiguous { .. } => Ok(earlier),
         AmbiguousOffset::Gap { .. } => Err(TimeError::Skipped),
-        AmbiguousOffset::Fold { .. } => Err(TimeError::Repeated(earlier, unix(at.later().ok())?)),
+        AmbiguousOffset::Fold { .. } => match (to_unix(earlier), at.later().ok().and_then(to_unix))
+        {
+            (Some(earlier), Some(later)) => Err(TimeError::Repeated(earlier, later)),
+            _ => Err(TimeError::Malformed),
+        },
     }
+}
+
+/// Returns the time that a date lasts in `zone`.
+fn day_in(zone: &TimeZone, date: Date) -> Option<Range<UnixMs>> {
+    // A day on which the clocks change does not have 24 hours. If they skip midnight, this gives the time of the change.
+    let start = date.to_zoned_datetime(zone.clone()).ok()?;
+    let end = date.tomorrow().ok()?.to_zoned_datetime(zone.clone()).ok()?;
+    Some(to_unix(start.timestamp())?..to_unix(end.timestamp())?)
 }
 
 fn of_mail(text: &str) -> Option<Timestamp> {
@@ -132,9 +223,7 @@ fn of_web_log(text: &str) -> Option<Timestamp> {
 #[must_use]
 pub fn end_of_day(zone: &str, date: &str) -> Option<UnixMs> {
     let date = TimeZone::UTC.to_datetime(to_timestamp(parse_timestamp(date)?)?).date();
-    // A day on which the clocks change does not have 24 hours. If they skip midnight, this gives the time of the change.
-    let next_day = date.tomorrow().ok()?.to_zoned_datetime(find(zone)?).ok()?;
-    to_unix(next_day.timestamp())
+    Some(day_in(&find(zone)?, date)?.end)
 }
 
 /// Returns the local day number, counted from 1970-01-01.
@@ -190,6 +279,41 @@ mod tests {
         ];
         for (text, want) in rows {
             assert_eq!(parse_time(text), want, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_period_is_as_long_as_the_last_unit_that_was_typed() {
+        let rows = [
+            ("2026-11-02 14:05", "2026-11-02T17:05:00Z", 60_000),
+            ("2026-11-02T14:05:07", "2026-11-02T17:05:07Z", 1000),
+            ("2026-11-02 14:05:07.250", "2026-11-02T17:05:07.250Z", 1),
+            ("2026-11-02", "2026-11-02T03:00:00Z", 86_400_000),
+            ("2026-11-02T14:05Z", "2026-11-02T14:05:00Z", 60_000),
+            ("2026-11-02 14:05 UTC", "2026-11-02T14:05:00Z", 60_000),
+            ("2026-11-02T14:05-05:00", "2026-11-02T19:05:00Z", 60_000),
+            ("2026-11-02 14:05:00 +0100", "2026-11-02T13:05:00Z", 1000),
+            ("2026-11-02 +01:00", "2026-11-01T23:00:00Z", 86_400_000),
+            ("2026-10-25 Europe/Berlin", "2026-10-24T22:00:00Z", 25 * 3_600_000),
+            ("2 Nov 2026 13:05 GMT", "2026-11-02T13:05:00Z", 60_000),
+            ("[02/Nov/2026:08:05:00 -0500]", "2026-11-02T13:05:00Z", 1000),
+        ];
+        for (text, start, length_ms) in rows {
+            let start = parse_timestamp(start).unwrap();
+            let want = start..UnixMs(start.0 + length_ms);
+            assert_eq!(parse_period(text, "America/Sao_Paulo"), Ok(want), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_period_needs_exactly_one_zone() {
+        for text in ["2026-11-02", "2026-11-02 14:05", "2026-11-02T14:05:07"] {
+            assert_eq!(parse_period(text, ""), Err(TimeError::NoZone), "{text}");
+        }
+        for text in
+            ["2026-11-02T14:05Z Europe/Berlin", "2026-11-02 14:05 Zulu1", "2026-11-02 14:05 +x"]
+        {
+            assert_eq!(parse_period(text, "UTC"), Err(TimeError::Malformed), "{text}");
         }
     }
 

@@ -45,6 +45,31 @@ pub struct NatHolder {
     pub remote_id: String,
 }
 
+/// The seconds that a lookup is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct LookupPeriod {
+    /// The first second (Unix time).
+    pub first: u64,
+    /// The last second, which is included.
+    pub last: u64,
+}
+
+impl LookupPeriod {
+    /// Returns the period of one second.
+    #[must_use]
+    pub fn second(at: u64) -> Self {
+        Self { first: at, last: at }
+    }
+
+    /// Writes it as one time, or as "FIRST to LAST".
+    pub fn text(self, format: impl Fn(u64) -> String) -> String {
+        if self.first == self.last {
+            return format(self.first);
+        }
+        format!("{} to {}", format(self.first), format(self.last))
+    }
+}
+
 /// Result of an address lookup.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NatHolders {
@@ -52,12 +77,18 @@ pub struct NatHolders {
     pub holders: Vec<NatHolder>,
     /// Number of entries.
     pub count: usize,
+    /// Whether there are more assignments than are listed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub truncated: bool,
+    /// The time that was searched; absent if the request has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub searched: Option<LookupPeriod>,
     /// Records of sessions that ended before this time (Unix seconds) have been discarded; absent if none have.
     pub known_since: Option<u64>,
     /// Start of the assignment log (Unix seconds); absent if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub logged_since: Option<u64>,
-    /// Whether a node's assignment log covers the requested time without a gap, and the cluster time was right then. Always false without a time.
+    /// Whether a node's assignment log covers the requested time without a gap, the cluster time was right then, and all assignments are listed. Always false without a time.
     #[serde(default)]
     pub complete: bool,
     /// The NAT rules that translated the address and port. `holders` has the subscribers behind them.
@@ -85,7 +116,7 @@ impl NatHolders {
     /// Maximum number of assignments in a response.
     pub const MAX: usize = 1000;
 
-    /// Returns a sentence for each NAT rule or clock error that has affected the result.
+    /// Returns a sentence for each NAT rule, clock error or limit that has affected the result.
     #[must_use]
     pub fn notes(&self) -> Vec<String> {
         let rules = self.nat_rules.iter().map(|NatRuleUse { rule, inside }| match inside {
@@ -105,6 +136,13 @@ impl NatHolders {
                 "The cluster time was {by} s {direction} the nodes' clocks then. The result assumes that the clocks were right."
             )
         });
-        rules.chain(displaced).chain(clock).collect()
+        let mut notes: Vec<String> = rules.chain(displaced).chain(clock).collect();
+        if self.truncated {
+            notes.push(format!(
+                "Only {} of the assignments are listed. Give the port, or a more exact time.",
+                Self::MAX
+            ));
+        }
+        notes
     }
 }

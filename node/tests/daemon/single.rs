@@ -18,6 +18,7 @@ mod interfaces;
 mod l2tp;
 mod limit_pages;
 mod local_users;
+mod lookup;
 mod metrics;
 mod network;
 mod operator_login;

@@ -398,7 +398,7 @@ fn billing_requests_are_frozen() {
         &["[2,2]", "null"],
     );
     check(
-        &request::Assignments { address: "192.0.2.7".parse().unwrap(), port: Some(80), at: None },
+        &request::Assignments::new("192.0.2.7".parse().unwrap(), Some(80), None),
         r#"{"kind":"assignments","address":"192.0.2.7","port":80,"at":null}"#,
         &[r#"{"holders":[],"count":0,"known_since":null,"logged_since":5,"complete":true}"#],
     );

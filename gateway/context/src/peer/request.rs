@@ -7,6 +7,7 @@ use super::{PeerRequest, Request, UplinkQuery};
 use config::FieldError;
 use model::{GroupId, MoveReason, NodeId, Revision, SessionId};
 use serde::{Deserialize, Serialize};
+use status::assignments::LookupPeriod;
 use status::firewall::LoggedPacket;
 use status::ids::{IdsEngine, IdsRuleList, RuleQuery};
 use status::interface::InterfaceDetailList;
@@ -191,8 +192,29 @@ pub struct Assignments {
     pub address: std::net::IpAddr,
     /// The port, if known.
     pub port: Option<u16>,
-    /// The time, in Unix seconds. Without it, only the newest file is searched.
+    /// The first second, in Unix time. Without it, only the newest file is searched.
     pub at: Option<u64>,
+    /// The last second, if that is a later one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last: Option<u64>,
+}
+
+impl Assignments {
+    /// Returns the request for a period, or for any time.
+    #[must_use]
+    pub fn new(address: std::net::IpAddr, port: Option<u16>, period: Option<LookupPeriod>) -> Self {
+        let Some(LookupPeriod { first, last }) = period else {
+            return Self { address, port, at: None, last: None };
+        };
+        Self { address, port, at: Some(first), last: if last > first { Some(last) } else { None } }
+    }
+
+    /// Returns the seconds that are asked for.
+    #[must_use]
+    pub fn period(&self) -> Option<LookupPeriod> {
+        let first = self.at?;
+        Some(LookupPeriod { first, last: self.last.unwrap_or(first) })
+    }
 }
 
 /// Lists the files of a node's assignment log.

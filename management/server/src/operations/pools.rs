@@ -4,10 +4,12 @@ use crate::http::extract::{ApiResult, Enveloped, NoQuery, PathArg, Read, check_l
 use crate::http::routes::{Routes, routes};
 use crate::operations::network::page;
 use api::ApiError;
-use api::types::address::{LeaseInfo, LeaseList, NatHolders, NatQuery, PoolInfo, PoolList};
+use api::types::address::{
+    LeaseInfo, LeaseList, LookupPeriod, NatHolders, NatQuery, PoolInfo, PoolList,
+};
 use api::types::network::{CgnatPool, PageQuery};
 use api::types::plan::{PlanInfo, PlanList};
-use api::types::{Envelope, ErrorBody};
+use api::types::{Envelope, ErrorBody, zone};
 use axum::extract::State;
 use management::audit::AuditEvent;
 use management::auth::caller::{Caller, Meta};
@@ -181,14 +183,32 @@ fn plans(state: &raft_store::State) -> PlanList {
     PlanList { count: plans.len(), plans }
 }
 
+/// Returns the seconds that a lookup asks for; `None` if it has no time.
+fn period_of(query: &NatQuery, site_zone: &str) -> Result<Option<LookupPeriod>, ApiError> {
+    let Some(text) = &query.at else { return Ok(None) };
+    if let Ok(second) = text.trim().parse() {
+        return Ok(Some(LookupPeriod::second(second)));
+    }
+    let zone = query.zone.as_deref().unwrap_or(site_zone);
+    if !zone::is_zone(zone) {
+        return Err(ApiError::invalid("zone", "is not a time zone such as Europe/Berlin"));
+    }
+    let period =
+        zone::parse_period(text, zone).map_err(|why| ApiError::invalid("at", why.to_string()))?;
+    Ok(Some(LookupPeriod { first: period.start.as_secs(), last: (period.end.0 - 1) / 1000 }))
+}
+
 /// Find who has or had an address
 ///
-/// For any IPv4 or IPv6 address, with or without CGNAT. With a time, the assignment log is searched; without, only
-/// running and recently ended sessions. Each lookup is recorded in the audit log.
+/// For any IPv4 or IPv6 address, with or without CGNAT. With a time, the assignment log is searched for every holder in
+/// that second, minute or day; without, only running and recently ended sessions. Each lookup is recorded in the audit log.
 #[utoipa::path(
     get, path = "/api/v1/cgnat/holders/{address}", tag = "cgnat",
     params(("address" = String, Path, description = "IPv4 or IPv6 address"), NatQuery),
-    responses((status = 200, description = "Newest first", body = Envelope<NatHolders>)),
+    responses(
+        (status = 200, description = "Newest first", body = Envelope<NatHolders>),
+        (status = 422, description = "The time is malformed, has no zone or is in the future", body = ErrorBody),
+    ),
     security(("jwt" = ["nat:read"])),
 )]
 pub async fn find_nat_holder(
@@ -198,16 +218,15 @@ pub async fn find_nat_holder(
     Read { level, query }: Read<NatQuery>,
 ) -> ApiResult<NatHolders> {
     let state = api.read(level).await?;
-    let asked = context::peer::request::Assignments {
-        address: address.to_canonical(),
-        port: query.port,
-        at: query.at,
-    };
+    let period = period_of(&query, &context::settings::running(&state).config.system.timezone)?;
+    let asked =
+        context::peer::request::Assignments::new(address.to_canonical(), query.port, period);
     let found =
         management::subscribers::assignments::search(&api.member()?.context, state.clone(), asked)
             .await?;
-    let audit = AuditEvent::new("address.ask", format!("address/{address}"))
-        .after(json!({ "port": query.port, "at": query.at, "found": found.count }));
+    let after =
+        json!({ "port": query.port, "at": asked.at, "last": asked.last, "found": found.count });
+    let audit = AuditEvent::new("address.ask", format!("address/{address}")).after(after);
     if !api.journal()?.record_done(&(&caller).into(), audit).await {
         tracing::warn!(by = caller.username, %address, port = query.port, "failed to audit a CGNAT address lookup");
     }

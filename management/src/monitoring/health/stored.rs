@@ -37,7 +37,8 @@ pub(super) fn problems(state: &State, now: UnixMs) -> Vec<Problem> {
         all.push(HealthCheck::Pools.warning("A service has no pool", next_step));
     }
     all.extend(crate::subscribers::webhook::failing(state).map(|(id, error)| {
-        let next_step = format!("Cause: {error}. Its events wait. Repair the receiver, or remove the webhook.");
+        let next_step =
+            format!("Cause: {error}. Its events wait. Repair the receiver, or remove the webhook.");
         HealthCheck::Services.warning(format!("The webhook {id} fails"), next_step)
     }));
     all.extend(super::unknown_names::problems(state));

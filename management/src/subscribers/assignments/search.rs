@@ -1,7 +1,7 @@
-//! Finds who had an address and port at a given time.
+//! Finds who had an address and port in a given period.
 //!
 //! Each source yields assignments: every node's [`log`], and the replicated [`state`]. A log also knows the time that it
-//! covers ([`interval`]). The logs that cover the second asked for decide, and the others count only if there is none.
+//! covers ([`interval`]). The logs that cover the period asked for decide, and the others count only if there is none.
 
 mod interval;
 mod log;
@@ -13,7 +13,7 @@ use super::nat_rules;
 use super::record::{Record, Resource};
 use crate::scan;
 use api::ApiError;
-use api::types::address::{NatHolder, NatHolders, NatRuleUse};
+use api::types::address::{LookupPeriod, NatHolder, NatHolders, NatRuleUse};
 use context::NodeContext;
 use context::peer::request::Assignments as Query;
 use failover::time::Offsets;
@@ -36,6 +36,8 @@ const FUTURE_S_MAX: u64 = 60;
 const LIKELY_MILLISECONDS: u64 = 1_000_000_000_000;
 /// The most inside addresses of NAT rules whose holders one lookup finds.
 const INSIDE_MAX: usize = 16;
+/// The most holders that a search collects. It is more than an answer lists, since some are removed at the end.
+const COLLECTED_MAX: usize = 2 * NatHolders::MAX;
 
 fn ports_of(resource: Resource) -> (u16, u16) {
     match resource {
@@ -92,10 +94,22 @@ fn refine(holders: &mut [NatHolder], new: &NatHolder) -> bool {
     true
 }
 
-fn add(holders: &mut Vec<NatHolder>, new: NatHolder) {
-    if !refine(holders, &new) && holders.len() < 4 * NatHolders::MAX {
-        holders.push(new);
+fn add(found: &mut NatHolders, new: NatHolder) {
+    if refine(&mut found.holders, &new) {
+        return;
     }
+    if found.holders.len() < COLLECTED_MAX {
+        found.holders.push(new);
+    } else {
+        found.truncated = true;
+    }
+}
+
+/// Cuts the list of holders to the length of an answer.
+fn cut_to_length(found: &mut NatHolders) {
+    found.truncated |= found.holders.len() > NatHolders::MAX;
+    found.holders.truncate(NatHolders::MAX);
+    found.count = found.holders.len();
 }
 
 /// Joins the answers of the logs that cover the time, or of all if none does. The others have only estimated times.
@@ -109,8 +123,9 @@ fn best_of(logs: Vec<NatHolders>) -> NatHolders {
     for log in logs {
         if log.complete == all.complete {
             for holder in log.holders {
-                add(&mut all.holders, holder);
+                add(&mut all, holder);
             }
+            all.truncated |= log.truncated;
             all.nat_rules.extend(log.nat_rules);
         }
     }
@@ -123,7 +138,9 @@ fn best_of(logs: Vec<NatHolders>) -> NatHolders {
 /// # Errors
 /// A file cannot be read.
 pub async fn search_here(context: &NodeContext, query: Query) -> Result<NatHolders, String> {
-    search_own_files(context, query).await.map(|(found, _)| found)
+    let (mut found, _) = search_own_files(context, query).await?;
+    cut_to_length(&mut found);
+    Ok(found)
 }
 
 async fn search_own_files(
@@ -146,6 +163,37 @@ fn future_message(at: u64) -> &'static str {
     }
 }
 
+/// A lookup's period, and the same period by the cluster time, which the logs use.
+struct LoggedPeriod {
+    /// The period by the members' clocks. One that is not over yet ends now.
+    asked: LookupPeriod,
+    logged: LookupPeriod,
+    /// Seconds by which the clocks were ahead of the cluster time.
+    offset_s: i64,
+}
+
+impl LoggedPeriod {
+    fn new(state: &State, asked: LookupPeriod, now: UnixMs) -> Result<Self, ApiError> {
+        let end = now.plus_secs(FUTURE_S_MAX);
+        let offsets = Offsets::of(state);
+        let [at_first_s, at_last_s] = [asked.first, asked.last].map(|at| {
+            let offset_ms = offsets.at_wall_time(UnixMs(at.saturating_mul(1000)), end);
+            offset_ms.saturating_add(500).div_euclid(1000)
+        });
+        let first = asked.first.saturating_add_signed(-at_first_s);
+        if first > end.as_secs() {
+            return Err(ApiError::invalid("at", future_message(first)));
+        }
+        let last = asked.last.saturating_add_signed(-at_last_s).min(now.as_secs()).max(first);
+        let asked_last = last.saturating_add_signed(at_last_s).clamp(asked.first, asked.last);
+        Ok(Self {
+            asked: LookupPeriod { last: asked_last, ..asked },
+            logged: LookupPeriod { first, last },
+            offset_s: if at_first_s == 0 { at_last_s } else { at_first_s },
+        })
+    }
+}
+
 /// Finds the holders by the members' clocks, and behind NAT rules.
 ///
 /// # Errors
@@ -155,15 +203,13 @@ pub async fn search(
     state: Arc<State>,
     mut query: Query,
 ) -> Result<NatHolders, ApiError> {
-    let end = context.store.now().plus_secs(FUTURE_S_MAX);
-    let offset_ms =
-        |at: u64| Offsets::of(&state).at_wall_time(UnixMs(at.saturating_mul(1000)), end);
-    let offset_s = query.at.map_or(0, |at| offset_ms(at).saturating_add(500).div_euclid(1000));
-    query.at = query.at.map(|at| at.saturating_add_signed(-offset_s));
-    if let Some(at) = query.at
-        && at > end.as_secs()
-    {
-        return Err(ApiError::invalid("at", future_message(at)));
+    let mut searched = None;
+    let mut offset_s = 0;
+    if let Some(asked) = query.period() {
+        let period = LoggedPeriod::new(&state, asked, context.store.now())?;
+        query = Query::new(query.address, query.port, Some(period.logged));
+        searched = Some(period.asked);
+        offset_s = period.offset_s;
     }
     let mut found = search_address(context, state.clone(), query).await?;
     let mut is_logged = found.complete;
@@ -176,24 +222,25 @@ pub async fn search(
         let behind =
             search_address(context, state.clone(), Query { address, port: None, ..query }).await?;
         is_logged &= behind.complete;
+        found.truncated |= behind.truncated;
         for holder in behind.holders {
             // Without a time only today's rules are known, which may be younger than an ended session.
             if query.at.is_some() || holder.until.is_none() {
-                add(&mut found.holders, holder);
+                add(&mut found, holder);
             }
         }
     }
     found.displaced.retain(|other| found.holders.iter().all(|holder| holder.id != other.id));
-    found.holders.truncate(NatHolders::MAX);
-    found.count = found.holders.len();
+    cut_to_length(&mut found);
 
     for holder in found.holders.iter_mut().chain(&mut found.displaced) {
         holder.from = holder.from.saturating_add_signed(offset_s);
         holder.until = holder.until.map(|until| until.saturating_add_signed(offset_s));
     }
     found.clock_offset_s = if offset_s == 0 { None } else { Some(offset_s) };
-    found.complete =
-        is_logged && offset_s == 0 && names_all_hosts(&found.nat_rules, &inside, query);
+    found.searched = searched;
+    let names_all = !found.truncated && names_all_hosts(&found.nat_rules, &inside, query);
+    found.complete = is_logged && offset_s == 0 && names_all;
     Ok(found)
 }
 
@@ -227,7 +274,13 @@ async fn search_address(
     if query.at.is_some() {
         let others = state.nodes().filter(|node| node.id != context.me);
         let answers = join_all(others.map(|node| context.request(node.id, &query, PEER_TIMEOUT)));
-        logs.extend(answers.await.into_iter().flatten());
+        for mut log in answers.await.into_iter().flatten() {
+            // During an upgrade, a node of the former release searches only the first second, and names no period.
+            if query.last.is_some() && log.searched.is_none() {
+                log.complete = false;
+            }
+            logs.push(log);
+        }
     }
     Ok(with_state(best_of(logs), marked_at, in_state?, query, &state))
 }
@@ -250,24 +303,23 @@ fn with_state(
     state: &State,
 ) -> NatHolders {
     let lag_start = UnixMs(state.time().0.saturating_sub(Coverage::LAG_MS_MAX));
-    let is_recent = Interval::since(marked_at.unwrap_or(lag_start)).touches(query.at);
+    let is_recent = Interval::since(marked_at.unwrap_or(lag_start)).touches(query.period());
     for holder in in_state {
         // The state dates a route or prefix from the start of its session. So what a log lacks although it covers the
         // time has begun later.
         if is_recent || !found.complete {
-            add(&mut found.holders, holder);
+            add(&mut found, holder);
         } else {
             refine(&mut found.holders, &holder);
         }
     }
-    if let Some(second) = query.at {
-        keep_longest_prefix(&mut found.holders, second);
+    if let Some(period) = query.period() {
+        keep_longest_prefix(&mut found.holders, period);
     }
     found
         .holders
         .sort_by_key(|holder| std::cmp::Reverse((holder.until.is_none(), holder.until, holder.id)));
-    found.holders.truncate(NatHolders::MAX);
-    found.count = found.holders.len();
+    cut_to_length(&mut found);
 
     if query.at.is_none() {
         found.nat_rules.clear();
@@ -283,15 +335,15 @@ fn with_state(
     found
 }
 
-/// Removes the holders of networks from which another session had a smaller one for the whole of `second`.
-fn keep_longest_prefix(holders: &mut Vec<NatHolder>, second: u64) {
+/// Removes the holders of networks from which another session had a smaller one for the whole period.
+fn keep_longest_prefix(holders: &mut Vec<NatHolder>, period: LookupPeriod) {
     let length = |holder: &NatHolder| match Resource::parse(&holder.assigned)? {
         Resource::Network(network) => Some(network.prefix_len()),
         Resource::Ports(_) => None,
     };
     let lasts = |holder: &&NatHolder| {
-        holder.from < second
-            && (holder.lasted_longer || holder.until.is_none_or(|until| until > second))
+        holder.from < period.first
+            && (holder.lasted_longer || holder.until.is_none_or(|until| until > period.last))
     };
     let longest = holders.iter().filter(lasts).filter_map(length).max();
     holders.retain(|holder| length(holder).is_none() || length(holder) >= longest);

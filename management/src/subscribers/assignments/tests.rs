@@ -18,6 +18,7 @@ use tempfile::TempDir;
 
 mod history;
 mod keeping;
+mod periods;
 
 const LIMITS: Limits = Limits { days: 400, size_mb: 4096 };
 const DAY_S: u64 = 86_400;
@@ -106,7 +107,12 @@ impl Log {
     }
 
     fn search(&self, address: &str, port: Option<u16>, s: u64) -> NatHolders {
-        let query = Assignments { address: address.parse().unwrap(), port, at: Some(START_S + s) };
+        let query = Assignments {
+            address: address.parse().unwrap(),
+            port,
+            at: Some(START_S + s),
+            last: None,
+        };
         search_files(self.dir.path(), query, UnixMs(u64::MAX)).unwrap().0
     }
 
@@ -270,7 +276,8 @@ fn the_files_of_release_0_3_give_their_holders() {
         ("198.51.100.2", Some(60_000), RELEASED_S + 1, None),
     ];
     for (address, port, at, want) in rows {
-        let query = Assignments { address: address.parse().unwrap(), port, at: Some(at) };
+        let query =
+            Assignments { address: address.parse().unwrap(), port, at: Some(at), last: None };
         let (found, _) = search_files(&dir, query, UnixMs((RELEASED_S + 1) * 1000)).unwrap();
         let holders = found.holders.iter().map(|holder| (&*holder.username, holder.from));
         let want = Vec::from_iter(want.map(|name| (name, CONNECTED_S)));
@@ -289,7 +296,8 @@ fn assert_stored_holders(release: &str, ended_s: u64) {
         ("100.64.0.3", ended_s + 1, None),
     ];
     for (address, at, want) in rows {
-        let query = Assignments { address: address.parse().unwrap(), port: None, at: Some(at) };
+        let query =
+            Assignments { address: address.parse().unwrap(), port: None, at: Some(at), last: None };
         let (found, _) = search_files(&dir, query, UnixMs((ended_s + 1) * 1000)).unwrap();
         let holders: Vec<_> = found.holders.iter().map(|holder| &*holder.username).collect();
         assert_eq!(holders, want.as_slice(), "{address} at {at}");

@@ -151,7 +151,11 @@ impl Billing {
     }
 
     async fn look_up(&self, probe: &Probe) -> Result<()> {
-        let query = NatQuery { port: Some(probe.from.port()), at: Some(probe.at_s) };
+        let query = NatQuery {
+            port: Some(probe.from.port()),
+            at: Some(probe.at_s.to_string()),
+            zone: None,
+        };
         let found = self
             .site
             .cluster

@@ -3,9 +3,9 @@
 use super::super::files::{self, Segment};
 use super::super::record::{Kind, Line, Record, Resource};
 use super::super::{nat_rules, parts};
-use super::interval::{Coverage, Interval};
-use super::{Query, best_of, holder};
-use api::types::address::{NatHolder, NatHolders, NatRuleUse};
+use super::interval::{Coverage, Interval, without};
+use super::{Query, add, holder};
+use api::types::address::{LookupPeriod, NatHolder, NatHolders, NatRuleUse};
 use model::UnixMs;
 use std::io;
 use std::path::Path;
@@ -27,6 +27,19 @@ struct Scan {
 }
 
 impl Scan {
+    fn starting_with(segment: &Segment, query: Query) -> Self {
+        let coverage = Coverage { from: segment.start, ..Coverage::default() };
+        let mut scan = Self { coverage, ..Self::default() };
+        scan.read(segment, query);
+        scan
+    }
+
+    /// Returns whether `next` starts where this scan ends. A file between the two may have been deleted.
+    fn is_followed_by(&self, next: &Segment) -> bool {
+        self.coverage.is_damaged
+            || self.coverage.until.is_some_and(|until| next.start.as_secs() <= until.as_secs())
+    }
+
     /// Reads a file. A damaged one adds nothing, so that the other files still answer.
     fn read(&mut self, segment: &Segment, query: Query) {
         let before = self.assignments.clone();
@@ -86,27 +99,44 @@ impl Scan {
         }
     }
 
-    /// Returns the log's answer. `now` is the state's time.
-    fn answer(self, query: Query, now: UnixMs) -> NatHolders {
-        let mut answer = NatHolders {
-            complete: query.at.is_some_and(|second| self.coverage.includes(second, now)),
-            ..NatHolders::default()
-        };
+    /// Adds the assignments and rules whose time `is_wanted` to `answer`, newest first.
+    fn report(self, is_wanted: impl Fn(Interval) -> bool, answer: &mut NatHolders) {
         for Assignment { record, resource, until } in self.assignments.into_iter().rev() {
-            let is_wanted = Interval { from: record.at, until }.touches(query.at);
-            if is_wanted && answer.holders.len() < NatHolders::MAX {
-                // Only the files up to the second asked for have been read, so an open assignment may have ended since.
+            if is_wanted(Interval { from: record.at, until }) {
+                // Only the files up to the time asked for have been read, so an open assignment may have ended since.
                 let known = holder(&record, resource, until.or(self.coverage.until));
-                answer.holders.push(NatHolder { lasted_longer: until.is_none(), ..known });
+                add(answer, NatHolder { lasted_longer: until.is_none(), ..known });
             }
         }
         for (interval, uses) in self.nat_rules {
-            if interval.touches(query.at) {
+            if is_wanted(interval) {
                 answer.nat_rules.extend(uses);
             }
         }
-        answer
     }
+}
+
+/// Joins the scans, each of which may cover a part of the period. `now` is the state's time.
+fn answer_of(scans: Vec<Scan>, period: Option<LookupPeriod>, now: UnixMs) -> NatHolders {
+    let mut answer = NatHolders { searched: period, ..NatHolders::default() };
+    let Some(period) = period else {
+        for scan in scans {
+            scan.report(|_| true, &mut answer);
+        }
+        return answer;
+    };
+    let mut uncovered = vec![period];
+    for part in scans.iter().flat_map(|scan| scan.coverage.parts_of(period, now)) {
+        uncovered = without(&uncovered, part);
+    }
+    answer.complete = uncovered.is_empty();
+    for scan in scans {
+        // Outside its own parts a scan has only estimated times, which count only where no other scan knows better.
+        let mut parts = scan.coverage.parts_of(period, now);
+        parts.extend(&uncovered);
+        scan.report(|time| parts.iter().any(|part| time.touches(Some(*part))), &mut answer);
+    }
+    answer
 }
 
 /// Searches the files in `directory`, and returns the time of the last mark that was read. `now` is the state's time. Blocks.
@@ -117,23 +147,30 @@ pub(in super::super) fn search_files(
 ) -> io::Result<(NatHolders, Option<UnixMs>)> {
     let own = files::list(directory)?;
     let copies = parts::copies(directory)?;
-    let second = query.at.unwrap_or(u64::MAX);
+    let LookupPeriod { first, last } = query.period().unwrap_or(LookupPeriod::second(u64::MAX));
 
     // The second in which a file starts is partly in the one before.
-    let first = own.iter().rposition(|segment| segment.start.as_secs() < second).unwrap_or(0);
-    let mut own_scan = Scan::default();
-    for segment in own.iter().skip(first).take_while(|segment| segment.start.as_secs() <= second) {
-        own_scan.read(segment, query);
+    let skipped = own.iter().rposition(|segment| segment.start.as_secs() < first).unwrap_or(0);
+    let mut scans: Vec<Scan> = Vec::new();
+    for segment in own.iter().skip(skipped).take_while(|segment| segment.start.as_secs() <= last) {
+        if let Some(scan) = scans.last_mut() {
+            if scan.is_followed_by(segment) {
+                scan.read(segment, query);
+                continue;
+            }
+            scan.coverage.end();
+        }
+        scans.push(Scan::starting_with(segment, query));
     }
-    let mut scans = vec![own_scan];
-    for copy in copies.iter().filter(|copy| (copy.start..=copy.until).contains(&second)) {
-        let mut scan = Scan::default();
-        scan.read(&parts::segment(directory, copy), query);
+    for copy in copies.iter().filter(|copy| copy.start <= last && first <= copy.until) {
+        let mut scan = Scan::starting_with(&parts::segment(directory, copy), query);
+        scan.coverage.end();
         scans.push(scan);
     }
 
     let marked_at = scans.iter().filter_map(|scan| scan.coverage.until).max();
-    let mut answer = best_of(scans.into_iter().map(|scan| scan.answer(query, now)).collect());
+    let mut answer = answer_of(scans, query.period(), now);
+    answer.count = answer.holders.len();
     let own_starts = own.iter().map(|segment| segment.start.as_secs());
     answer.logged_since = own_starts.chain(copies.iter().map(|copy| copy.start)).min();
     Ok((answer, marked_at))

@@ -51,7 +51,7 @@ pub(super) fn search_state(state: &State, query: Query) -> Vec<NatHolder> {
             let block =
                 session.port_blocks().find(|(block, _)| resource == Resource::Ports(*block));
             let from = block.map_or(session.started_at, |(_, since)| since);
-            if Interval::since(from).touches(query.at) {
+            if Interval::since(from).touches(query.period()) {
                 let record = Record::assign(session, Vec::new(), from, Revision(0));
                 found.push(holder(&record, resource, None));
             }
@@ -60,7 +60,7 @@ pub(super) fn search_state(state: &State, query: Query) -> Vec<NatHolder> {
     // The history has no routes, and no IPv6 that a lookup could rely on.
     if let IpAddr::V4(address) = query.address {
         for ended in history(state, address, query) {
-            if ended.time.touches(query.at) {
+            if ended.time.touches(query.period()) {
                 found.push(ended.holder(state));
             }
         }

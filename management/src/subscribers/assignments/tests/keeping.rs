@@ -8,7 +8,7 @@ use api::types::operations::BackupRequest;
 const ADDRESS: &str = "100.64.0.7";
 
 impl Log {
-    fn joined(revision: u64, s: u64) -> Self {
+    pub(super) fn joined(revision: u64, s: u64) -> Self {
         let dir = TempDir::new().unwrap();
         let mut log = Self { writer: Writer::open(dir.path()).unwrap(), dir };
         log.skip_to(revision, s);
@@ -16,7 +16,7 @@ impl Log {
     }
 
     /// Returns the number of files that it has copied.
-    fn copy_from(&self, other: &Self, limits: Limits) -> usize {
+    pub(super) fn copy_from(&self, other: &Self, limits: Limits) -> usize {
         let [held, offered] = [self, other].map(|log| parts::list(log.dir.path()).unwrap());
         let wanted = copy::wanted(&held, &offered, limits);
         for part in &wanted {
@@ -33,7 +33,7 @@ impl Log {
 }
 
 /// Returns a log in which ann has the address on day 0, and bob on day 2. It ends at revision 7, on day 3.
-fn three_days() -> Log {
+pub(super) fn three_days() -> Log {
     let mut log = Log::new();
     log.write(10, [Change::SessionUp(session(1, 7, "ann"))]);
     log.write(DAY_S, [down(session(1, 7, "ann"))]);
@@ -168,8 +168,12 @@ fn the_longest_prefix_names_the_holder() {
     log.write(30, [down(session(2, 7, "bob"))]);
     log.write(60, []);
     for (s, want) in [(15, "ann"), (25, "bob"), (35, "ann")] {
-        let query =
-            Assignments { address: ADDRESS.parse().unwrap(), port: None, at: Some(START_S + s) };
+        let query = Assignments {
+            address: ADDRESS.parse().unwrap(),
+            port: None,
+            at: Some(START_S + s),
+            last: None,
+        };
         let found = crate::subscribers::assignments::search::search_alone(
             log.dir.path(),
             &State::new(),
