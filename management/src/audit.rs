@@ -1,7 +1,9 @@
 //! Audited writes. A change and its audit record share one Raft log entry, so neither exists without the other.
 
+mod contact;
 mod record;
 
+pub use contact::erase_stored;
 pub(crate) use record::counts;
 pub use record::page;
 

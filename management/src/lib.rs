@@ -47,6 +47,7 @@ pub fn start(member: &Arc<Member>) {
     let context = &member.context;
     let weak = Arc::downgrade(member);
     context.supervise("configuration", config::watch);
+    context.supervise("audit erasure", audit::erase_stored);
     context.supervise("webhooks", webhook::run);
     context.supervise("health checks", move |context| health::run(weak.clone(), context));
     context.supervise("email", mail::run);

@@ -66,7 +66,7 @@ pub struct PastSession {
     pub circuit_id: Option<String>,
 }
 
-/// Ended sessions. The cluster keeps the last 20 per customer and 524,288 in total.
+/// Ended sessions. The cluster keeps the last 20 per customer and 524,288 in total, for 63 days or until the customer is removed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PastList {
     /// Sessions, most recently ended first.

@@ -1,10 +1,10 @@
 //! Stored audit records: their format, the collection of each kind, and paging across the collections.
 
-use super::{Actor, AuditEvent};
+use super::{Actor, AuditEvent, contact};
 use api::types::{AuditEntry, AuditKind};
 use api::url_mask::{mask_url, mask_urls_in};
 use context::settings::document;
-use model::Collection;
+use model::{Collection, UnixMs};
 use raft_store::{DocKey, Document, DocumentOp, Expect, State};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -22,7 +22,7 @@ const SECRET_FIELDS: &[&str] =
 /// Number of bytes of the digest in [`AuditDoc::source`].
 const SOURCE_DIGEST_BYTES: usize = 10;
 
-fn collection(kind: AuditKind) -> Collection {
+pub(super) fn collection(kind: AuditKind) -> Collection {
     match kind {
         AuditKind::Change => Collection::AuditChange,
         AuditKind::Subscriber => Collection::AuditSubscriber,
@@ -49,6 +49,9 @@ pub(super) struct AuditDoc {
     before: Value,
     after: Value,
     outcome: String,
+    /// When it was recorded, in Unix seconds, if its document has been written again since.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    recorded_at_s: Option<u64>,
 }
 
 /// Replaces the secrets in `value` with `***`, and masks its URLs.
@@ -94,7 +97,7 @@ impl AuditDoc {
         let result = outcome.split(':').next().unwrap_or_default();
         let digest =
             Sha256::digest(format!("{username}\0{credential}\0{bits}\0{action}\0{result}"));
-        Self {
+        let mut record = Self {
             source: hex::encode(&digest[..SOURCE_DIGEST_BYTES]),
             actor: truncate(&actor.username),
             role: truncate(&actor.role),
@@ -104,10 +107,24 @@ impl AuditDoc {
             node: node.to_owned(),
             action: audit.action.to_owned(),
             object: truncate(&mask_urls_in(&audit.object)),
-            before: snapshot(audit.before),
-            after: snapshot(audit.after),
+            before: audit.before,
+            after: audit.after,
             outcome: truncate(&mask_urls_in(outcome)),
-        }
+            recorded_at_s: None,
+        };
+        record.mask_contact();
+        Self { before: snapshot(record.before), after: snapshot(record.after), ..record }
+    }
+
+    /// Masks the contact details in a record about a customer. Returns whether it had any.
+    pub(super) fn mask_contact(&mut self) -> bool {
+        AuditKind::of(&self.action) == AuditKind::Subscriber
+            && contact::mask(&mut self.before, &mut self.after)
+    }
+
+    /// Keeps the time of a record whose document will be written again.
+    pub(super) fn dated(self, written_at: UnixMs) -> Self {
+        Self { recorded_at_s: Some(self.recorded_at_s.unwrap_or(written_at.as_secs())), ..self }
     }
 
     fn kind(&self) -> AuditKind {
@@ -129,6 +146,8 @@ impl AuditDoc {
     }
 
     fn entry(mut self, id: &str, document: &Document) -> AuditEntry {
+        // During an upgrade, nodes of the former release still store contact details.
+        self.mask_contact();
         // Releases up to 0.4.0 stored whole URLs.
         redact(&mut self.before);
         redact(&mut self.after);
@@ -138,7 +157,7 @@ impl AuditDoc {
         AuditEntry {
             id: id.to_owned(),
             revision: document.created,
-            created_at: document.at.as_secs(),
+            created_at: self.recorded_at_s.unwrap_or(document.at.as_secs()),
             actor_id: self.actor.clone(),
             user_id: self.actor,
             role: self.role,

@@ -7,6 +7,7 @@ mod athena;
 mod audit;
 mod config;
 mod customers;
+mod erasure;
 mod events;
 mod firewall;
 mod flow_export;

@@ -66,6 +66,5 @@ pub(crate) const LEVEL_RETURNING_USERS: u32 = 14;
 /// Level at which an operator's rate stays the operator's although it equals a CoA's, and ends with an upload policy.
 pub(crate) const LEVEL_EXACT_OWN_RATE: u32 = 14;
 
-/// Level at which what is missing, mistyped or deleted gives no service: a customer's plan must exist, and a session is
-/// restricted while RADIUS names something that Tandem cannot honour.
+/// Level at which what is missing, mistyped or deleted gives no service, and at which the history of sessions ages out.
 pub(crate) const LEVEL_SAFE_DEFAULTS: u32 = 15;

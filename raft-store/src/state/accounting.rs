@@ -363,6 +363,7 @@ impl State {
         self.store_checkpoints(checkpoints);
         // Daily usage that is too old is removed a little at a time, with each update.
         self.age_usage();
+        self.age_history();
         Ok(())
     }
 

@@ -1,5 +1,6 @@
 //! CGNAT log: the port blocks that sessions no longer have, for tracing a public address and port back to a subscriber.
 
+use super::usage::AGED_MAX;
 use imbl::{OrdMap, OrdSet};
 use model::{MacAddr, NatBlock, Session, SessionId, UnixMs};
 use std::net::Ipv4Addr;
@@ -62,11 +63,23 @@ impl NatLog {
         self.by_block.insert(block_key(&record));
         self.records
             .insert((record.until, record.session, record.block.first_port), Arc::new(record));
-        if self.records.len() > NatRecord::KEPT
-            && let Some((key, oldest)) = self.records.get_min().cloned()
-        {
+        if self.records.len() > NatRecord::KEPT {
+            self.remove_oldest();
+        }
+    }
+
+    fn remove_oldest(&mut self) {
+        if let Some((key, oldest)) = self.records.get_min().cloned() {
             self.records.remove(&key);
             self.by_block.remove(&block_key(&oldest));
+        }
+    }
+
+    /// Removes at most [`AGED_MAX`] records that ended before `oldest_kept`.
+    pub(super) fn age(&mut self, oldest_kept: UnixMs) {
+        let aged = self.iter().take_while(|record| record.until < oldest_kept);
+        for _ in 0..aged.take(AGED_MAX).count() {
+            self.remove_oldest();
         }
     }
 

@@ -1,15 +1,18 @@
 //! Session history: the most recent ended sessions of each customer.
 //!
 //! A record is created by the entry that ends the session, so every node has it. Its counters are filled in shortly
-//! afterwards, when accounting reports them.
+//! afterwards, when accounting reports them. It is personal data, so it ages out, and ends with its customer.
 
 use super::State;
 use super::names::Spellings;
 use super::snapshot::SnapshotError;
-use super::usage::row_of;
-use crate::command::{CommandError, proto};
+use super::usage::{AGED_MAX, row_of};
+use crate::command::{CommandError, LEVEL_SAFE_DEFAULTS, proto};
 use imbl::OrdMap;
-use model::{Attachment, DownReason, Ipv6Net, Session, SessionId, UnixMs, Usage, fold_name};
+use model::{
+    Attachment, DownReason, Ipv6Net, MacAddr, Session, SessionId, Subscriber, UnixMs, Usage,
+    fold_name,
+};
 use std::net::Ipv4Addr;
 use std::ops::Bound;
 use std::sync::Arc;
@@ -50,6 +53,8 @@ impl PastSession {
     /// Sessions kept in total. Every node must evict the same records, so changing either limit needs a new cluster
     /// level.
     pub const KEPT: usize = 524_288;
+    /// Days after its end for which a session is kept. Daily usage is kept for as long.
+    pub const KEPT_DAYS: u64 = 63;
 
     pub(super) fn new(session: &Session, reason: DownReason, ended_at: UnixMs) -> Self {
         Self {
@@ -126,6 +131,22 @@ impl PastSessions {
         }
     }
 
+    /// Removes at most [`AGED_MAX`] sessions that ended before `oldest_kept`.
+    fn age(&mut self, oldest_kept: UnixMs) {
+        let aged = self.by_end.keys().take_while(|(ended_at, _)| *ended_at < oldest_kept);
+        let count = aged.take(AGED_MAX).count();
+        self.evict(self.by_end.len() - count);
+    }
+
+    /// Removes the sessions that are kept under exactly this name.
+    fn remove(&mut self, name: &str) {
+        let Some(sessions) = self.customers.remove(name) else { return };
+        for past in sessions.iter() {
+            self.by_end.remove(&past.end());
+        }
+        self.spellings.remove(name);
+    }
+
     /// Stores a session's final counters.
     pub(super) fn count(&mut self, username: &str, end: End, usage: Usage) {
         let Some(sessions) = self.customers.get_mut(username) else { return };
@@ -174,7 +195,47 @@ impl PastSessions {
     }
 }
 
+/// Returns whether a record only suspends or restricts somebody whom a RADIUS server admits. A record that is named by
+/// a MAC address is a customer even without other fields, since it admits a DHCP client.
+fn is_only_a_block(record: &Subscriber) -> bool {
+    let bare = Subscriber {
+        username: record.username.clone(),
+        is_suspended: record.is_suspended,
+        is_restricted: record.is_restricted,
+        ..Subscriber::default()
+    };
+    let is_blocked = record.is_suspended || record.is_restricted;
+    is_blocked && *record == bare && record.username.parse::<MacAddr>().is_err()
+}
+
 impl State {
+    /// Removes some of the ended sessions and returned port blocks that are too old. The rest wait for the next call.
+    pub(super) fn age_history(&mut self) {
+        if self.level < LEVEL_SAFE_DEFAULTS {
+            return;
+        }
+        let oldest_kept = UnixMs(self.time.0.saturating_sub(PastSession::KEPT_DAYS * 86_400_000));
+        self.past_sessions.age(oldest_kept);
+        self.nat_log.age(oldest_kept);
+    }
+
+    /// Removes the history of a customer whose record has just been removed, in every spelling of its name.
+    pub(super) fn forget_past_sessions(&mut self, removed: &Subscriber) {
+        // Lifting a block removes its record, but the customer stays.
+        if self.level < LEVEL_SAFE_DEFAULTS || is_only_a_block(removed) {
+            return;
+        }
+        let folded = fold_name(&removed.username);
+        let names: Vec<String> =
+            self.past_sessions.spellings.of(&folded).map(str::to_owned).collect();
+        for name in names {
+            // Another spelling may belong to a customer who stays.
+            if name == removed.username || self.customer(&name).is_none() {
+                self.past_sessions.remove(&name);
+            }
+        }
+    }
+
     /// Returns the ended sessions for an accounting user name, newest first.
     pub fn past_sessions_of<'a>(
         &'a self,

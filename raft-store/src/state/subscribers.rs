@@ -165,6 +165,7 @@ impl State {
         self.customer_spellings.remove(username);
         self.note_customer(Some(&old), None, effects);
         effects.push(Change::SubscriberChanged(username.to_owned()));
+        self.forget_past_sessions(&old);
         Ok(())
     }
 

@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 /// Seconds per day.
 const DAY_S: u64 = 86_400;
-/// Maximum subscribers whose usage one entry removes for its age.
+/// Maximum records of each kind that one entry removes for their age.
 pub(super) const AGED_MAX: usize = 1024;
 
 /// Returns the UTC day, in days since 1970.
@@ -251,6 +251,7 @@ impl State {
             self.usage.add(session.account(), &mark.since(*usage, at, note.day), first_day);
         }
         self.age_usage();
+        self.age_history();
         Ok(())
     }
 

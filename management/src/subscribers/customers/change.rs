@@ -131,19 +131,16 @@ pub fn write_all<'a>(
             write.ops.push(login);
         }
     }
-    if !records.is_empty() {
-        write.also.push(Command::PutSubscribers(records));
-    }
 
     let removed = Vec::from_iter(removed.into_iter().cloned());
-    write.also.extend(state.dismissal(removed.clone()));
+    let mut removals = Vec::from_iter(state.dismissal(removed.clone()));
     for name in &removed {
-        let login = users::find(state, name).map(|(_, revision)| revision);
         // For an unknown name, the state machine refuses the command or repeats its earlier result.
-        if login.is_none() || state.subscriber(name).is_some() {
-            write.also.push(Command::RemoveSubscriber(name.clone()));
-        }
-        if let Some(revision) = login {
+        removals.push(Command::RemoveSubscriber(name.clone()));
+        if let Some((_, revision)) = users::find(state, name) {
+            // The state machine does not know a batch's users. With a record, one is removed like any other customer,
+            // together with its session history.
+            records.push(super::empty_record(name));
             write.ops.push(document::delete(
                 Collection::RadiusUser,
                 name,
@@ -151,6 +148,11 @@ pub fn write_all<'a>(
             ));
         }
     }
+
+    if !records.is_empty() {
+        write.also.push(Command::PutSubscribers(records));
+    }
+    write.also.extend(removals);
 
     if write.ops.len() > LOGINS_MAX {
         let message = format!(

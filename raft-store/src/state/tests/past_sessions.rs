@@ -2,9 +2,11 @@
 
 use super::fixture::*;
 use super::snapshots::read_damaged;
-use crate::command::{AccountingUpdate, Command, LEVEL_HISTORY, OpReply, PppUp, SessionOp};
+use crate::command::{
+    AccountingUpdate, Command, LEVEL_HISTORY, LEVEL_SAFE_DEFAULTS, OpReply, PppUp, SessionOp,
+};
 use crate::{PastSession, State};
-use model::{AgentIds, Authorisation, DownReason, Epoch, SessionId, Usage};
+use model::{AgentIds, Authorisation, DownReason, Epoch, SessionId, Subscriber, Usage};
 
 /// Returns a cluster at the level that adds the history.
 fn cluster() -> Cluster {
@@ -131,4 +133,60 @@ fn no_history_is_kept_below_its_level() {
         cluster.state.sections().all(|section| section.kind < 152),
         "older builds could not read such sections"
     );
+}
+
+fn names(cluster: &Cluster) -> Vec<&str> {
+    cluster.state.past_sessions(None).map(|(name, _)| name).collect()
+}
+
+#[test]
+fn the_history_ends_with_its_customer_in_every_spelling() {
+    for (level, want) in
+        [(LEVEL_SAFE_DEFAULTS - 1, &["bob", "ANN", "ann"][..]), (LEVEL_SAFE_DEFAULTS, &["bob"][..])]
+    {
+        let mut cluster = cluster();
+        cluster.done(Command::RaiseLevel { level });
+        cluster.done(Command::PutSubscriber(subscriber("ann", None)));
+        for name in ["ann", "ANN", "bob"] {
+            run_session(&mut cluster, name);
+        }
+        cluster.done(Command::RemoveSubscriber("ann".to_owned()));
+        count(&mut cluster, 1, 2);
+        assert_eq!(names(&cluster), want, "at level {level}");
+    }
+}
+
+#[test]
+fn the_history_outlasts_a_lifted_block_and_the_removal_of_a_namesake() {
+    let mut cluster = cluster();
+    cluster.done(Command::RaiseLevel { level: LEVEL_SAFE_DEFAULTS });
+    for name in ["ann", "Ann"] {
+        cluster.done(Command::PutSubscriber(subscriber(name, None)));
+    }
+    for name in ["ann", "Ann", "bob"] {
+        run_session(&mut cluster, name);
+    }
+    let block =
+        Subscriber { username: "bob".to_owned(), is_suspended: true, ..Subscriber::default() };
+    cluster.done(Command::PutSubscriber(block));
+    for name in ["ann", "bob"] {
+        cluster.done(Command::RemoveSubscriber(name.to_owned()));
+    }
+    assert_eq!(names(&cluster), ["bob", "Ann"]);
+}
+
+#[test]
+fn ended_sessions_and_their_port_blocks_age_out() {
+    for (level, want) in
+        [(LEVEL_SAFE_DEFAULTS - 1, &["bob", "ann"][..]), (LEVEL_SAFE_DEFAULTS, &["bob"][..])]
+    {
+        let mut cluster = cluster();
+        cluster.done(Command::RaiseLevel { level });
+        run_session(&mut cluster, "ann");
+        run_session(&mut cluster, "bob");
+        cluster.now_s += PastSession::KEPT_DAYS * 86_400;
+        count(&mut cluster, 1, 2);
+        assert_eq!(names(&cluster), want, "at level {level}");
+        assert_eq!(cluster.state.nat_log.iter().count(), want.len(), "at level {level}");
+    }
 }
