@@ -54,6 +54,7 @@ pub fn start(member: &Arc<Member>) {
     let weak = Arc::downgrade(member);
     context.supervise("SNMP", move |context| snmp::run(weak.clone(), context));
     context.supervise("backups", backup::run);
+    context.supervise("local backups", backup::local::run);
     context.supervise("backup record", backup::latest::start_record);
     context.supervise("DNS block lists", blocklists::run);
     ddns::start(context);

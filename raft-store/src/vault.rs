@@ -2,7 +2,7 @@
 //!
 //! They contain passwords and signing keys, which a returned, copied or backed-up disk must not reveal. They are
 //! therefore sealed (encrypted and authenticated) with AES-256-GCM, under keys derived from one 256-bit key in a
-//! separate file ([`key_file`]). The key never leaves the node.
+//! separate file ([`key_file`]). The key is never sent to another member.
 //!
 //! ```text
 //! sealed:  nonce (24) | ciphertext | tag (16)

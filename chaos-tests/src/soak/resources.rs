@@ -15,6 +15,8 @@ const SAMPLE_PAUSE: Duration = Duration::from_secs(2);
 const GROWTH_MAX_PERCENT: u64 = 5;
 /// The directory of the assignment log, which is meant to grow with every login until its retention ends.
 const ASSIGNMENT_LOG: &str = "assignments";
+/// The directory of the local backups, which gains a file each day until it has its number.
+const LOCAL_BACKUPS: &str = "backups";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Resource {
@@ -57,7 +59,7 @@ impl Resource {
     }
 }
 
-/// Returns the space that the files below `dir` occupy, without the assignment log.
+/// Returns the space that the files below `dir` occupy, without the assignment log and the backups.
 fn disk_bytes(dir: &Path) -> Result<u64> {
     let mut bytes = 0;
     for entry in std::fs::read_dir(dir)? {
@@ -66,7 +68,7 @@ fn disk_bytes(dir: &Path) -> Result<u64> {
         let Ok(metadata) = entry.metadata() else { continue };
         if !metadata.is_dir() {
             bytes += metadata.blocks() * 512;
-        } else if entry.file_name() != ASSIGNMENT_LOG {
+        } else if entry.file_name() != ASSIGNMENT_LOG && entry.file_name() != LOCAL_BACKUPS {
             bytes += disk_bytes(&entry.path())?;
         }
     }

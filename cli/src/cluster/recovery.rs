@@ -34,7 +34,7 @@ pub(crate) struct BackupArgs {
 pub(crate) struct RestoreArgs {
     /// Backup file.
     file: PathBuf,
-    /// File with the backup's encryption key.
+    /// File with the backup's encryption key. For a local backup, that is the storage key of the node that made it.
     #[arg(long, value_name = "FILE")]
     key_file: PathBuf,
     /// Proceed even if members of the old cluster respond. Both clusters then serve the same subscribers.

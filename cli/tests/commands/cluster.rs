@@ -123,6 +123,31 @@ async fn a_backup_is_private_and_can_be_restored() {
     assert!(site.fails(6, &rejoin).contains("does not need to rejoin"));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wrong_import_is_undone_with_the_backup_from_before_it() {
+    let site = Site::start().await;
+    let data = site.home.path().join("bng1");
+    let backups = |start: &str| {
+        let files = std::fs::read_dir(data.join("backups")).into_iter().flatten().flatten();
+        let files = files.filter(|file| file.file_name().to_string_lossy().starts_with(start));
+        Vec::from_iter(files.map(|file| file.path().to_str().unwrap().to_owned()))
+    };
+    let wrong = site.file("wrong.csv", "username,password\nintruder,secret\n");
+    site.ok(&["subscriber", "import", &wrong, "--dry-run"]);
+    assert_eq!(backups("before-import-").len(), 0);
+    site.ok(&["subscriber", "import", &wrong]);
+    site.ok(&["subscriber", "show", "intruder"]);
+    let [backup] = &backups("before-import-")[..] else { panic!("expected one backup") };
+    assert_eq!(std::fs::metadata(backup).unwrap().permissions().mode() & 0o777, 0o600);
+
+    let fresh = site.machine("bng7").await;
+    let key = data.join("storage.key");
+    let restore = ["cluster", "restore", backup, "--key-file", key.to_str().unwrap(), "--force"];
+    let out =
+        site.ok(&[&["--url", &fresh.url], &restore[..], &["--data-dir", &fresh.data]].concat());
+    assert!(out.contains(", with 4 sessions; this is node "), "{out}");
+}
+
 fn a_support_bundle_lists_its_contents_and_holds_no_secret(site: &Site) {
     let hook = ["webhook", "add", "http://127.0.0.1:1/x", "--event", "session.up"];
     let hook = site.ok(&hook);

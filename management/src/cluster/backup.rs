@@ -1,7 +1,8 @@
-//! Backups: the file, and scheduled copies in an S3 bucket with their retention.
+//! Backups: the file, local copies, and scheduled copies in an S3 bucket with their retention.
 
 pub mod file;
 pub mod latest;
+pub mod local;
 mod s3;
 
 use crate::cluster::job::Job;

@@ -104,6 +104,7 @@ impl ConfigStore {
         if !is_acknowledged {
             check_access(&report)?;
         }
+        crate::cluster::backup::local::before_import(&self.context).await?;
         let change = |tree: &mut Tree, old: &Tree| set_values(tree, old, &values, actor);
         let (EditResponse { changes, errors, .. }, meta) =
             self.edit(actor, "config.convert", &change).await?;

@@ -18,6 +18,7 @@ mod hostile;
 mod interfaces;
 mod l2tp;
 mod limit_pages;
+mod local_backups;
 mod local_users;
 mod lookup;
 mod metrics;

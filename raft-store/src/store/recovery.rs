@@ -62,14 +62,17 @@ impl BackupError {
 }
 
 fn backup_vault(key: &str) -> Result<Vault, BackupError> {
-    let digits = key.trim().strip_prefix(BACKUP_KEY_PREFIX).ok_or(BackupError::Key)?;
+    // A node's local backups are encrypted with its storage key.
+    let prefixes = [BACKUP_KEY_PREFIX, crate::vault::key_file::PREFIX];
+    let digits = prefixes.iter().find_map(|prefix| key.trim().strip_prefix(prefix));
+    let digits = digits.ok_or(BackupError::Key)?;
     let mut bytes = [0; KEY_BYTES];
     hex::decode_to_slice(digits, &mut bytes).map_err(|_| BackupError::Key)?;
     Ok(Vault::new(&bytes))
 }
 
-/// Writes a backup to `path`, and reads it back. It is a snapshot encrypted with the backup key instead of a node's
-/// storage key.
+/// Writes a backup to `path`, and reads it back. It is a snapshot encrypted with `key`, which is the text of a
+/// backup key or of a storage key.
 ///
 /// # Errors
 /// [`BackupError`].

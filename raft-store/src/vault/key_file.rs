@@ -11,7 +11,7 @@ use ring::rand::{SecureRandom as _, SystemRandom};
 use std::io::{self, Read as _};
 use std::path::Path;
 
-const PREFIX: &str = "tandem-storage-key-1:";
+pub(crate) const PREFIX: &str = "tandem-storage-key-1:";
 /// Length of the file, without the line ending.
 const TEXT_BYTES: usize = PREFIX.len() + 2 * KEY_BYTES;
 /// Maximum bytes read from a key file.

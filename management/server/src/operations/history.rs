@@ -145,6 +145,7 @@ pub async fn import_config(
 ) -> Result<WithMessage<CommitResponse>, ApiError> {
     let source = TreeSource::Tree(tree);
     let actor = Actor::from(&caller);
+    management::cluster::backup::local::before_import(&api.member()?.context).await?;
     let (done, meta) = configuration(&api)?.apply(source, "imported", &actor).await?;
     let message = format!("Imported as version {}, {} values changed", done.version, done.count);
     Ok(WithMessage(message, done, meta))

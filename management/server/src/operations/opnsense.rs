@@ -65,6 +65,7 @@ pub async fn import_opnsense(
 ) -> ApiResult<OpnsenseImport> {
     let wants_window = request.commit_confirm;
     let Enveloped(import, _) = preview_opnsense(api.clone(), Body(request)).await?;
+    management::cluster::backup::local::before_import(&api.member()?.context).await?;
     let store = configuration(&api)?;
     let actor = Actor::from(&caller);
     let has_window = wants_window && !import.changes.is_empty();

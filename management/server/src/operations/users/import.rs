@@ -92,6 +92,7 @@ async fn import(
         return Ok(Enveloped(report, unchanged));
     }
     progress.send_replace(ImportProgress::Writing);
+    management::cluster::backup::local::before_import(&api.member()?.context).await?;
     let audit = AuditEvent::new("local_user.import", "local_user")
         .after(json!({ "added": report.added, "changed": report.changed }));
     let actor = Actor::from(caller);
