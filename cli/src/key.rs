@@ -18,15 +18,15 @@ pub(crate) enum KeyCommand {
     /// Clients send it as `Authorization: ApiKey`; bngctl reads it from BNGCTL_TOKEN.
     ///
     /// Examples:
-    ///   bngctl key create backup
+    ///   bngctl key create backup --allow ha:manage
     ///   bngctl key create portal --allow subscribers:read --allow subscribers:write
-    ///   bngctl key create visitor --expires-at $(date -d '+90 days' +%s)
+    ///   bngctl key create visitor --allow subscribers:read --expires-at $(date -d '+90 days' +%s)
     #[command(verbatim_doc_comment)]
     Create {
         /// Name that describes the key's purpose.
         name: String,
-        /// Permission to grant; repeatable. Default: all of your own.
-        #[arg(long, value_name = "PERMISSION")]
+        /// Permission to grant; repeatable.
+        #[arg(long, value_name = "PERMISSION", required = true)]
         allow: Vec<String>,
         /// Expiry time in Unix seconds; default: never. A RADIUS user's key expires within 30 days.
         #[arg(long, value_name = "SECONDS")]
@@ -49,8 +49,7 @@ pub(crate) async fn run(global: &Global, command: KeyCommand) -> Result<(), CliE
             output::answer(json, &client.api_keys().await?, |list| table(&list.api_keys))
         }
         KeyCommand::Create { name, allow, expires_at } => {
-            let permissions = if allow.is_empty() { None } else { Some(allow) };
-            let request = ApiKeyRequest { name, permissions, expires_at };
+            let request = ApiKeyRequest { name, permissions: allow, expires_at };
             let answer = client.create_api_key(&request).await?;
             output::answer(json, &answer, |created| created.key.expose().to_owned())?;
             if !json {

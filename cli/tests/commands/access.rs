@@ -47,6 +47,7 @@ WHEN  USER  FROM  ACTION  OBJECT  OUTCOME
 ID  NAME  OWNER  PERMISSIONS  EXPIRES  LAST SEEN
 *  portal  ann  subscribers:read  -  -",
     );
+    assert!(site.fails(2, &["key", "create", "x"]).contains("--allow"));
     site.fails(6, &["key", "create", "x", "--allow", "subscribers:reed"]);
     // The key is a credential in its own right, limited to its permissions.
     site.ok(&["--token", key.trim(), "session", "list"]);

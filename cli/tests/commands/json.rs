@@ -77,7 +77,7 @@ const COMMANDS: &[(&str, &str)] = &[
     ("role allow", "noc dns:write"),
     ("role remove", "noc"),
     ("key list", ""),
-    ("key create", "portal"),
+    ("key create", "portal --allow subscribers:read"),
     ("key revoke", "ID"),
     ("cluster clock", ""),
     ("cluster status", ""),

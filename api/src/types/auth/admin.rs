@@ -189,10 +189,10 @@ pub struct ApiKeyRequest {
     /// Name that describes the key's purpose.
     #[schema(example = "prom-scraper")]
     pub name: String,
-    /// Permissions of the key, always limited to its owner's current permissions. Default: all of the owner's.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub permissions: Option<Vec<String>>,
-    /// Expiry time (Unix seconds); the key never expires if absent.
+    /// Permissions of the key, always limited to its owner's current permissions.
+    #[schema(example = json!(["subscribers:read"]))]
+    pub permissions: Vec<String>,
+    /// Expiry time (Unix seconds). If absent, a local user's key never expires, and another user's after 30 days.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<u64>,
 }

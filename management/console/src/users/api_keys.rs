@@ -91,7 +91,7 @@ async fn show_new(user: User) -> Result<Response, RequestError> {
 }
 
 /// Builds the API request. A key expires at the end of its last day, in the site's time zone.
-fn request(form: &FormData, zone: &str) -> Result<ApiKeyRequest, RequestError> {
+fn request(form: &FormData, own: PermissionSet, zone: &str) -> Result<ApiKeyRequest, RequestError> {
     let end = form.given("until").map(|day| end_of_day(zone, &day));
     let expires_at = match end {
         Some(Some(end)) => Some(end.as_secs()),
@@ -102,13 +102,12 @@ fn request(form: &FormData, zone: &str) -> Result<ApiKeyRequest, RequestError> {
     if ticked.is_empty() && !form.has("scope", "all") {
         return Err(invalid("scope", "needs at least one permission below"));
     }
-    // A key without a list of its own has all permissions of its owner.
-    let permissions = if form.has("scope", "all") { None } else { Some(ticked) };
+    let permissions = if form.has("scope", "all") { own.names() } else { ticked };
     Ok(ApiKeyRequest { name: form.text("name").to_owned(), permissions, expires_at })
 }
 
 async fn create(user: &User, form: &FormData) -> Result<ApiKeyCreated, RequestError> {
-    let request = request(form, user.clock().await.zone())?;
+    let request = request(form, user.permissions(), user.clock().await.zone())?;
     user.send(Method::POST, "/api/v1/auth/api-keys", Some(&request)).await
 }
 
@@ -153,12 +152,14 @@ mod tests {
 
     #[test]
     fn a_key_gets_the_selected_permissions_and_expires_after_its_last_day() {
-        let parse = |scope, until, ticked| request(&form(scope, until, ticked), "Europe/Berlin");
+        let own = PermissionSet::from_iter([Permission::UsersWrite]);
+        let parse =
+            |scope, until, ticked| request(&form(scope, until, ticked), own, "Europe/Berlin");
         let some = parse("some", "2026-12-24", "subscribers:read").unwrap();
-        assert_eq!(some.permissions, Some(vec!["subscribers:read".to_owned()]));
+        assert_eq!(some.permissions, ["subscribers:read"]);
         // 2026-12-25 00:00 in Berlin.
         assert_eq!(some.expires_at, Some(1_798_153_200));
-        assert_eq!(parse("all", "", "").unwrap().permissions, None);
+        assert_eq!(parse("all", "", "").unwrap().permissions, ["users:write"]);
         let nothing = parse("some", "", "").unwrap_err();
         assert_eq!(nothing.body.errors[0].path, "scope");
         assert_eq!(parse("all", "soon", "").unwrap_err().body.errors[0].path, "until");
@@ -173,7 +174,8 @@ mod tests {
             ("America/Santiago", "2026-09-05", "2026-09-06T04:00:00Z"),
             ("America/Santiago", "2026-09-06", "2026-09-07T03:00:00Z"),
         ] {
-            let expires_at = request(&form("all", day, ""), zone).unwrap().expires_at;
+            let expires_at =
+                request(&form("all", day, ""), PermissionSet::NONE, zone).unwrap().expires_at;
             let end = api::types::parse_timestamp(end).unwrap();
             assert_eq!(expires_at, Some(end.as_secs()), "{day} in {zone}");
         }

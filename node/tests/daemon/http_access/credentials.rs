@@ -48,7 +48,8 @@ async fn a_login_has_no_envelope_and_its_token_works_until_logout(node: &Fixture
 
 async fn a_credential_in_the_wrong_scheme_is_rejected(node: &Fixture) {
     let admin = [("authorization", node.admin.as_str())];
-    let key = node.send("POST", "/api/v1/auth/api-keys", &admin, &json!({ "name": "k" })).await;
+    let key = json!({ "name": "k", "permissions": ["cluster:read"] });
+    let key = node.send("POST", "/api/v1/auth/api-keys", &admin, &key).await;
     let key = key.body["data"]["key"].as_str().unwrap();
     let token = node.admin.strip_prefix("Bearer ").unwrap();
     for (value, status) in [

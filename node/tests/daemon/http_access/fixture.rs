@@ -131,7 +131,7 @@ impl Fixture {
         let session = first("pppoe").await["id"].to_string();
         let lease = first("dhcp").await["ip_address"].as_str().unwrap().to_owned();
         site.call(&token, "POST", "ca", &[], &json!({})).await;
-        let spare = json!({ "name": "spare" });
+        let spare = json!({ "name": "spare", "permissions": [] });
         let spare = site.call(&token, "POST", "auth/api-keys", &[], &spare).await.body;
         let spare = spare["data"]["id"].as_str().unwrap().to_owned();
         let created = BTreeMap::from([("/api/v1/auth/api-keys".to_owned(), spare)]);
@@ -273,7 +273,7 @@ impl Fixture {
                 json!({ "changes": [{ "path": "system.name", "value": "z" }] })
             }
             ("POST", "subscribers/disconnect-by-interface") => json!({ "interface": "port9" }),
-            ("POST", "auth/api-keys") => json!({ "name": "spare" }),
+            ("POST", "auth/api-keys") => json!({ "name": "spare", "permissions": [] }),
             ("POST", "auth/roles") => json!({ "name": "noc", "permissions": ["users:write"] }),
             ("PUT", "auth/roles/{id}") => json!({ "description": "x" }),
             ("POST", "auth/users") => {

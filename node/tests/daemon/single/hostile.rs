@@ -60,7 +60,8 @@ impl Site {
             let token = site.login(name, &password).await;
             site.credentials.push(token);
         }
-        let key = site.post("api-keys", &admin, &json!({ "name": "k" })).await;
+        let key = json!({ "name": "k", "permissions": api::PermissionSet::all().names() });
+        let key = site.post("api-keys", &admin, &key).await;
         let key = format!("ApiKey {}", key["data"]["key"].as_str().unwrap());
         // Weight the choice so that most requests are authorised.
         site.credentials.extend([admin.clone(), admin.clone()]);

@@ -166,7 +166,8 @@ async fn a_login_without_a_role_ends_the_users_logins_and_suspends_its_keys() {
         async |token: &str| site.call(token, "GET", "auth/users", &[], &Value::Null).await.status;
     let token = site.token("ann", "full").await;
     let key = site.client().await.with_token(Secret::new(&*token));
-    let request = serde_json::from_value(json!({ "name": "a" })).unwrap();
+    let request =
+        serde_json::from_value(json!({ "name": "a", "permissions": ["users:read"] })).unwrap();
     let key = key.clone().with_token(key.create_api_key(&request).await.unwrap().data.key);
     assert_eq!((log_in(&site, "ann", "wrong").await.status, users(&token).await), (401, 200));
     assert_eq!((log_in(&site, "ann", "gold").await.status, users(&token).await), (401, 401));
@@ -206,14 +207,19 @@ async fn its_keys_expire_and_a_local_administrator_stays() {
     let (site, _) = site().await;
     let token = site.token("ann", "full").await;
     let call = async |method, path, body| site.call(&token, method, path, &[], &body).await;
-    let expiry =
-        call("POST", "auth/api-keys", json!({ "name": "a" })).await.body["data"]["expires_at"]
-            .as_u64()
-            .unwrap();
+    let expiry = call("POST", "auth/api-keys", json!({ "name": "a", "permissions": [] }))
+        .await
+        .body["data"]["expires_at"]
+        .as_u64()
+        .unwrap();
     assert_eq!(
-        call("POST", "auth/api-keys", json!({ "name": "b", "expires_at": expiry + 3600 }))
-            .await
-            .status,
+        call(
+            "POST",
+            "auth/api-keys",
+            json!({ "name": "b", "permissions": [], "expires_at": expiry + 3600 })
+        )
+        .await
+        .status,
         422
     );
     for (method, body) in [

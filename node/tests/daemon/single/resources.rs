@@ -63,7 +63,8 @@ async fn a_commit_a_key_and_a_backup_have_deadlines() {
     assert_eq!(found(&client, HealthCheck::Services).await, []);
 
     let expires_at = Some(now + 3600);
-    let request = ApiKeyRequest { name: "billing".into(), permissions: None, expires_at };
+    let permissions = vec!["cluster:read".to_owned()];
+    let request = ApiKeyRequest { name: "billing".into(), permissions, expires_at };
     let key = client.create_api_key(&request).await.unwrap().data;
     let series = format!(r#"tandem_resource_left_seconds{{kind="api_key",name="{}"}}"#, key.id);
     assert!(!client.metrics().await.unwrap().contains(&series), "nobody uses it");

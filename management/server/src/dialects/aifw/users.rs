@@ -271,7 +271,10 @@ async fn add_key(
     api: State<Arc<Api>>,
     Json(NewKey { name }): Json<NewKey>,
 ) -> AifwResult<(StatusCode, Bare<Key>)> {
-    let request = ApiKeyRequest { name, permissions: None, expires_at: None };
+    // AiFw's request has no permissions, so its key may only read.
+    let readable = caller.0.permissions.iter().filter(|permission| permission.is_read());
+    let permissions = readable.map(|permission| permission.as_str().to_owned()).collect();
+    let request = ApiKeyRequest { name, permissions, expires_at: None };
     let (status, Enveloped(created, _)) = keys::create_api_key(caller, api, Body(request)).await?;
     let key = Key { id: created.id, name: created.name, key: created.key, prefix: created.prefix };
     Ok((status, Bare(key)))

@@ -90,8 +90,8 @@ pub async fn list_api_keys(
 
 /// Create an API key
 ///
-/// The key appears only in this response; only its digest is stored. It belongs to the caller and never has more
-/// permissions than its owner.
+/// The key appears only in this response; only its digest is stored. It belongs to the caller, and has only the listed
+/// permissions, and never more than its owner.
 #[utoipa::path(
     post, path = "/api/v1/auth/api-keys", tag = "auth",
     request_body = ApiKeyRequest,
@@ -107,7 +107,7 @@ pub async fn create_api_key(
     Body(request): Body<ApiKeyRequest>,
 ) -> Result<(StatusCode, Enveloped<ApiKeyCreated>), ApiError> {
     let ApiKeyRequest { name, permissions, expires_at } = request;
-    let permissions = permissions.as_deref().map(roles::permissions).transpose()?;
+    let permissions = roles::permissions(&permissions)?;
     let has_valid_length = (1..=NAME_CHARS_MAX).contains(&name.chars().count());
     if !has_valid_length {
         return Err(ApiError::invalid("name", format!("must be 1 to {NAME_CHARS_MAX} characters")));
@@ -119,7 +119,7 @@ pub async fn create_api_key(
     if expires_at.is_some_and(|expires| expires <= now_s) {
         return Err(ApiError::invalid("expires_at", "is in the past"));
     }
-    if permissions.is_some_and(|requested| !requested.is_subset(caller.permissions)) {
+    if !permissions.is_subset(caller.permissions) {
         return Err(ApiError::denied("A key cannot have permissions that you lack"));
     }
     let state = api.read(ReadLevel::Linearizable).await?;
@@ -137,7 +137,7 @@ pub async fn create_api_key(
         owner: caller.username.clone(),
         prefix: prefix.clone(),
         digest: sha256(&key),
-        permissions: permissions.map(PermissionSet::names),
+        permissions: Some(permissions.names()),
         created_at_s: now_s,
         expires_at_s: expires_at,
     };
@@ -151,8 +151,8 @@ pub async fn create_api_key(
         name,
         key: Secret::new(key),
         prefix,
-        permissions: permissions.map(PermissionSet::original),
-        more_permissions: permissions.unwrap_or_default().newer(),
+        permissions: Some(permissions.original()),
+        more_permissions: permissions.newer(),
         expires_at,
     };
     Ok((StatusCode::CREATED, Enveloped(created, Meta::at(committed.revision))))

@@ -45,6 +45,7 @@ pub(super) struct KeyDoc {
     pub(super) prefix: String,
     /// Hex SHA-256 of the whole key. The key has 256 random bits, so no salt is needed.
     pub(super) digest: String,
+    /// `None` only in a key of a release up to 0.5.0, which has all permissions of its owner.
     pub(super) permissions: Option<Vec<String>>,
     pub(super) created_at_s: u64,
     pub(super) expires_at_s: Option<u64>,

@@ -75,6 +75,9 @@ async fn a_script_gets_a_key_and_uses_it() {
     assert_fields(&reply.body, "id name key prefix");
     let url = format!("{}/api/v1/config/export", firewall.url);
     let key = format!("ApiKey {}", reply.body["key"].as_str().unwrap());
-    let answer = firewall.site.http.get(url).header("authorization", key).send().await.unwrap();
+    let answer = firewall.site.http.get(url).header("authorization", &key).send().await.unwrap();
     assert_eq!(answer.status(), 200);
+    let save = firewall.site.http.post(format!("{}/api/v1/config/save", firewall.url));
+    let save = save.header("authorization", key).json(&json!({}));
+    assert_eq!(save.send().await.unwrap().status(), 403, "the key only reads");
 }

@@ -163,7 +163,7 @@ async fn an_api_key_is_kept_as_a_digest_and_never_allows_more_than_its_owner() {
 
     let wide = json!({ "name": "x", "permissions": ["settings:write"] });
     node.call("POST", "auth/api-keys", &eve, wide).await.is(403);
-    let late = json!({ "name": "x", "expires_at": 1000 });
+    let late = json!({ "name": "x", "permissions": [], "expires_at": 1000 });
     node.call("POST", "auth/api-keys", &eve, late).await.is(422);
     // Reducing the owner's role also reduces the key.
     let body = json!({ "permissions": ["users:read", "dns:read"] });
