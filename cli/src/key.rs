@@ -28,7 +28,7 @@ pub(crate) enum KeyCommand {
         /// Permission to grant; repeatable.
         #[arg(long, value_name = "PERMISSION", required = true)]
         allow: Vec<String>,
-        /// Expiry time in Unix seconds; default: never. A RADIUS user's key expires within 30 days.
+        /// Expiry time in Unix seconds; default: never. The key of a user of RADIUS or an identity provider expires within 30 days.
         #[arg(long, value_name = "SECONDS")]
         expires_at: Option<u64>,
     },

@@ -10,6 +10,9 @@ pub(super) const RADIUS_MARKER: &str = "radius:";
 /// The marker of a RADIUS user whose last login has answered an Access-Challenge.
 pub(super) const CHALLENGED_MARKER: &str = "radius:challenged";
 
+/// Maximum lifetime of such a user's API key. The cluster does not learn when the other system deletes the user.
+pub const KEY_DAYS_MAX: u64 = 30;
+
 /// The rule of [`is_valid_name`].
 pub const NAME_RULE: &str = "must be 1 to 64 characters from a-z, A-Z, 0-9, '.', '_', '@' and '-'";
 
@@ -83,6 +86,18 @@ impl<'a> Authority<'a> {
             Self::Radius => running(state).config.operator_login.is_enabled(),
         }
     }
+}
+
+/// Returns when an API key expires, given the time that it states, if any. Times are Unix seconds.
+///
+/// Creating a key takes a login, so another system's user keeps no key for long after its last confirmed login.
+#[must_use]
+pub fn key_expiry(state: &State, owner: &str, created_at: u64, stated: Option<u64>) -> Option<u64> {
+    if state.api_user(owner).is_none_or(|user| Authority::of(user) == Authority::Local) {
+        return stated;
+    }
+    let latest = created_at + KEY_DAYS_MAX * 86_400;
+    Some(stated.map_or(latest, |stated| stated.min(latest)))
 }
 
 /// Whether an identity with this marker belongs to `user`. A RADIUS user has either of two markers, depending on

@@ -4,6 +4,7 @@
 
 use super::{DAY_S, Deadline, HOUR_S, Kind, Resource, time};
 use crate::addons::{acme, ca};
+use crate::auth::external::key_expiry;
 use api::types::resource_history::{CertificateFile, KeyUse};
 use context::settings::{document, running};
 use model::Collection;
@@ -124,7 +125,10 @@ pub(super) fn api_keys(
 ) -> Vec<Resource> {
     let mut keys = Vec::new();
     for (id, usage) in used {
-        if let Some(key) = state.document(Collection::ApiKey, id).and_then(document::read::<Key>) {
+        if let Some(mut key) =
+            state.document(Collection::ApiKey, id).and_then(document::read::<Key>)
+        {
+            key.expires_at_s = key_expiry(state, &key.owner, key.created_at_s, key.expires_at_s);
             keys.push((id, key, usage));
         }
     }

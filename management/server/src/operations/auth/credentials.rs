@@ -35,7 +35,7 @@ fn identify_key(api: &Api, state: &State, text: &str) -> Option<Identity> {
 
 /// Returns the owner of a key with its effective permissions, unless the key has expired or its owner is disabled.
 fn key_identity(state: &State, key: &KeyDoc, now: UnixMs) -> Option<Identity> {
-    if key.expires_at_s.is_some_and(|expires| expires <= now.as_secs()) {
+    if key.expiry(state).is_some_and(|expires| expires <= now.as_secs()) {
         return None;
     }
     let owner = records::enabled_user(state, &key.owner)?;

@@ -12,7 +12,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use management::audit::{AuditEvent, Write};
 use management::auth::caller::{Caller, Meta};
-use management::auth::external::Authority;
+use management::auth::external::{KEY_DAYS_MAX, key_expiry};
 use management::cluster::version::Subject;
 use management::service::Api;
 use model::{Collection, Secret};
@@ -25,9 +25,6 @@ const KEYS_PER_USER_MAX: usize = 64;
 /// Maximum length of a key's name.
 const NAME_CHARS_MAX: usize = 64;
 
-/// Maximum lifetime of a RADIUS user's key. The cluster does not learn when the server deletes that user.
-const RADIUS_KEY_DAYS: u64 = 30;
-
 /// Returns the expiry of a user's new key.
 fn expiry(
     state: &raft_store::State,
@@ -35,20 +32,14 @@ fn expiry(
     wanted: Option<u64>,
     now_s: u64,
 ) -> Result<Option<u64>, ApiError> {
-    let is_radius_user =
-        state.api_user(owner).is_some_and(|user| Authority::of(user) == Authority::Radius);
-    if !is_radius_user {
-        return Ok(wanted);
-    }
-    let latest = now_s + RADIUS_KEY_DAYS * 86_400;
-    let expires_at = wanted.unwrap_or(latest);
-    if expires_at > latest {
+    let expires_at = key_expiry(state, owner, now_s, wanted);
+    if wanted.is_some() && expires_at != wanted {
         let why = format!(
-            "must be within {RADIUS_KEY_DAYS} days for a RADIUS user; a local user can have a lasting key"
+            "must be within {KEY_DAYS_MAX} days for a user of RADIUS or an identity provider; a local user can have a lasting key"
         );
         return Err(ApiError::invalid("expires_at", why));
     }
-    Ok(Some(expires_at))
+    Ok(expires_at)
 }
 
 fn not_found(id: &str) -> ApiError {
@@ -73,13 +64,13 @@ pub async fn list_api_keys(
         let key: KeyDoc = records::read(document)?;
         Some(ApiKeyInfo {
             id: id.to_owned(),
+            expires_at: key.expiry(&state),
             permissions: key.scope().map(PermissionSet::original),
             more_permissions: key.scope().unwrap_or_default().newer(),
             name: key.name,
             prefix: key.prefix,
             owner: key.owner,
             created_at: key.created_at_s,
-            expires_at: key.expires_at_s,
             last_used_at: used.get(id).and_then(|usage| usage.accepted_at),
             revision: document.modified,
         })

@@ -4,7 +4,7 @@ use api::types::AuthSettings;
 use api::{BuiltinRole, PermissionSet, builtin_role, support_role};
 pub(super) use context::settings::document::{delete, put, read};
 use management::auth::caller::{CredentialRef, Identity};
-use management::auth::external::{Authority, has_second_factor};
+use management::auth::external::{Authority, has_second_factor, key_expiry};
 use model::{ApiUser, Collection, Revision, UnixMs};
 use raft_store::{DocumentOp, Expect, State};
 use serde::{Deserialize, Serialize};
@@ -52,6 +52,11 @@ pub(super) struct KeyDoc {
 }
 
 impl KeyDoc {
+    /// Returns when the key expires, in Unix seconds.
+    pub(super) fn expiry(&self, state: &State) -> Option<u64> {
+        key_expiry(state, &self.owner, self.created_at_s, self.expires_at_s)
+    }
+
     pub(super) fn scope(&self) -> Option<PermissionSet> {
         let names = self.permissions.as_ref()?;
         Some(names.iter().filter_map(|name| name.parse().ok()).collect())

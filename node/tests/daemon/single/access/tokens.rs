@@ -259,3 +259,31 @@ async fn logins_of_one_user_are_bounded() {
     refresh(&node, &first["refresh_token"]).await.is(401);
     node.get("auth/me", &bearer(&first)).await.is(200);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_of_an_identity_providers_user_ends_after_30_days_whatever_it_states() {
+    use crate::support::site::Site;
+    use model::{ApiRole, ApiUser, Secret};
+    use sha2::{Digest as _, Sha256};
+
+    let provider = json!({ "issuer": "https://127.0.0.1:1", "client_id": "tandem", "client_secret": "secret" });
+    let site = Site::start(&[("oauth.providers.sso", provider)]).await;
+    let user = ApiUser::new("ann", Secret::new("oauth:sso:17"), ApiRole::admin());
+    let store = &site.daemon.member.get().unwrap().context.store;
+    store.propose(raft_store::Command::PutApiUser(user)).await.unwrap().accepted().unwrap();
+    for (number, owner, age_days, status) in
+        [(1, "ann", 29, 200), (2, "ann", 30, 401), (3, "admin", 30, 200)]
+    {
+        let id = format!("{number:0digits$}", digits = api::API_KEY_ID_DIGITS);
+        let key = format!("{}{id}secret", api::API_KEY_PREFIX);
+        let stored = json!({
+            "name": "old", "owner": owner, "prefix": "", "digest": hex::encode(Sha256::digest(&key)),
+            "created_at_s": store.now().as_secs() - age_days * 86_400,
+        });
+        site.put_document(Collection::ApiKey, &id, &stored).await;
+        let header = format!("ApiKey {key}");
+        let reply =
+            site.call("", "GET", "groups", &[("authorization", &header)], &Value::Null).await;
+        assert_eq!(reply.status, status, "{owner} after {age_days} days");
+    }
+}
