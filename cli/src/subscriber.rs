@@ -12,6 +12,7 @@ use api::types::local_user::{
     LocalUser, LocalUserQuery, LocalUserRequest, RefusedLogin, RefusedQuery, StateChanged,
     UsageDay, UsageQuery, UserState, host_mac,
 };
+use api::types::parse_timestamp;
 use clap::{Args, Subcommand, ValueEnum};
 use client::Client;
 use std::cmp::Reverse;
@@ -129,7 +130,7 @@ pub(crate) enum SubscriberCommand {
     Usage {
         /// Only this customer.
         name: Option<String>,
-        /// First day, such as 2026-12-01; default: the oldest retained day.
+        /// First day, such as 2026-12-01; default: the oldest retained day. A day that is no longer kept is an error.
         #[arg(long, value_name = "DAY")]
         from: Option<String>,
         /// Last day; default: today.
@@ -479,6 +480,14 @@ async fn usage(
     let mut days = Vec::new();
     loop {
         let page = client.usage(&query).await?.data;
+        // A total with missing days looks like a whole one, and would be billed.
+        if let (Some(from), Some(kept_from)) = (&query.from, &page.kept_from)
+            && parse_timestamp(from) < parse_timestamp(kept_from)
+        {
+            return Err(CliError::Refused(format!(
+                "usage before {kept_from} is no longer kept; use --from {kept_from} or later"
+            )));
+        }
         days.extend(page.days);
         match page.next {
             Some(next) => query.after = Some(next),

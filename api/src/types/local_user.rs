@@ -622,6 +622,10 @@ pub struct UsageDay {
 pub struct UsageList {
     /// Entries, sorted by name and then by day.
     pub days: Vec<UsageDay>,
+    /// The first day whose usage is still kept in full. A total from an earlier day on would be too low.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(example = "2026-11-03")]
+    pub kept_from: Option<String>,
     /// Number of entries.
     pub count: usize,
     /// Cursor for the next page; pass it as `after`.

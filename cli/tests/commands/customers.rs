@@ -166,3 +166,12 @@ ADDRESS  TYPE  ALLOWED  STATE  MAC  BOUND  INTERFACE  GROUP  DOWN  UP
         site.fails(*code, &[&["policy"], *args].concat());
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn usage_from_a_day_that_is_no_longer_kept_is_refused() {
+    let site = Site::start().await;
+    let refusal = site.fails(6, &["subscriber", "usage", "--from", "2020-01-01", "--total"]);
+    let (_, advice) = refusal.split_once("use --from ").unwrap();
+    let first_day = advice.split(' ').next().unwrap();
+    assert!(site.ok(&["subscriber", "usage", "--from", first_day]).contains("user0@dev"));
+}

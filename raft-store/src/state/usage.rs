@@ -56,6 +56,12 @@ impl DayUsage {
     /// limit needs a new cluster level.
     const USERS_MAX: usize = 262_144;
 
+    /// Returns the first day that is kept for every subscriber. Today is one of the [`Self::KEPT`] days.
+    #[must_use]
+    pub fn first_kept_day(today: u32) -> u32 {
+        today.saturating_sub(u32::try_from(Self::KEPT - 1).unwrap_or(u32::MAX))
+    }
+
     /// Adds more usage from the same day.
     pub fn add(&mut self, other: &Self) {
         self.octets_up = self.octets_up.saturating_add(other.octets_up);

@@ -45,6 +45,7 @@ fn day(field: &str, text: Option<&str>) -> Result<Option<u32>, ApiError> {
 /// The stored usage of all users, and that of their running sessions.
 struct Ledger<'a> {
     state: &'a raft_store::State,
+    today: u32,
     /// The usage of running sessions since their last report, by folded and then by exact name.
     open: BTreeMap<String, BTreeMap<&'a str, DayUsage>>,
 }
@@ -62,7 +63,7 @@ impl<'a> Ledger<'a> {
                 .or_insert(DayUsage { day: today, ..DayUsage::default() })
                 .add(&unbooked);
         }
-        Self { state, open }
+        Self { state, today, open }
     }
 
     /// Returns a user's usage under each spelling of its name. Usage is kept under the name of each login.
@@ -134,7 +135,8 @@ impl<'a> Ledger<'a> {
             users
         };
         let days: Vec<_> = users.into_iter().flat_map(|user| self.rows(user, wanted)).collect();
-        UsageList { count: days.len(), days, next }
+        let kept_from = Some(day_text(DayUsage::first_kept_day(self.today)));
+        UsageList { count: days.len(), days, kept_from, next }
     }
 }
 
@@ -194,8 +196,8 @@ pub async fn refused_logins(
 
 /// Show daily customer usage
 ///
-/// Bytes and online time per customer and day, summed over all sessions and failovers, for at least the last 63
-/// days.
+/// Bytes and online time per customer and day, summed over all sessions and failovers, for the last 63 days.
+/// Before you bill a total, check that `from` is not before the response's `kept_from`.
 #[utoipa::path(
     get, path = "/api/v1/subscribers/usage", tag = "subscribers", params(UsageQuery),
     responses((status = 200, description = "Sorted by name, then by day", body = Envelope<UsageList>)),
