@@ -10,8 +10,8 @@ use super::apply::Effects;
 use super::config::check_name;
 use crate::change::Change;
 use crate::command::{
-    Command, DocKey, DocumentBase, DocumentBatch, DocumentOp, Expect, LEVEL_OPERATIONS, Part,
-    Refusal, Reply,
+    Command, DocKey, DocumentBase, DocumentBatch, DocumentOp, Expect, LEVEL_OPERATIONS,
+    LEVEL_SAFE_DEFAULTS, Part, Refusal, Reply,
 };
 use imbl::{OrdMap, OrdSet};
 use model::{Collection, Revision, UnixMs, WhenFull};
@@ -357,6 +357,7 @@ impl State {
         effects: &mut Effects,
     ) -> Result<Reply, Refusal> {
         check_batch(batch)?;
+        self.check_deleted_roles(batch)?;
         let mut done = Effects::new(effects.revision);
         let keys = if self.needs_no_trial(batch, effects.revision) {
             self.run_batch(batch, &mut done)?
@@ -368,6 +369,22 @@ impl State {
         };
         effects.join(done);
         Ok(Reply::Documents { keys })
+    }
+
+    /// Refuses to delete a role that a user has. The proposer cannot check that, since a user may get the role meanwhile,
+    /// and would then have the permissions of any later role of that name. A role's key is its name.
+    fn check_deleted_roles(&self, batch: &DocumentBatch) -> Result<(), Refusal> {
+        if self.level < LEVEL_SAFE_DEFAULTS {
+            return Ok(());
+        }
+        for op in &batch.ops {
+            if let DocumentOp::Delete { collection: Collection::Role, key, .. } = op
+                && let Some(user) = self.api_users().find(|user| user.role.as_str() == key)
+            {
+                return Err(Refusal::InUse(format!("user {} has role {key}", user.username)));
+            }
+        }
+        Ok(())
     }
 
     /// Returns whether the batch cannot be refused after it has changed something. That holds for the common case of

@@ -3,7 +3,8 @@
 use super::fixture::*;
 use crate::change::Change;
 use crate::command::{
-    Command, DocKey, DocumentBatch, DocumentOp, Expect, LEVEL_SUPPORTED, Refusal, Reply, RequestId,
+    Command, DocKey, DocumentBatch, DocumentOp, Expect, LEVEL_SAFE_DEFAULTS, LEVEL_SUPPORTED,
+    Refusal, Reply, RequestId,
 };
 use crate::{Section, State};
 use model::{ApiRole, Collection, DownReason, Rate, Revision, SessionId};
@@ -436,4 +437,20 @@ fn corrupt_document_records_never_panic() {
     let unknown = Section { kind: 13, records: vec![hex::decode("0811120161").unwrap()] };
     let meta = sections[0].clone();
     assert!(State::from_sections([meta, unknown]).is_err(), "collection 17 is of a newer build");
+}
+
+#[test]
+fn a_role_that_a_user_has_cannot_be_deleted() {
+    let mut cluster = Cluster::new();
+    let (collection, key) = (Collection::Role, "noc".to_owned());
+    let delete = Command::Documents(
+        vec![DocumentOp::Delete { collection, key, expect: Expect::Any }].into(),
+    );
+    cluster.done(Command::PutApiUser(api_user("ann", ApiRole::new("noc"))));
+    cluster.done(Command::RaiseLevel { level: LEVEL_SAFE_DEFAULTS - 1 });
+    assert_matches!(cluster.run(delete.clone()), Reply::Documents { .. }, "an old log replays");
+    cluster.done(Command::RaiseLevel { level: LEVEL_SAFE_DEFAULTS });
+    assert_eq!(cluster.refused(delete.clone()), Refusal::InUse("user ann has role noc".to_owned()));
+    cluster.done(Command::RemoveApiUser("ann".to_owned()));
+    assert_matches!(cluster.run(delete), Reply::Documents { .. });
 }

@@ -19,7 +19,7 @@ use management::auth::caller::{Caller, Meta};
 use management::cluster::version::Subject;
 use management::service::Api;
 use model::{Collection, Revision};
-use raft_store::Expect;
+use raft_store::{DocumentOp, Expect};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -279,8 +279,12 @@ pub async fn delete_role(
         check(&caller, role.permissions(), None)?;
         audit = audit.before(role_json(&role));
     }
+    // The state machine checks the users again. The rules are checked by the configuration's version.
+    let expect = context::settings::version(&state).map_or(Expect::Absent, Expect::Revision);
+    let key = context::settings::RUNNING.to_owned();
+    let same_rules = DocumentOp::Check { collection: Collection::Config, key, expect };
     let op = records::delete(Collection::Role, &id, Expect::Present);
-    let write = Write::from(vec![op]).about(Subject::document(Collection::Role, &id));
+    let write = Write::from(vec![op, same_rules]).about(Subject::document(Collection::Role, &id));
     match api.commit(&(&caller).into(), write, audit).await {
         Ok(committed) => Ok(Enveloped(Deleted { id }, Meta::at(committed.revision))),
         Err(error) if error.is_unknown() => Err(not_found(&id)),
