@@ -12,6 +12,7 @@ mod nat_rules;
 mod parts;
 mod record;
 mod retention;
+mod room;
 mod search;
 mod syslog;
 mod tail;

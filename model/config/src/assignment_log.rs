@@ -34,9 +34,10 @@ pub struct AssignmentLogConfig {
     /// Days for which records are kept. With 0 none are written or exported, and existing ones are deleted. A lower value deletes after seven days.
     #[schema(maximum = 3660)]
     pub days: u32,
-    /// Disk space in megabytes. Beyond it the oldest records are deleted early.
+    /// Disk space in megabytes. Beyond it the oldest records are deleted early. By default the log may use the free disk.
     #[schema(minimum = 256, maximum = 10_000_000)]
-    pub size_mb: u32,
+    #[serde(skip_serializing_if = "is_default")]
+    pub size_mb: Option<u32>,
     /// A syslog server (RFC 5424); by default on TCP port 514.
     #[serde(skip_serializing_if = "is_default")]
     pub syslog: Option<CollectorConfig>,
@@ -60,7 +61,7 @@ pub enum SyslogFraming {
 
 impl Default for AssignmentLogConfig {
     fn default() -> Self {
-        Self { days: 400, size_mb: 4096, syslog: None, ipfix: None, syslog_framing: None }
+        Self { days: 400, size_mb: None, syslog: None, ipfix: None, syslog_framing: None }
     }
 }
 

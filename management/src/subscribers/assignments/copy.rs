@@ -3,6 +3,7 @@
 use super::files;
 use super::parts::{self, FileForm, Part};
 use super::retention::Limits;
+use super::room::Disk;
 use super::writer::blocking;
 use api::types::problem::HealthCheck;
 use base64::Engine as _;
@@ -92,6 +93,7 @@ async fn fill_holes(context: &NodeContext, limits: Limits) -> io::Result<usize> 
         sources.extend(offered.unwrap_or_default().into_iter().map(|part| (part, node)));
     }
 
+    let limits = limits.on_disk(&held, Disk::of(context));
     let wanted = wanted(&held, &Vec::from_iter(sources.keys().copied()), limits);
     let mut result = Ok(wanted.len());
     for (done, part) in wanted.iter().enumerate() {

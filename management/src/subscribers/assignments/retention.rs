@@ -4,6 +4,7 @@
 //! and lower limits apply only after the cluster has run with them for the grace period.
 
 use super::parts::{self, Part};
+use super::room::{self, Disk};
 use super::writer::blocking;
 use crate::cluster::job::leads;
 use api::types::config::AssignmentLogConfig;
@@ -12,7 +13,7 @@ use api::types::{FieldError, timestamp};
 use context::settings::{document, running};
 use context::{NodeContext, clock};
 use model::{Collection, UnixMs};
-use raft_store::{Command, Expect, State};
+use raft_store::{Command, Expect, LEVEL_SUPPORTED, State};
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::path::Path;
@@ -22,6 +23,7 @@ use tracing::warn;
 /// Key of [`Retention`] in [`Collection::Config`].
 const KEY: &str = "assignment-retention";
 const HEALTH_SOURCE: &str = "assignment retention";
+const FORECAST_SOURCE: &str = "assignment forecast";
 const GRACE_DAYS: u32 = 7;
 const DAY_S: u64 = 86_400;
 const HOUR: Duration = Duration::from_secs(3600);
@@ -30,7 +32,9 @@ const DELETE_INTERVAL: Duration = Duration::from_secs(600);
 /// The most that one file adds to the age of those before it. It ends with the first entry of a new day.
 const FILE_S_MAX: u64 = DAY_S + 3600;
 /// Room for the newest file to grow.
-const RESERVE_BYTES: u64 = 32 << 20;
+pub(super) const RESERVE_BYTES: u64 = 32 << 20;
+/// The stored size of a log without `size_mb`. It is the highest that can be set, so that any setting is a lower limit.
+pub(super) const NO_SIZE_LIMIT_MB: u32 = 10_000_000;
 
 /// How much of the log is kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,7 +45,7 @@ pub(super) struct Limits {
 
 impl Limits {
     fn of(config: &AssignmentLogConfig) -> Self {
-        Self { days: config.days, size_mb: config.size_mb }
+        Self { days: config.days, size_mb: config.size_mb.unwrap_or(NO_SIZE_LIMIT_MB) }
     }
 
     fn widen(self, other: Self) -> Self {
@@ -52,6 +56,11 @@ impl Limits {
     pub(super) fn in_effect(state: &State) -> Option<Self> {
         let configured = Self::of(&running(state).config.assignment_log);
         Some(Retention::of(state)?.applied.widen(configured))
+    }
+
+    /// Returns the limits for a node that holds these files on this disk.
+    pub(super) fn on_disk(self, held: &[Part], disk: Disk) -> Self {
+        Self { size_mb: self.size_mb.min(disk.room_mb(held)), ..self }
     }
 
     /// Returns the files that are too old, and those for which there is no room.
@@ -135,7 +144,7 @@ pub(super) fn delete(directory: &Path, limits: Limits) -> io::Result<()> {
             event = "TANDEM-ASSIGNMENT-LOG-FULL",
             until = timestamp(UnixMs(newest.until * 1000)),
             size_mb = limits.size_mb,
-            "assignment records are deleted before their time; raise assignment_log.size_mb"
+            "assignment records are deleted before their time; free up disk space, or raise assignment_log.size_mb if it is set"
         );
     }
     // The writer's file stays, even if a copy from a node with a wrong clock is much later.
@@ -153,6 +162,10 @@ pub(super) fn delete(directory: &Path, limits: Limits) -> io::Result<()> {
 async fn count(context: &NodeContext, state: &State, hours: u32) {
     let configured = Limits::of(&running(state).config.assignment_log);
     let stored = Retention::of(state);
+    // During an upgrade, a leader of the former release would take its smaller default size for a lowered limit.
+    if stored.is_some() && state.level() < LEVEL_SUPPORTED {
+        return;
+    }
     let next = match stored {
         Some(old) => old.after(configured, hours),
         None => Retention::new(configured),
@@ -170,8 +183,12 @@ async fn count(context: &NodeContext, state: &State, hours: u32) {
                 next.hours_left
             ),
             format!(
-                "To keep them, set assignment_log.days to {} and size_mb to {} again.",
-                next.applied.days, next.applied.size_mb
+                "To keep them, set assignment_log.days to {} and {} again.",
+                next.applied.days,
+                match next.applied.size_mb {
+                    NO_SIZE_LIMIT_MB => "leave size_mb unset".to_owned(),
+                    size_mb => format!("size_mb to {size_mb}"),
+                }
             ),
         ));
     }
@@ -200,10 +217,24 @@ pub(super) async fn run(context: NodeContext) {
         }
         if let Some(limits) = Limits::in_effect(&context.store.state()) {
             delete_at = now + DELETE_INTERVAL;
-            let directory = super::directory(&context);
-            if let Err(error) = blocking(move || delete(&directory, limits)).await {
+            if let Err(error) = enforce(&context, limits).await {
                 warn!(%error, "cannot delete old files of the assignment log");
             }
         }
     }
+}
+
+/// Deletes what is beyond the limits and this node's disk, and warns before that hits records within their days.
+async fn enforce(context: &NodeContext, limits: Limits) -> io::Result<()> {
+    let directory = super::directory(context);
+    let disk = Disk::of(context);
+    let days_left = blocking(move || {
+        let held = parts::list(&directory)?;
+        let limits = limits.on_disk(&held, disk);
+        delete(&directory, limits)?;
+        Ok(room::days_left(&held, limits))
+    });
+    let problem = days_left.await?.and_then(|days| room::problem(context, limits, days));
+    context.health.report(FORECAST_SOURCE, problem);
+    Ok(())
 }
