@@ -192,7 +192,7 @@ pub(crate) fn chap_value(code: u8, id: u8, value: &[u8], name: &str) -> Vec<u8> 
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    /// LCP is not open.
+    /// No authentication is under way: LCP is not open, or the last check was abandoned.
     Idle,
     /// The peer has not sent valid credentials yet.
     Waiting,
@@ -465,6 +465,18 @@ impl Authenticator {
         self.message = mschap::failure(message, true, &self.challenge);
         self.id = self.id.wrapping_add(1);
         Some((username, self.retry_failure()))
+    }
+
+    /// Whether the peer verifies the server too.
+    pub(crate) fn is_mutual(&self) -> bool {
+        self.protocol == AuthProtocol::MsChapV2
+    }
+
+    /// Ends the pending check without a reply. Repeated responses are dropped until the next challenge.
+    pub(crate) fn abandon(&mut self) {
+        self.check_pending = false;
+        self.check_is_stale = false;
+        self.stage = Stage::Idle;
     }
 
     /// Builds the Failure that allows a retry, with the identifier of the rejected response.

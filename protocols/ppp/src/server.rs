@@ -231,6 +231,7 @@ impl Server {
                 }
             }
             Event::Auth(outcome) => self.auth_decided(&outcome, &mut run),
+            Event::AuthUnavailable => self.auth_unavailable(&mut run),
             Event::Session(outcome) => self.session_decided(outcome, &mut run),
             Event::Rechallenge(protocol, seed) => self.rechallenge(protocol, seed, &mut run),
             Event::Close(reason) => self.close(reason, "", &mut run),

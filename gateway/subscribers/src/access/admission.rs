@@ -486,6 +486,11 @@ impl Admission {
         self.counters.add("auth", "radius_silent");
         let application = &login.application;
         let is_ppp = matches!(application.access, AccessFacts::Ppp { .. });
+        // A PPP session that RADIUS has authorised continues in an outage. Its user need not have a local password.
+        let session = application.session.and_then(|id| state.session(id));
+        if is_ppp && session.is_some_and(|session| session.rechallenge_at().is_some()) {
+            return Decision::Unanswered;
+        }
         if is_ppp && self.radius.login == LoginOrder::RadiusThenLocal {
             return self.check_locally(login, state);
         }

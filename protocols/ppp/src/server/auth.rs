@@ -84,6 +84,22 @@ impl Server {
         }
     }
 
+    /// Ends a check that has no result. Only a peer whose network protocols have stayed open goes on without one.
+    pub(super) fn auth_unavailable(&mut self, run: &mut Run<'_>) {
+        // There is no Failure, because some routers stop retrying after one.
+        if self.phase != Phase::Network {
+            return self.close(DownReason::NegotiationFailed, "", run);
+        }
+        let Some(auth) = &mut self.auth else { return };
+        if auth.is_mutual() {
+            // A Success without the authenticator response would make the peer hang up (RFC 2759 §5), so it gets no
+            // reply.
+            auth.abandon();
+        } else {
+            self.auth_decided(&AuthOutcome::Accepted { message: String::new() }, run);
+        }
+    }
+
     /// Continues after a successful authentication: the first, or one after an LCP renegotiation or a new challenge.
     pub(super) fn authenticated(&mut self, username: String, run: &mut Run<'_>) {
         match &self.link {

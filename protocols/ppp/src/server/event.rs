@@ -22,6 +22,9 @@ pub enum Event<'a> {
     TrafficSeen,
     /// The result of [`Action::Authenticate`].
     Auth(AuthOutcome),
+    /// Instead of `Auth`: nobody could check the credentials. The link continues if they were the response to
+    /// [`Event::Rechallenge`], and is closed otherwise.
+    AuthUnavailable,
     /// The result of [`Action::RequestSession`].
     Session(SessionOutcome),
     /// Authenticate the peer again while its network protocols stay open. RFC 1994 §2. Ignored in other phases, and for PAP.

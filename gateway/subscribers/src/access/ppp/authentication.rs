@@ -5,10 +5,11 @@
 
 use super::PppLinks;
 use super::login::limits_of;
-use crate::access::admission::{AccessFacts, Application, Decision};
+use crate::access::admission::{AccessFacts, Applicant, Application, Decision};
 use crate::access::carrier::LinkId;
 use crate::access::engine::{Pending, Wire};
 use crate::access::login::Grant;
+use context::settings::running;
 use model::{
     Authorisation, DownReason, GroupService, Rechallenge, Session, SessionId, Tick, fold_name,
 };
@@ -19,6 +20,8 @@ use std::time::Duration;
 
 /// How often a due authentication checks whether the quorum is back.
 const QUORUM_POLL: Duration = Duration::from_secs(5);
+/// How often a session that waits for the server checks whether its Session-Timeout must be moved.
+const REQUEST_POLL: Duration = Duration::from_secs(5);
 
 /// A peer's response to a challenge reaches admission within this time.
 const RESPONSE_TIME: Duration = Duration::from_millis(250);
@@ -109,13 +112,22 @@ impl PppLinks {
             return;
         }
 
+        // Trying several silent servers can take longer than the session's grace time.
+        if wire.admission.is_deciding(Applicant::Link(link_id)) {
+            link.rechallenge_at = Some(now + REQUEST_POLL);
+            if let Some(session) = link.session.and_then(|id| state.session(id)) {
+                keep_from_expiring(wire, session, state);
+            }
+            return;
+        }
+
         // Billing may end all sessions at midnight. A request that waits too long in the queue would end its session.
         while self.challenged.pop_front_if(|at| now.since(*at) >= RESPONSE_TIME).is_some() {}
         if self.challenged.len() >= wire.admission.room_for_rechallenges() {
             let wait_ms = rand::rng().random_range(ROOM_POLL_MS);
             link.rechallenge_at = Some(now + Duration::from_millis(wait_ms));
             if let Some(session) = link.session.and_then(|id| state.session(id)) {
-                postpone_timeout(wire, session, state);
+                keep_from_expiring(wire, session, state);
             }
             return;
         }
@@ -152,7 +164,11 @@ impl PppLinks {
             access: AccessFacts::Ppp { link: link_id, credentials, limits },
         };
         if let Some(decision) = wire.admission.apply(&mut wire.output, application, state, now) {
-            self.on_decision(wire, link_id, decision, state, now);
+            return self.on_decision(wire, link_id, decision, state, now);
+        }
+        let session = link.session.and_then(|id| state.session(id));
+        if session.is_some_and(|session| session.rechallenge_at().is_some()) {
+            link.rechallenge_at = Some(now + REQUEST_POLL);
         }
     }
 
@@ -176,11 +192,12 @@ impl PppLinks {
             Decision::Reject { message, .. } => Event::Auth(AuthOutcome::Rejected { message }),
             // The link is closed without an authentication failure (RFC 1994 §4.2), because some routers stop retrying
             // after such a failure.
-            Decision::InUse | Decision::Retry | Decision::Unanswered => {
-                Event::Close(DownReason::NegotiationFailed)
-            }
+            Decision::InUse | Decision::Retry => Event::Close(DownReason::NegotiationFailed),
+            Decision::Unanswered => Event::AuthUnavailable,
         };
         if let Some(session) = link.session.and_then(|id| state.session(id)) {
+            // The commit of the result sets the time of the next authentication.
+            link.rechallenge_at = None;
             event = reauthorise(wire, session, event, grant.as_deref(), state);
         } else if let Some(login) = &mut link.login {
             login.is_refused = grant.is_none();
@@ -191,17 +208,19 @@ impl PppLinks {
 }
 
 /// Moves the Session-Timeout of a session that has waited for half of its grace time, so that it does not expire.
-fn postpone_timeout(wire: &mut Wire, session: &Session, state: &State) {
-    let (Some(due), Some(given)) = (session.rechallenge_at(), &session.authorisation) else {
-        return;
-    };
-    if state.time() < due.plus_secs(Rechallenge::GRACE_S / 2) {
-        return;
+fn keep_from_expiring(wire: &mut Wire, session: &Session, state: &State) {
+    let Some(due) = session.rechallenge_at() else { return };
+    if state.time() >= due.plus_secs(Rechallenge::GRACE_S / 2) {
+        postpone_timeout(wire, session, 1, Pending::Nothing);
     }
-    let mut authorisation = Box::new(Authorisation::clone(given));
-    authorisation.terms.session_timeout_s = Some(1);
+}
+
+/// Sets a session's Session-Timeout to `timeout_s` from now. Its other attributes stay.
+fn postpone_timeout(wire: &mut Wire, session: &Session, timeout_s: u32, pending: Pending) {
+    let Some(mut authorisation) = session.authorisation.clone() else { return };
+    authorisation.terms.session_timeout_s = Some(timeout_s);
     let op = SessionOp::Reauthorise { session: session.id, rate: None, authorisation, usage: None };
-    wire.propose(Pending::Nothing, op);
+    wire.propose(pending, op);
 }
 
 /// Stores the answer to a running session's authentication. `event` is what the answer would mean for a new link.
@@ -213,6 +232,12 @@ fn reauthorise(
     grant: Option<&Grant>,
     state: &State,
 ) -> Event<'static> {
+    // Silence is no reject. The subscriber could not dial in again during the outage, so the session continues.
+    if event == Event::AuthUnavailable && session.rechallenge_at().is_some() {
+        let retry_s = running(state).config.radius.retry_s();
+        postpone_timeout(wire, session, retry_s, Pending::Reauthorised { session: session.id });
+        return event;
+    }
     // The session ends as if it had timed out, because some routers stop retrying after an authentication failure.
     let end = Event::Close(DownReason::SessionTimeout);
     let is_accepted = matches!(event, Event::Auth(AuthOutcome::Accepted { .. }));
@@ -238,7 +263,7 @@ fn reauthorise(
             );
             event
         }
-        // At its Session-Timeout, a session continues only with an accept.
+        // A reject ends a session at its Session-Timeout.
         None if !is_accepted && session.rechallenge_at().is_some() => end,
         None => event,
     }

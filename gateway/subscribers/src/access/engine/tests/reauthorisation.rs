@@ -65,6 +65,14 @@ impl PppoeClient {
         fixture.now.as_ms() / 1000
     }
 
+    /// Accepts the outstanding request for a minute, with the proof that an MS-CHAPv2 peer needs.
+    fn gets_accept(&mut self, fixture: &mut Fixture, down_bps: u64) {
+        let checked = fixture.logins[0].1.credentials.check(Some(self.cfg.password.expose()));
+        let ppp::AuthOutcome::Accepted { message } = checked else { panic!("{checked:?}") };
+        let (_, id, outcome) = fixture.accept(Accept { message, ..for_a_minute(down_bps) });
+        self.answered(fixture, id, outcome);
+    }
+
     fn online(fixture: &mut Fixture) -> Self {
         let mut client = Self::new("any");
         client.connect(fixture);
@@ -135,11 +143,11 @@ fn sessions_that_time_out_together_wait_online_for_a_slow_server() {
 }
 
 #[test]
-fn a_pppoe_session_ends_without_an_accept_that_fits_it() {
+fn a_pppoe_session_ends_at_a_reject_or_an_accept_that_does_not_fit_it() {
     let moved =
         Accept { address: FramedIp::Fixed(Ipv4Addr::new(100, 64, 0, 9)), ..for_a_minute(0) };
     let renamed = Accept { username: Some("other".into()), ..for_a_minute(0) };
-    for answer in [Ok(moved), Ok(renamed), Err(REJECTED), Err(LoginOutcome::Timeout)] {
+    for answer in [Ok(moved), Ok(renamed), Err(REJECTED)] {
         let mut fixture = fixture();
         let mut client = PppoeClient::online(&mut fixture);
         client.until_login(&mut fixture);
@@ -150,6 +158,55 @@ fn a_pppoe_session_ends_without_an_accept_that_fits_it() {
         };
         assert!(client.down && fixture.committed.iter().any(reason));
     }
+}
+
+#[test]
+fn a_pppoe_session_outlasts_a_silent_server_and_asks_again() {
+    use ppp::AuthProtocol::{ChapMd5, MsChapV2};
+    for (login, protocol) in
+        [("radius", ChapMd5), ("radius", MsChapV2), ("radius-then-local", ChapMd5)]
+    {
+        let mut fixture = Fixture::new(10);
+        let mut radius = super::logins::radius(login);
+        radius["retry_s"] = json!(70);
+        fixture.set_radius(&radius);
+        let mut client = PppoeClient::new("only the server knows it");
+        client.cfg.auth = vec![protocol];
+        client.connect(&mut fixture);
+        client.gets_accept(&mut fixture, 5_000_000);
+        let first = fixture.only_session();
+
+        for at_s in [61, 131] {
+            assert!((at_s..at_s + 5).contains(&client.until_login(&mut fixture)), "{at_s}");
+            let (id, _) = fixture.take_login();
+            client.answered(&mut fixture, id, LoginOutcome::Timeout);
+            fixture.deliver();
+            let session = fixture.only_session();
+            assert_eq!((session.id, session.rate, client.down), (first.id, first.rate, false));
+        }
+        client.until_login(&mut fixture);
+        client.gets_accept(&mut fixture, 1_000_000);
+        assert_eq!((fixture.only_session().rate.down_bps, client.down), (1_000_000, false));
+        assert_eq!(fixture.counters.refused.list().len(), 0, "{login} {protocol:?}");
+    }
+}
+
+#[test]
+fn a_pppoe_session_does_not_expire_while_its_request_is_outstanding() {
+    let mut fixture = fixture();
+    let mut client = PppoeClient::online(&mut fixture);
+    client.until_login(&mut fixture);
+    while fixture.now.as_ms() < 250_000 {
+        fixture.await_probes(&mut [&mut client]);
+        // An entry moves the cluster time.
+        let op = SessionOp::MarkQuota { session: fixture.only_session().id, is_used_up: false };
+        fixture.engine.wire.propose(Pending::Nothing, op);
+        fixture.settle();
+        fixture.deliver();
+        assert!(fixture.only_session().ends_at() > Some(fixture.state.time()));
+    }
+    client.gets_accept(&mut fixture, 1_000_000);
+    assert_eq!((fixture.only_session().rate.down_bps, client.down), (1_000_000, false));
 }
 
 #[test]
