@@ -215,6 +215,31 @@ pub struct Usage {
     pub packets_down: u64,
 }
 
+impl Usage {
+    /// Returns the traffic that was counted after `before`.
+    #[must_use]
+    pub fn since(self, before: Self) -> Self {
+        Self {
+            octets_up: self.octets_up.saturating_sub(before.octets_up),
+            packets_up: self.packets_up.saturating_sub(before.packets_up),
+            octets_down: self.octets_down.saturating_sub(before.octets_down),
+            packets_down: self.packets_down.saturating_sub(before.packets_down),
+        }
+    }
+}
+
+/// The accounting of a session that its login has not started: there was no accounting server then, or RADIUS had no
+/// part in the login.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LateAccount {
+    /// The time of its Start record.
+    pub started_at: UnixMs,
+    /// The session's counters then, which its records leave out.
+    pub before: Usage,
+    /// The identifiers of a session that has no authorisation.
+    pub identity: Option<Authorisation>,
+}
+
 /// Prefix of every Acct-Session-Id.
 const ACCOUNTING_ID_PREFIX: &str = "tandem-";
 
@@ -248,10 +273,31 @@ impl Session {
         matches!(self.kind, SessionKind::Static(_)) && self.authorisation.is_some()
     }
 
+    /// Returns the identifiers by which RADIUS servers know it, if any do.
+    #[must_use]
+    pub fn radius_identity(&self) -> Option<&Authorisation> {
+        match &self.authorisation {
+            Some(given) => Some(given),
+            None => self.policy.late_account.as_ref()?.identity.as_ref(),
+        }
+    }
+
     /// Whether accounting is enabled for this session.
     #[must_use]
     pub fn is_accounted(&self) -> bool {
-        self.authorisation.as_ref().is_some_and(|authorisation| authorisation.is_accounted)
+        self.radius_identity().is_some_and(|identity| identity.is_accounted)
+    }
+
+    /// Returns the time of its Start record.
+    #[must_use]
+    pub fn accounted_since(&self) -> UnixMs {
+        self.policy.late_account.as_ref().map_or(self.started_at, |late| late.started_at)
+    }
+
+    /// Returns the part of its counters `total` that its accounting records report.
+    #[must_use]
+    pub fn accounted_usage(&self, total: Usage) -> Usage {
+        self.policy.late_account.as_ref().map_or(total, |late| total.since(late.before))
     }
 
     /// Whether its last Access-Accept may stand in for a silent server after it has ended for this reason.

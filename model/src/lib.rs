@@ -43,7 +43,8 @@ pub use addr::{
 };
 pub use api_user::{ApiRole, ApiUser, Totp};
 pub use authorisation::{
-    Authorisation, DhcpSettings, EarlyId, LoginResult, Rechallenge, StationIds, Terms, Usage,
+    Authorisation, DhcpSettings, EarlyId, LateAccount, LoginResult, Rechallenge, StationIds, Terms,
+    Usage,
 };
 pub use direction::{Direction, DownAndUp};
 pub use document::{Collection, CollectionLimits, WhenFull};

@@ -295,6 +295,8 @@ pub struct SessionPolicy {
     pub services_opened: u32,
     /// Its Acct-Session-Id, if the Access-Request had one.
     pub early_id: Option<crate::EarlyId>,
+    /// Set if its accounting has begun after its login.
+    pub late_account: Option<Box<crate::LateAccount>>,
     /// Whether RADIUS has rejected its DHCP client since, so that only an accept extends or restores it.
     pub is_rejected: bool,
     /// When the Session-Timeout of a CoA ends it, unless its DHCP client renews first.

@@ -69,12 +69,7 @@ impl ServiceAccount {
     /// Returns its share of the session's counters.
     #[must_use]
     pub fn usage(&self, total: Usage) -> Usage {
-        Usage {
-            octets_up: total.octets_up.saturating_sub(self.before.octets_up),
-            packets_up: total.packets_up.saturating_sub(self.before.packets_up),
-            octets_down: total.octets_down.saturating_sub(self.before.octets_down),
-            packets_down: total.packets_down.saturating_sub(self.before.packets_down),
-        }
+        total.since(self.before)
     }
 }
 

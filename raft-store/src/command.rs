@@ -341,8 +341,7 @@ impl Command {
             return batch.also.iter().any(Self::is_of_newest_level);
         }
         if let Self::Sessions(batch) = self {
-            let mut stored = batch.ops.iter().filter_map(SessionOp::authorisation);
-            return stored.any(has_newest_fields);
+            return batch.ops.iter().any(SessionOp::is_of_newest_level);
         }
         if let Self::PutPlans(plans) = self {
             return plans.clone().without_checks() != *plans;
@@ -372,11 +371,6 @@ impl Command {
     pub fn decode(bytes: &[u8]) -> Result<Self, CommandError> {
         proto::Command::decode(bytes)?.try_into()
     }
-}
-
-fn has_newest_fields(authorisation: &model::Authorisation) -> bool {
-    let terms = &authorisation.terms;
-    terms.is_from_server || !terms.filter_groups.is_empty() || !terms.unusable_values.is_empty()
 }
 
 /// A Raft log entry: a command and its metadata.

@@ -20,8 +20,9 @@ type Account = String;
 
 struct Packet {
     at: Duration,
-    /// Its session, if that has RADIUS accounting.
-    session: Option<SessionId>,
+    session: SessionId,
+    /// Whether the session had RADIUS accounting then.
+    is_accounted: bool,
     /// Whether it is the first after a failover. It may be lost if its session ends before the former node has reported.
     is_first: bool,
 }
@@ -55,7 +56,8 @@ impl Billing {
                 let is_first = before.get(&session.group) != self.epochs.get(&session.group);
                 let packet = Packet {
                     at: cluster.now,
-                    session: session.is_accounted().then_some(session.id),
+                    session: session.id,
+                    is_accounted: session.is_accounted(),
                     is_first,
                 };
                 let (account, id) = (session.account(), session.id);
@@ -92,10 +94,13 @@ impl Billing {
         let known = running.map(|session| session.id).chain(server.accounts.keys().copied());
         let mut sent: BTreeMap<_, _> = known.map(|id| (id, 0..=0)).collect();
         for packet in self.forwarded.values().flatten() {
-            let Some(id) = packet.session else { continue };
-            let bytes = sent.entry(id).or_insert(0..=0);
-            *bytes =
-                bytes.start() + BYTES * u64::from(packet.is_safe(at_risk))..=bytes.end() + BYTES;
+            // Traffic from before the session's Start record may be billed, but need not be.
+            if !packet.is_accounted && !sent.contains_key(&packet.session) {
+                continue;
+            }
+            let bytes = sent.entry(packet.session).or_insert(0..=0);
+            let must_be_billed = packet.is_accounted && packet.is_safe(at_risk);
+            *bytes = bytes.start() + BYTES * u64::from(must_be_billed)..=bytes.end() + BYTES;
         }
         for (id, bytes) in sent {
             let account = server.accounts.get(&id).copied().unwrap_or_default();

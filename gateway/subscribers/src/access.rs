@@ -39,6 +39,7 @@ mod statics;
 mod tags;
 mod tunnel_port;
 
+pub(crate) use admission::start_accounting;
 pub use engine::{Engine, Output, PacketsSent, Pending, Shared, TunnelOutput};
 pub use events::EventCounters;
 pub(crate) use ipv6::{announcement as ipv6_announcement, is_served as serves_ipv6};

@@ -21,7 +21,7 @@ mod login;
 mod nas;
 pub mod quota;
 mod sender;
-mod sessions;
+pub(crate) mod sessions;
 mod socket;
 mod status;
 mod table;

@@ -390,6 +390,23 @@ pub struct ServiceAccount {
     #[prost(message, optional, tag = "4")]
     pub before: ::core::option::Option<Usage>,
 }
+/// Since level 15.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LateAccount {
+    #[prost(uint64, tag = "1")]
+    pub started_at_ms: u64,
+    #[prost(message, optional, tag = "2")]
+    pub before: ::core::option::Option<Usage>,
+    #[prost(message, optional, tag = "3")]
+    pub identity: ::core::option::Option<Authorisation>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct StartAccounting {
+    #[prost(uint64, tag = "1")]
+    pub session: u64,
+    #[prost(message, optional, tag = "2")]
+    pub identity: ::core::option::Option<Authorisation>,
+}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum UnusableKind {
@@ -923,6 +940,8 @@ pub struct SessionPolicy {
     /// Since level 15.
     #[prost(message, repeated, tag = "25")]
     pub unusable: ::prost::alloc::vec::Vec<UnusableValue>,
+    #[prost(message, optional, tag = "30")]
+    pub late_account: ::core::option::Option<LateAccount>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct OwnRate {
@@ -1759,7 +1778,7 @@ pub struct SessionBatch {
 pub struct SessionOp {
     #[prost(
         oneof = "session_op::Kind",
-        tags = "1, 2, 3, 4, 5, 30, 90, 91, 92, 93, 190, 191, 192, 193, 194, 200, 201, 202, 203"
+        tags = "1, 2, 3, 4, 5, 30, 90, 91, 92, 93, 190, 191, 192, 193, 194, 200, 201, 202, 203, 204"
     )]
     pub kind: ::core::option::Option<session_op::Kind>,
 }
@@ -1809,6 +1828,9 @@ pub mod session_op {
         MarkIpcp(super::MarkIpcp),
         #[prost(message, tag = "203")]
         ReturnPortBlock(super::ReturnPortBlock),
+        /// Since level 15.
+        #[prost(message, tag = "204")]
+        StartAccounting(super::StartAccounting),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]

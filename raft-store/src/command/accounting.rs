@@ -3,7 +3,9 @@
 use super::field::{Field, message};
 use super::{CommandError, proto};
 use crate::state::{AccountingKey, AccountingRecord, KeptLease, ReturnedBlock, SessionEnd};
-use model::{Authorisation, Ipv4Net, Rechallenge, Service, ServiceAccount, SessionId, Usage};
+use model::{
+    Authorisation, Ipv4Net, LateAccount, Rechallenge, Service, ServiceAccount, SessionId, Usage,
+};
 
 /// Progress of queued accounting records and of running sessions' counters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -45,6 +47,7 @@ message!(Authorisation = Authorisation, "authorisation" {
 message!(Rechallenge = Rechallenge, "rechallenge" { is_ms_chap = ms_chap, state, });
 message!(Service = Service, "service" { text, is_cisco = cisco, is_additive = additive, down_bps, up_bps, });
 message!(ServiceAccount = ServiceAccount, "service_account" { number, service, started_at = started_at_ms, before, });
+message!(LateAccount = LateAccount, "late_account" { started_at = started_at_ms, before, identity, });
 message!(KeptLease = SnapshotKeptLease, "snapshot_kept_lease" { session, reason, });
 message!(Usage = Usage, "usage" { octets_up, packets_up, octets_down, packets_down, });
 message!(AccountingKey = AccountingKey, "accounting_key" { at = at_ms, session, is_stop = stop, service, returned_port, });

@@ -314,5 +314,6 @@ one_of!(SessionOp = session_op, "session_op" {
     SetCallRates "set_call_rates" { session, down_bps, up_bps },
     MarkIpcp "mark_ipcp" { session, has_failed },
     ReturnPortBlock "return_port_block" { session, first_port },
+    StartAccounting "start_accounting" { session, identity },
     Tunnel(change),
 });

@@ -137,13 +137,34 @@ pub enum SessionOp {
         /// The first port of the block.
         first_port: u16,
     },
+    /// Starts the accounting of a running session, unless it is accounted already. Since level 15.
+    StartAccounting {
+        /// The session.
+        session: SessionId,
+        /// Its identifiers, without a NAS-Port. A session with an authorisation keeps those of its login.
+        identity: Box<Authorisation>,
+    },
     /// Changes an L2TP tunnel, and ends the sessions of its ended calls.
     Tunnel(TunnelChange),
 }
 
 impl SessionOp {
+    /// Returns whether every member of a cluster at `level` can apply it. Otherwise its whole batch is refused.
+    #[must_use]
+    pub fn fits_level(&self, level: u32) -> bool {
+        level >= LEVEL_SUPPORTED || !self.is_of_newest_level()
+    }
+
+    pub(super) fn is_of_newest_level(&self) -> bool {
+        if matches!(self, Self::StartAccounting { .. }) {
+            return true;
+        }
+        let Some(Authorisation { terms, .. }) = self.authorisation() else { return false };
+        terms.is_from_server || !terms.filter_groups.is_empty() || !terms.unusable_values.is_empty()
+    }
+
     /// Returns the RADIUS attributes that it stores.
-    pub(super) fn authorisation(&self) -> Option<&Authorisation> {
+    fn authorisation(&self) -> Option<&Authorisation> {
         match self {
             Self::PppUp(up) => up.authorisation.as_deref(),
             Self::LeaseGrant(grant) => grant.authorisation.as_deref(),
@@ -151,6 +172,7 @@ impl SessionOp {
             Self::Reauthorise { authorisation, .. } | Self::SourceUp { authorisation, .. } => {
                 Some(authorisation)
             }
+            Self::StartAccounting { identity, .. } => Some(identity),
             Self::LeaseRenew { .. }
             | Self::Down { .. }
             | Self::Decline { .. }
@@ -190,6 +212,7 @@ impl SessionOp {
             Self::SetCallRates { .. } => "set_call_rates",
             Self::MarkIpcp { .. } => "mark_ipcp",
             Self::ReturnPortBlock { .. } => "return_port_block",
+            Self::StartAccounting { .. } => "start_accounting",
             Self::Tunnel(_) => "tunnel",
         }
     }

@@ -252,6 +252,8 @@ fn commands() -> Vec<Command> {
     commands.push(batch(SessionOp::SetCallRates { session: SessionId(9), down_bps: 5, up_bps: 6 }));
     commands.push(batch(SessionOp::MarkIpcp { session: SessionId(9), has_failed: true }));
     commands.push(batch(SessionOp::ReturnPortBlock { session: SessionId(9), first_port: 2048 }));
+    let identity = Box::new(model::Authorisation { username: "u".into(), ..Default::default() });
+    commands.push(batch(SessionOp::StartAccounting { session: SessionId(9), identity }));
     commands.extend([Command::AddPortBlock(SessionId(8193)), change_api_user()]);
     commands
 }
@@ -356,6 +358,7 @@ fn variant_index(command: &Command) -> usize {
             SessionOp::MarkIpcp { .. } => 61,
             SessionOp::ReturnPortBlock { .. } => 62,
             SessionOp::SetCallRates { .. } => 60,
+            SessionOp::StartAccounting { .. } => 64,
         },
         Command::Documents(batch) => match batch.ops[0] {
             DocumentOp::Put { .. } => 23,
@@ -556,7 +559,7 @@ fn a_share_and_its_pools_survive_the_log() {
 fn the_bytes_of_every_command_are_frozen() {
     let mut indexes: Vec<_> = commands().iter().map(variant_index).collect();
     indexes.sort_unstable();
-    assert_eq!(indexes, (0..64).collect::<Vec<_>>(), "every variant has a sample");
+    assert_eq!(indexes, (0..65).collect::<Vec<_>>(), "every variant has a sample");
     let name = |command: &Command| {
         let op = if let Command::Sessions(batch) = command {
             batch.ops[0].label()

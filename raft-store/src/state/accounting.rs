@@ -21,8 +21,8 @@ use crate::command::{
 };
 use imbl::{OrdMap, OrdSet};
 use model::{
-    Attachment, Authorisation, DownReason, NatBlock, NodeId, ServiceAccount, Session, SessionId,
-    UnixMs, Usage,
+    Attachment, Authorisation, DownReason, LateAccount, NatBlock, NodeId, ServiceAccount, Session,
+    SessionId, UnixMs, Usage,
 };
 use prost::Message as _;
 use std::ops::Bound;
@@ -30,6 +30,9 @@ use std::sync::Arc;
 
 /// Maximum encoded size of a session's authorisation attributes. A RADIUS packet has at most 4096 octets.
 const AUTHORISATION_BYTES_MAX: usize = 8192;
+
+/// Accounting that begins within this many seconds of a session's start covers the whole session.
+const WHOLE_SESSION_S: u64 = 60;
 
 /// Number of ended sessions whose final counters are cached.
 const FINAL_USAGE_MAX: usize = 8192;
@@ -61,7 +64,7 @@ impl AccountingKey {
     pub fn start(session: &Session, service: Option<&ServiceAccount>) -> Self {
         let (at, service) = match service {
             Some(account) => (account.started_at, account.number),
-            None => (session.started_at, 0),
+            None => (session.accounted_since(), 0),
         };
         Self { at, session: session.id, is_stop: false, service, returned_port: 0 }
     }
@@ -259,12 +262,57 @@ impl State {
     /// Queues the Start record of a session that uses accounting.
     pub(super) fn queue_start(&mut self, session: &Arc<Session>) {
         if session.is_accounted() {
-            let at = session.started_at;
+            let at = session.accounted_since();
             let services = session.policy.service_accounts.clone();
             let record = AccountingRecord::start(at, Arc::clone(session));
             self.queue_services(&record, services);
             self.accounting.add(record, self.level);
         }
+    }
+
+    /// Starts the accounting of a running session, and queues its Start record.
+    pub(super) fn start_accounting(
+        &mut self,
+        session: &Session,
+        identity: &Authorisation,
+        effects: &mut Effects,
+    ) -> Result<OpReply, Refusal> {
+        check_authorisation(Some(identity))?;
+        if session.is_accounted() {
+            return Ok(OpReply::Done);
+        }
+        let mut late = LateAccount { started_at: session.started_at, ..LateAccount::default() };
+        // A session can be months old, and a server would bill all of its traffic to the day of the first report.
+        if self.time > session.started_at.plus_secs(WHOLE_SESSION_S) {
+            late.started_at = self.time;
+            late.before = self.checkpoint(session.id);
+        }
+
+        let mut new = session.clone();
+        if let Some(given) = &mut new.authorisation {
+            // The server may know the session from its Access-Request, so the identifiers stay.
+            given.is_accounted = true;
+            given.accounts_services = identity.accounts_services;
+        } else {
+            let Session { group, attachment, username, .. } = session;
+            let port =
+                self.free_nas_port(*group, attachment, &session.agent_ids(), username, false);
+            late.identity = Some(Authorisation {
+                is_accounted: true,
+                nas_port: Some(port),
+                ..identity.clone()
+            });
+        }
+        new.update_service_accounts(late.started_at, late.before);
+        new.policy.late_account = Some(Box::new(late));
+
+        if session.authorisation.is_none() {
+            self.index_nas_port(&new);
+        }
+        if let OpReply::Session(stored) = self.store_version(new, effects) {
+            self.queue_start(&stored);
+        }
+        Ok(OpReply::Done)
     }
 
     /// Queues a record like `pattern` for each service.

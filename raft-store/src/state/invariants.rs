@@ -126,7 +126,7 @@ impl State {
 
         // A newer session may take over a NAS-Port, so not every session has an entry.
         let holders_have_port = self.by_nas_port.iter().all(|(port, id)| {
-            self.session(*id).and_then(|s| s.authorisation.as_ref()?.nas_port) == Some(*port)
+            self.session(*id).and_then(|s| s.radius_identity()?.nas_port) == Some(*port)
         });
         check_index("by_nas_port", holders_have_port)
     }

@@ -22,7 +22,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 fn nas_port_of(session: &Session) -> Option<u32> {
-    session.authorisation.as_ref()?.nas_port
+    session.radius_identity()?.nas_port
 }
 
 /// Normalises a MAC address to twelve lower-case hex digits. This does not use the parser of [`model::MacAddr`],

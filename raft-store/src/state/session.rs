@@ -173,6 +173,10 @@ impl State {
                 let session = Arc::clone(self.group_session(group, *session)?);
                 Ok(self.return_port_block(&session, *first_port, effects))
             }
+            SessionOp::StartAccounting { session, identity } => {
+                let session = Arc::clone(self.group_session(group, *session)?);
+                self.start_accounting(&session, identity, effects)
+            }
             SessionOp::MarkRejected { address } => self.mark_rejected(group, *address, effects),
             // The relay information is the value of option 82, which names the subscriber's access line.
             SessionOp::SetRelayInfo { session, relay_info } => {

@@ -17,7 +17,7 @@ mod identity;
 mod probes;
 
 use super::carrier::LinkId;
-use super::engine::{Output, Shared};
+use super::engine::{Output, Pending, Shared};
 use super::events::EventCounters;
 use super::login::{Grant, LoginId, LoginOutcome, LoginRequest};
 use super::refused::HostLine;
@@ -26,6 +26,7 @@ pub(super) use conflicts::Cause;
 use conflicts::Claims;
 use context::settings::settings;
 use context::settings::users::{account, is_known, is_suspended};
+pub(crate) use identity::start_accounting;
 use model::{
     AgentIds, Attachment, Authorisation, DownReason, GroupId, LoginResult, Session, SessionId,
     SessionKind, Terms, Tick, fold_name,
@@ -634,6 +635,14 @@ impl Admission {
                 self.stages.get_mut(&Applicant::Host(session.attachment))
         {
             Arc::make_mut(grant).authorisation.early_id = None;
+        }
+    }
+
+    /// Starts the accounting of a session whose login has not. This does not wait for the periodic check, which would
+    /// miss a short session.
+    pub(super) fn account(&self, out: &mut Vec<Output>, session: &Session, state: &State) {
+        if let Some(op) = start_accounting(session, &self.radius, state) {
+            out.push(Output::Propose { pending: Pending::Nothing, op });
         }
     }
 

@@ -514,6 +514,12 @@ impl Engine {
                     ppp.links.queue_resume(session.id);
                 }
             }
+            // A static subscriber comes online by a change of its session.
+            if let Change::SessionUp(session) | Change::SessionChanged(session) = change
+                && session.group == self.wire.group
+            {
+                self.wire.admission.account(&mut self.wire.output, session, state);
+            }
             if let Change::SessionChanged(session) = change
                 && let Some(ppp) = &mut self.ppp
             {

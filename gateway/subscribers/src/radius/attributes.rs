@@ -92,9 +92,9 @@ fn line_value(code: u8, value: &[u8], authorisation: &Authorisation) -> Vec<u8> 
     }
 }
 
-/// Returns a session's identity and addresses, or `None` if it has no authorisation.
+/// Returns a session's identity and addresses, or `None` if RADIUS servers do not know it.
 pub(super) fn of_session(session: &Session) -> Option<(Identity, Addresses)> {
-    Some(known_as(session, session.authorisation.as_deref()?))
+    Some(known_as(session, session.radius_identity()?))
 }
 
 /// Returns the identity and addresses that a session has with this authorisation.
@@ -115,7 +115,7 @@ pub(super) fn known_as(session: &Session, authorisation: &Authorisation) -> (Ide
 }
 
 /// Returns an accounting record for a session, or for its service `account`. Returns `None` if the session has no
-/// authorisation, and so no identity towards RADIUS. `end` is `None` for a Start. Otherwise it has the session's
+/// identity towards RADIUS. `end` is `None` for a Start. Otherwise it has the session's
 /// counters, with a reason for a Stop and without one for an Interim-Update.
 pub(super) fn record(
     session: &Session,
@@ -128,7 +128,10 @@ pub(super) fn record(
         None => Status::Start,
         Some((total, reason)) => {
             // A service has only its own part of the session's traffic.
-            let usage = to_radius_usage(account.map_or(total, |account| account.usage(total)));
+            let usage = to_radius_usage(match account {
+                Some(account) => account.usage(total),
+                None => session.accounted_usage(total),
+            });
             match reason {
                 None => Status::Interim(usage),
                 Some(reason) => Status::Stop(usage, TerminateCause::from(reason)),
@@ -142,7 +145,7 @@ pub(super) fn record(
         let parent_id = std::mem::replace(&mut identity.session_id, own_id);
         service = Some((account.service.clone(), parent_id));
     }
-    let started_at = account.map_or(session.started_at, |account| account.started_at);
+    let started_at = account.map_or(session.accounted_since(), |account| account.started_at);
     let class = session.class().to_vec();
     Some(Record { identity, class, addresses, started_at, at, status, service })
 }

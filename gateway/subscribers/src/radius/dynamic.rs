@@ -260,13 +260,13 @@ enum Rank {
     AccountingName,
     /// By the name of the login, which a server has replaced.
     LoginName,
-    /// The session has no authorisation.
+    /// The servers do not know the session.
     Unauthorised,
 }
 
 /// Returns how `session` matches `selector`, or `None` if it does not.
 fn rank(session: &Session, selector: &Selector) -> Option<Rank> {
-    let Some(given) = session.authorisation.as_deref() else {
+    let Some(given) = session.radius_identity() else {
         let names =
             Authorisation { username: session.username.clone(), ..Authorisation::default() };
         return matches_as(session, &names, selector).then_some(Rank::Unauthorised);

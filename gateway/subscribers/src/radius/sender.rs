@@ -137,7 +137,7 @@ impl AccountingSender {
             self.retry_at.remove(&key);
             let Some(request) = attributes::from_log(record).map(|record| record.request(wall))
             else {
-                // A session without an authorisation has nothing to report.
+                // A session without an identity has nothing to report.
                 self.done.insert(key);
                 continue;
             };

@@ -1,4 +1,4 @@
-//! Periodic session checks on the active node: checkpoints, interim accounting updates, idle timeouts and quotas.
+//! Periodic session checks on the active node: checkpoints, late Start records, interim updates, idle timeouts and quotas.
 //!
 //! No state needs to survive a failover. The interim schedule derives from the session's start time, and the idle timer
 //! restarts on the next owner.
@@ -11,6 +11,7 @@
 use super::checkpoints::Checkpointed;
 use super::daily_usage::Counted;
 use super::{Radius, attributes};
+use crate::access::start_accounting;
 use ::radius::Request;
 use context::clock;
 use model::{
@@ -102,6 +103,7 @@ pub(super) async fn run(radius: Arc<Radius>) {
             let state = store.state();
             let mut batches = this.idle(&state, &owned, &mut activity);
             batches.extend(this.quotas(&state, &owned, now));
+            batches.extend(this.unaccounted(&state, &owned));
             let (due, reported) = this.due(&state, &owned, window, &assigned);
             (due, batches, activity, assigned, reported, owned)
         });
@@ -157,6 +159,17 @@ pub(super) fn due(
         let interval_s = session.interim_s().unwrap_or(default_s);
         session.is_accounted() && is_due(session.id, session.started_at, interval_s, window)
     })
+}
+
+/// Returns the operations that start the accounting of a group's sessions, as after a server has been added. They fill
+/// at most one batch, which paces the Start records.
+pub(crate) fn late_starts(state: &State, group: GroupId) -> Vec<SessionOp> {
+    let config = &context::settings::running(state).config.radius;
+    if config.accounting.servers.is_empty() {
+        return Vec::new();
+    }
+    let ops = state.sessions_of(group).filter_map(|s| start_accounting(s, config, state));
+    ops.take(SessionBatch::OPS_MAX).collect()
 }
 
 /// Builds an interim update for a session or one of its services, or `None` if that has ended or has queued records.
@@ -236,6 +249,18 @@ impl Radius {
         (all.into_values().cloned().collect(), next)
     }
 
+    /// Returns the batches for the sessions that are not accounted yet.
+    fn unaccounted(&self, state: &State, owned: &BTreeMap<GroupId, Epoch>) -> Vec<SessionBatch> {
+        let mut batches = Vec::new();
+        for (&group, &epoch) in owned {
+            let ops = late_starts(state, group);
+            if !ops.is_empty() {
+                batches.push(SessionBatch { group, node: self.context.me, epoch, ops });
+            }
+        }
+        batches
+    }
+
     /// Returns the batches for the sessions whose quota has run out or has begun again.
     fn quotas(
         &self,
@@ -311,9 +336,9 @@ impl Radius {
     pub(super) async fn propose_batch(&self, batch: SessionBatch) {
         let sessions = batch.ops.len();
         match self.context.store.propose(Command::Sessions(batch)).await {
-            Ok(_) => info!(sessions, "idle timeouts or quotas applied"),
+            Ok(_) => info!(sessions, "idle timeouts, quotas or accounting starts applied"),
             Err(error) => {
-                debug!(%error, sessions, "cannot apply idle timeouts or quotas; retrying")
+                debug!(%error, sessions, "cannot apply a periodic session check; retrying")
             }
         }
     }

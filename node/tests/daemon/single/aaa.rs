@@ -60,7 +60,8 @@ async fn a_server_that_has_returned_is_up_although_no_request_has_needed_it() {
         "nas_address": "192.0.2.1",
         "accounting": {"servers": {"b": server}, "status_server": true},
     });
-    let site = Site::start(&[("radius", radius)]).await;
+    // Without sessions there are no accounting records.
+    let site = Site::with_sessions(0, &[("radius", radius)]).await;
     let client = site.client().await;
     let member = site.daemon.member.get().unwrap();
     eventually("the node has the server", || member.radius.status().pop()).await;
@@ -74,6 +75,30 @@ async fn a_server_that_has_returned_is_up_although_no_request_has_needed_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn adding_an_accounting_server_sends_a_start_for_each_running_session() {
+    let accounting_server = AccountingServer::start().await;
+    accounting_server.is_up.store(true, Ordering::Release);
+    let site = Site::start(&[]).await;
+    let state = site.daemon.member.get().unwrap().context.store.state();
+    let mut running = Vec::from_iter(state.sessions().map(|one| one.accounting_id().write()));
+    assert_eq!(running.len(), 4, "two by PPPoE and two by DHCP");
+
+    let port = accounting_server.address.port();
+    let server = json!({"address": "127.0.0.1", "port": port, "secret": SECRET});
+    let radius = json!({"nas_address": "192.0.2.1", "accounting": {"servers": {"a": server}}});
+    site.set(&[("radius", radius)]).await;
+    let mut started = Vec::new();
+    for number in 0..running.len() {
+        let record = accounting_server.record(number).await;
+        assert_eq!(record.get(attr::ACCT_STATUS_TYPE), Some(&[0, 0, 0, 1][..]));
+        started.push(record.get(attr::ACCT_SESSION_ID).unwrap().to_vec());
+    }
+    started.sort();
+    running.sort();
+    assert_eq!(started, running);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_session_is_accounted_from_start_through_coa_to_disconnect() {
     let accounting_server = AccountingServer::start().await;
     let port = free(1).port();
@@ -84,7 +109,7 @@ async fn a_session_is_accounted_from_start_through_coa_to_disconnect() {
         "accounting": {"servers": {"a": server}, "timeout_s": 3},
         "coa": {"port": port, "senders": {"a": {"address": "127.0.0.1", "secret": SECRET}}},
     });
-    let site = Site::start(&[("radius", radius), ("limits.tower", json!({}))]).await;
+    let site = Site::with_sessions(0, &[("radius", radius), ("limits.tower", json!({}))]).await;
     let member = site.daemon.member.get().unwrap();
     let state = || member.context.store.state();
 

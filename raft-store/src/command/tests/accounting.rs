@@ -89,6 +89,7 @@ fn authorisation_encoding_is_frozen_for_pppoe_and_dhcp() {
             | SessionOp::SetRelayInfo { .. }
             | SessionOp::MarkRejected { .. }
             | SessionOp::SetCallRates { .. }
+            | SessionOp::StartAccounting { .. }
             | SessionOp::MarkIpcp { .. }
             | SessionOp::ReturnPortBlock { .. }
             | SessionOp::Tunnel(_)

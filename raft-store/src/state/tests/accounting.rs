@@ -46,6 +46,7 @@ fn accounted(mut op: SessionOp, terms: Terms) -> SessionOp {
         | SessionOp::SetRelayInfo { .. }
         | SessionOp::MarkRejected { .. }
         | SessionOp::SetCallRates { .. }
+        | SessionOp::StartAccounting { .. }
         | SessionOp::MarkIpcp { .. }
         | SessionOp::ReturnPortBlock { .. }
         | SessionOp::Tunnel(_)

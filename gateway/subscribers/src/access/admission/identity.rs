@@ -2,9 +2,12 @@
 
 use super::{AccessFacts, Application, Login};
 use config::{DhcpLogin, RadiusConfig, TemplateValues};
-use model::{Authorisation, EarlyId, GroupId, GroupService, SecretOctets, StationIds};
+use model::{
+    Authorisation, EarlyId, GroupId, GroupService, LoginResult, SecretOctets, Session, SessionKind,
+    StationIds,
+};
 use ppp::Credentials;
-use raft_store::State;
+use raft_store::{SessionOp, State};
 use std::net::Ipv4Addr;
 
 /// Starts the name of a session that RADIUS has rejected.
@@ -82,7 +85,11 @@ pub(super) fn of(
     };
     let username = credentials.username();
     let nas_port = state.free_nas_port(group, host, agent, username, replaces_session);
-    let mut names = names(username, nas_port, values, config, state);
+    let mut names = names(username, values, config, state);
+    names.nas_port = Some(nas_port);
+    if formats.session_id_in_request {
+        names.early_id = Some(EarlyId(rand::random()));
+    }
     // A running session already has an Acct-Session-Id, so the request must not announce a new one.
     if matches!(access, AccessFacts::Host(_))
         && state.sessions_by_attachment(group, host).next().is_some()
@@ -108,10 +115,9 @@ fn of_line(
     Some((Credentials::Pap { username, password }, has_name && has_password))
 }
 
-/// Returns the accounting identifiers for a new session.
+/// Returns the accounting identifiers that follow from the configuration.
 fn names(
     username: &str,
-    nas_port: u32,
     values: TemplateValues<'_>,
     config: &RadiusConfig,
     state: &State,
@@ -122,7 +128,6 @@ fn names(
             .map(|template| values.render(template).unwrap_or_default().0);
     let ids = StationIds { port_id, calling, called };
     Authorisation {
-        nas_port: Some(nas_port),
         username: username.to_owned(),
         nas_address: config.nas_address(),
         nas_identifier: config.nas_identifier(state.cluster_id()),
@@ -130,9 +135,46 @@ fn names(
         station_ids: if ids == StationIds::default() { None } else { Some(Box::new(ids)) },
         accounts_services: config.accounting.services,
         has_line_kbps: formats.line_rate_kbit,
-        early_id: if formats.session_id_in_request { Some(EarlyId(rand::random())) } else { None },
         ..Authorisation::default()
     }
+}
+
+/// Returns the operation that starts the accounting of a running session, if it should be accounted and is not.
+pub(crate) fn start_accounting(
+    session: &Session,
+    config: &RadiusConfig,
+    state: &State,
+) -> Option<SessionOp> {
+    if session.is_accounted() || config.accounting.servers.is_empty() {
+        return None;
+    }
+    // A rejected subscriber has not proved its name, unless the name comes from its line or MAC address.
+    let result = session.authorisation.as_ref().map(|given| given.terms.result);
+    let is_lease = matches!(session.kind, SessionKind::Dhcp(_));
+    if result == Some(LoginResult::Rejected) && !is_lease {
+        return None;
+    }
+    // A static subscriber is not online before its first packet.
+    let host = &session.attachment;
+    if !host.is_known() {
+        return None;
+    }
+
+    let agent = &session.agent_ids();
+    let values = TemplateValues { host, agent, subscriber_id: "", address: Some(session.address) };
+    let mut identity = names(session.account(), values, config, state);
+    // A static subscriber can move, but servers match the records of a session by these attributes.
+    if matches!(session.kind, SessionKind::Static(_)) {
+        let ids = identity.station_ids.get_or_insert_default();
+        if ids.port_id.is_empty() {
+            ids.port_id = host.line_name();
+        }
+        if ids.calling.is_empty() {
+            ids.calling = host.mac.to_string();
+        }
+    }
+    let op = SessionOp::StartAccounting { session: session.id, identity: Box::new(identity) };
+    if op.fits_level(state.level()) { Some(op) } else { None }
 }
 
 /// Returns the identifiers of a rejected subscriber in the walled garden, if it can be admitted there.

@@ -12,6 +12,7 @@ use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+mod accounting;
 mod attributes;
 mod carrier;
 mod disconnects;
