@@ -301,8 +301,16 @@ async fn set(json: bool, client: &Client, args: SetArgs) -> Result<(), CliError>
     let is_host = host_mac(&args.name).is_some() && !is_number;
     // DHCP clients need no password.
     let is_new_ppp_user = existing.is_none() && !is_host;
-    let password =
-        if args.password || is_new_ppp_user { Some(new_password(&args.name)?) } else { None };
+    let mut password = None;
+    if args.password {
+        password = Some(new_password(&args.name)?);
+    } else if is_new_ppp_user {
+        // The cluster refuses a new user without a password, unless RADIUS checks the logins.
+        let typed = new_password(&format!("{} (none if RADIUS checks it)", args.name))?;
+        if !typed.expose().is_empty() {
+            password = Some(typed);
+        }
+    }
     let mut kept = existing.unwrap_or_default();
     let mut plan = args.plan;
     let mut note = args.note;

@@ -1,5 +1,6 @@
 //! Local users (customers): accounts, bulk changes, refused logins and daily usage.
 
+use super::config::LoginOrder;
 pub use super::config::customer_name;
 use super::init::plan_subscriber;
 use super::{FieldError, RateRequest, SubscriberInit};
@@ -269,8 +270,8 @@ pub struct LocalUserList {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LocalUserRequest {
-    /// Password of 1 to 255 bytes; required for a new PPPoE user. Stored in recoverable form because CHAP requires it
-    /// (RFC 1994 §2.2).
+    /// Password of 1 to 255 bytes. A PPPoE user without one is authenticated by RADIUS, so a new user needs one if
+    /// `radius.login` is `local`. Stored in recoverable form because CHAP requires it (RFC 1994 §2.2).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, format = Password)]
     pub password: Option<Secret>,
@@ -336,7 +337,7 @@ pub struct LocalUserRequest {
 
 impl LocalUserRequest {
     /// Validates the request and returns the resulting user. `existing` is the current user of that name; `pools` are
-    /// the cluster's pools.
+    /// the cluster's pools, and `login` is `radius.login`.
     ///
     /// # Errors
     /// All validation errors, each with its path.
@@ -345,6 +346,7 @@ impl LocalUserRequest {
         username: &str,
         existing: Option<&Subscriber>,
         pools: impl Iterator<Item = &'a Pool>,
+        login: LoginOrder,
     ) -> Result<Subscriber, Vec<FieldError>> {
         let mut errors = Vec::new();
         let rate = self.rate(&mut errors);
@@ -370,7 +372,8 @@ impl LocalUserRequest {
         // A request without a password keeps the user's current password.
         let password = self.password.as_ref().or(existing.map(|user| &user.password));
         // IPoE hosts have no password, and neither do users that only a RADIUS server authenticates.
-        let password_optional = existing.is_some() || username.parse::<MacAddr>().is_ok();
+        let password_optional =
+            existing.is_some() || username.parse::<MacAddr>().is_ok() || login != LoginOrder::Local;
         let has_no_password =
             password_optional && password.is_none_or(|password| password.expose().is_empty());
         // `plan_subscriber` requires a password, so a user without one is validated with a placeholder.
@@ -416,7 +419,7 @@ impl LocalUserRequest {
                 let is_missing = checked.expose().is_empty();
                 for error in &mut others {
                     if is_missing && error.path == "password" {
-                        "is missing: a new PPPoE user needs a password"
+                        "is missing: a new PPPoE user needs a password, unless RADIUS checks the logins"
                             .clone_into(&mut error.message);
                     }
                 }
@@ -631,4 +634,18 @@ pub struct UsageList {
     /// Cursor for the next page; pass it as `after`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_user_needs_a_password_only_without_radius() {
+        let full_name = Some("Dora Example".to_owned());
+        let request = LocalUserRequest { full_name, ..LocalUserRequest::default() };
+        let plan = |login| request.plan("dora", None, [].into_iter(), login);
+        assert_eq!(plan(LoginOrder::LocalThenRadius).unwrap().password, Secret::default());
+        assert_eq!(plan(LoginOrder::Local).unwrap_err()[0].path, "password");
+    }
 }

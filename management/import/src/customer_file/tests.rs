@@ -330,7 +330,7 @@ fn a_missing_rate_and_an_empty_state_keep_their_values() {
         let mut file = CustomerFile::read(text.as_bytes(), &ImportQuery::default(), NOW).unwrap();
         let request = &mut file.rows[0].request;
         fill_missing(request, file.present_columns, Some(&existing));
-        let new = request.plan("a", Some(&existing), [].into_iter()).unwrap();
+        let new = request.plan("a", Some(&existing), [].into_iter(), Default::default()).unwrap();
         assert_eq!(new.rate.map(|rate| (rate.down_bps, rate.up_bps)), want, "{text}");
         assert_eq!(api::types::local_user::LocalUser::from(&new).state, UserState::Suspended);
     }

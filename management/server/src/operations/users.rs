@@ -220,7 +220,8 @@ pub async fn put_local_user(
     let state = api.read(ReadLevel::Linearizable).await?;
     let username = customers::name_to_store(&state, &username, request.password.is_some());
     let existing = customers::record(&state, &username);
-    let planned = request.plan(&username, existing.as_ref(), state.pools());
+    let login = context::settings::running(&state).config.radius.login;
+    let planned = request.plan(&username, existing.as_ref(), state.pools(), login);
     let user = planned.map_err(|errors| ApiError::Invalid { errors })?;
     // A role may be allowed to change a customer's rates and nothing else.
     let only_rates = existing.as_ref().is_some_and(|old| changes_only_rates(&request, old, &user));

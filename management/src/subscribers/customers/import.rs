@@ -7,7 +7,7 @@ use crate::subscribers::limits::survey::Survey;
 use api::types::FieldError;
 use api::types::import::{ImportQuestion, ImportReport};
 use api::types::local_user::{LocalUser, LocalUserRequest, UserState};
-use context::settings::limit_tree;
+use context::settings::{limit_tree, running};
 use import::customer_file::{
     CustomerFile, CustomerRow, Field, PresentColumns, RowErrors, fill_missing, question,
     state_answers,
@@ -309,12 +309,18 @@ impl ImportPlan {
             self.lacks_passwords = true;
             request.password = Some(Secret::new("unknown"));
         }
-        let new = request.plan(&username, existing.as_ref(), state.pools()).map_err(|mut errors| {
+        let login = running(state).config.radius.login;
+        let new = request.plan(&username, existing.as_ref(), state.pools(), login).map_err(|mut errors| {
             for error in errors.iter_mut().filter(|e| e.path == "password" && request.password.is_none()) {
                 error.message += ". Name their column with --column TITLE=password; RouterOS needs /export show-sensitive";
             }
             errors
         })?;
+        if needs_password && request.password.is_none() {
+            self.report.warnings.push(|| {
+                format!("line {line}: {username} has no password, so only RADIUS can let it in")
+            });
+        }
         self.report.states.add(LocalUser::from(&new).state);
         if existing.as_ref() == Some(&new) {
             self.report.unchanged += 1;

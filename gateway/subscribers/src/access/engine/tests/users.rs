@@ -91,3 +91,31 @@ fn dhcp_client_gets_its_static_address_unless_declined() {
         assert_eq!(got == address, !is_declined, "{got}");
     }
 }
+
+#[test]
+fn a_record_without_a_password_leaves_the_login_to_radius_and_admits_nobody_itself() {
+    // The login order, the router's password, and the server's answer if it is asked.
+    type Answer = fn(&LoginRequest) -> LoginOutcome;
+    let silent: Answer = |_| LoginOutcome::Timeout;
+    let rows: [(&str, &str, Option<Answer>, bool); 5] = [
+        ("local-then-radius", "the server's", Some(logins::accepted), true),
+        ("local-then-radius", "", Some(silent), false),
+        ("radius-then-local", "", Some(silent), false),
+        ("local", "", None, false),
+        ("local", "any", None, false),
+    ];
+    for (login, password, answer, is_online) in rows {
+        let mut fixture = Fixture::with_radius(login);
+        let full_name = "Dora Example".to_owned();
+        let record = Subscriber { username: "dora".into(), full_name, ..Subscriber::default() };
+        fixture.run(Command::PutSubscriber(record));
+        let mut client = PppoeClient::new(password);
+        client.cfg.username = "dora".into();
+        client.connect(&mut fixture);
+        if let Some(answer) = answer {
+            let (id, request) = fixture.take_login();
+            client.answered(&mut fixture, id, answer(&request));
+        }
+        assert_eq!((client.address.is_some(), client.down), (is_online, !is_online), "{login}");
+    }
+}
