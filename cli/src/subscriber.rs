@@ -170,6 +170,8 @@ pub(crate) enum Part {
     Plan,
     /// Operator's note.
     Note,
+    /// The customer's own limit of sessions.
+    MaxSessions,
 }
 
 #[derive(Args)]
@@ -215,6 +217,9 @@ pub(crate) struct SetArgs {
     /// Street address; an empty text removes it.
     #[arg(long, value_name = "WORDS")]
     street_address: Option<String>,
+    /// How many sessions the customer may have at a time. The default is 1, unless RADIUS decides.
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
+    max_sessions: Option<u16>,
     /// Clear these settings; comma-separated.
     #[arg(long, value_name = "PART", value_delimiter = ',')]
     without: Vec<Part>,
@@ -316,6 +321,7 @@ async fn set(json: bool, client: &Client, args: SetArgs) -> Result<(), CliError>
     let mut note = args.note;
     let mut prefix = args.prefix;
     let mut routes = args.routes;
+    let mut max_sessions = args.max_sessions;
     for part in args.without {
         match part {
             Part::Rate => {
@@ -328,6 +334,7 @@ async fn set(json: bool, client: &Client, args: SetArgs) -> Result<(), CliError>
             Part::Routes => routes = Some(Vec::new()),
             Part::Plan => plan = Some(String::new()),
             Part::Note => note = Some(String::new()),
+            Part::MaxSessions => max_sessions = Some(0),
         }
     }
     let down = args.down.or(kept.rate_down);
@@ -351,6 +358,7 @@ async fn set(json: bool, client: &Client, args: SetArgs) -> Result<(), CliError>
         phone: args.phone,
         email: args.email,
         street_address: args.street_address,
+        max_sessions,
     };
     let answer = client.put_local_user(&args.name, &request).await?;
     if let Some(plan) = &request.plan
@@ -426,6 +434,9 @@ fn show(user: &LocalUser) -> String {
         if !text.is_empty() {
             all.push((what, text.clone()));
         }
+    }
+    if let Some(count) = user.max_sessions {
+        all.push(("max sessions", count.to_string()));
     }
     if let Some(other) = &user.address_used_by {
         all.push(("warning", format!("{other} has this address now; disconnect that session")));

@@ -268,6 +268,9 @@ pub struct Subscriber {
     /// Where the line ends, as free text.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub street_address: String,
+    /// How many sessions it may have at a time, if that is not the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_sessions: Option<u16>,
 }
 
 /// Maximum number of sessions in a cluster. Every data node programs all of them into its kernel.

@@ -349,6 +349,12 @@ impl Command {
         if let Self::ChangeTerms(change) = self {
             return !change.patch.filter_groups.is_empty();
         }
+        if let Self::PutSubscriber(customer) = self {
+            return customer.max_sessions.is_some();
+        }
+        if let Self::PutSubscribers(customers) = self {
+            return customers.iter().any(|customer| customer.max_sessions.is_some());
+        }
         matches!(self, Self::DismissCustomers(_))
     }
 

@@ -222,6 +222,8 @@ pub struct State {
     unusable_counts: Counts<model::UnusableValue>,
     kept_leases: KeptLeases,
     by_client: OrdSet<(ClientKey, SessionId)>,
+    /// The DHCP sessions, by MAC address.
+    leases_by_mac: OrdSet<(model::MacAddr, SessionId)>,
     by_nat: OrdMap<(Ipv4Addr, u16), SessionId>,
     /// Sessions with a lease or session timeout, by expiry time.
     by_end: OrdSet<(UnixMs, SessionId)>,
@@ -324,6 +326,7 @@ impl State {
             }
             SessionKind::Dhcp(dhcp) => {
                 self.by_client.insert((ClientKey::new(group, &dhcp.client_id, &attachment), id));
+                self.leases_by_mac.insert((attachment.mac, id));
             }
             SessionKind::Static(_) => {
                 self.statics.insert(address, id);
@@ -378,6 +381,7 @@ impl State {
             }
             SessionKind::Dhcp(dhcp) => {
                 self.by_client.remove(&(ClientKey::new(group, &dhcp.client_id, &attachment), id));
+                self.leases_by_mac.remove(&(attachment.mac, id));
             }
             SessionKind::Static(_) => {
                 self.statics.remove(&address);

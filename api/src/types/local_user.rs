@@ -13,6 +13,8 @@ use utoipa::{IntoParams, ToSchema};
 
 /// Maximum length of a free-text field, in bytes.
 const TEXT_BYTES_MAX: usize = 1024;
+/// The highest `max_sessions`.
+const MAX_SESSIONS_MAX: u16 = 10_000;
 
 /// Local user list query.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
@@ -172,6 +174,9 @@ pub struct LocalUser {
     /// Street address.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub street_address: String,
+    /// Maximum number of simultaneous sessions, if it is not the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_sessions: Option<u16>,
     /// The FreeRADIUS dialect batch that created the user.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub batch: Option<String>,
@@ -245,6 +250,7 @@ impl From<&Subscriber> for LocalUser {
             phone: user.phone.clone(),
             email: user.email.clone(),
             street_address: user.street_address.clone(),
+            max_sessions: user.max_sessions,
             batch: None,
             last_day: None,
         }
@@ -333,6 +339,11 @@ pub struct LocalUserRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(max_length = 1024)]
     pub street_address: Option<String>,
+    /// Maximum number of simultaneous sessions; 0 restores the default, which is 1 unless RADIUS or
+    /// `pppoe.sessions.per_user` decides.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(maximum = 10_000)]
+    pub max_sessions: Option<u16>,
 }
 
 impl LocalUserRequest {
@@ -367,6 +378,18 @@ impl LocalUserRequest {
                     format!("must be at most {TEXT_BYTES_MAX} bytes long"),
                 ));
             }
+        }
+
+        let max_sessions = match self.max_sessions {
+            None => existing.and_then(|user| user.max_sessions),
+            Some(0) => None,
+            Some(count) => Some(count),
+        };
+        if max_sessions > Some(MAX_SESSIONS_MAX) {
+            errors.push(FieldError::new(
+                "max_sessions",
+                format!("must be at most {MAX_SESSIONS_MAX}"),
+            ));
         }
 
         // A request without a password keeps the user's current password.
@@ -410,6 +433,7 @@ impl LocalUserRequest {
                     phone: text(phone, |old| &old.phone),
                     email: text(email, |old| &old.email),
                     street_address: text(street_address, |old| &old.street_address),
+                    max_sessions,
                     ..user
                 })
             }
@@ -647,5 +671,21 @@ mod tests {
         let plan = |login| request.plan("dora", None, [].into_iter(), login);
         assert_eq!(plan(LoginOrder::LocalThenRadius).unwrap().password, Secret::default());
         assert_eq!(plan(LoginOrder::Local).unwrap_err()[0].path, "password");
+    }
+
+    #[test]
+    fn the_session_limit_stays_until_it_is_changed_or_reset() {
+        let existing = Subscriber { max_sessions: Some(3), ..Subscriber::default() };
+        let rows = [
+            (None, Some(Some(3))),
+            (Some(2), Some(Some(2))),
+            (Some(0), Some(None)),
+            (Some(10_001), None),
+        ];
+        for (max_sessions, want) in rows {
+            let request = LocalUserRequest { max_sessions, ..LocalUserRequest::default() };
+            let planned = request.plan("ann", Some(&existing), [].into_iter(), LoginOrder::Local);
+            assert_eq!(planned.ok().map(|user| user.max_sessions), want, "{max_sessions:?}");
+        }
     }
 }

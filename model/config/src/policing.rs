@@ -38,7 +38,8 @@ pub struct LeaseLimits {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1, maximum = 10_000)]
     pub per_vlan: Option<u16>,
-    /// Maximum leases per circuit ID (option 82) on one port and VLAN; unlimited if absent.
+    /// Maximum leases per circuit ID (option 82) on one port and VLAN. If absent, 1 where the circuit ID is the RADIUS
+    /// login (`radius.dhcp circuit-id`), and otherwise unlimited.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1, maximum = 10_000)]
     pub per_circuit: Option<u16>,

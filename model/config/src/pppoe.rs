@@ -131,7 +131,8 @@ pub struct SessionBounds {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1, maximum = 10_000)]
     pub per_vlan: Option<u16>,
-    /// Maximum sessions per user across the cluster; unlimited if absent.
+    /// Maximum sessions per user across the cluster, unless the customer has its own `max_sessions`. If absent, a local
+    /// login has 1, and RADIUS decides about the others.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1, maximum = 10_000)]
     pub per_user: Option<u16>,

@@ -1701,6 +1701,9 @@ pub struct Subscriber {
     pub email: ::prost::alloc::string::String,
     #[prost(string, tag = "15")]
     pub street_address: ::prost::alloc::string::String,
+    /// Since level 15.
+    #[prost(uint32, optional, tag = "16")]
+    pub max_sessions: ::core::option::Option<u32>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Subscribers {

@@ -20,7 +20,7 @@ message!(Pool = Pool, "pool" {
 message!(NatPool = NatPool, "nat_pool" { public, ports_per_block, extra_blocks, last_port, });
 message!(Subscriber = Subscriber, "subscriber" {
     username, password, rate, address, pool, is_suspended = suspended, plan, note, is_restricted = restricted, prefix,
-    routes, full_name, phone, email, street_address,
+    routes, full_name, phone, email, street_address, max_sessions,
 });
 message!(Totp = Totp, "totp" { secret, active, last_step, recovery, });
 message!(Session = Session, "session" {

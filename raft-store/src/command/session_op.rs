@@ -1,6 +1,6 @@
 //! The operations that a group's owner proposes for its sessions.
 
-use super::{HostUp, LeaseGrant, LeaseIpv6, PppUp, TunnelChange};
+use super::{HostUp, LEVEL_SUPPORTED, LeaseGrant, LeaseIpv6, PppUp, TunnelChange};
 use model::{Attachment, Authorisation, DownReason, Epoch, GroupId, NodeId, Rate, SessionId};
 use std::net::Ipv4Addr;
 

@@ -536,6 +536,15 @@ fn the_addresses_of_a_customer_survive_the_log() {
 }
 
 #[test]
+fn the_session_limit_of_a_customer_survives_the_log_and_waits_for_its_level() {
+    let command =
+        Command::PutSubscriber(Subscriber { max_sessions: Some(3), ..Subscriber::default() });
+    assert!(command.fits_level(LEVEL_SUPPORTED) && !command.fits_level(LEVEL_OLDEST));
+    let samples = vec![("with_max_sessions.put_subscriber".to_owned(), command)];
+    assert_frozen(samples, Command::encode, Command::decode);
+}
+
+#[test]
 fn a_share_and_its_pools_survive_the_log() {
     let share = model::ServedHosts {
         percent: 10,

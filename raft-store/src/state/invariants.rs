@@ -113,6 +113,8 @@ impl State {
         let accounts = self.per_session(|s| s.kind.ppp_transport().map(|_| s.account().to_owned()));
         check_set("by_account", &self.by_account, accounts)?;
         check_set("by_client", &self.by_client, self.per_session(client_key))?;
+        let leases = self.sessions().filter(|s| matches!(s.kind, SessionKind::Dhcp(_)));
+        check_set("leases_by_mac", &self.leases_by_mac, leases.map(|s| (s.attachment.mac, s.id)))?;
         let attachments = self.sessions().map(|s| (s.group, s.attachment, s.id));
         check_set("by_attachment", &self.by_attachment, attachments)?;
         // An early id is an Acct-Session-Id that was chosen for the Access-Request, before the session had an id.

@@ -5,7 +5,7 @@
 //! replay as it did then.
 
 use super::State;
-use crate::command::{LEVEL_SESSION_LIMIT, PppUp, Refusal, SessionLimits};
+use crate::command::{LEVEL_SAFE_DEFAULTS, LEVEL_SESSION_LIMIT, PppUp, Refusal, SessionLimits};
 use model::{Attachment, Authorisation, GroupId, Line, MacAddr, Session, SessionId, SessionKind};
 use std::sync::Arc;
 
@@ -18,6 +18,19 @@ impl State {
     #[must_use]
     pub fn is_full(&self) -> bool {
         self.level >= LEVEL_SESSION_LIMIT && self.sessions.len() >= model::SESSIONS_MAX
+    }
+
+    /// Returns how many sessions an account has if nothing says otherwise. At lower levels that is unlimited, because a
+    /// customer's record cannot allow more yet.
+    #[must_use]
+    pub fn default_max_sessions(&self) -> Option<u16> {
+        if self.level >= LEVEL_SAFE_DEFAULTS { Some(1) } else { None }
+    }
+
+    /// Returns the DHCP sessions of a MAC address in all groups, oldest first.
+    pub fn leases_of_mac(&self, mac: MacAddr) -> impl Iterator<Item = &Arc<Session>> + '_ {
+        let all = (mac, SessionId(0))..=(mac, SessionId(u64::MAX));
+        self.leases_by_mac.range(all).filter_map(|(_, id)| self.sessions.get(id))
     }
 
     /// Returns a user's PPPoE sessions in all groups, oldest first.

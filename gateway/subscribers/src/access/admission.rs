@@ -385,7 +385,7 @@ impl Admission {
 
     /// Decides without RADIUS. Only PPP has a password to check.
     fn check_locally(&self, login: &Login, state: &State) -> Decision {
-        let AccessFacts::Ppp { credentials, .. } = &login.application.access else {
+        let AccessFacts::Ppp { credentials, limits, .. } = &login.application.access else {
             return Decision::Admit(None);
         };
         let username = credentials.username();
@@ -393,6 +393,11 @@ impl Admission {
         match credentials.check(account.as_ref().map(|account| account.password.expose())) {
             AuthOutcome::Accepted { message } => {
                 let mut grant = Grant { message, ..Grant::default() };
+                grant.max_sessions = state.customer(username).and_then(|own| own.max_sessions);
+                // No server counts the sessions of a local login, so one password would serve any number of households.
+                if grant.max_sessions.is_none() && limits.per_user == 0 {
+                    grant.max_sessions = state.default_max_sessions();
+                }
                 // Accounting and CoA need the identifiers, even for a local login.
                 if login.names.is_accounted || !self.radius.coa.senders.is_empty() {
                     grant.authorisation = login.names.clone();
@@ -439,13 +444,16 @@ impl Admission {
         }
     }
 
-    fn on_accept(&self, login: &Login, grant: Grant, state: &State) -> Decision {
+    fn on_accept(&self, login: &Login, mut grant: Grant, state: &State) -> Decision {
         // The server may return another User-Name than the one that was checked before the request.
         let name = &grant.authorisation.username;
         if let Some(decision) = self.check_suspended(name, login.application.line(), state) {
             self.counters.add("auth", SUSPENDED);
             return decision;
         }
+        let customer =
+            state.customer(login.credentials.username()).or_else(|| state.customer(name));
+        grant.max_sessions = customer.and_then(|own| own.max_sessions);
         self.counters.add("auth", "radius_accepted");
         Decision::Admit(Some(Arc::new(grant)))
     }

@@ -173,7 +173,12 @@ impl DhcpAccess {
             waiting: BTreeMap::new(),
             exhausted: ExhaustedPools::default(),
             pending_ipv6: BTreeSet::new(),
-            limiter: LeaseLimiter::new(group.id, dhcp_config.leases, counters.clone()),
+            limiter: LeaseLimiter::new(
+                group.id,
+                dhcp_config.leases,
+                &settings.radius,
+                counters.clone(),
+            ),
             reconnects: Reconnects::default(),
             renewals: ForceRenew::default(),
             counters,

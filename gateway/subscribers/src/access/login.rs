@@ -6,7 +6,7 @@ use model::{
     Rate, Session,
 };
 use ppp::Credentials;
-use raft_store::State;
+use raft_store::{SessionLimits, State};
 use std::net::Ipv4Addr;
 use tracing::warn;
 
@@ -74,12 +74,19 @@ pub struct Grant {
     pub ipv6: Option<Ipv6Request>,
     /// MTU towards the subscriber, in bytes.
     pub mtu: Option<u16>,
+    /// The most PPP sessions of the customer, in place of `pppoe.sessions.per_user`. Admission sets it.
+    pub max_sessions: Option<u16>,
 }
 
 impl Grant {
     /// Returns whether it admits a rejected subscriber to the walled garden.
     pub(super) fn is_rejected(&self) -> bool {
         self.authorisation.terms.result == LoginResult::Rejected
+    }
+
+    /// Returns the limits of a PPP session with this grant.
+    pub(super) fn limits(&self, configured: SessionLimits) -> SessionLimits {
+        SessionLimits { per_user: self.max_sessions.unwrap_or(configured.per_user), ..configured }
     }
 
     /// Returns whether the session has an address that only RADIUS can have assigned, and this accept assigns none.

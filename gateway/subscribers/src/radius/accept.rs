@@ -394,5 +394,6 @@ fn grant(accept: Accept, names: Authorisation) -> Grant {
         pool: accept.pool,
         ipv6: Some(ipv6).filter(|wish| *wish != Ipv6Request::default()),
         mtu: accept.mtu.map(|mtu| u16::try_from(mtu).unwrap_or(u16::MAX)),
+        max_sessions: None,
     }
 }

@@ -78,12 +78,18 @@ pub(super) async fn show_new(user: User, Query(params): Query<NewParams>) -> Res
 
 pub(super) async fn show(user: User, Path(name): Path<String>) -> Result<Response, RequestError> {
     let customer = user.get::<LocalUser>(&api_path(&name)).await?;
-    let values = LocalUser::EXPORT_TITLES.into_iter().zip(customer.export_row(rate_input));
     let mut form = FormData::default();
-    for (name, value) in values {
+    for (name, value) in field_values(&customer) {
         form = form.with(&shown(name), &value).with(name, value);
     }
     Ok(html(&page(&user, Some(customer.username), form).await))
+}
+
+/// Returns the form's fields, with a customer's values.
+fn field_values(customer: &LocalUser) -> Vec<(&'static str, String)> {
+    let exported = LocalUser::EXPORT_TITLES.into_iter().zip(customer.export_row(rate_input));
+    let max_sessions = customer.max_sessions.map(|count| count.to_string()).unwrap_or_default();
+    exported.chain([("max_sessions", max_sessions)]).collect()
 }
 
 /// Returns the name of the hidden field with the value that a field was shown with.
@@ -96,8 +102,7 @@ fn refreshed(form: &FormData, customer: &LocalUser) -> FormData {
     let password = form.all("password").pop().unwrap_or_default();
     let mut refreshed =
         FormData::from([("password", password), ("shown_state", customer.state.to_string())]);
-    let values = LocalUser::EXPORT_TITLES.into_iter().zip(customer.export_row(rate_input));
-    for (name, present) in values {
+    for (name, present) in field_values(customer) {
         let submitted = form.text(name);
         let is_unedited = form.all(&shown(name)).iter().any(|shown| shown.trim() == submitted);
         refreshed = refreshed.with(name, if is_unedited { present.as_str() } else { submitted });
@@ -118,6 +123,13 @@ fn request(form: &FormData) -> Result<LocalUserRequest, RequestError> {
     let is_state_edited = form.text("state") != form.text("shown_state");
     let state = if is_state_edited { form.text("state").parse().ok() } else { None };
     let routes = form.text("routes").split([',', ' ']).filter(|route| !route.is_empty());
+    let max_sessions = match form.given("max_sessions") {
+        Some(text) => {
+            text.parse().map_err(|_| invalid("max_sessions", "is not a number of sessions"))?
+        }
+        // 0 restores the default.
+        None => 0,
+    };
     Ok(LocalUserRequest {
         password: form.secret("password"),
         rate_down: optional_rate(form, "rate_down")?,
@@ -133,6 +145,7 @@ fn request(form: &FormData) -> Result<LocalUserRequest, RequestError> {
         phone: Some(form.text("phone").to_owned()),
         email: Some(form.text("email").to_owned()),
         street_address: Some(form.text("street_address").to_owned()),
+        max_sessions: Some(max_sessions),
     })
 }
 

@@ -22,6 +22,8 @@ pub(in crate::access) enum Cause {
     Address,
     /// Its place under a limit of PPP sessions.
     SessionLimit,
+    /// Its place among the sessions that its customer may have.
+    CustomerLimit,
     /// Its place under a limit of leases.
     LeaseLimit,
     /// A prefix, a routed network or a reserved address, without which the login can still succeed.
@@ -110,7 +112,8 @@ impl<'a> Claims<'a> {
                 let is_only_of_host = limits.per_host <= 1 && self.is_same_host(session);
                 let is_only_of_line =
                     limits.per_line == 1 && session.attachment.line() == application.host.line();
-                let is_outdated = !limits.deny && (limits.per_user == 1 || is_only_of_line);
+                let is_only_of_user = limits.per_user == 1 && self.max_sessions().is_none();
+                let is_outdated = !limits.deny && (is_only_of_user || is_only_of_line);
                 is_admitted
                     && is_ppp(session)
                     && self.is_same_customer(session)
@@ -141,6 +144,7 @@ impl<'a> Claims<'a> {
             if let AccessFacts::Ppp { limits, .. } = application.access {
                 self.add(&mut all, Cause::SessionLimit, self.at_session_limits(limits));
             }
+            self.add(&mut all, Cause::CustomerLimit, self.at_customer_limit());
             for cause in [Cause::Address, Cause::Network, Cause::LeaseLimit] {
                 self.add(&mut all, cause, self.claimed_by_host(cause));
             }
@@ -181,6 +185,14 @@ impl<'a> Claims<'a> {
                     session.line_name()
                 );
                 return Some((Refusal::AddressTaken.label(), reason));
+            }
+            // If the newest login won, two households with one account would take turns.
+            if cause == Cause::CustomerLimit {
+                let reason = format!(
+                    "the customer is online on {} and may have no further session: raise its max_sessions to allow one",
+                    session.line_name()
+                );
+                return Some((Refusal::TooManySessions.label(), reason));
             }
             // Among one customer's own sessions, `pppoe.sessions.beyond` decides.
             if cause == Cause::SessionLimit && !self.is_same_customer(session) {
@@ -263,22 +275,54 @@ impl<'a> Claims<'a> {
             let line = self.state.sessions_on_line(self.group, self.application().host.line());
             counted.push((limits.per_line, line.map(Arc::as_ref).filter(|s| is_ppp(s)).collect()));
         }
-        if limits.per_user > 0 {
-            let mut of_user = self.of_user(self.account());
-            of_user.retain(|session| self.is_same_customer(session));
-            counted.push((limits.per_user, of_user));
+        if limits.per_user > 0 && self.max_sessions().is_none() {
+            counted.push((limits.per_user, self.of_customer()));
         }
+        counted.into_iter().flat_map(|(limit, sessions)| self.filling(limit, sessions)).collect()
+    }
 
-        let mut all = Vec::new();
-        for (limit, mut sessions) in counted {
-            sessions.retain(|session| !self.is_own(session));
-            if limit > 0 && sessions.len() >= usize::from(limit) {
-                // The oldest are the most likely to be dead.
-                sessions.sort_by_key(|session| session.id);
-                all.extend(sessions);
-            }
+    /// Returns the sessions that leave no room under a limit, or none if there is room.
+    fn filling(&self, limit: u16, mut sessions: Vec<&'a Session>) -> Vec<&'a Session> {
+        sessions.retain(|session| !self.is_own(session));
+        if limit == 0 || sessions.len() < usize::from(limit) {
+            return Vec::new();
         }
-        all
+        // The oldest are the most likely to be dead.
+        sessions.sort_by_key(|session| session.id);
+        sessions
+    }
+
+    /// Returns the PPP sessions of the login's customer.
+    fn of_customer(&self) -> Vec<&'a Session> {
+        let mut sessions = self.of_user(self.account());
+        sessions.retain(|session| self.is_same_customer(session));
+        sessions
+    }
+
+    /// Returns how many sessions the customer may have. `None` leaves that to RADIUS and the configured limits.
+    fn max_sessions(&self) -> Option<u16> {
+        match &self.application().access {
+            AccessFacts::Ppp { .. } => self.grant?.max_sessions,
+            AccessFacts::Host(facts) if facts.asks_radius => self.customer()?.max_sessions,
+            AccessFacts::Host(_) => {
+                self.customer()?.max_sessions.or(self.state.default_max_sessions())
+            }
+            AccessFacts::FirstPacket { .. } => None,
+        }
+    }
+
+    /// Returns the customer's sessions, if it may have no further one.
+    fn at_customer_limit(&self) -> Vec<&'a Session> {
+        let Some(limit) = self.max_sessions() else { return Vec::new() };
+        let Application { host, session, access, .. } = self.application();
+        if matches!(access, AccessFacts::Ppp { .. }) {
+            return self.filling(limit, self.of_customer());
+        }
+        // Two hosts can pass this check at the same instant. A renewal counts only the older leases, so the newer of
+        // the two is not renewed.
+        let leases = self.state.leases_of_mac(host.mac).map(Arc::as_ref);
+        let older = leases.filter(|lease| session.is_none_or(|own| lease.id < own));
+        self.filling(limit, older.collect())
     }
 
     /// Returns the sessions because of which a server that limits simultaneous use may reject the login.

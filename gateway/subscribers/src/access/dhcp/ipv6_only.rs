@@ -228,7 +228,8 @@ impl DhcpAccess {
         match self.admit(wire, &client, login, state, now) {
             Some(Decision::Admit(grant)) => {
                 let host = host_up((from, mac.link_local()), pool, grant.as_deref(), &agent, state);
-                self.propose(wire, HostUp { router: Some(router.mac), ..host }, state, now);
+                let host = HostUp { router: Some(router.mac), ..host };
+                self.propose(wire, host, grant.as_deref(), state, now);
             }
             None => {}
             Some(refused) => self.counters.add("dhcpv6_drop", refused.label()),
@@ -374,17 +375,11 @@ impl DhcpAccess {
         if !has_ipv4 || !has_ipv6 {
             return self.counters.add("ipv6_drop", "no_address");
         }
-        // The session takes an IPv4 address from the pool, so the limit on the leases of one VLAN applies. A host with
-        // an address of its own is exempt.
-        let has_own_address = reserved.or(grant.and_then(|grant| grant.address)).is_some();
-        if !has_own_address && !self.limiter.admits_ipv6_host(from, state, now) {
-            return;
-        }
 
         // The reply to the probe names no access line, so use the line for which the host was authorised.
         let agent = wire.admission.line_of(from).cloned().unwrap_or_default();
         let host = host_up((from, address), pool, grant, &agent, state);
-        self.propose(wire, HostUp { address: host.address.or(offered), ..host }, state, now);
+        self.propose(wire, HostUp { address: host.address.or(offered), ..host }, grant, state, now);
     }
 
     /// Chooses the pool of a directly attached IPv6-only host. `reserved` is the address of its reservation.
@@ -435,13 +430,28 @@ impl DhcpAccess {
         state.free_address(&pool.name, Some(offered), &|_| false).filter(|free| *free == offered)
     }
 
-    fn propose(&mut self, wire: &mut Wire, host: HostUp, state: &State, now: Tick) {
+    fn propose(
+        &mut self,
+        wire: &mut Wire,
+        host: HostUp,
+        grant: Option<&Grant>,
+        state: &State,
+        now: Tick,
+    ) {
         let at = host.attachment;
+        // The session takes an IPv4 address from the pool, so the limits on the leases of one line apply. A host with
+        // an address of its own is exempt.
+        let client = DhcpClient { attachment: at, client_id: &[], relay_info: &host.relay_info };
+        let has_own_address = grant.is_some_and(|grant| grant.address.is_some())
+            || state.reserved_address(wire.group, None, &client).is_some();
+        if !has_own_address && !self.limiter.admits_ipv6_host(&host, state, now) {
+            return;
+        }
         // Replies are not matched to probes, so limit what spoofed ones can write to the Raft log.
         if self.pending_ipv6.len() >= PENDING_MAX || !self.pending_ipv6.insert(at) {
             return self.counters.add("ipv6_drop", "busy");
         }
-        self.limiter.on_proposed(at, String::new(), now);
+        self.limiter.on_proposed(at, AgentIds::of_relay_info(&host.relay_info).circuit_id, now);
         let previous = previous(wire.group, at, state).cloned();
         wire.propose(Pending::Host { at, previous }, SessionOp::HostUp(host));
     }

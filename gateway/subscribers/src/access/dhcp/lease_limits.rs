@@ -1,7 +1,7 @@
 //! Limits on the leases of one access line.
 //!
 //! Nothing in a request tells a subscriber's own VLAN or circuit ID from one that thousands share, so fixed limits
-//! apply only where they are configured. By default, a VLAN with many leases is only refused the last free addresses.
+//! apply only where they are configured, or where the circuit ID is the account. By default, a VLAN with many leases is only refused the last free addresses.
 //!
 //! All leases of a group are proposed by its active node, which counts the committed ones and its own proposals.
 //!
@@ -12,14 +12,14 @@
 use super::LeaseView;
 use crate::access::events::EventCounters;
 use crate::access::policing::Limit;
-use config::LeaseLimits;
+use config::{DhcpLogin, LeaseLimits, RadiusConfig};
 use dhcp::wire::{Message, MessageType, code};
 use dhcp::{Action, COMMIT_WAIT_MAX, Commit, Leases as _};
 use model::{
     AgentIds, Attachment, DhcpClient, GroupId, GroupService, Line, MacAddr, Pool, Session,
     SessionId, SessionKind, Tick, Vlans,
 };
-use raft_store::{Change, State};
+use raft_store::{Change, HostUp, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -37,6 +37,8 @@ type CircuitKey = (Line, String, SessionId);
 pub(in crate::access) struct LeaseLimiter {
     group: GroupId,
     limits: LeaseLimits,
+    /// Whether RADIUS knows a client by its access line alone.
+    is_line_the_account: bool,
     /// Hosts whose lease is being committed, with their circuit ID and the time at which the proposal is given up.
     proposed: BTreeMap<Attachment, (String, Tick)>,
     next_expiry: Tick,
@@ -67,9 +69,31 @@ fn reaches(limit: usize, own: MacAddr, hosts: impl Iterator<Item = MacAddr>) -> 
 }
 
 impl LeaseLimiter {
-    pub(super) fn new(group: GroupId, limits: LeaseLimits, counters: Arc<EventCounters>) -> Self {
-        let proposed = BTreeMap::new();
-        Self { group, limits, proposed, next_expiry: Tick::ZERO, circuits: None, counters }
+    pub(super) fn new(
+        group: GroupId,
+        limits: LeaseLimits,
+        radius: &RadiusConfig,
+        counters: Arc<EventCounters>,
+    ) -> Self {
+        let names_host = radius.formats.dhcp_username.contains("{mac");
+        Self {
+            group,
+            limits,
+            is_line_the_account: radius.dhcp == DhcpLogin::CircuitId && !names_host,
+            proposed: BTreeMap::new(),
+            next_expiry: Tick::ZERO,
+            circuits: None,
+            counters,
+        }
+    }
+
+    /// Returns the most leases of one circuit ID.
+    fn per_circuit(&self, state: &State) -> Option<u16> {
+        // The server accepts every device on the line, and each would get the line's whole rate.
+        if self.limits.per_circuit.is_none() && self.is_line_the_account {
+            return state.default_max_sessions();
+        }
+        self.limits.per_circuit
     }
 
     /// Returns whether to serve a DHCPv4 message from a host that has no lease. Reports a refusal. The caller does not
@@ -89,7 +113,7 @@ impl LeaseLimiter {
         let of_vlan =
             if pool.is_routed() || has_session { None } else { self.vlan_limit(host, view.state) };
         // No limit can apply, so the message need not be decoded.
-        if of_vlan.is_none() && self.limits.per_circuit.is_none() {
+        if of_vlan.is_none() && self.per_circuit(view.state).is_none() {
             return true;
         }
 
@@ -113,9 +137,13 @@ impl LeaseLimiter {
     }
 
     /// Returns whether an IPv6-only host may get a session, which holds an IPv4 address. Reports a refusal.
-    pub(super) fn admits_ipv6_host(&mut self, host: Attachment, state: &State, now: Tick) -> bool {
+    pub(super) fn admits_ipv6_host(&mut self, up: &HostUp, state: &State, now: Tick) -> bool {
         self.expire(now);
-        let Some(limit) = self.vlan_limit(host, state) else { return true };
+        let host = up.attachment;
+        let of_vlan = if up.router.is_some() { None } else { self.vlan_limit(host, state) };
+        let circuit_id = AgentIds::of_relay_info(&up.relay_info).circuit_id;
+        let limit = of_vlan.or_else(|| self.circuit_limit(host, circuit_id, state));
+        let Some(limit) = limit else { return true };
         self.report("ipv6_drop", host, &limit, state, now);
         false
     }
@@ -251,7 +279,7 @@ impl LeaseLimiter {
         circuit_id: String,
         state: &State,
     ) -> Option<Limit> {
-        let limit = self.limits.per_circuit?;
+        let limit = self.per_circuit(state)?;
         if circuit_id.is_empty() {
             return None;
         }
@@ -298,7 +326,7 @@ impl LeaseLimiter {
         circuit_id: &str,
         state: &State,
     ) -> Vec<SessionId> {
-        if let Some(limit) = self.limits.per_circuit {
+        if let Some(limit) = self.per_circuit(state) {
             let leases = self.leases_on_circuit(host, circuit_id, state);
             if leases.len() >= usize::from(limit) {
                 return leases;

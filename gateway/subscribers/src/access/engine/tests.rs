@@ -15,6 +15,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 mod accounting;
 mod attributes;
 mod carrier;
+mod customer_limits;
 mod disconnects;
 mod displacement;
 mod first_packet;
@@ -140,6 +141,8 @@ impl Fixture {
             subscribers: vec![Subscriber {
                 username: "user".into(),
                 password: Secret::new("right"),
+                // Many tests connect several routers with this account.
+                max_sessions: Some(10_000),
                 ..Subscriber::default()
             }],
             api_users: vec![],

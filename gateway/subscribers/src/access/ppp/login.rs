@@ -50,6 +50,7 @@ impl Login {
         let granted = self.grant.as_deref().cloned().unwrap_or_default();
         // A local login without accounting or CoA has no authorisation to store.
         let stores_authorisation = granted.authorisation != Authorisation::default();
+        let limits = granted.limits(limits_of(carrier.link(), limits));
         let is_rejected = granted.is_rejected();
         // A rejected subscriber must not get the name that it claims. A subscriber without a name may be known to the
         // server by its line alone.
@@ -85,7 +86,7 @@ impl Login {
             address: granted.address,
             pool: granted.pool,
             agent,
-            limits: limits_of(carrier.link(), limits),
+            limits,
             authorisation: if stores_authorisation {
                 Some(Box::new(granted.authorisation))
             } else {

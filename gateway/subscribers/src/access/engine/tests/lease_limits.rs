@@ -9,14 +9,14 @@ use serde_json::{Value, json};
 
 /// A DHCP client: its VLAN, the end of its MAC address, and its circuit ID.
 #[derive(Clone, Copy)]
-struct Host(u16, u8, &'static str);
+pub(super) struct Host(pub(super) u16, pub(super) u8, pub(super) &'static str);
 
 impl Host {
-    fn mac(self) -> MacAddr {
+    pub(super) fn mac(self) -> MacAddr {
         MacAddr([2, 0, 0, 0, 0, self.1])
     }
 
-    fn emit(self, dst: MacAddr, ethertype: u16, payload: &[u8]) -> Vec<u8> {
+    pub(super) fn emit(self, dst: MacAddr, ethertype: u16, payload: &[u8]) -> Vec<u8> {
         let vlans = Vlans { outer: self.0, inner: 0 };
         Frame { dst, src: self.mac(), vlans, s_tag: false, ethertype, payload }.emit()
     }
@@ -43,7 +43,7 @@ impl Host {
     }
 
     /// Sends a message and returns the address in the reply.
-    fn ask(self, fixture: &mut Fixture, offered: Option<Ipv4Addr>) -> Option<Ipv4Addr> {
+    pub(super) fn ask(self, fixture: &mut Fixture, offered: Option<Ipv4Addr>) -> Option<Ipv4Addr> {
         let reply = fixture.frame(&self.frame(offered)).pop()?;
         let udp = Udp4::parse(Frame::parse(&reply).unwrap().payload).unwrap().unwrap();
         Some(Message::decode(udp.payload).unwrap().yiaddr).filter(|a| !a.is_unspecified())
@@ -59,7 +59,7 @@ impl Host {
         fixture.frame(&self.emit(vmac, ethertype::IPV6, &packet));
     }
 
-    fn gets_lease(self, fixture: &mut Fixture) -> bool {
+    pub(super) fn gets_lease(self, fixture: &mut Fixture) -> bool {
         let leased = self.ask(fixture, None).and_then(|offer| self.ask(fixture, Some(offer)));
         fixture.deliver();
         leased.is_some()

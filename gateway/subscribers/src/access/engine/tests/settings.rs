@@ -32,6 +32,7 @@ fn ppp_client(last: u8) -> PppoeClient {
 fn a_second_session_of_a_user_is_refused_or_takes_the_place_of_the_first() {
     for (beyond, second_is_up) in [("deny", false), ("replace", true)] {
         let mut fixture = with(json!({"pppoe": {"sessions": {"per_user": 1, "beyond": beyond}}}));
+        fixture.set_max_sessions("user", None);
         ppp_client(1).connect(&mut fixture);
         let mut second = ppp_client(2);
         second.connect(&mut fixture);
