@@ -297,6 +297,8 @@ pub struct SessionPolicy {
     pub early_id: Option<crate::EarlyId>,
     /// Set if its accounting has begun after its login.
     pub late_account: Option<Box<crate::LateAccount>>,
+    /// When RADIUS has last accepted its DHCP client again.
+    pub reauthorised_at: Option<crate::UnixMs>,
     /// Whether RADIUS has rejected its DHCP client since, so that only an accept extends or restores it.
     pub is_rejected: bool,
     /// When the Session-Timeout of a CoA ends it, unless its DHCP client renews first.

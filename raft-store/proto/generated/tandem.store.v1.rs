@@ -942,6 +942,8 @@ pub struct SessionPolicy {
     pub unusable: ::prost::alloc::vec::Vec<UnusableValue>,
     #[prost(message, optional, tag = "30")]
     pub late_account: ::core::option::Option<LateAccount>,
+    #[prost(uint64, optional, tag = "31")]
+    pub reauthorised_at_ms: ::core::option::Option<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct OwnRate {

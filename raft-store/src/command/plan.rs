@@ -107,6 +107,7 @@ impl Field<Option<proto::SessionPolicy>> for SessionPolicy {
             services_opened: self.services_opened.to_wire(),
             early_id: self.early_id.to_wire(),
             late_account: self.late_account.to_wire(),
+            reauthorised_at_ms: self.reauthorised_at.to_wire(),
             rejected: self.is_rejected.to_wire(),
             times_out_at_ms: self.times_out_at.to_wire(),
             guaranteed: self.guaranteed.to_wire(),
@@ -157,6 +158,10 @@ impl Field<Option<proto::SessionPolicy>> for SessionPolicy {
                 "session_policy.services_opened",
             )?,
             late_account: Field::read(message.late_account, "session_policy.late_account")?,
+            reauthorised_at: Field::read(
+                message.reauthorised_at_ms,
+                "session_policy.reauthorised_at_ms",
+            )?,
             early_id: Field::read(message.early_id, "session_policy.early_id")?,
             is_rejected: Field::read(message.rejected, "session_policy.rejected")?,
             times_out_at: Field::read(message.times_out_at_ms, "session_policy.times_out_at_ms")?,

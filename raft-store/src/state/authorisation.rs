@@ -13,7 +13,9 @@
 use super::State;
 use super::accounting::check_authorisation;
 use super::apply::Effects;
-use crate::command::{ChangeTerms, LEVEL_EXACT_OWN_RATE, LEVEL_SOURCES, OpReply, Refusal};
+use crate::command::{
+    ChangeTerms, LEVEL_EXACT_OWN_RATE, LEVEL_SAFE_DEFAULTS, LEVEL_SOURCES, OpReply, Refusal,
+};
 use model::{
     Authorisation, Direction, LoginResult, Rate, Restriction, Service, Session, SessionKind, Terms,
     TermsPatch, UnixMs,
@@ -203,6 +205,9 @@ impl State {
         **old = old.with_answer_of(given);
         // After a reject, a DHCP session is not extended until an accept such as this one.
         policy.is_rejected = false;
+        if self.level >= LEVEL_SAFE_DEFAULTS && matches!(session.kind, SessionKind::Dhcp(_)) {
+            policy.reauthorised_at = Some(self.time);
+        }
 
         // The stored Session-Timeout of a PPP session counts from the session's start, but the new one counts from now.
         if matches!(session.kind, SessionKind::Ppp(_))

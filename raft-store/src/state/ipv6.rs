@@ -456,10 +456,10 @@ impl State {
         Ok(self.change(&session, effects, |session| session.ipv6 = Some(new)))
     }
 
-    /// Returns whether a DHCPv6 lease keeps a session alive. A session with a Session-Timeout is extended only by
-    /// RADIUS, or else DHCPv6 renewals would keep it online beyond the timeout.
+    /// Returns whether a DHCPv6 lease keeps a session alive. DHCPv6 renewals do not ask RADIUS, so they must not keep a session
+    /// online beyond its Access-Accept.
     pub(super) fn is_extended_by_dhcpv6(&self, session: &Session) -> bool {
-        self.level < LEVEL_SOURCES || !session.has_timeout()
+        self.level < LEVEL_SOURCES || !self.renewal_needs_radius(session)
     }
 
     /// Replaces the DHCPv6 bindings of a session. A request without any binding ends the DHCPv6 lease.

@@ -12,7 +12,8 @@ use super::config::check_name;
 use super::{SID_MAX, State};
 use crate::change::Change;
 use crate::command::{
-    LEVEL_RETURNING_USERS, LeaseGrant, OpReply, PppUp, Refusal, Reply, SessionBatch, SessionOp,
+    LEVEL_RETURNING_USERS, LEVEL_SAFE_DEFAULTS, LeaseGrant, OpReply, PppUp, Refusal, Reply,
+    SessionBatch, SessionOp,
 };
 use model::{
     Attachment, Authorisation, DhcpClient, DhcpSession, DownReason, GroupId, Ipv6Request,
@@ -29,6 +30,8 @@ const _: () = assert!(SessionBatch::OPS_MAX < 4096);
 pub(super) const OPTION_MAX: usize = 255;
 /// The lease time that means infinity (RFC 2131 §3.3).
 const LEASE_INFINITE: u32 = u32::MAX;
+/// How long an Access-Accept without a Session-Timeout covers the renewals of a lease, in seconds.
+const ACCEPT_VALID_S: u64 = 86_400;
 
 /// Returns the id of the first session created by the entry at `revision`.
 pub(super) fn first_id(revision: Revision) -> SessionId {
@@ -370,6 +373,24 @@ impl State {
             && pool.is_none_or(|pool| pool == session.pool)
     }
 
+    /// Returns whether a lease's Access-Accept is too old for another renewal. Billing may have cancelled the customer
+    /// without sending a Disconnect-Request.
+    #[must_use]
+    pub fn is_accept_outdated(&self, session: &Session) -> bool {
+        let is_authorised_lease =
+            matches!(session.kind, SessionKind::Dhcp(_)) && session.authorisation.is_some();
+        let accepted_at = session.policy.reauthorised_at.unwrap_or(session.started_at);
+        self.level >= LEVEL_SAFE_DEFAULTS
+            && is_authorised_lease
+            && self.time >= accepted_at.plus_secs(ACCEPT_VALID_S)
+    }
+
+    /// Returns whether RADIUS must be asked before a lease is extended.
+    #[must_use]
+    pub fn renewal_needs_radius(&self, session: &Session) -> bool {
+        session.has_timeout() || self.is_accept_outdated(session)
+    }
+
     pub(super) fn lease_end(&self, lease_s: u32) -> Result<UnixMs, Refusal> {
         match lease_s {
             0 => Err(Refusal::Invalid("a lease lasts at least a second".to_owned())),
@@ -503,7 +524,7 @@ impl State {
         }
 
         // The session lasts as long as the longer of its DHCPv4 and DHCPv6 leases. `is_extended_by_dhcpv6` excludes a
-        // session with a Session-Timeout, which DHCPv6 renewals would otherwise keep online beyond the timeout.
+        // session that only RADIUS may extend.
         let mut expires_at = lease.expires_at;
         if let Some(ipv6) = &ipv6
             && let Some(ipv6_lease) = &ipv6.lease

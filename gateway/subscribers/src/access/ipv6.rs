@@ -454,10 +454,10 @@ impl Ipv6Access {
         if outcome == Outcome::Done {
             // After a RELEASE, an IPv6-only session may have no address left, and then ends.
             presence::end_if_empty(wire, session);
-            // DHCPv6 does not extend an IPv6-only session with a Session-Timeout. Only RADIUS can do that, so the
+            // DHCPv6 does not extend an IPv6-only session beyond its Access-Accept. Only RADIUS can do that, so the
             // session is queued for the engine, which has it authorised again.
             let is_bound = lease_of(session).is_some();
-            if is_bound && session.waits_for_dhcp() && session.has_timeout() {
+            if is_bound && session.waits_for_dhcp() && state.renewal_needs_radius(session) {
                 self.to_extend.push(session.id);
             }
         }

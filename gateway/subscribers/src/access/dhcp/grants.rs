@@ -232,7 +232,8 @@ pub(super) fn reauthorisation(
         // An accept after a reject is stored even if its attributes are the same.
         old.with_answer_of(new) != *old || session.policy.is_rejected
     };
-    if !has_changed {
+    // The daily accept is stored even if nothing has changed, because its time counts.
+    if !has_changed && !state.is_accept_outdated(session) {
         return None;
     }
     Some(SessionOp::Reauthorise {

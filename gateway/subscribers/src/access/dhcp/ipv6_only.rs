@@ -177,7 +177,7 @@ impl DhcpAccess {
             return wire.propose(Pending::Nothing, down);
         }
         // Without a quorum, an answer from RADIUS could not be stored.
-        if !session.has_timeout() || wire.quorum.is_lost() {
+        if !state.renewal_needs_radius(session) || wire.quorum.is_lost() {
             return extend(wire, session, None, state);
         }
         let from = session.attachment;

@@ -1,7 +1,7 @@
 //! Passes DHCP clients and IPv6 hosts to [`admission`](crate::access::admission), and continues with their messages.
 //!
 //! A host logs in once, before its first OFFER, ACK or IPv6 session, and again at each renewal if it has a
-//! Session-Timeout. A *grant* holds the attributes of an Access-Accept. A *kept lease* is still valid although its
+//! Session-Timeout, or else once a day. A *grant* holds the attributes of an Access-Accept. A *kept lease* is still valid although its
 //! session has ended.
 
 use super::grants::claims_fixed_network;
@@ -127,7 +127,8 @@ impl DhcpAccess {
             return Some(Decision::InUse);
         }
         let stays_authorised = lease.is_some_and(|lease| {
-            !needs_reauthorisation(lease, &line) && !claims_fixed_network(lease, udp.payload, state)
+            !needs_reauthorisation(lease, &line, state)
+                && !claims_fixed_network(lease, udp.payload, state)
         });
         if !wants_lease || (stays_authorised && !self.needs_record()) {
             return Some(Decision::Admit(None));
@@ -307,10 +308,10 @@ fn mark_rejected(wire: &mut Wire, host: Attachment, state: &State) {
 }
 
 /// Returns whether a client with a lease must log in again when it sends a request from this line.
-fn needs_reauthorisation(session: &Session, line: &AgentIds) -> bool {
+fn needs_reauthorisation(session: &Session, line: &AgentIds, state: &State) -> bool {
     let is_same_line = holds_for(&session.agent_ids(), line);
-    // Only RADIUS can extend a Session-Timeout. After a reject, only an accept extends the lease.
-    session.has_timeout() || session.policy.is_rejected || !is_same_line
+    // After a reject, only an accept extends the lease.
+    state.renewal_needs_radius(session) || session.policy.is_rejected || !is_same_line
 }
 
 /// Returns the session of a host that has a DHCPv4 lease.

@@ -290,8 +290,8 @@ impl DhcpAccess {
 
         // Without a new answer, the successor inherits the last Access-Accept, with the changes that CoA has made.
         let mut last = if grant.is_none() { previous.current_authorisation() } else { None };
-        // A renewal asks RADIUS only if the session has a Session-Timeout. Add one, or the unconfirmed authorisation
-        // would last for as long as the client renews.
+        // Every renewal asks RADIUS only if the session has a Session-Timeout. Add one, or the unconfirmed
+        // authorisation would last for a day.
         if uses_radius && let Some(last) = &mut last {
             last.terms.session_timeout_s.get_or_insert(running(state).config.radius.retry_s());
         }

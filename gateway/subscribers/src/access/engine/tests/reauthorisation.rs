@@ -353,6 +353,46 @@ impl Fixture {
 }
 
 #[test]
+fn an_accept_without_a_timeout_is_asked_for_again_once_a_day() {
+    let mut fixture = fixture();
+    let pool = Pool { lease_s: 16 * 3600, ..fixture.state.pool("dhcp").unwrap().clone() };
+    fixture.run(Command::PutPool(pool));
+    fixture.take_over();
+    let mut client = fixture.lease(Accept::default());
+    let first = fixture.only_session();
+
+    // The client renews every eight hours. The server accepts, is silent, accepts, and rejects.
+    let mut answers = [None, Some(LoginOutcome::Timeout), None, Some(REJECTED)].into_iter();
+    let mut asked_at_h = Vec::new();
+    for hour in (8..=80).step_by(8) {
+        fixture.now = client.deadline().expect("T1");
+        // An entry moves the cluster time.
+        let op = SessionOp::MarkQuota { session: first.id, is_used_up: false };
+        fixture.engine.wire.propose(Pending::Nothing, op);
+        fixture.settle();
+        let request = client.step(::dhcp::client::Event::Deadline, fixture.now);
+        dhcp_round_trip(&mut fixture, &mut client, &request);
+        if fixture.logins.is_empty() {
+            continue;
+        }
+        asked_at_h.push(hour);
+        let (_, id, accepted) = fixture.accept(Accept::default());
+        for frame in fixture.answer_host(id, answers.next().unwrap().unwrap_or(accepted)) {
+            let udp = Udp4::parse(Frame::parse(&frame).unwrap().payload).unwrap().unwrap();
+            let _ = client.step(::dhcp::client::Event::Message(udp.payload), fixture.now);
+        }
+    }
+    assert_eq!(asked_at_h, [24, 48, 56, 80]);
+
+    // After the reject, DHCPv6 does not keep the session either.
+    let ends_at = fixture.only_session().ends_at();
+    assert_eq!(ends_at, Some(first.started_at.plus_secs((72 + 16) * 3600)));
+    let mut client = Client::new(Config::new(DUID.to_vec()), 7);
+    Line { sid: None }.lease(&mut fixture, &mut client, Event::Start).expect("bound");
+    assert_eq!(fixture.only_session().ends_at(), ends_at);
+}
+
+#[test]
 fn a_coa_s_timeout_within_the_lease_holds_until_a_renewal() {
     let mut fixture = fixture();
     let mut client = fixture.lease(for_a_minute(0));
