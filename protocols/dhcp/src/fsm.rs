@@ -172,7 +172,8 @@ impl Server {
     /// Handles a UDP payload received on the server port.
     ///
     /// `from` holds the frame's port, VLANs and source MAC. `dst_ip` is the packet's destination: broadcast or one of
-    /// our addresses.
+    /// our addresses. On a directly attached network, the caller has checked that a sender other than `chaddr` is a
+    /// trusted relay agent.
     #[must_use]
     pub fn on_message(
         &mut self,

@@ -134,9 +134,9 @@ impl Request {
 
 /// Validates the sender and its network. Returns the MAC address of the router in front of the client, if any.
 ///
-/// On a directly attached network, the frame's source must be `chaddr`, unless the message has a `giaddr` or a
-/// `ciaddr`. The data plane accepts a session's packets only from `chaddr`, and a host that invents values for it could
-/// exhaust the pool. A routed network accepts only its trusted relay agents; renewals and releases bypass the agent but
+/// On a directly attached network, the frame's source must be `chaddr`, unless the message has a `giaddr`; the driver
+/// decides whether to trust that relay agent. The data plane accepts a session's packets only from `chaddr`, and a host
+/// that invents values for it could exhaust the pool. A routed network accepts only its trusted relay agents; renewals and releases bypass the agent but
 /// must come through the same routers.
 fn check_source(
     message: &Message,
@@ -176,10 +176,8 @@ fn check_source(
         return Ok(Some(from.mac));
     }
 
-    // The frame's source differs from `chaddr` if a relay agent forwarded the message, or if a client that has an
-    // address sent the message through a router.
-    let may_be_forwarded = link.is_some() || !message.ciaddr.is_unspecified();
-    if message.chaddr != from.mac && !may_be_forwarded {
+    // No router is in front of these clients, so only a relay agent sends their messages from another MAC address.
+    if message.chaddr != from.mac && link.is_none() {
         return Err(DropReason::HardwareAddressMismatch);
     }
     Ok(None)

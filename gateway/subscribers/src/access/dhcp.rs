@@ -18,6 +18,7 @@ mod migration;
 mod no_quorum;
 mod pool_choice;
 mod reconnect;
+mod senders;
 mod settings;
 
 pub(super) use forcerenew::ForceRenew;
@@ -207,6 +208,9 @@ impl DhcpAccess {
 
         // Behind a relay agent the frame comes from the router, so `chaddr` identifies the client.
         let host = Attachment { mac: Origin::of(udp.payload).chaddr, ..from };
+        if host != from && !self.may_forward(wire.group, &from, udp.payload, state) {
+            return;
+        }
         let ingress = Ingress { from, s_tag };
         if !share::is_chosen(wire.group, &host, state) {
             return self.on_unserved(wire, ingress, udp, state, now);

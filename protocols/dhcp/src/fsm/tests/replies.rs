@@ -24,7 +24,6 @@ fn replies_go_where_rfc_2131_section_4_1_sends_them() {
     let client = (mac(1), ip(101), CLIENT_PORT);
     let broadcast = (MacAddr::BROADCAST, BROADCAST, CLIENT_PORT);
     let agent = (RELAY.mac, RELAY_IP, SERVER_PORT);
-    let router = (RELAY.mac, ip(101), CLIENT_PORT);
     let (c1, wrong) = (at(1), ip(109));
     // Client 1 holds .101.
     let rows: &[(&str, Message, Attachment, Ipv4Addr, To)] = &[
@@ -36,7 +35,6 @@ fn replies_go_where_rfc_2131_section_4_1_sends_them() {
         ("ACK, broadcast bit", flagged(select(1, ip(101))), c1, BROADCAST, broadcast),
         ("ACK, renewing, broadcast bit", flagged(renew(1, ip(101))), c1, GATEWAY, client),
         ("ACK, rebinding", renew(1, ip(101)), c1, BROADCAST, client),
-        ("ACK, renewing through a router", renew(1, ip(101)), RELAY, GATEWAY, router),
         ("ACK, rebinding, relayed", relayed(renew(1, ip(101))), RELAY, GATEWAY, agent),
         ("NAK", reboot(1, wrong), c1, BROADCAST, broadcast),
         ("NAK, renewing", renew(1, wrong), c1, GATEWAY, broadcast),
@@ -63,7 +61,7 @@ fn replies_go_where_rfc_2131_section_4_1_sends_them() {
 }
 
 #[test]
-fn chaddr_mismatch_is_dropped_unless_relayed_or_routed() {
+fn chaddr_mismatch_is_dropped_unless_relayed() {
     let mut f = Fixture::new();
     f.lease(1, ip(101));
     let foreign = Message { giaddr: [10, 99, 0, 1].into(), ..discover(1) };
@@ -71,7 +69,9 @@ fn chaddr_mismatch_is_dropped_unless_relayed_or_routed() {
         (discover(1), "drop hardware_address_mismatch"),
         (select(1, ip(101)), "drop hardware_address_mismatch"),
         (decline(1, ip(101)), "drop hardware_address_mismatch"),
-        (renew(1, ip(101)), "renew 1"),
+        (renew(1, ip(101)), "drop hardware_address_mismatch"),
+        (release(1, ip(101)), "drop hardware_address_mismatch"),
+        (Message { ciaddr: ip(105), ..select(2, ip(105)) }, "drop hardware_address_mismatch"),
         (foreign, "drop foreign_relay"),
         (relayed(discover(1)), "Offer 10.70.0.101 to 10.70.0.254"),
     ];

@@ -132,6 +132,38 @@ fn spoofed_relay_agent_is_ignored() {
 }
 
 #[test]
+fn on_a_direct_network_only_a_bound_relay_agent_speaks_for_other_mac_addresses() {
+    use dhcp::wire::{Message, MessageType};
+    let (none, agent) = (Ipv4Addr::UNSPECIFIED, Ipv4Addr::new(100, 65, 0, 200));
+    let (access_node, host) = (MacAddr([2, 0, 0, 0, 8, 1]), MacAddr([2, 0, 0, 0, 0, 66]));
+    // The sender, `giaddr`, `ciaddr`, the MAC address to which `agent` is bound, and the drop.
+    let rows = [
+        (host, none, agent, None, Some("hardware_address_mismatch")),
+        (host, agent, none, None, Some("untrusted_relay")),
+        (host, agent, none, Some(access_node), Some("untrusted_relay")),
+        (ROUTER, agent, none, Some(access_node), Some("untrusted_relay")),
+        (access_node, agent, none, Some(access_node), None),
+    ];
+    for (n, (sender, giaddr, ciaddr, mac, drop)) in rows.into_iter().enumerate() {
+        let mut fixture = fixture();
+        let fixed = model::StaticSession { mac, line: None, allowed: true };
+        let put =
+            raft_store::PutStatic { group: GROUP, address: agent, fixed, rate: None, seen: None };
+        fixture.run(Command::PutStatic(put));
+        let discover = Message::from_client(MessageType::Discover, 7, MAC);
+        let payload = &Message { giaddr, ciaddr, ..discover }.encode();
+        let packet =
+            Udp4 { src: agent, dst: SERVER, src_port: 67, dst_port: 67, ttl: 64, payload }.emit();
+        let replies =
+            fixture.frame(&storm::frame(sender, group().virtual_mac(), ethertype::IPV4, &packet));
+        assert_eq!(replies.len(), usize::from(drop.is_none()), "row {n}");
+        if let Some(label) = drop {
+            assert_eq!(count(&fixture, "dhcp_drop", label), 1, "row {n}");
+        }
+    }
+}
+
+#[test]
 fn relayed_subscriber_moves_only_between_trusted_relays() {
     let mut fixture = fixture();
     let address = bound(&mut fixture, MAC).address().expect("bound");
