@@ -560,6 +560,8 @@ pub enum DownReason {
     IdleTimeout,
     /// The volume that RADIUS allowed is used up.
     QuotaUsedUp,
+    /// An operator ended the DHCP lease. Unlike after [`Self::AdminReset`], the client must request a new one.
+    LeaseEnded,
 }
 
 impl DownReason {
@@ -577,6 +579,7 @@ impl DownReason {
             Self::SessionTimeout => "session_timeout",
             Self::IdleTimeout => "idle_timeout",
             Self::QuotaUsedUp => "quota_used_up",
+            Self::LeaseEnded => "lease_ended",
         }
     }
 }

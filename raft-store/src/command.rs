@@ -355,7 +355,10 @@ impl Command {
         if let Self::PutSubscribers(customers) = self {
             return customers.iter().any(|customer| customer.max_sessions.is_some());
         }
-        matches!(self, Self::DismissCustomers(_))
+        matches!(
+            self,
+            Self::DismissCustomers(_) | Self::Disconnect { reason: DownReason::LeaseEnded, .. }
+        )
     }
 
     /// Returns whether every member of a cluster at `level` can apply this command.

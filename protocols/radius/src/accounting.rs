@@ -54,7 +54,7 @@ impl From<DownReason> for TerminateCause {
             DownReason::UserRequest => Self::UserRequest,
             // A lease expires when its client has stopped renewing it.
             DownReason::LostCarrier | DownReason::Expired => Self::LostCarrier,
-            DownReason::AdminReset => Self::AdminReset,
+            DownReason::AdminReset | DownReason::LeaseEnded => Self::AdminReset,
             DownReason::Declined => Self::UserError,
             DownReason::Replaced | DownReason::QuotaUsedUp => Self::NasRequest,
             DownReason::NegotiationFailed => Self::ServiceUnavailable,

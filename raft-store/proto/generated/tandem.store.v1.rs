@@ -532,6 +532,8 @@ pub enum DownReason {
     IdleTimeout = 51,
     /// Since level 9.
     QuotaUsedUp = 190,
+    /// Since level 15.
+    LeaseEnded = 191,
 }
 impl DownReason {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -551,6 +553,7 @@ impl DownReason {
             Self::SessionTimeout => "DOWN_REASON_SESSION_TIMEOUT",
             Self::IdleTimeout => "DOWN_REASON_IDLE_TIMEOUT",
             Self::QuotaUsedUp => "DOWN_REASON_QUOTA_USED_UP",
+            Self::LeaseEnded => "DOWN_REASON_LEASE_ENDED",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -567,6 +570,7 @@ impl DownReason {
             "DOWN_REASON_SESSION_TIMEOUT" => Some(Self::SessionTimeout),
             "DOWN_REASON_IDLE_TIMEOUT" => Some(Self::IdleTimeout),
             "DOWN_REASON_QUOTA_USED_UP" => Some(Self::QuotaUsedUp),
+            "DOWN_REASON_LEASE_ENDED" => Some(Self::LeaseEnded),
             _ => None,
         }
     }

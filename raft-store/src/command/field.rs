@@ -217,7 +217,7 @@ enumeration! {
     BanScope { All, Icmp }
     DownReason {
         UserRequest, LostCarrier, Expired, AdminReset, Declined, Replaced, NegotiationFailed, SessionTimeout,
-        IdleTimeout, QuotaUsedUp
+        IdleTimeout, QuotaUsedUp, LeaseEnded
     }
     GroupService { Pppoe, Dhcp }
     MoveReason {

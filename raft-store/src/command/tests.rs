@@ -641,6 +641,7 @@ fn every_enum_value_round_trips() {
         DownReason::NegotiationFailed,
         DownReason::SessionTimeout,
         DownReason::IdleTimeout,
+        DownReason::LeaseEnded,
     ];
     for reason in reasons {
         let command = Command::Disconnect { session: SessionId(1), reason };

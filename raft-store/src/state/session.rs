@@ -654,7 +654,8 @@ impl State {
         reason: DownReason,
         effects: &mut Effects,
     ) -> Result<(), Refusal> {
-        if reason == DownReason::Expired && self.session(id).is_none() {
+        let ends_lease = matches!(reason, DownReason::Expired | DownReason::LeaseEnded);
+        if ends_lease && self.session(id).is_none() {
             // An operator ends a lease without a session.
             return self.forget_lease_of(id);
         }

@@ -23,6 +23,7 @@ pub(crate) fn why(reason: &str) -> &str {
         "lost_carrier" => "lost carrier",
         "expired" => "lease expired",
         "admin_reset" => "administrative disconnect",
+        "lease_ended" => "lease ended by an operator",
         "declined" => "address declined",
         "replaced" => "replaced by a new session",
         "negotiation_failed" => "negotiation failed",
@@ -37,7 +38,7 @@ pub(crate) fn why(reason: &str) -> &str {
 pub(super) fn drops(past: &[PastSession], now: UnixMs) -> Option<(usize, &str)> {
     let recent = past.iter().filter(|one| one.ended_at + DAY_S > now.as_secs());
     let mut reasons: BTreeMap<&str, usize> = BTreeMap::new();
-    for one in recent.filter(|one| one.reason != "admin_reset") {
+    for one in recent.filter(|one| !matches!(&*one.reason, "admin_reset" | "lease_ended")) {
         *reasons.entry(&one.reason).or_default() += 1;
     }
     let times = reasons.values().sum();

@@ -272,7 +272,8 @@ impl DhcpAccess {
             return self.reconnects.add(session, now);
         }
         // If the lease was revoked early, send FORCERENEW so that the client gets a new one.
-        if reason == DownReason::Expired && session.ends_at().is_some_and(|at| at > state.time()) {
+        let ends_lease = matches!(reason, DownReason::Expired | DownReason::LeaseEnded);
+        if ends_lease && session.ends_at().is_some_and(|at| at > state.time()) {
             self.force_renew(wire, session, state);
         }
         self.renewals.forget(&session.attachment);

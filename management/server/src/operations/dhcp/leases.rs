@@ -91,8 +91,12 @@ pub async fn end_lease(
     let session = state.running_or_kept_session(ip);
     let lease = session.filter(|session| DhcpClient::of(session).is_some());
     let id = lease.ok_or_else(|| ApiError::not_found(format!("lease {ip}")))?.id;
-    // Use `Expired`: after an operator disconnect, the client would get its lease back at once.
-    let meta = end_session(&api, id, DownReason::Expired, &caller).await?;
+    let mut reason = DownReason::LeaseEnded;
+    // During an upgrade, the other members may not know that reason yet.
+    if !(raft_store::Command::Disconnect { session: id, reason }).fits_level(state.level()) {
+        reason = DownReason::Expired;
+    }
+    let meta = end_session(&api, id, reason, &caller).await?;
     Ok(Enveloped(Deleted { id: ip.to_string() }, meta))
 }
 

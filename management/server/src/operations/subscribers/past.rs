@@ -185,6 +185,7 @@ fn is_lost(reason: DownReason) -> bool {
         DownReason::LostCarrier | DownReason::Expired | DownReason::Replaced => true,
         DownReason::UserRequest
         | DownReason::AdminReset
+        | DownReason::LeaseEnded
         | DownReason::Declined
         | DownReason::NegotiationFailed
         | DownReason::SessionTimeout

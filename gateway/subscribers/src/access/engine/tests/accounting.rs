@@ -133,3 +133,15 @@ fn the_time_and_traffic_before_a_late_start_are_not_reported() {
     let queued = fixture.state.accounting().last().unwrap();
     assert!(!fixture.state.is_ready_to_send(queued), "the Stop waits for the Start");
 }
+
+#[test]
+fn a_lease_that_an_operator_ends_is_billed_as_an_admin_reset_and_is_not_kept() {
+    let mut fixture = Fixture::with_radius("local");
+    fixture.lease_without_radius();
+    fixture.deliver();
+    let session = fixture.state.sessions().next().unwrap().clone();
+    fixture.end(&session, DownReason::LeaseEnded);
+    let stop = fixture.records().pop().unwrap();
+    assert_matches!(stop.status, Status::Stop(_, ::radius::TerminateCause::AdminReset));
+    assert_eq!(fixture.state.kept_leases().count(), 0);
+}

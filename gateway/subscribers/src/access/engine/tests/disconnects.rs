@@ -57,7 +57,7 @@ fn disconnected_ipoe_client_is_reconnected_with_its_leases() {
     let later_ms = ends(&after).0 - ends(&before).0;
     assert!(later_ms <= 3_000, "{later_ms} ms after the client's expiry");
     // A revoked lease is not reconnected automatically.
-    fixture.end(&after, DownReason::Expired);
+    fixture.end(&after, DownReason::LeaseEnded);
     fixture.until(10_000);
     assert_eq!(fixture.state.sessions().len(), 0);
 }
