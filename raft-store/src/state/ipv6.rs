@@ -17,7 +17,9 @@ use super::apply::Effects;
 use super::config::invalid;
 use super::ranges::RangeSet;
 use super::session::{NewSession, OPTION_MAX};
-use crate::command::{HostUp, LEVEL_PLANS, LEVEL_SOURCES, LeaseIpv6, OpReply, Refusal};
+use crate::command::{
+    HostUp, LEVEL_PLANS, LEVEL_SAFE_DEFAULTS, LEVEL_SOURCES, LeaseIpv6, OpReply, Refusal,
+};
 use model::{
     DhcpClient, DhcpSession, GroupId, Ipv6Lease, Ipv6Net, Ipv6Request, Ipv6Subnets, Ipv6Use, Pool,
     Session, SessionId, SessionIpv6, SessionKind, Subscriber,
@@ -419,7 +421,9 @@ impl State {
             // `bring_up` sets this flag once the address is known.
             disallowed: false,
         });
-        let client = DhcpClient { attachment: *attachment, client_id: &[], relay_info: &[] };
+        // Lower levels ignore a reservation by circuit ID.
+        let relay_info = if self.level >= LEVEL_SAFE_DEFAULTS { &host.relay_info[..] } else { &[] };
+        let client = DhcpClient { attachment: *attachment, client_id: &[], relay_info };
         let draft = NewSession {
             group,
             attachment,

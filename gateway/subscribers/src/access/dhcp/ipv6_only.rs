@@ -109,8 +109,9 @@ fn host_up(
     state: &State,
 ) -> HostUp {
     let previous = previous(pool.group, attachment, state).filter(|old| old.pool == pool.name);
-    // The host has sent no DHCPv4, so it has neither a client ID nor option 82 to match a reservation by.
-    let client = DhcpClient { attachment, client_id: &[], relay_info: &[] };
+    // The host has sent no DHCPv4, so it has no client ID to match a reservation by.
+    let relay_info = agent.to_relay_info();
+    let client = DhcpClient { attachment, client_id: &[], relay_info: &relay_info };
     // The host gets its previous address again, unless the pool's ranges or a reservation now prevent that. The Raft
     // log would refuse a request for another address than the host's reservation.
     let kept_address = previous.map(|old| old.address).filter(|address| {
@@ -132,7 +133,7 @@ fn host_up(
         rate: grant.and_then(|grant| grant.rate(pool.group, pool.service, state)),
         authorisation: grant.map(|grant| Box::new(grant.authorisation.clone())),
         ipv6: ipv6.map(Box::new),
-        relay_info: agent.to_relay_info(),
+        relay_info,
         router: None,
     }
 }
@@ -357,7 +358,10 @@ impl DhcpAccess {
         state: &State,
         now: Tick,
     ) {
-        let client = DhcpClient { attachment: from, client_id: &[], relay_info: &[] };
+        // The reply to the probe names no access line, so use the line for which the host was authorised.
+        let agent = wire.admission.line_of(from).cloned().unwrap_or_default();
+        let relay_info = &agent.to_relay_info();
+        let client = DhcpClient { attachment: from, client_id: &[], relay_info };
         let reserved = state.reserved_address(wire.group, None, &client);
         let Some(pool) = self.host_pool(wire.group, from, grant, reserved, state) else {
             return self.counters.add("ipv6_drop", "no_pool");
@@ -377,8 +381,6 @@ impl DhcpAccess {
             return self.counters.add("ipv6_drop", "no_address");
         }
 
-        // The reply to the probe names no access line, so use the line for which the host was authorised.
-        let agent = wire.admission.line_of(from).cloned().unwrap_or_default();
         let host = host_up((from, address), pool, grant, &agent, state);
         self.propose(wire, HostUp { address: host.address.or(offered), ..host }, grant, state, now);
     }

@@ -284,3 +284,30 @@ fn an_enabled_customer_s_host_is_probed() {
     fixture.run(Command::PutSubscriber(customer));
     assert_eq!(fixture.silent_until(20), 1);
 }
+
+#[test]
+fn an_ipv6_only_host_gets_the_address_that_is_reserved_for_its_line() {
+    let mut fixture = ipv6::fixture();
+    let address = Ipv4Addr::new(100, 65, 0, 77);
+    let mut pool = fixture.state.pool("dhcp").unwrap().clone();
+    let client = model::ReservationKey::CircuitId(b"olt1".to_vec());
+    let reservation =
+        model::Reservation { client, hostname: String::new(), description: String::new() };
+    pool.reservations.insert(address, reservation);
+    fixture.run(Command::PutPool(pool));
+    let host = raft_store::HostUp {
+        attachment: Attachment { port: PORT, vlans: Vlans::NONE, mac: MAC },
+        interface_id: 9,
+        address: None,
+        lease_s: 60,
+        pool: Some("dhcp".into()),
+        rate: None,
+        authorisation: None,
+        ipv6: None,
+        relay_info: model::AgentIds::new(b"olt1", b"").to_relay_info(),
+        router: None,
+    };
+    fixture.engine.wire.propose(Pending::Nothing, SessionOp::HostUp(host));
+    fixture.settle();
+    assert_eq!(Vec::from_iter(fixture.state.sessions().map(|session| session.address)), [address]);
+}
