@@ -62,7 +62,7 @@ pub struct LimitStatus {
     pub depth: usize,
     /// Number of sessions in it and in the limits below it.
     pub members: u64,
-    /// The active nodes of those sessions. Each of them allows the whole rate.
+    /// The active nodes of those sessions. Each of them allows an equal part of the rate.
     pub nodes: Vec<String>,
     /// Towards the subscribers.
     pub down: LimitTraffic,

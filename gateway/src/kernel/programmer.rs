@@ -9,6 +9,7 @@
 //! sessions together.
 
 mod alias_members;
+mod limit_groups;
 mod plane;
 mod shared_limits;
 
@@ -412,7 +413,7 @@ impl<P: Plane> Programmer<P> {
                     settings = true
                 }
                 Change::BanChanged(_) => bans = true,
-                // A standby is programmed like the active node, so a new owner changes nothing here. The caller handles
+                // A standby is programmed like the active node, so a new owner changes no session. The caller handles
                 // the changes that affect the firewall.
                 Change::OwnerChanged { .. }
                 | Change::NodeChanged(_)
@@ -430,6 +431,8 @@ impl<P: Plane> Programmer<P> {
         if !sessions.is_empty() {
             self.dataplane.apply(&sessions).await?;
         }
+        let changes = batches.iter().flat_map(|b| &b.changes);
+        limits.follow_members(&*self.dataplane, changes, &self.store.state())?;
         // The shared limits are part of the configuration.
         if batches.iter().flat_map(|b| &b.changes).any(is_commit) {
             limits.update(&*self.dataplane, &self.store.state(), last.revision).await?;

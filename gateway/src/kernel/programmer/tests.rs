@@ -19,6 +19,8 @@ struct MockPlane {
     /// The time passed with the last firewall update.
     firewall_time: watch::Sender<UnixMs>,
     limits: watch::Sender<BTreeMap<String, LimitId>>,
+    /// The download rate of each limit.
+    limit_rates: watch::Sender<Vec<u64>>,
     /// Issues the IDs of the limits.
     simulated: std::sync::OnceLock<Dataplane>,
     exempt: watch::Sender<Vec<model::IpNet>>,
@@ -50,6 +52,7 @@ impl Plane for MockPlane {
     ) -> Result<BTreeMap<String, LimitId>, DataplaneError> {
         let ids = self.simulated.get_or_init(Dataplane::simulated).set_shared_limits(limits)?;
         self.limits.send_replace(ids.clone());
+        self.limit_rates.send_replace(limits.iter().map(|limit| limit.rate.down_bps).collect());
         Ok(ids)
     }
 

@@ -101,7 +101,7 @@ fn the_health_check_names_unknown_split_and_overbooked_limits() {
     let problems = check(&state).1;
     let want = [
         "Sessions with \"twoer\": 1. ",
-        "Limit site: its members are active on bng1 and bng2, and each node allows the whole rate. ",
+        "Limit site: its members are active on bng1 and bng2, and each node allows only an equal part of its rate. ",
         "Limit site: its members are guaranteed 21mbit of download, but it has 20mbit. ",
     ];
     assert_eq!(problems.len(), want.len(), "{problems:?}");

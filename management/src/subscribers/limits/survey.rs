@@ -33,7 +33,9 @@ impl Members {
             return None;
         }
         let nodes = self.node_names(state).join(" and ");
-        Some(format!("its members are active on {nodes}, and each node allows the whole rate"))
+        Some(format!(
+            "its members are active on {nodes}, and each node allows only an equal part of its rate"
+        ))
     }
 
     /// Returns by how much the guarantees exceed the limit's rates.

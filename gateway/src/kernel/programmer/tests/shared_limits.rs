@@ -124,3 +124,69 @@ async fn a_session_that_the_feed_has_yet_to_deliver_is_not_moved() {
     assert_eq!(written(&kernel), ["1 a 0"]);
     store.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_limit_with_members_on_two_nodes_allows_each_node_half_of_its_rate() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, kernel) = (site(dir.path()).await, MockPlane::default());
+    let limits = json!({
+        "tower": { "rate_down": "900k" },
+        "a": { "parent": "tower", "rate_down": "200k", "vlans": "1" },
+        "b": { "parent": "tower", "vlans": "2" },
+    });
+    commit(&store, json!({ "limits": limits })).await;
+    connect(&store, 1).await;
+
+    // The second node exists only in this copy, because the store would need its vote.
+    let mut state = State::clone(&store.state());
+    let mut installed = InstalledLimits::install(&kernel, &state).unwrap();
+    let (group, node) = (GroupId(2), NodeId(2));
+    let address = "127.0.0.1:2".parse().unwrap();
+    let other_node = Node {
+        id: node,
+        name: "n2".to_owned(),
+        role: NodeRole::Data,
+        raft_addr: address,
+        lease_addr: address,
+        api_addr: address,
+    };
+    let other_group = Group {
+        id: group,
+        name: "h".to_owned(),
+        vrid: 2,
+        core_address: [10, 0, 0, 2].into(),
+        ..state.group(GROUP).unwrap().clone()
+    };
+    let other_pool = Pool {
+        name: "q".to_owned(),
+        group,
+        range: "100.64.1.2-100.64.1.9".parse().unwrap(),
+        gateway: [100, 64, 1, 1].into(),
+        ..state.pool("p").unwrap().clone()
+    };
+    let (vlans, mac) = (Vlans { outer: 2, inner: 0 }, MacAddr([2, 0, 0, 0, 0, 2]));
+    let up = PppUp::new(Attachment { port: PortId(1), vlans, mac }, 2, "u2".to_owned());
+    let login = SessionBatch { group, node, epoch: Epoch(1), ops: vec![SessionOp::PppUp(up)] };
+    let first = state.sessions().next().unwrap().id;
+    let (whole, halved) = ([900_000, 200_000, 0], [450_000, 200_000, 0]);
+    let rows = [
+        (Command::PutNode(other_node), whole),
+        (Command::PutGroup(other_group), whole),
+        (Command::PutPool(other_pool), whole),
+        (Command::Acquire { group, node, epoch: Epoch(1) }, whole),
+        (Command::Sessions(login), halved),
+        (Command::Acquire { group, node: NodeId(1), epoch: Epoch(2) }, whole),
+        (Command::Acquire { group, node, epoch: Epoch(3) }, halved),
+        (Command::Disconnect { session: first, reason: model::DownReason::AdminReset }, whole),
+    ];
+    for (n, (command, want)) in rows.into_iter().enumerate() {
+        let entry = raft_store::Entry { at: state.time(), client: None, trace: None, command };
+        let (reply, changes) = state.apply(Revision(state.applied().0 + 1), &entry);
+        assert!(!matches!(reply, Reply::Refused(_)), "row {n}: {reply:?}");
+        installed.follow_members(&kernel, changes.iter(), &state).unwrap();
+        assert_eq!(*kernel.limit_rates.borrow(), want, "row {n}");
+        InstalledLimits::install(&kernel, &state).unwrap();
+        assert_eq!(*kernel.limit_rates.borrow(), want, "row {n}, after a restart");
+    }
+    store.shutdown().await;
+}
