@@ -27,6 +27,8 @@ pub(crate) enum PoolCommand {
     ///
     /// The network's first host address becomes the gateway, and subscribers get the others.
     /// The network of a range is the smallest that contains it.
+    /// Unless it is --on-request or --restricted, the pool continues the group's default pools,
+    /// and inherits their CGNAT, plan and rates. What they differ in must be typed.
     /// For further settings, see `bngctl config explain pools.NAME`.
     ///
     /// Examples:

@@ -55,7 +55,14 @@ pub(super) const JOBS: [Job; 10] = [
     },
     Job {
         links: &["Pools", "Add pool"],
-        fields: &[("Name", "business"), ("Group", GROUP), ("Service", "PPPoE")],
+        // The lab's pools differ in CGNAT, and one has IPv6, so the form cannot inherit those.
+        fields: &[
+            ("Name", "business"),
+            ("Group", GROUP),
+            ("Service", "PPPoE"),
+            ("Public addresses for CGNAT", "none"),
+            ("IPv6 prefix", "none"),
+        ],
         mistake: ("Network or range", "100.70.1.0/22", "100.70.0.0/22"),
         result: ("/pools/business/range", "100.70.0.2-100.70.3.254"),
     },

@@ -1,14 +1,18 @@
 //! `bngctl pool add`.
 
 use crate::error::CliError;
+use crate::format::rate;
+use crate::setup::error::AnswerError;
+use crate::setup::prompt::{Prompt, Question};
 use crate::{config, output};
 use api::model::{NatPool, parse_rate};
 use api::types::Configuration;
 use api::types::config::{
-    Address, GroupConfig, NOT_A_NAME, NatConfig, PoolConfig, PoolLayout, ServiceName,
-    is_plain_name, path,
+    Address, BitRate, GroupConfig, NOT_A_NAME, NatConfig, NewPool, PoolConfig, PoolLayout,
+    PoolServices, PoolSetting, ServiceName, SubscriberPrefix, Typed, is_plain_name, path,
 };
 use client::Client;
+use ipnet::Ipv6Net;
 use serde_json::json;
 use std::net::Ipv4Addr;
 
@@ -25,24 +29,37 @@ pub(crate) struct AddArgs {
     /// The group that serves the pool. Needed only if there are several.
     #[arg(long)]
     group: Option<String>,
-    /// DNS servers, separated by commas. Default: those of another pool of the group.
+    /// DNS servers, separated by commas. Default: inherited.
     #[arg(long, value_name = "ADDRESS", value_delimiter = ',', value_parser = |text: &str| text.trim().parse::<Ipv4Addr>())]
     dns: Vec<Ipv4Addr>,
-    /// Translate to these public addresses (CGNAT): a network, a range or one address.
+    /// Translate to these public addresses (CGNAT): a network, a range or one address. Default: inherited, if the pool's
+    /// addresses are private.
     #[arg(long, value_name = "PUBLIC")]
     nat: Option<String>,
+    /// Do not translate, since another device does.
+    #[arg(long, conflicts_with = "nat")]
+    no_nat: bool,
     /// Ports in a subscriber's CGNAT block. Default: as in a pool with the same public addresses, otherwise 1024.
     #[arg(long, value_name = "PORTS", requires = "nat")]
     ports_per_block: Option<u16>,
-    /// The plan of sessions that have none of their own.
+    /// The plan of sessions that have none of their own. Default: inherited.
     #[arg(long)]
     plan: Option<String>,
-    /// Download rate of sessions that have none of their own, such as 100M. Default: unlimited.
+    /// Inherit no plan.
+    #[arg(long, conflicts_with = "plan")]
+    no_plan: bool,
+    /// Download rate of sessions that have none of their own, such as 100M, or `unlimited`. Default: inherited.
     #[arg(long, value_name = "RATE", value_parser = parse_rate)]
     down: Option<u64>,
     /// Upload rate.
     #[arg(long, value_name = "RATE", value_parser = parse_rate)]
     up: Option<u64>,
+    /// An IPv6 prefix of /48 or shorter for the subscribers. It is asked for if the continued pool has IPv6.
+    #[arg(long, value_name = "PREFIX")]
+    ipv6: Option<Ipv6Net>,
+    /// Give the subscribers no IPv6.
+    #[arg(long, conflicts_with = "ipv6")]
+    no_ipv6: bool,
     /// Take only subscribers in these outer VLANs, such as 100-199,300.
     #[arg(long, value_name = "LIST")]
     vlans: Option<String>,
@@ -52,6 +69,9 @@ pub(crate) struct AddArgs {
     /// Put the pool's sessions in the walled garden.
     #[arg(long)]
     restricted: bool,
+    /// The pool is for a migration's share, and the old gateway does not use its network.
+    #[arg(long)]
+    beside: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -86,7 +106,7 @@ pub(super) async fn run(json: bool, client: &Client, args: AddArgs) -> Result<()
             "the pool {name} exists already; change it with `bngctl config set {at}.KEY VALUE`"
         )));
     }
-    let pool = new_pool(args, &running)?;
+    let pool = build(new_pool(args, &running)?, &running)?;
     let values = vec![(at, json!(pool))];
     let answer = config::commit_values(client, values, format!("pool {name}")).await?;
     output::answer(json, &answer, |done| {
@@ -98,41 +118,80 @@ pub(super) async fn run(json: bool, client: &Client, args: AddArgs) -> Result<()
     Ok(())
 }
 
-/// Builds the pool, and takes from the running configuration what the command line leaves open.
-fn new_pool(args: AddArgs, running: &Configuration) -> Result<PoolConfig, CliError> {
-    let (group_name, group) = find_group(running, args.group.as_deref())?;
-    let service = args.service.unwrap_or_else(|| Service::of_group(group));
-    // A pool for both services is a DHCP pool that PPPoE subscribers may use too.
-    let main_service = match service {
-        Service::Pppoe => ServiceName::Pppoe,
-        Service::Dhcp | Service::Both => ServiceName::Dhcp,
-    };
-    let PoolLayout { range, prefix_len, gateway } = args.layout;
-    let mut pool =
-        PoolConfig::new(group_name.clone(), main_service, range.into(), prefix_len, gateway.into());
-    pool.pppoe = service == Service::Both;
-    pool.plan = args.plan;
-    pool.rate_down = args.down.map(Into::into);
-    pool.rate_up = args.up.map(Into::into);
-    pool.vlans = args.vlans.unwrap_or_default();
-    pool.on_request = args.on_request;
-    pool.restricted = args.restricted;
-
-    let siblings: Vec<_> =
-        running.pools.values().filter(|other| other.group == *group_name).collect();
-    pool.dns = if args.dns.is_empty() {
-        inherited_dns(&siblings, &pool.gateway)
-    } else {
-        args.dns.into_iter().map(Address::from).collect()
-    };
-    if let Some(public) = args.nat {
-        let mut nat = nat_to(public, &siblings);
-        if let Some(ports) = args.ports_per_block {
-            nat.ports_per_block = ports;
-        }
-        pool.nat = Some(nat);
+/// Returns what a flag and its negation say.
+fn typed<T>(value: Option<T>, is_negated: bool) -> Typed<T> {
+    match value {
+        Some(value) => Typed::Value(value),
+        None if is_negated => Typed::Without,
+        None => Typed::Nothing,
     }
-    Ok(pool)
+}
+
+/// Returns the answers on the command line.
+fn new_pool(args: AddArgs, running: &Configuration) -> Result<NewPool, CliError> {
+    let (group_name, group) = find_group(running, args.group.as_deref())?;
+    let services = match args.service.unwrap_or_else(|| Service::of_group(group)) {
+        Service::Pppoe => PoolServices::Pppoe,
+        Service::Dhcp => PoolServices::Dhcp,
+        Service::Both => PoolServices::Both,
+    };
+    Ok(NewPool {
+        group: group_name.clone(),
+        services,
+        layout: args.layout,
+        dns: args.dns.into_iter().map(Address::from).collect(),
+        nat: typed(args.nat, args.no_nat),
+        ports_per_block: args.ports_per_block,
+        plan: typed(args.plan, args.no_plan),
+        rate_down: typed(args.down.map(BitRate::from), false),
+        rate_up: typed(args.up.map(BitRate::from), false),
+        ipv6: typed(args.ipv6, args.no_ipv6),
+        vlans: args.vlans.unwrap_or_default(),
+        on_request: args.on_request,
+        restricted: args.restricted,
+        beside: args.beside,
+    })
+}
+
+/// Builds the pool. A terminal is asked for IPv6, and the other open settings need their flags.
+fn build(mut new: NewPool, running: &Configuration) -> Result<PoolConfig, CliError> {
+    let questions = match new.build(running) {
+        Ok(pool) => return Ok(pool),
+        Err(questions) => questions,
+    };
+    let prompt = Prompt::new(false);
+    if let [only] = questions.as_slice()
+        && only.setting == PoolSetting::Ipv6
+        && new.ipv6 == Typed::Nothing
+        && prompt.is_interactive()
+    {
+        let text = format!("IPv6 prefix, or `none` ({})", only.why);
+        let question = Question { text: &text, flag: "--ipv6", given: None, default: None };
+        new.ipv6 = prompt.ask(question, parse_ipv6)?;
+        return build(new, running);
+    }
+    let mut message = "the pool needs more options. Nothing was changed.".to_owned();
+    for question in questions {
+        let flags = match question.setting {
+            PoolSetting::Nat => "--nat or --no-nat",
+            PoolSetting::Plan => "--plan or --no-plan",
+            PoolSetting::RateDown => "--down",
+            PoolSetting::RateUp => "--up",
+            PoolSetting::Ipv6 => "--ipv6 or --no-ipv6",
+        };
+        message += &format!("\n  {flags}: {}", question.why);
+    }
+    Err(CliError::Usage(message))
+}
+
+fn parse_ipv6(answer: &str) -> Result<Typed<Ipv6Net>, AnswerError> {
+    if answer == "none" {
+        return Ok(Typed::Without);
+    }
+    match answer.parse() {
+        Ok(prefix) if SubscriberPrefix::new(prefix).is_ok() => Ok(Typed::Value(prefix)),
+        Ok(_) | Err(_) => Err(AnswerError::NotSubscriberPrefix(answer.to_owned())),
+    }
 }
 
 /// Returns the group of this name, or without a name the only group.
@@ -151,34 +210,6 @@ fn find_group<'a>(
             let names: Vec<_> = several.iter().map(|(name, _)| name.as_str()).collect();
             Err(CliError::Usage(format!("choose a group with --group: {}", names.join(", "))))
         }
-    }
-}
-
-/// Returns the DNS servers of the first of the group's pools that has any.
-fn inherited_dns(siblings: &[&PoolConfig], gateway: &Address) -> Vec<Address> {
-    // The resolver of a walled garden may answer for the portal only.
-    let Some(source) = siblings.iter().find(|pool| !pool.restricted && !pool.dns.is_empty()) else {
-        return Vec::new();
-    };
-    let mut servers = source.dns.clone();
-    for server in &mut servers {
-        // A pool names Tandem's own resolver by its gateway address.
-        if server.get() == source.gateway.get() {
-            server.clone_from(gateway);
-        }
-    }
-    servers
-}
-
-/// Returns the CGNAT settings for these public addresses.
-fn nat_to(public: String, siblings: &[&PoolConfig]) -> NatConfig {
-    let new =
-        NatConfig { extra_blocks: 1, ..NatConfig::new(public, NatConfig::USUAL_PORTS_PER_BLOCK) };
-    // Pools can share public addresses only if they divide them into the same blocks.
-    let mut existing = siblings.iter().filter_map(|pool| pool.nat.as_ref());
-    match existing.find(|nat| nat.public_range() == new.public_range()) {
-        Some(shared) => shared.clone(),
-        None => new,
     }
 }
 
@@ -207,6 +238,18 @@ fn describe(pool: &PoolConfig) -> String {
             lines.push(("port blocks", format!("for at most {blocks} subscribers")));
         }
     }
+    if let Some(plan) = &pool.plan {
+        lines.push(("plan", plan.clone()));
+    }
+    if pool.rate_down.is_some() || pool.rate_up.is_some() {
+        let [down, up] = [&pool.rate_down, &pool.rate_up]
+            .map(|given| rate(given.as_ref().and_then(BitRate::get).unwrap_or(0)));
+        lines.push(("rate", format!("{down} down, {up} up")));
+    }
+    if let Some(ipv6) = &pool.ipv6 {
+        let networks = [&ipv6.links, &ipv6.addresses, &ipv6.delegated].into_iter().flatten();
+        lines.push(("ipv6", Vec::from_iter(networks.map(ToString::to_string)).join(", ")));
+    }
     output::pairs(&lines)
 }
 
@@ -217,7 +260,9 @@ fn advise(pool: &PoolConfig, running: &Configuration) {
     }
     let group_has_nat =
         running.pools.values().any(|other| other.group == pool.group && other.nat.is_some());
-    if group_has_nat && pool.nat.is_none() {
+    // Only these pools inherit no CGNAT without being told.
+    let is_named_only = pool.on_request || pool.restricted;
+    if is_named_only && group_has_nat && pool.nat.is_none() {
         output::notice("Unlike another pool of the group, this pool has no CGNAT (--nat).");
     }
     output::notice("`bngctl doctor` lists and tests the routes that the core router needs.");

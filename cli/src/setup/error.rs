@@ -14,6 +14,8 @@ pub(crate) enum AnswerError {
         "the default route leaves by {device}, not by {name}; subscribers' traffic would follow it"
     )]
     NotDefaultRoute { name: String, device: String },
+    #[error("{0} is not an IPv6 network of /20 to /48")]
+    NotSubscriberPrefix(String),
     #[error("{0} has no IPv4 address")]
     NoIpv4Address(String),
     #[error("{0} is the uplink; subscribers need an interface of their own")]

@@ -9,8 +9,8 @@ use crate::error::CliError;
 use crate::{login, output};
 use api::model::{Ipv4Range, Secret, api_listen};
 use api::types::config::{
-    Address, CoaSenderConfig, DhcpLogin, GroupConfig, Ipv6Config, LoginOrder, NatConfig, Network,
-    PoolConfig, RadiusConfig, RadiusServerConfig, RadiusSource, ServiceName,
+    Address, CoaSenderConfig, DhcpLogin, GroupConfig, Ipv6Config, LoginOrder, NatConfig,
+    PoolConfig, RadiusConfig, RadiusServerConfig, RadiusSource, ServiceName, SubscriberPrefix,
 };
 use api::types::local_user::host_mac;
 use api::types::{AdminInit, InitRequest};
@@ -29,8 +29,6 @@ const PASSWORD_ALPHABET: &[u8] = b"abcdefghjkmnpqrstuvwxyz23456789";
 /// On an address that the host uses too, it keeps the ports above this one.
 const LAST_SHARED_PORT: u16 = 32_767;
 const POOL_PREFIX_LEN: u8 = 16;
-const IPV6_PREFIX_LEN_MAX: u8 = 48;
-const DELEGATED_LEN: u8 = 56;
 
 pub(super) fn refused<E: Display>(flag: &str) -> impl Fn(E) -> CliError {
     move |why| CliError::Usage(format!("{flag}: {why}. Nothing was changed."))
@@ -389,30 +387,10 @@ fn ask_password(args: &SetupArgs, prompt: Prompt) -> Result<(Secret, bool), CliE
 /// clients' networks, and half for those of PPPoE clients.
 fn split_ipv6(host: &Host, prefix: Ipv6Net) -> Result<[Ipv6Config; 2], CliError> {
     host.check_unused(prefix.into()).map_err(refused("--ipv6"))?;
-    let len = prefix.prefix_len();
-    if prefix.trunc() != prefix || !(20..=IPV6_PREFIX_LEN_MAX).contains(&len) {
-        let why = format!("{prefix} is not a network of /20 to /{IPV6_PREFIX_LEN_MAX}");
-        return Err(refused("--ipv6")(why));
-    }
-    let pppoe = Ipv6Config {
-        links: subnet(prefix, 3, 0),
-        addresses: None,
-        delegated: subnet(prefix, 1, 1),
-        delegated_len: DELEGATED_LEN,
-        dns: Vec::new(),
-    };
-    let dhcp = Ipv6Config {
-        links: subnet(prefix, 3, 1),
-        delegated: subnet(prefix, 2, 1),
-        ..pppoe.clone()
-    };
+    let prefix = SubscriberPrefix::new(prefix).map_err(refused("--ipv6"))?;
+    let pppoe = Ipv6Config::new(prefix.subnet(3, 0), prefix.subnet(1, 1));
+    let dhcp = Ipv6Config::new(prefix.subnet(3, 1), prefix.subnet(2, 1));
     Ok([pppoe, dhcp])
-}
-
-/// Splits a prefix into networks that are `extra_bits` longer, and returns the one at `index`.
-fn subnet(prefix: Ipv6Net, extra_bits: u8, index: usize) -> Option<Network> {
-    let subnet = prefix.subnets(prefix.prefix_len() + extra_bits).ok()?.nth(index)?;
-    Some(subnet.to_string().into())
 }
 
 /// Returns the RADIUS settings. Requests come from the core address, unless that is the node's own.

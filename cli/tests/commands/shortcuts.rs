@@ -26,19 +26,20 @@ async fn a_pool_is_added_from_its_network_and_deleted() {
     let site = Site::start().await;
     site.ok(&words("config set pools.ipoe.dns 10.64.0.1,192.0.2.53"));
     site.ok(&words("config commit"));
-    let added = site.ok(&words("pool add homes 100.70.0.0/22"));
+    let added = site.ok(&words("pool add homes 100.70.0.0/22 --no-nat --down 50M --up unlimited"));
     let want = "
 group  south
 service  DHCP and PPPoE
 range  100.70.0.2-100.70.3.254
 gateway  100.70.0.1/22
-dns  100.70.0.1, 192.0.2.53";
+dns  100.70.0.1, 192.0.2.53
+rate  50M down, unlimited up";
     assert_table(added.split_once("\n\n").unwrap().0, &[], want);
     assert_eq!(configured(&site, "pools.homes.pppoe"), true);
 
     site.ok(&words("plan set gold --down 100M"));
     site.ok(&words(
-        "pool add shared 100.71.0.10-100.71.0.200 --service PPPoE --dns 192.0.2.9 --nat 203.0.113.0/26 --plan gold",
+        "pool add shared 100.71.0.10-100.71.0.200 --service PPPoE --dns 192.0.2.9 --nat 203.0.113.0/26 --plan gold --on-request",
     ));
     let pool = configured(&site, "pools.shared");
     assert_eq!(pool["service"], "pppoe");
@@ -52,8 +53,8 @@ dns  100.70.0.1, 192.0.2.53";
             (2, "pool add x 100.72.1.0/22", "type 100.72.0.0/22"),
             (5, "pool add x 100.72.0.0/22 --group north", "there is no group north"),
             (6, "pool add homes 100.72.0.0/22", "exists already"),
-            (6, "pool add x 100.70.1.0/24", "overlap"),
-            (6, "pool add x 100.72.0.0/22 --plan tin", "there is no plan"),
+            (6, "pool add x 100.70.1.0/24 --on-request", "overlap"),
+            (6, "pool add x 100.72.0.0/22 --on-request --plan tin", "there is no plan"),
             (5, "pool delete x", "there is no pool x"),
             (6, "pool delete res", "session"),
             (6, "plan delete gold", "pools.shared.plan"),
@@ -64,10 +65,32 @@ dns  100.70.0.1, 192.0.2.53";
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_new_pool_inherits_from_the_one_that_it_continues() {
+    let site = Site::start().await;
+    site.ok(&words("pool add more 100.66.0.0/16 --service pppoe"));
+    for key in ["nat", "rate_down", "rate_up"] {
+        let inherited = configured(&site, &format!("pools.more.{key}"));
+        assert_eq!(inherited, configured(&site, &format!("pools.res.{key}")));
+    }
+    site.ok(&words("config set pools.res.ipv6.links 2001:db8:100::/40"));
+    site.ok(&words("config commit"));
+    assert_refused(
+        &site,
+        &[
+            (2, "pool add x 100.72.0.0/22 --service pppoe", "--ipv6 or --no-ipv6: pool res has"),
+            (2, "pool add x 100.72.0.0/22 --no-ipv6", "--nat or --no-nat: the pools ipoe and more"),
+        ],
+    );
+    site.ok(&words("pool add x 100.72.0.0/22 --service pppoe --no-nat --ipv6 2001:db8:200::/40"));
+    let pool = configured(&site, "pools.x");
+    assert_eq!((&pool["nat"], &pool["ipv6"]["links"]), (&json!(null), &json!("2001:db8:200::/42")));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_pool_for_both_services_shows_its_rank_for_each() {
     let site = Site::start().await;
     site.ok(&words("pool add more 100.69.0.0/255.255.255.0 --service pppoe"));
-    site.ok(&words("pool add homes 100.70.0.0/22"));
+    site.ok(&words("pool add homes 100.70.0.0/22 --no-nat --down 50M --up 10M"));
     let list = site.ok(&words("pool list --columns pool,use"));
     assert!(list.contains("dhcp default 2, pppoe default 3"), "{list}");
 }

@@ -36,7 +36,44 @@ fn delegated_len_default() -> u8 {
     56
 }
 
+/// A prefix that is large enough to be divided among the IPv6 networks of pools.
+#[derive(Clone, Copy, Debug)]
+pub struct SubscriberPrefix(ipnet::Ipv6Net);
+
+impl SubscriberPrefix {
+    /// Checks a prefix that an operator has typed.
+    ///
+    /// # Errors
+    /// Why it cannot be divided.
+    pub fn new(prefix: ipnet::Ipv6Net) -> Result<Self, String> {
+        if prefix.trunc() != prefix || !(20..=48).contains(&prefix.prefix_len()) {
+            return Err(format!("{prefix} is not a network of /20 to /48"));
+        }
+        Ok(Self(prefix))
+    }
+
+    /// Splits it into networks that are up to 16 `extra_bits` longer, and returns the one at `index`.
+    #[must_use]
+    pub fn subnet(self, extra_bits: u8, index: u8) -> ipnet::Ipv6Net {
+        let len = self.0.prefix_len() + extra_bits;
+        let first = self.0.addr().to_bits() | (u128::from(index) << (128 - len));
+        ipnet::Ipv6Net::new_assert(first.into(), len)
+    }
+}
+
 impl Ipv6Config {
+    /// Returns SLAAC and prefix delegation, with the defaults of the other settings.
+    #[must_use]
+    pub fn new(links: ipnet::Ipv6Net, delegated: ipnet::Ipv6Net) -> Self {
+        Self {
+            links: Some(links.to_string().into()),
+            addresses: None,
+            delegated: Some(delegated.to_string().into()),
+            delegated_len: delegated_len_default(),
+            dns: Vec::new(),
+        }
+    }
+
     /// Converts the settings to the domain type.
     ///
     /// # Errors

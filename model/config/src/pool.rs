@@ -224,6 +224,14 @@ impl PoolConfig {
             beside: false,
         }
     }
+
+    /// Returns whether it takes subscribers whom no pool selects, and for whom none is named.
+    #[must_use]
+    pub fn is_default(&self) -> bool {
+        let has_selector =
+            !(self.vlans.is_empty() && self.service_names.is_empty() && self.realms.is_empty());
+        !(self.on_request || self.restricted || has_selector)
+    }
 }
 
 /// The treatment of an unknown source address.

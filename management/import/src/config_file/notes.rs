@@ -4,20 +4,14 @@ use super::pools::{Pool, is_within, merged, name};
 use super::site::Reason::Access;
 use super::site::Site;
 use api::types::Configuration;
-use api::types::config::{LoginOrder, PoolConfig, ServiceName};
-
-/// Whether an existing pool serves subscribers for whom nothing names a pool.
-fn is_default(pool: &PoolConfig) -> bool {
-    let has_selector =
-        !(pool.vlans.is_empty() && pool.service_names.is_empty() && pool.realms.is_empty());
-    !(pool.on_request || pool.restricted || has_selector)
-}
+use api::types::config::{LoginOrder, ServiceName};
 
 /// Whether the group keeps a default pool that would be used before `pool`.
 fn follows_existing(site: &Site, pool: &Pool, group: &str, candidate: &Configuration) -> bool {
     let mut kept = candidate.pools.iter().filter(|(name, _)| !site.has(&["pools", name]));
     pool.is_default_everywhere()
-        && kept.any(|(_, old)| old.group == group && old.service == pool.service && is_default(old))
+        && kept
+            .any(|(_, old)| old.group == group && old.service == pool.service && old.is_default())
 }
 
 /// Whether another pool continues in `pool`.

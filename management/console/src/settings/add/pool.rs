@@ -4,9 +4,14 @@ use super::{Kind, entries, new_entry};
 use crate::client::RequestError;
 use crate::form::{FormData, invalid};
 use crate::settings::form::text;
-use api::types::FieldError;
-use api::types::config::{NatConfig, PoolLayout, SetRequest, path};
+use api::types::config::{
+    Address, BitRate, NatConfig, NewPool, PoolLayout, PoolQuestion, PoolServices, PoolSetting,
+    SetRequest, Typed, path,
+};
+use api::types::{Configuration, FieldError};
+use model::parse_rate;
 use serde_json::{Value, json};
+use std::fmt::Display;
 
 /// Options of the access protocol.
 pub(super) const SERVICES: &[(&str, &str)] =
@@ -15,24 +20,75 @@ pub(super) const SERVICES: &[(&str, &str)] =
 /// Options of whom the pool takes.
 pub(super) const USES: &[(&str, &str)] = &[
     ("default", "Any subscriber"),
+    ("beside", "The share of a migration; the old gateway does not use this network"),
     ("on_request", "Only those assigned to it"),
     ("restricted", "Only those assigned to it, in the walled garden"),
 ];
 
-/// Proposes the first group with its access protocols, and the DNS servers of an existing pool.
+/// Proposes the first group with its access protocols.
 pub(super) fn defaults(tree: &Value) -> FormData {
-    let mut form =
-        FormData::default().with("ports_per_block", NatConfig::USUAL_PORTS_PER_BLOCK.to_string());
-    if let Some((name, group)) = entries(&tree["groups"]).next() {
-        let services = &group["services"];
-        let service =
-            if services.get(1).is_some() { "both".to_owned() } else { text(&services[0]) };
-        form = form.with("group", name).with("service", service);
+    let Some((name, group)) = entries(&tree["groups"]).next() else { return FormData::default() };
+    let services = &group["services"];
+    let service = if services.get(1).is_some() { "both".to_owned() } else { text(&services[0]) };
+    FormData::default().with("group", name).with("service", service)
+}
+
+/// Reads a field that is inherited if it is empty, and left out if it says `none`.
+fn typed<T, E: Display>(
+    sent: &FormData,
+    field: &str,
+    parse: impl Fn(&str) -> Result<T, E>,
+) -> Result<Typed<T>, RequestError> {
+    match sent.text(field) {
+        "" => Ok(Typed::Nothing),
+        "none" => Ok(Typed::Without),
+        text => parse(text).map(Typed::Value).map_err(|why| invalid(field, why.to_string())),
     }
-    if let Some(servers) = entries(&tree["pools"]).find_map(|(_, pool)| pool.get("dns")) {
-        form = form.with("dns", text(servers).replace('\n', ", "));
+}
+
+/// Returns the answers in the form.
+fn new_pool(sent: &FormData) -> Result<NewPool, RequestError> {
+    let layout = PoolLayout::parse(sent.text("network"))
+        .map_err(|error| invalid("network", error.to_string()))?;
+    let services = match sent.text("service") {
+        "pppoe" => PoolServices::Pppoe,
+        "dhcp" => PoolServices::Dhcp,
+        "both" => PoolServices::Both,
+        _ => return Err(invalid("service", "is not pppoe, dhcp or both")),
+    };
+    let dns = sent.text("dns").split([',', ' ']).filter(|server| !server.is_empty());
+    let ports_per_block = sent.given("ports_per_block").map(|text| text.parse()).transpose();
+    Ok(NewPool {
+        dns: dns.map(Address::from).collect(),
+        nat: typed(sent, "public", str::parse::<String>)?,
+        ports_per_block: ports_per_block
+            .map_err(|_| invalid("ports_per_block", "is not a number of ports"))?,
+        plan: typed(sent, "plan", str::parse::<String>)?,
+        rate_down: typed(sent, "rate_down", |text| parse_rate(text).map(BitRate::from))?,
+        rate_up: typed(sent, "rate_up", |text| parse_rate(text).map(BitRate::from))?,
+        ipv6: typed(sent, "ipv6", str::parse)?,
+        on_request: sent.has("use", "on_request"),
+        restricted: sent.has("use", "restricted"),
+        beside: sent.has("use", "beside"),
+        ..NewPool::new(sent.text("group").to_owned(), services, layout)
+    })
+}
+
+/// Puts each open question at its field.
+fn unanswered(questions: Vec<PoolQuestion>) -> RequestError {
+    let mut refused = invalid("", "the pool needs more settings");
+    refused.body.errors.clear();
+    for PoolQuestion { setting, why } in questions {
+        let field = match setting {
+            PoolSetting::Nat => "public",
+            PoolSetting::Plan => "plan",
+            PoolSetting::RateDown => "rate_down",
+            PoolSetting::RateUp => "rate_up",
+            PoolSetting::Ipv6 => "ipv6",
+        };
+        refused.body.errors.push(FieldError::new(field, format!("{why}; type a value, or none")));
     }
-    form
+    refused
 }
 
 pub(super) fn changes(
@@ -40,30 +96,9 @@ pub(super) fn changes(
     sent: &FormData,
     tree: &Value,
 ) -> Result<Vec<SetRequest>, RequestError> {
-    let layout = PoolLayout::parse(sent.text("network"))
-        .map_err(|error| invalid("network", error.to_string()))?;
-    let dns: Vec<&str> =
-        sent.text("dns").split([',', ' ']).filter(|server| !server.is_empty()).collect();
-    let mut pool = json!({
-        "group": sent.text("group"),
-        "service": sent.text("service"),
-        "range": layout.range.to_string(),
-        "prefix_len": layout.prefix_len,
-        "gateway": layout.gateway,
-        "dns": dns,
-        "on_request": sent.has("use", "on_request"),
-        "restricted": sent.has("use", "restricted"),
-    });
-    // A pool for both services is a DHCP pool that PPPoE subscribers may use too.
-    if sent.has("service", "both") {
-        pool["service"] = "dhcp".into();
-        pool["pppoe"] = true.into();
-    }
-    if let Some(public) = sent.given("public") {
-        // The API turns the text of a number into the number.
-        pool["nat"] = json!({ "public": public, "ports_per_block": sent.text("ports_per_block") });
-    }
-    Ok(vec![new_entry(tree, Kind::Pool.map(), name, pool)?])
+    let (running, _) = Configuration::parse_lenient(tree.clone());
+    let pool = new_pool(sent)?.build(&running).map_err(unanswered)?;
+    Ok(vec![new_entry(tree, Kind::Pool.map(), name, json!(pool))?])
 }
 
 /// Completes the changes of the form with all settings, so that it accepts what the short form does.
@@ -129,9 +164,25 @@ mod tests {
         ]);
         let want = json!([{ "path": "pools.fibre", "value": {
             "group": "south", "service": "dhcp", "range": "100.70.0.2-100.70.3.254", "prefix_len": 22,
-            "gateway": "100.70.0.1", "dns": ["192.0.2.53", "192.0.2.54"], "on_request": false, "restricted": true,
+            "gateway": "100.70.0.1", "dns": ["192.0.2.53", "192.0.2.54"], "lease_s": 3600, "restricted": true,
         }}]);
         assert_eq!(json!(changes("fibre", &form, &json!({})).unwrap()), want);
+    }
+
+    #[test]
+    fn empty_fields_are_inherited_and_open_ones_are_asked_for() {
+        let nat = json!({ "public": "203.0.113.0/28", "ports_per_block": 512, "extra_blocks": 1 });
+        let tree = json!({ "pools": { "old": {
+            "group": "south", "service": "pppoe", "range": "100.64.0.2-100.64.0.9", "prefix_len": 24,
+            "gateway": "100.64.0.1", "nat": nat, "rate_down": "100mbit", "rate_up": "20mbit",
+            "ipv6": { "links": "2001:db8::/40" },
+        }}});
+        let form = sent(&[("network", "100.70.0.0/22"), ("group", "south"), ("service", "pppoe")]);
+        assert_eq!(changes("new", &form, &tree).unwrap_err().body.errors[0].path, "ipv6");
+        let form = form.with("ipv6", "none").with("rate_up", "none");
+        let pool = &changes("new", &form, &tree).unwrap()[0].value;
+        assert_eq!(pool["nat"]["public"], nat["public"]);
+        assert_eq!((&pool["rate_down"], &pool["rate_up"]), (&json!("100mbit"), &Value::Null));
     }
 
     #[test]
