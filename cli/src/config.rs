@@ -385,7 +385,8 @@ async fn warn_before_commit(client: &Client) {
         output::notice(format!("warning: {}: {}", warning.path, warning.message));
     }
     if let Some(change) = answer.data.changes.iter().find(|change| change.path == "api.allowed")
-        && let Some(warning) = change.after.as_ref().and_then(console_access::commit_warning)
+        && let Some(warning) =
+            console_access::commit_warning(change.after.as_ref().unwrap_or_default())
     {
         output::notice(warning);
     }

@@ -1,6 +1,6 @@
 //! The keys `api.listen` and `api.port` of `bngd.toml`, which both the daemon and `bngctl setup` read.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 
 /// The API's TCP port, unless a key names another.
 pub const DEFAULT_PORT: u16 = 8443;
@@ -16,13 +16,18 @@ pub enum ListenError {
     TwoPorts,
 }
 
-/// Returns the address to listen on. `listen` is an address with or without a port.
+/// Returns the address to listen on. `listen` is an address with or without a port. Without it, the API listens only
+/// on the node's `cluster_address`.
 ///
 /// # Errors
 /// [`ListenError`].
-pub fn parse(listen: Option<&str>, port: Option<u16>) -> Result<SocketAddr, ListenError> {
+pub fn parse(
+    listen: Option<&str>,
+    port: Option<u16>,
+    cluster_address: IpAddr,
+) -> Result<SocketAddr, ListenError> {
     let separate_port = port.unwrap_or(DEFAULT_PORT);
-    let Some(listen) = listen else { return Ok((Ipv4Addr::UNSPECIFIED, separate_port).into()) };
+    let Some(listen) = listen else { return Ok((cluster_address, separate_port).into()) };
     if let Ok(address) = listen.parse::<IpAddr>() {
         return Ok((address, separate_port).into());
     }

@@ -23,9 +23,9 @@ pub use change::{Change, ChangeBatch};
 pub use command::{
     AccountingUpdate, Bootstrap, ChangeTerms, Command, CommandError, DayNote, DocKey, DocumentBase,
     DocumentBatch, DocumentOp, EndTunnel, Entry, Expect, GapNote, HoldEnd, HoldRequest, HostUp,
-    LEVEL_OLDEST, LEVEL_SUPPORTED, LeaseEdit, LeaseGrant, LeaseIpv6, OpReply, Part, PppUp,
-    PutStatic, Refusal, Reply, RequestId, SessionBatch, SessionLimits, SessionOp, StaticEdit,
-    TunnelChange,
+    LEVEL_OLDEST, LEVEL_SAFE_DEFAULTS, LEVEL_SUPPORTED, LeaseEdit, LeaseGrant, LeaseIpv6, OpReply,
+    Part, PppUp, PutStatic, Refusal, Reply, RequestId, SessionBatch, SessionLimits, SessionOp,
+    StaticEdit, TunnelChange,
 };
 pub use fatal::{Failure, Remedy};
 pub use identity::{

@@ -4,14 +4,15 @@ use super::error::AnswerError;
 use super::host::Host;
 use super::operator::{self, Connection};
 use super::prompt::items;
+use api::types::config::ApiConfig;
 use ipnet::IpNet;
 use serde_json::Value;
 use std::net::{IpAddr, Ipv4Addr};
 
-/// Parses the value of `--allow`. An empty list admits everybody.
+/// Parses the value of `--allow`.
 pub(super) fn parse(answer: &str) -> Result<Vec<IpNet>, AnswerError> {
     if answer == "any" {
-        return Ok(Vec::new());
+        return Ok(ApiConfig::ALL_NETWORKS.into());
     }
     let mut networks = Vec::new();
     for text in items(answer) {
@@ -27,10 +28,7 @@ pub(super) fn parse(answer: &str) -> Result<Vec<IpNet>, AnswerError> {
 
 /// Returns whether an address is private (RFC 1918, RFC 4193).
 fn is_private(address: IpAddr) -> bool {
-    match address {
-        IpAddr::V4(address) => address.is_private(),
-        IpAddr::V6(address) => address.is_unique_local(),
-    }
+    ApiConfig::PRIVATE_NETWORKS.iter().any(|network| network.contains(&address))
 }
 
 /// Returns the management network and the operator's address. `console` is the address that the console listens on.
@@ -47,7 +45,7 @@ pub(super) fn default_networks(host: &Host, uplink: &str, console: IpAddr) -> Ve
     {
         networks.push(ssh.remote.into());
     }
-    // An empty list would admit everybody.
+    // An empty list would admit all private networks.
     if networks.is_empty() {
         networks.push(IpAddr::from(Ipv4Addr::LOCALHOST).into());
     }
@@ -59,7 +57,7 @@ pub(super) fn default_networks(host: &Host, uplink: &str, console: IpAddr) -> Ve
 pub(super) fn lockout_warning(networks: &[IpNet], ssh: Option<Connection>) -> Option<String> {
     let remote = ssh?.remote;
     let is_allowed = networks.iter().any(|network| network.contains(&remote));
-    if networks.is_empty() || is_allowed || remote.is_loopback() {
+    if is_allowed || remote.is_loopback() {
         return None;
     }
     Some(format!(
@@ -67,15 +65,20 @@ pub(super) fn lockout_warning(networks: &[IpNet], ssh: Option<Connection>) -> Op
     ))
 }
 
+/// Returns the networks that a value of `api.allowed` admits.
+pub(super) fn networks_of(allowed: &Value) -> Vec<IpNet> {
+    let allowed = serde_json::from_value(allowed.clone()).unwrap_or_default();
+    ApiConfig { allowed, ..ApiConfig::default() }.allowed_networks()
+}
+
 /// Like [`lockout_warning`], for a new value of `api.allowed` in the configuration.
 pub(crate) fn commit_warning(allowed: &Value) -> Option<String> {
-    let list = Vec::from_iter(allowed.as_array()?.iter().filter_map(Value::as_str)).join(",");
-    lockout_warning(&parse(&list).ok()?, operator::ssh_connection())
+    lockout_warning(&networks_of(allowed), operator::ssh_connection())
 }
 
 /// Says who may connect, and how to change that.
 pub(super) fn note(networks: &[IpNet]) -> String {
-    if networks.is_empty() {
+    if networks == ApiConfig::ALL_NETWORKS {
         return "The console and the API accept connections from anywhere.".to_owned();
     }
     let list = Vec::from_iter(networks.iter().map(ToString::to_string)).join(", ");

@@ -7,7 +7,7 @@ use super::{ADMIN, SetupArgs, console_access};
 use crate::cluster::Role;
 use crate::error::CliError;
 use crate::{login, output};
-use api::model::{Ipv4Range, Secret, api_listen};
+use api::model::{Ipv4Range, Secret};
 use api::types::config::{
     Address, CoaSenderConfig, DhcpLogin, GroupConfig, Ipv6Config, LoginOrder, NatConfig,
     PoolConfig, RadiusConfig, RadiusServerConfig, RadiusSource, ServiceName, SubscriberPrefix,
@@ -19,7 +19,7 @@ use rand::seq::IndexedRandom as _;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::fmt::Display;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr};
 
 const GROUP: &str = "main";
 /// Quad9, for a machine whose own resolvers subscribers cannot reach.
@@ -152,11 +152,10 @@ impl NodePlan {
         let role = if self.ports.is_some() { "data" } else { "witness" };
         let mut text = format!(
             "# Written by `bngctl setup`. All keys: /usr/share/doc/tandem/reference/bngd-toml.md\n\n\
-             [node]\nname = {}\nrole = \"{role}\"\n\n[cluster]\naddress = \"{}\"\nprofile = {}\n\n[api]\nlisten = \"{}\"\n",
+             [node]\nname = {}\nrole = \"{role}\"\n\n[cluster]\naddress = \"{}\"\nprofile = {}\n",
             quoted(&self.name),
             self.address,
             quoted(&self.profile),
-            SocketAddr::new(self.address, api_listen::DEFAULT_PORT),
         );
         if let Some(ports) = &self.ports {
             text += &format!(

@@ -167,7 +167,7 @@ impl NodeFile {
 
     pub(super) fn api_port(&self) -> u16 {
         // The daemon refuses to start with invalid keys, and says why.
-        let listen = api_listen::parse(self.api.listen.as_deref(), self.api.port);
+        let listen = api_listen::parse(self.api.listen.as_deref(), self.api.port, self.address());
         listen.map_or(api_listen::DEFAULT_PORT, |address| address.port())
     }
 
@@ -448,7 +448,7 @@ pub(super) async fn check_api_port(client: &Client, address: IpAddr) -> Result<(
         return Ok(());
     }
     Err(CliError::Refused(format!(
-        "another program has TCP port {port}, which the console needs; `ss -ltnp` names it. Nothing was changed. Give that program another port, or choose one for Tandem with `api.listen` as in /usr/share/doc/tandem/start/install-by-hand.md."
+        "another program has TCP port {port}, which the console needs; `ss -ltnp` names it. Nothing was changed. Give that program another port, or choose one for Tandem with `api.port`, and follow /usr/share/doc/tandem/start/install-by-hand.md."
     )))
 }
 

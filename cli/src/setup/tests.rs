@@ -93,7 +93,6 @@ fn the_defaults_are_one_server_with_cgnat_on_its_own_address() {
     let want = toml::toml! {
         node = { name = "bng-1", role = "data" }
         cluster = { address = "10.255.0.1", profile = "default" }
-        api = { listen = "10.255.0.1:8443" }
         dataplane = { core = "eth1", isolate_management = true, access = [{ interface = "eth5", group = "main", port = 1 }] }
     };
     assert_eq!(node.file().parse::<toml::Table>().unwrap(), want);
@@ -264,7 +263,7 @@ fn the_console_is_open_only_to_the_operator() {
         (Some(from_afar), "-y --address 10.255.0.1", json!(["10.255.0.0/24", "203.0.113.9/32"])),
         (None, "-y --address 192.0.2.11", json!(["127.0.0.1/32"])),
         (None, "-y --allow 10.1.2.3/8,192.0.2.7", json!(["10.0.0.0/8", "192.0.2.7/32"])),
-        (None, "-y --allow any", json!([])),
+        (None, "-y --allow any", json!(["0.0.0.0/0", "::/0"])),
     ] {
         let (_, gateway) = planned_on(&Host { ssh, ..host() }, flags).unwrap();
         assert_eq!(gateway.request.config.unwrap()["api"]["allowed"], want, "{flags}");

@@ -335,7 +335,7 @@ impl Config {
             paths::check_addresses(&raw.cluster).map_err(|(offset, key, p)| at(offset, key, p))?;
         let disk_slow = disk_slow(raw.node.disk_slow_ms.as_ref(), raw.cluster.profile)
             .map_err(|(offset, p)| at(offset, "node.disk_slow_ms", p))?;
-        let api_listen = raw.api.address().map_err(|(offset, key, p)| at(offset, key, p))?;
+        let api_listen = raw.api.address(address).map_err(|(offset, key, p)| at(offset, key, p))?;
         let api_tls = raw.api.tls().map_err(|(offset, key, p)| at(offset, key, p))?;
         let dataplane = match (raw.node.role, raw.dataplane) {
             (NodeRole::Witness, Some(d)) => {
@@ -498,7 +498,7 @@ group = "g1"
         let cfg = Config::parse(GOOD, Path::new("bngd.toml")).unwrap();
         assert_eq!(cfg.role, NodeRole::Data);
         assert_eq!(cfg.raft_addr, "10.255.0.1:7400".parse().unwrap());
-        assert_eq!(cfg.api_listen, "0.0.0.0:8443".parse().unwrap());
+        assert_eq!(cfg.api_listen, "10.255.0.1:8443".parse().unwrap());
         assert_eq!(cfg.api_addr, "10.255.0.1:8443".parse().unwrap());
         assert_eq!(cfg.profile, Profile::Default);
         assert_eq!(cfg.storage_key, Path::new("/tmp/x/storage.key"));

@@ -34,8 +34,8 @@ tokio::task_local! {
     static FORWARDED_FOR: Option<IpAddr>;
 }
 
-/// The clients that may use the API. The default allows any.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// The clients that may use the API. The default allows the private networks.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Allowlist {
     networks: Vec<IpNet>,
     members: BTreeSet<IpAddr>,
@@ -44,13 +44,29 @@ pub struct Allowlist {
     expects_node: bool,
 }
 
+impl Default for Allowlist {
+    fn default() -> Self {
+        let networks = ApiConfig::PRIVATE_NETWORKS.into();
+        Self { networks, members: BTreeSet::new(), expects_node: false }
+    }
+}
+
+/// Returns the networks that may connect to a cluster with this configuration and state.
+pub(crate) fn networks(config: &ApiConfig, state: &raft_store::State) -> Vec<IpNet> {
+    // The end of the upgrade lists an upgraded site's operators. Until then, they must be able to finish it.
+    if config.allowed.is_empty() && state.level() < raft_store::LEVEL_SAFE_DEFAULTS {
+        return ApiConfig::ALL_NETWORKS.into();
+    }
+    config.allowed_networks()
+}
+
 impl Allowlist {
     /// Returns the list that `config` gives in a cluster with this state.
     fn new(config: &ApiConfig, state: &raft_store::State) -> Self {
         let sockets =
             state.nodes().flat_map(|node| [node.api_addr, node.raft_addr, node.lease_addr]);
         Self {
-            networks: config.allowed_networks(),
+            networks: networks(config, state),
             members: sockets.map(|socket| socket.ip().to_canonical()).collect(),
             expects_node: state.join_tokens().next().is_some(),
         }
@@ -66,9 +82,7 @@ impl Allowlist {
     pub(super) fn permits(&self, address: IpAddr) -> bool {
         // A listener on `[::]` sees an IPv4 client as `::ffff:a.b.c.d`.
         let address = address.to_canonical();
-        self.networks.is_empty()
-            || self.is_member(address)
-            || self.networks.iter().any(|network| network.contains(&address))
+        self.is_member(address) || self.networks.iter().any(|network| network.contains(&address))
     }
 
     /// Returns whether any host may connect in order to ask for admission to the cluster.
@@ -246,15 +260,28 @@ mod tests {
             }
             let client = list.client(peer.parse().unwrap(), last_forwarded(&headers));
             assert_eq!(list.permits(client), is_permitted, "{peer} for {forwarded:?}");
-            assert!(Allowlist::default().permits(client));
         }
     }
 
     #[test]
-    fn a_damaged_copy_allows_only_this_host_and_a_missing_one_allows_any() {
+    fn the_default_allows_only_private_networks() {
+        for (client, want) in [
+            ("10.255.0.9", true),
+            ("::ffff:192.168.1.9", true),
+            ("fd00::9", true),
+            ("100.64.0.9", false),
+            ("192.0.2.7", false),
+            ("2001:db8::7", false),
+        ] {
+            assert_eq!(Allowlist::default().permits(client.parse().unwrap()), want, "{client}");
+        }
+    }
+
+    #[test]
+    fn a_damaged_copy_allows_only_this_host_and_a_missing_one_the_default() {
         let dir = tempfile::tempdir().unwrap();
-        let remote = IpAddr::from([192, 0, 2, 7]);
-        assert!(saved(dir.path()).permits(remote));
+        let remote = IpAddr::from([10, 255, 0, 9]);
+        assert_eq!(saved(dir.path()), Allowlist::default());
         std::fs::write(dir.path().join(SAVED_FILE), "{").unwrap();
         assert!(!saved(dir.path()).permits(remote));
         assert!(saved(dir.path()).permits(Ipv4Addr::LOCALHOST.into()));

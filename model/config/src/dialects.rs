@@ -4,7 +4,7 @@ use crate::{FieldError, Network, Section, is_default};
 use ipnet::IpNet;
 use model::{Permission, Secret};
 use serde::{Deserialize, Serialize};
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use utoipa::ToSchema;
 
 pub(crate) const SECTIONS: &[Section] = &[
@@ -32,8 +32,8 @@ pub(crate) const SECTIONS: &[Section] = &[
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ApiConfig {
-    /// The addresses and networks that may connect to the web console, the API, its dialects and `/metrics`; any if
-    /// empty. Loopback and the cluster's members always may.
+    /// The addresses and networks that may connect to the web console, the API, its dialects and `/metrics`. Default:
+    /// the private networks (RFC 1918, RFC 4193). Loopback and the cluster's members always may.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(value_type = Vec<String>, format = "network", max_items = 64, example = json!(["192.0.2.0/28"]))]
     pub allowed: Vec<Network>,
@@ -118,9 +118,26 @@ impl AifwConfig {
 }
 
 impl ApiConfig {
-    /// Returns the networks that may connect. There are none if any client may.
+    /// The networks that may connect while `allowed` is empty. The shared addresses of RFC 6598 are subscribers'.
+    pub const PRIVATE_NETWORKS: [IpNet; 4] = [
+        IpNet::new_assert(IpAddr::V4(Ipv4Addr::new(10, 0, 0, 0)), 8),
+        IpNet::new_assert(IpAddr::V4(Ipv4Addr::new(172, 16, 0, 0)), 12),
+        IpNet::new_assert(IpAddr::V4(Ipv4Addr::new(192, 168, 0, 0)), 16),
+        IpNet::new_assert(IpAddr::V6(Ipv6Addr::new(0xfc00, 0, 0, 0, 0, 0, 0, 0)), 7),
+    ];
+
+    /// The networks that admit any host.
+    pub const ALL_NETWORKS: [IpNet; 2] = [
+        IpNet::new_assert(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0),
+        IpNet::new_assert(IpAddr::V6(Ipv6Addr::UNSPECIFIED), 0),
+    ];
+
+    /// Returns the networks that may connect.
     #[must_use]
     pub fn allowed_networks(&self) -> Vec<IpNet> {
+        if self.allowed.is_empty() {
+            return Self::PRIVATE_NETWORKS.into();
+        }
         self.allowed.iter().filter_map(Network::get).collect()
     }
 

@@ -67,4 +67,4 @@ pub(crate) const LEVEL_RETURNING_USERS: u32 = 14;
 pub(crate) const LEVEL_EXACT_OWN_RATE: u32 = 14;
 
 /// Level at which what is missing, mistyped or deleted gives no service, and at which the history of sessions ages out.
-pub(crate) const LEVEL_SAFE_DEFAULTS: u32 = 15;
+pub const LEVEL_SAFE_DEFAULTS: u32 = 15;

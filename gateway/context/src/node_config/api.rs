@@ -2,7 +2,7 @@
 
 use model::api_listen::{self, ListenError};
 use serde::Deserialize;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use toml::Spanned;
 
@@ -25,7 +25,7 @@ fn problem<T>(value: &Spanned<T>, key: &'static str, text: &str) -> Problem {
 
 impl RawApi {
     /// Returns the address to listen on.
-    pub(super) fn address(&self) -> Result<SocketAddr, Problem> {
+    pub(super) fn address(&self, cluster_address: IpAddr) -> Result<SocketAddr, Problem> {
         if let Some(enabled) = self.enabled.as_ref().filter(|enabled| !enabled.get_ref()) {
             let text =
                 "must be true, because nodes join through the API; restrict it with api.listen";
@@ -33,7 +33,7 @@ impl RawApi {
         }
         let listen = self.listen.as_ref().map(|listen| listen.get_ref().as_str());
         let port = self.port.as_ref().map(|port| *port.get_ref());
-        api_listen::parse(listen, port).map_err(|error| {
+        api_listen::parse(listen, port, cluster_address).map_err(|error| {
             let (span, key) = match error {
                 ListenError::NotAnAddress => {
                     (self.listen.as_ref().map(Spanned::span), "api.listen")
@@ -64,7 +64,7 @@ mod tests {
     fn the_port_is_in_listen_or_in_its_own_key() {
         for (keys, want) in [
             ("enabled = true\nlisten = \"0.0.0.0\"\nport = 9443", "0.0.0.0:9443"),
-            ("port = 443", "0.0.0.0:443"),
+            ("port = 443", "10.255.0.1:443"),
             ("listen = \"::\"", "[::]:8443"),
             ("listen = \"10.255.0.1:1\"\nport = 1", "10.255.0.1:1"),
             ("listen = \"10.255.0.1:1\"\nport = 2", "x:14: api.port: differs"),

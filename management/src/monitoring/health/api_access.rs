@@ -51,7 +51,7 @@ fn sockets(listener: SocketAddr, own: &[IpAddr]) -> Vec<SocketAddr> {
     covered.map(|address| SocketAddr::new(*address, listener.port())).collect()
 }
 
-/// Judges the sockets of a node whose configuration has no `api.allowed`.
+/// Judges the sockets of a node that admits any host.
 fn judge_open(node: &str, sockets: &[SocketAddr]) -> Option<CheckResult> {
     let widest = sockets.iter().max_by_key(|socket| Scope::of(socket.ip()))?;
     Some(match Scope::of(widest.ip()) {
@@ -59,15 +59,15 @@ fn judge_open(node: &str, sockets: &[SocketAddr]) -> Option<CheckResult> {
             "the web console and the API listen on private addresses only".to_owned(),
         ),
         Scope::Reserved => CheckResult::Unknown(format!(
-            "any host that reaches {widest} can connect to the web console and the API, since api.allowed is \
-             empty. Whether the Internet does is not known"
+            "any host that reaches {widest} can connect to the web console and the API, since api.allowed \
+             admits all. Whether the Internet does is not known"
         )),
         Scope::Public => {
             let cause = format!("The web console and the API of {node} are open to the Internet");
             let next_step = format!(
                 "Any host can connect to {widest}, try passwords and read /metrics. List your networks with \
                  `bngctl config set api.allowed NETWORK,NETWORK`, and commit. If a firewall in front restricts access, \
-                 list 0.0.0.0/0 and ::/0."
+                 acknowledge this warning."
             );
             CheckResult::Bad(HealthCheck::ApiAccess.warning(cause, next_step))
         }
@@ -76,11 +76,14 @@ fn judge_open(node: &str, sockets: &[SocketAddr]) -> Option<CheckResult> {
 
 pub(super) async fn check(context: &NodeContext) -> Vec<CheckResult> {
     let node = &context.config.name;
-    let api = running(&context.store.state()).config.api.clone();
-    if !api.allowed.is_empty() {
-        return vec![CheckResult::Good(
-            "the web console and the API answer only the networks in api.allowed".to_owned(),
-        )];
+    let state = context.store.state();
+    let api = running(&state).config.api.clone();
+    let networks = crate::auth::allowlist::networks(&api, &state);
+    drop(state);
+    if networks.iter().all(|network| network.prefix_len() > 0) {
+        let whom =
+            if api.allowed.is_empty() { "private networks" } else { "the networks in api.allowed" };
+        return vec![CheckResult::Good(format!("the web console and the API answer only {whom}"))];
     }
 
     let Ok(own) = tokio::task::spawn_blocking(dataplane::host::addresses).await else {

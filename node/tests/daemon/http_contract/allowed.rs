@@ -9,7 +9,8 @@ use model::NodeRole;
 use serde_json::{Value, json};
 
 const INSIDE: &str = "192.0.2.7";
-const OUTSIDE: &str = "203.0.113.9";
+/// A host that only the default allows.
+const OUTSIDE: &str = "10.9.9.9";
 const COMMIT: &str = "system/config/commit";
 
 async fn call_from(
@@ -41,6 +42,13 @@ async fn only_allowed_networks_connect_and_no_commit_locks_out_its_author() {
     let login = HttpsClient::at(&url, "").call("POST", "auth/login", login).await;
     let admin = HttpsClient::at(&url, login.body["access_token"].as_str().unwrap());
 
+    // Without a list, only private networks may connect.
+    let deadline = clock::now() + TIMEOUT;
+    while call_from(&admin, INSIDE, "GET", "/metrics", "").await.status != 403 {
+        assert!(clock::now() < deadline, "a public address is not refused");
+    }
+    assert_eq!(call_from(&admin, OUTSIDE, "GET", "/metrics", "").await.status, 200);
+
     for wrong in ["office", "::ffff:192.0.2.7"] {
         let apply = json!({ "changes": [{ "path": "api.allowed", "value": [wrong] }] });
         let refused = admin.call("POST", "system/config/apply", &apply.to_string()).await;
@@ -66,7 +74,7 @@ async fn only_allowed_networks_connect_and_no_commit_locks_out_its_author() {
     for path in ["/metrics", "/", "health", "/api/system"] {
         wait_for_refusal(&admin, "GET", path, true).await;
     }
-    assert_eq!(machine.daemon.connections.not_allowed(), 4);
+    assert_eq!(machine.daemon.connections.not_allowed(), 5);
     let confirmed = call_from(&admin, INSIDE, "POST", COMMIT, "").await;
     assert_eq!(confirmed.body["data"]["confirmed"], true, "{}", confirmed.body);
 
