@@ -30,7 +30,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const EXAMPLES: &str = "usr/share/doc/tandem/examples";
 /// The group of the examples.
 const GROUP: &str = "south";
-const ADMIN_PASSWORD: &str = "change-this-password";
+const ADMIN_PASSWORD: &str = "password-of-the-lab";
 /// Numbers of `linux/capability.h`: NET_BIND_SERVICE, NET_ADMIN, NET_RAW, PERFMON, BPF.
 const CAPABILITIES: u64 = (1 << 10) | (1 << 12) | (1 << 13) | (1 << 38) | (1 << 39);
 /// Drops the witness's capabilities, as the guide recommends, and shortens the watchdog for the whole test.
@@ -246,7 +246,8 @@ impl Site {
         let text =
             format!("{text}\n[[subscribers]]\nusername = \"{user}\"\npassword = \"{password}\"\n");
         fs::write(first.path("root/cluster.toml"), text)?;
-        let made = ctl(first, &["cluster", "init", "--config", "/root/cluster.toml"])?;
+        let init = ["cluster", "init", "--config", "/root/cluster.toml"];
+        let made = ctl(first, &[&init[..], &["--admin-password", ADMIN_PASSWORD]].concat())?;
         let fingerprint = field(&made, "/ca_fingerprint")?;
         let login = ["--fingerprint", &fingerprint, "login", "--username", "admin"];
         first.run_with("bngctl", &login, &[("BNGCTL_PASSWORD", ADMIN_PASSWORD)])?;

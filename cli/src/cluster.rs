@@ -9,6 +9,7 @@ pub(crate) mod recovery;
 use crate::error::CliError;
 use crate::format::{or_dash, time, yes_no};
 use crate::global::Global;
+use crate::setup::first_settings::{NewCluster, Suggested};
 use crate::{group, output};
 use api::model::{NodeId, NodeRole, Secret};
 use api::types::operations::JoinTokenList;
@@ -20,8 +21,6 @@ use std::path::{Path, PathBuf};
 
 /// Maximum size of a configuration or token file, in bytes.
 const FILE_BYTES_MAX: u64 = 32 * 1024 * 1024;
-/// The admin password in the packaged sample `cluster.toml`.
-const SAMPLE_PASSWORD: &str = "change-this-password";
 const PAIR_NOTICE: &str = "Of two members only the active one votes. If it fails, run `bngctl cluster recover` on the other; \
     the last changes may be lost. Automatic failover needs two data nodes and a witness.";
 
@@ -58,13 +57,17 @@ pub(crate) enum ClusterCommand {
     /// Bootstrap a new cluster with this node as its first member.
     ///
     /// Run it on that node as a user who can read its data directory. On a loopback address the node's certificate is
-    /// not verified, because it is still self-signed.
+    /// not verified, because it is still self-signed. Like `setup`, it generates the passwords that the file lacks, and
+    /// takes a missing `api.allowed` and `system.timezone` from this machine.
     ///
     /// Example: bngctl cluster init --config cluster.toml
     Init {
         /// Groups, pools, subscribers and the first API user (TOML).
         #[arg(long, value_name = "FILE")]
         config: PathBuf,
+        /// Password of the first API user, if the file has none. Default: a generated one.
+        #[arg(long, env = "BNGCTL_PASSWORD", hide_env_values = true, value_name = "PASSWORD")]
+        admin_password: Option<String>,
         #[command(flatten)]
         bootstrap: Bootstrap,
     },
@@ -208,7 +211,9 @@ pub(crate) enum ClusterCommand {
 
 pub(crate) async fn run(global: &Global, command: ClusterCommand) -> Result<(), CliError> {
     match command {
-        ClusterCommand::Init { config, bootstrap } => init(global, &config, &bootstrap).await,
+        ClusterCommand::Init { config, admin_password, bootstrap } => {
+            init(global, &config, admin_password, &bootstrap).await
+        }
         ClusterCommand::Join { token, bootstrap } => join(global, token, &bootstrap).await,
         ClusterCommand::Add(args) => add::run(global, args).await,
         ClusterCommand::Promote { node } => {
@@ -309,20 +314,25 @@ impl Bootstrap {
     }
 }
 
-async fn init(global: &Global, config: &Path, bootstrap: &Bootstrap) -> Result<(), CliError> {
+async fn init(
+    global: &Global,
+    config: &Path,
+    admin_password: Option<String>,
+    bootstrap: &Bootstrap,
+) -> Result<(), CliError> {
     let text = read_file(config)?;
-    let request: InitRequest =
+    let mut request: InitRequest =
         toml::from_str(&text).map_err(|e| CliError::file(config, e.to_string().trim_end()))?;
-    let client = global.bootstrap_client()?;
-    let answer = client.cluster_init(&request, &bootstrap.token()?).await?;
-    if request.admin.password.expose() == SAMPLE_PASSWORD {
-        let name = &request.admin.username;
-        output::notice(format!(
-            "bngctl: {name} has the well-known password of the sample file: change it with `bngctl user passwd {name}`"
-        ));
+    if request.admin.password.expose().is_empty()
+        && let Some(password) = admin_password
+    {
+        request.admin.password = Secret::new(password);
     }
+    let token = bootstrap.token()?;
+    let cluster = NewCluster::complete(request, &Suggested::read(&token)?);
+    let answer = cluster.create(&global.bootstrap_client()?, &token).await?;
     output::answer(global.json, &answer, |created| {
-        let user = &request.admin.username;
+        let user = &cluster.request.admin.username;
         let sha256 = &created.ca_fingerprint;
         format!(
             "cluster {} created, this is node {}\nfingerprint {sha256}\n\

@@ -3,6 +3,7 @@
 mod change;
 pub(crate) mod console_access;
 pub(crate) mod error;
+pub(crate) mod first_settings;
 pub(crate) mod host;
 mod host_firewall;
 mod managers;
@@ -125,6 +126,9 @@ struct Gateway {
     /// management network and the address that you are connected from.
     #[arg(long, value_name = "NETWORKS", help_heading = NEW)]
     allow: Option<String>,
+    /// Time zone of billing days and schedules (`system.timezone`), such as Europe/Berlin. Default: this machine's.
+    #[arg(long, value_name = "ZONE", help_heading = NEW)]
+    timezone: Option<String>,
     /// The group's VRID. Default: one that follows from the uplink's MAC address.
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..), help_heading = NEW)]
     vrid: Option<u8>,
@@ -253,12 +257,7 @@ async fn create(
     client: &Client,
     plan: &GatewayPlan,
 ) -> Result<(), CliError> {
-    let password = &plan.request.admin.password;
-    if plan.is_password_generated {
-        // The password is printed before the cluster exists, so that an interruption cannot lose it.
-        output::notice(format!("The password of {ADMIN} is {}", password.expose()));
-    }
-    if let Err(error) = client.cluster_init(&plan.request, &file.bootstrap_token()?).await {
+    if let Err(error) = plan.cluster.create(client, &file.bootstrap_token()?).await {
         return Err(if error.code() == Some("already_initialised") {
             CliError::Refused(format!(
                 "an interrupted run has just set up this node, so its answers and its password of {ADMIN} apply. Run this again with that password."
@@ -267,8 +266,7 @@ async fn create(
             error.into()
         });
     }
-    plan.notes.iter().for_each(output::notice);
-    log_in(global, file, password.clone()).await?;
+    log_in(global, file, plan.cluster.request.admin.password.clone()).await?;
     finish(global, file, &plan.customers).await
 }
 

@@ -44,8 +44,9 @@ pub struct InitRequest {
 pub struct AdminInit {
     /// Login name.
     pub username: String,
-    /// Password, 8 to 128 characters; only its hash is stored.
-    #[schema(value_type = String, format = Password)]
+    /// Password, 8 to 128 characters; only its hash is stored. `bngctl cluster init` generates a missing one.
+    #[serde(default)]
+    #[schema(value_type = String, format = Password, required = true)]
     pub password: Secret,
 }
 
@@ -145,8 +146,10 @@ pub struct RateInit {
 pub struct SubscriberInit {
     /// PPP user name.
     pub username: String,
-    /// Password; stored in recoverable form because CHAP requires it (RFC 1994 §2.2).
-    #[schema(value_type = String, format = Password)]
+    /// Password; stored in recoverable form because CHAP requires it (RFC 1994 §2.2). `bngctl cluster init` generates a
+    /// missing one.
+    #[serde(default)]
+    #[schema(value_type = String, format = Password, required = true)]
     pub password: Secret,
     /// Overrides the pool's rate.
     #[serde(default, skip_serializing_if = "Option::is_none")]

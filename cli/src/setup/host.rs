@@ -102,6 +102,8 @@ pub(crate) struct Host {
     pub(super) links: Vec<Link>,
     pub(super) routes: Vec<Route>,
     pub(super) resolvers: Vec<Ipv4Addr>,
+    /// `None` for UTC.
+    pub(super) timezone: Option<String>,
     /// The operator's SSH connection.
     pub(super) ssh: Option<Connection>,
     /// All established TCP connections.
@@ -202,6 +204,7 @@ impl Host {
                 .map(|file| resolvers(&read(file)))
                 .find(|all| !all.is_empty())
                 .unwrap_or_default(),
+            timezone: super::first_settings::host_timezone(),
             ssh: operator::ssh_connection(),
             connections: operator::established(),
             managers,

@@ -1,6 +1,7 @@
 //! Turns the answers into `bngd.toml` and the cluster's first configuration.
 
 use super::error::AnswerError;
+use super::first_settings::{NewCluster, Suggested, customer_password};
 use super::host::Host;
 use super::prompt::{Prompt, Question, items};
 use super::{ADMIN, SetupArgs, console_access};
@@ -15,7 +16,6 @@ use api::types::config::{
 use api::types::local_user::host_mac;
 use api::types::{AdminInit, InitRequest};
 use ipnet::{Ipv4Net, Ipv6Net};
-use rand::seq::IndexedRandom as _;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -24,8 +24,6 @@ use std::net::{IpAddr, Ipv4Addr};
 const GROUP: &str = "main";
 /// Quad9, for a machine whose own resolvers subscribers cannot reach.
 const PUBLIC_DNS: &str = "9.9.9.9,149.112.112.112";
-/// Characters that nobody mistakes for each other.
-const PASSWORD_ALPHABET: &[u8] = b"abcdefghjkmnpqrstuvwxyz23456789";
 /// On an address that the host uses too, it keeps the ports above this one.
 const LAST_SHARED_PORT: u16 = 32_767;
 const POOL_PREFIX_LEN: u8 = 16;
@@ -202,18 +200,6 @@ pub(super) struct Customer {
     pub(super) is_generated: bool,
 }
 
-/// Returns a password of groups of four characters, each group worth 19 bits.
-fn generate_password(groups: usize) -> Secret {
-    Secret::new(Vec::from_iter((0..groups).map(|_| password_group())).join("-"))
-}
-
-/// Returns four random characters.
-fn password_group() -> String {
-    (0..4)
-        .filter_map(|_| PASSWORD_ALPHABET.choose(&mut rand::rng()).map(|c| char::from(*c)))
-        .collect()
-}
-
 /// Parses `NAME`, `NAME=PASSWORD` and MAC addresses.
 pub(super) fn customers(items: &[impl AsRef<str>]) -> Result<Vec<Customer>, AnswerError> {
     items.iter().map(|item| parse_customer(item.as_ref())).collect()
@@ -242,7 +228,7 @@ fn parse_customer(item: &str) -> Result<Customer, AnswerError> {
     if name.matches(':').count() > 2 {
         return Err(AnswerError::CustomerMac(name.to_owned()));
     }
-    Ok(Customer { name: name.to_owned(), password: Some(generate_password(3)), is_generated: true })
+    Ok(Customer { name: name.to_owned(), password: Some(customer_password()), is_generated: true })
 }
 
 /// Refuses a core address that the router cannot reach on the uplink, or that another host has.
@@ -355,14 +341,14 @@ fn has_password_length(password: &str) -> bool {
     (8..=128).contains(&password.chars().count())
 }
 
-/// Returns the password of `admin`, and whether it is generated.
-fn ask_password(args: &SetupArgs, prompt: Prompt) -> Result<(Secret, bool), CliError> {
+/// Returns the password of `admin`. It is empty if one is to be generated.
+fn ask_password(args: &SetupArgs, prompt: Prompt) -> Result<Secret, CliError> {
     const LENGTH: &str = "the password must have 8 to 128 characters";
     if let Some(given) = &args.admin_password {
         if !has_password_length(given) {
             return Err(refused("--admin-password")(LENGTH));
         }
-        return Ok((Secret::new(given.as_str()), false));
+        return Ok(Secret::new(given.as_str()));
     }
     while prompt.is_interactive() {
         let typed =
@@ -375,11 +361,11 @@ fn ask_password(args: &SetupArgs, prompt: Prompt) -> Result<(Secret, bool), CliE
             continue;
         }
         if login::read_secret("password", "Repeat it: ")? == typed {
-            return Ok((Secret::new(typed), false));
+            return Ok(Secret::new(typed));
         }
         output::notice("  the passwords do not match");
     }
-    Ok((generate_password(4), true))
+    Ok(Secret::default())
 }
 
 /// Returns the IPv6 settings of the PPPoE and the DHCP pool. A quarter of the prefix is for their links, another for DHCP
@@ -456,11 +442,8 @@ fn vrid_of(mac: &str) -> u8 {
 
 /// A new cluster.
 pub(super) struct GatewayPlan {
-    pub(super) request: InitRequest,
-    pub(super) is_password_generated: bool,
+    pub(super) cluster: NewCluster,
     pub(super) customers: Vec<Customer>,
-    /// The choices that were made for the operator.
-    pub(super) notes: Vec<String>,
 }
 
 impl GatewayPlan {
@@ -487,7 +470,7 @@ impl GatewayPlan {
         } else {
             customers(&args.customer).map_err(refused("--customer"))?
         };
-        let (password, is_password_generated) = ask_password(args, prompt)?;
+        let password = ask_password(args, prompt)?;
 
         // The pools must not overlap the DNS servers, the RADIUS servers or the public addresses.
         let mut used = Vec::from_iter(dns.iter().copied().map(Ipv4Range::from));
@@ -523,7 +506,6 @@ impl GatewayPlan {
         let config = json!({
             "groups": { &node.group: group }, "pools": pools, "radius": radius,
             "firewall": { "isolate_nat": true },
-            "api": { "allowed": allowed },
         });
         let admin = AdminInit { username: ADMIN.to_owned(), password };
         let request = InitRequest {
@@ -534,20 +516,22 @@ impl GatewayPlan {
             pools: Vec::new(),
             subscribers: Vec::new(),
         };
-        let mut notes = vec![summary(&request, networks)?];
+        let timezone = args.gateway.timezone.clone().or_else(|| host.timezone.clone());
+        let mut cluster =
+            NewCluster::complete(request, &Suggested { allowed, timezone, ssh: host.ssh });
+        let notes = &mut cluster.notes;
+        notes.insert(0, summary(&cluster.request, networks)?);
         if core == own.addr() && link.is_leased(core) {
             notes.push(format!(
                 "{core} comes from a DHCP server. Reserve it there, since subscribers depend on it."
             ));
         }
-        notes.push(console_access::note(&allowed));
-        notes.extend(console_access::lockout_warning(&allowed, host.ssh));
         let has_dhcp_client = customers.iter().any(|customer| customer.password.is_none());
         if has_dhcp_client && !args.gateway.radius.is_empty() {
             let note = "RADIUS decides about DHCP clients, so add their MAC addresses there too.";
             notes.push(note.to_owned());
         }
-        Ok(Self { request, is_password_generated, customers, notes })
+        Ok(Self { cluster, customers })
     }
 }
 

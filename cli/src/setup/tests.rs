@@ -84,7 +84,7 @@ fn host_with_routes(routes: Value) -> Host {
 }
 
 fn config(flags: &str) -> Value {
-    planned(flags).unwrap().1.request.config.unwrap()
+    planned(flags).unwrap().1.cluster.request.config.unwrap()
 }
 
 #[test]
@@ -96,7 +96,7 @@ fn the_defaults_are_one_server_with_cgnat_on_its_own_address() {
         dataplane = { core = "eth1", isolate_management = true, access = [{ interface = "eth5", group = "main", port = 1 }] }
     };
     assert_eq!(node.file().parse::<toml::Table>().unwrap(), want);
-    let config = gateway.request.config.unwrap();
+    let config = gateway.cluster.request.config.unwrap();
     assert_eq!(config["groups"]["main"]["core_address"], "192.0.2.11/24");
     assert_eq!((config.get("dhcp"), config.get("line_probes")), (None, None), "the defaults hold");
     let nat = json!({ "public": "192.0.2.11", "ports_per_block": 256, "extra_blocks": 3, "last_port": 32_767 });
@@ -108,7 +108,11 @@ fn the_defaults_are_one_server_with_cgnat_on_its_own_address() {
             (&json!(gateway), &nat, &json!(["198.51.100.53"]))
         );
     }
-    assert!(gateway.notes[0].contains("room for 124 of them, or 43 if all"), "{:?}", gateway.notes);
+    assert!(
+        gateway.cluster.notes[0].contains("room for 124 of them, or 43 if all"),
+        "{:?}",
+        gateway.cluster.notes
+    );
 }
 
 #[test]
@@ -167,6 +171,15 @@ fn radius_and_ipv6_are_flags() {
 }
 
 #[test]
+fn the_time_zone_is_the_hosts() {
+    let host = Host { timezone: Some("America/Sao_Paulo".to_owned()), ..host() };
+    for (flags, want) in [("-y", "America/Sao_Paulo"), ("-y --timezone UTC", "UTC")] {
+        let config = planned_on(&host, flags).unwrap().1.cluster.request.config.unwrap();
+        assert_eq!(config["system"]["timezone"], want);
+    }
+}
+
+#[test]
 fn customers_are_pppoe_users_or_mac_addresses() {
     let (_, gateway) =
         planned("-y --customer ann --customer bob=a=b --customer 0200.0000.00AB").unwrap();
@@ -203,6 +216,8 @@ fn a_wrong_answer_is_refused_with_its_reason() {
         ("-y --customer 02:00:00:00:00", "is not a MAC address"),
         ("-y --customer ann=", "the password of ann"),
         ("-y --admin-password short", "8 to 128 characters"),
+        ("-y --admin-password change-this-password", "is published"),
+        ("-y --timezone Mars/Olympus", "is not a time zone"),
         ("-y --group a/b", "invalid configuration"),
         ("--join x --nat 192.0.2.9", "cannot be used with"),
     ] {
@@ -266,7 +281,7 @@ fn the_console_is_open_only_to_the_operator() {
         (None, "-y --allow any", json!(["0.0.0.0/0", "::/0"])),
     ] {
         let (_, gateway) = planned_on(&Host { ssh, ..host() }, flags).unwrap();
-        assert_eq!(gateway.request.config.unwrap()["api"]["allowed"], want, "{flags}");
+        assert_eq!(gateway.cluster.request.config.unwrap()["api"]["allowed"], want, "{flags}");
     }
 }
 
@@ -316,7 +331,11 @@ fn a_list_without_the_operators_ssh_client_gets_a_warning() {
     for (allow, warns) in [("198.18.0.0/15", true), ("any", false), (&remote.to_string(), false)] {
         let (_, gateway) = planned(&format!("--yes --allow {allow}")).unwrap();
         let warning = format!("lacks {remote}");
-        assert_eq!(gateway.notes.iter().any(|note| note.contains(&warning)), warns, "{allow}");
+        assert_eq!(
+            gateway.cluster.notes.iter().any(|note| note.contains(&warning)),
+            warns,
+            "{allow}"
+        );
     }
 }
 

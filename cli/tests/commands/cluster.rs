@@ -22,6 +22,36 @@ pub(crate) async fn add(site: &Site, name: &str, flags: &[&str]) -> (String, Str
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_sample_gets_a_generated_password_and_the_published_one_is_refused() {
+    let site = Site::new("");
+    let first = site.machine("bng1").await;
+    let init = |text: &str| {
+        let file = site.file("cluster.toml", text);
+        site.run(&[
+            "--url",
+            &first.url,
+            "cluster",
+            "init",
+            "--config",
+            &file,
+            "--data-dir",
+            &first.data,
+        ])
+    };
+    let sample = include_str!("../../../deploy/config/cluster.toml");
+    let former = sample.replace("[admin]\n", "[admin]\npassword = 'change-this-password'\n");
+    let (code, _, err) = init(&former);
+    assert!(code == 6 && err.contains("admin.password: is published"), "{err}");
+
+    let (code, created, err) = init(sample);
+    assert_eq!(code, 0, "{err}");
+    let password = err.lines().find_map(|line| line.strip_prefix("The password of admin is "));
+    let login = Vec::from_iter(created.split_once("next: bngctl ").unwrap().1.split_whitespace());
+    site.ok(&[&login[..], &["--url", &first.url, "--password", password.unwrap()]].concat());
+    assert!(!site.ok(&["subscriber", "list"]).contains("alice"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_is_bootstrapped_and_joined_with_the_local_token() {
     let site = Site::new("");
     let first = site.machine("bng1").await;

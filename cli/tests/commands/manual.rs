@@ -92,7 +92,9 @@ fn every_configuration_example_commits() {
 }
 
 async fn commit_examples() {
-    let site = Site::start_with(toml::from_str(SAMPLE).unwrap(), 0).await;
+    let mut request: api::types::InitRequest = toml::from_str(SAMPLE).unwrap();
+    request.admin.password = crate::site::plan().admin.password;
+    let site = Site::start_with(request, 0).await;
     add(&site, "bng2", &[]).await;
     site.ok(&["config", "set", "firewall.countries_file", COUNTRIES]);
     site.ok(&["config", "commit"]);

@@ -6,9 +6,10 @@ use crate::types::config::addressing::{GROUPS_MAX, GroupPlan};
 use crate::types::config::typed;
 use crate::types::{AdminInit, Configuration, FieldError};
 use config::validator::{NAME_BYTES_MAX, Validator};
-use model::{Pool, Subscriber};
+use model::{Pool, Secret, Subscriber};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 
 /// Maximum number of subscribers in one request.
 const SUBSCRIBERS_MAX: usize = 100_000;
@@ -18,6 +19,8 @@ const USERNAME_BYTES_MAX: usize = 253;
 const SECRET_BYTES_MAX: usize = 255;
 /// Allowed length of an API user's password, in characters.
 const ADMIN_PASSWORD_CHARS: std::ops::RangeInclusive<usize> = 8..=128;
+/// The passwords in the sample `cluster.toml` of earlier releases. Copies of that file are still in use.
+const PUBLISHED_PASSWORDS: [&str; 2] = ["change-this-password", "secret-of-alice"];
 
 /// A validated [`InitRequest`], in domain types.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,6 +48,14 @@ impl InitRequest {
         let mut check = Validator::default();
         check.name("cluster_name", &self.cluster_name);
         admin(&mut check, &self.admin);
+        refuse_published(&mut check, "admin.password", &self.admin.password);
+        for (i, customer) in self.subscribers.iter().enumerate() {
+            refuse_published(
+                &mut check,
+                format_args!("subscribers[{i}].password"),
+                &customer.password,
+            );
+        }
 
         let config = self.config.clone().map(|tree| typed(&[], tree));
         let (groups, pools) = match &config {
@@ -95,6 +106,14 @@ pub(in crate::types) fn plan_subscriber<'a>(
     check.finish()?;
     // `None` always comes with an error, which `finish` has already returned.
     planned.ok_or_else(Vec::new)
+}
+
+fn refuse_published(check: &mut Validator, path: impl Display, password: &Secret) {
+    if PUBLISHED_PASSWORDS.contains(&password.expose()) {
+        let why =
+            "is published in a sample file; remove it, and `bngctl cluster init` generates one";
+        check.reject(path.to_string(), why);
+    }
 }
 
 /// Validates the first API user.

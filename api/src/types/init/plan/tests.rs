@@ -139,14 +139,25 @@ fn a_group_is_required_and_pools_are_optional() {
 }
 
 #[test]
+fn the_passwords_of_the_former_sample_are_refused() {
+    let mut request = request();
+    request.admin.password = model::Secret::new("change-this-password");
+    request.subscribers[1].password = model::Secret::new("secret-of-alice");
+    let paths = Vec::from_iter(request.plan().unwrap_err().into_iter().map(|error| error.path));
+    assert_eq!(paths, ["admin.password", "subscribers[1].password"]);
+}
+
+#[test]
 fn a_full_configuration_replaces_groups_and_pools() {
     let sample = include_str!("../../../../../deploy/config/cluster.toml");
-    let request: InitRequest = toml::from_str(sample).unwrap();
+    let mut request: InitRequest = toml::from_str(sample).unwrap();
+    assert_eq!(request.plan().unwrap_err()[0].path, "admin.password", "the sample has none");
+    request.admin = self::request().admin;
     let plan = request.plan().unwrap();
     let names: Vec<_> = plan.pools.iter().map(|pool| pool.name.as_str()).collect();
     assert_eq!((plan.groups.len(), names), (1, vec!["dhcp", "pppoe"]));
     assert_eq!(plan.pools[1].rate, Rate { down_bps: 100_000_000, up_bps: 20_000_000 });
-    assert_eq!(plan.subscribers[0].rate.map(|rate| rate.down_bps), Some(1_000_000_000));
+    assert_eq!(plan.subscribers, []);
 
     let paths = |request: &InitRequest| -> Vec<String> {
         request.plan().unwrap_err().into_iter().map(|error| error.path).collect()
