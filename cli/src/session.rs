@@ -392,14 +392,6 @@ async fn list(global: &Global, args: ListArgs) -> Result<(), CliError> {
     }
 }
 
-/// Formats a session's state. In the API and for scripts, a session in the walled garden is `active`.
-fn state(state: &str, restricted_by: Option<&String>) -> String {
-    if restricted_by.is_some() && state == "active" && output::is_for_terminal() {
-        return "restricted".to_owned();
-    }
-    state.to_owned()
-}
-
 fn table(sessions: &[SubscriberSummary]) -> output::Table {
     let mut table = output::table(&[
         "ID",
@@ -423,14 +415,14 @@ fn table(sessions: &[SubscriberSummary]) -> output::Table {
         table.add_row([
             s.id.to_string(),
             s.session_type.to_string(),
-            s.username.clone(),
+            s.name().to_owned(),
             s.ip_address.to_string(),
             s.mac_address.to_string(),
             s.interface.clone(),
             s.group.clone(),
             rate(s.rate_down),
             rate(s.rate_up),
-            state(&s.state, s.restricted.as_ref()),
+            s.state.clone(),
             time(s.started_at),
             bytes(s.bytes_out),
             bytes(s.bytes_in),
@@ -550,7 +542,7 @@ fn show(s: &SubscriberDetail) -> String {
     let mut all = vec![
         ("id", s.id.to_string()),
         ("type", s.session_type.to_string()),
-        ("state", state(&s.state, s.restricted.as_ref())),
+        ("state", s.state.clone()),
         ("user", s.username.clone()),
         ("address", s.ip_address.to_string()),
         ("gateway", or_dash(s.gateway)),

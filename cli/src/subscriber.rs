@@ -450,8 +450,22 @@ fn show(user: &LocalUser) -> String {
     output::pairs(&all)
 }
 
+/// Describes a cause of restriction.
+fn restriction(label: &str) -> &str {
+    match label {
+        "filter" => "a filter of the walled garden, which RADIUS or the plan has set",
+        "plan" => "a restricted plan",
+        "pool" => "a restricted pool",
+        "quota" => "a quota that is used up",
+        "reject" => "a reject from RADIUS",
+        "unusable" => "a reply from RADIUS that cannot be honoured",
+        "customer" => "another customer record of the same session",
+        other => other,
+    }
+}
+
 fn changed(done: &StateChanged) -> String {
-    let StateChanged { username, state, ended } = done;
+    let StateChanged { username, state, ended, restricted_by } = done;
     match (state, ended) {
         (UserState::Suspended, 0) => format!("{username} is suspended; it had no session"),
         (UserState::Suspended, 1) => format!("{username} is suspended; its session has ended"),
@@ -459,7 +473,11 @@ fn changed(done: &StateChanged) -> String {
             format!("{username} is suspended; its {n} sessions have ended")
         }
         (UserState::Restricted, _) => format!("{username} is restricted to the walled garden"),
-        (UserState::Active, _) => format!("{username} is active"),
+        (UserState::Active, _) if restricted_by.is_empty() => format!("{username} is active"),
+        (UserState::Active, _) => {
+            let causes = Vec::from_iter(restricted_by.iter().map(|label| restriction(label)));
+            format!("{username} is enabled, but still restricted by {}", causes.join(", and by "))
+        }
     }
 }
 

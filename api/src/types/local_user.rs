@@ -523,6 +523,9 @@ pub struct StateChanged {
     pub state: UserState,
     /// Number of sessions that were terminated.
     pub ended: usize,
+    /// What keeps an active customer in the walled garden, in the words of a session's `restricted`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub restricted_by: Vec<String>,
 }
 
 /// A change to several customers.

@@ -41,7 +41,7 @@ pub struct IpoeSubscriber {
     pub rate_up: u64,
     /// Packets from the subscriber, as known to the responding node.
     pub packets_in: u64,
-    /// `active`, `disallowed`, or `unseen` until it sends traffic or has a lease.
+    /// `active`, `restricted`, `disallowed`, or `unseen` until it sends traffic or has a lease.
     #[schema(example = "active")]
     pub state: String,
     /// Version for `If-Match`.

@@ -179,6 +179,9 @@ pub struct SubscriberSummary {
     pub session_type: SessionType,
     /// PPP user, the MAC address for DHCP, the IP address of a static subscriber.
     pub username: String,
+    /// The User-Name of an IPoE host in RADIUS accounting, such as its circuit ID; absent if it is `username`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub account: Option<String>,
     /// The subscriber's address.
     #[schema(value_type = String, format = Ipv4)]
     pub ip_address: Ipv4Addr,
@@ -195,8 +198,8 @@ pub struct SubscriberSummary {
     pub rate_down: u64,
     /// Upload rate in bits per second; 0 is unlimited.
     pub rate_up: u64,
-    /// `active` while traffic is forwarded. An IPoE subscriber may be `disallowed`; a static one is `unseen` until it
-    /// sends traffic.
+    /// `active` with full service, and `restricted` in the walled garden. An IPoE subscriber may be `disallowed`; a static
+    /// one is `unseen` until it sends traffic.
     #[schema(example = "active")]
     pub state: String,
     /// Start time (Unix seconds).
@@ -222,6 +225,14 @@ pub struct SubscriberSummary {
     /// What has put the session in the walled garden; absent if it is not restricted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restricted: Option<String>,
+}
+
+impl SubscriberSummary {
+    /// Returns the name that a list shows: the one by which billing knows the subscriber.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        self.account.as_deref().unwrap_or(&self.username)
+    }
 }
 
 /// A page of sessions, sorted by ID.
@@ -330,8 +341,8 @@ pub struct SubscriberDetail {
     pub id: SessionId,
     /// `PPPoE`, `L2TP`, `DHCP` or `Static`.
     pub session_type: SessionType,
-    /// `active` while traffic is forwarded. An IPoE subscriber may be `disallowed`; a static one is `unseen` until it
-    /// sends traffic.
+    /// `active` with full service, and `restricted` in the walled garden. An IPoE subscriber may be `disallowed`; a static
+    /// one is `unseen` until it sends traffic.
     pub state: String,
     /// PPP user, the MAC address for DHCP, the IP address of a static subscriber.
     pub username: String,

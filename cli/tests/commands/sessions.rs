@@ -192,3 +192,22 @@ user0@dev  02:00:00:00:00:00  100.64.0.2  *  *  -  *  -",
     assert_eq!(json(&out)["code"], "not_found");
     [public.to_owned(), port]
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restricted_session_is_listed_as_such_and_enable_names_what_remains() {
+    let site = Site::start().await;
+    site.ok(&["config", "set", "plans.due.restricted", "true"]);
+    site.ok(&["config", "set", "pools.res.plan", "due"]);
+    site.ok(&["config", "commit"]);
+    let list = site.ok(&["session", "list", "--type", "pppoe", "--columns", "user,state", "--csv"]);
+    let (user, state) = list.lines().nth(1).unwrap().split_once(',').unwrap();
+    assert_eq!(state, "restricted");
+    let enabled = site.ok(&["subscriber", "enable", user]);
+    assert_output(
+        &enabled,
+        &format!("{user} is enabled, but still restricted by a restricted plan"),
+    );
+    site.ok(&["config", "delete", "pools.res.plan"]);
+    site.ok(&["config", "commit"]);
+    assert_output(&site.ok(&["subscriber", "enable", user]), &format!("{user} is active"));
+}

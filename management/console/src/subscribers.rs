@@ -104,8 +104,6 @@ struct Page {
 /// Returns a session's state, unless it has full service.
 fn exceptional_state(session: &SubscriberSummary) -> Option<&str> {
     match session.state.as_str() {
-        // The API calls a session in the walled garden active, since some of its traffic is forwarded.
-        "active" if session.restricted.is_some() => Some("restricted"),
         "active" => None,
         other => Some(other),
     }

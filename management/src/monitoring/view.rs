@@ -116,7 +116,11 @@ fn sort(sessions: &mut [&Arc<Session>], order: SubscriberOrder, member: &Member)
         }
         SubscriberOrder::Upload => highest_first(sessions, |s| member.traffic.known(s.id).bytes_up),
         SubscriberOrder::Since => highest_first(sessions, |s| s.started_at.0),
-        SubscriberOrder::Username => sessions.sort_by(|a, b| a.username.cmp(&b.username)),
+        SubscriberOrder::Username => {
+            sessions.sort_by(|a, b| {
+                account(a).unwrap_or(&a.username).cmp(account(b).unwrap_or(&b.username))
+            });
+        }
         SubscriberOrder::Address => sessions.sort_by_key(|s| s.address),
     }
 }
@@ -144,8 +148,15 @@ pub(crate) fn state_name(s: &Session) -> &'static str {
     match s.kind {
         SessionKind::Dhcp(_) | SessionKind::Static(_) if !s.kind.is_allowed() => "disallowed",
         SessionKind::Static(_) if !s.attachment.is_known() => "unseen",
+        _ if s.policy.restriction.is_some() => "restricted",
         SessionKind::Ppp(_) | SessionKind::Dhcp(_) | SessionKind::Static(_) => "active",
     }
+}
+
+/// Returns the name by which billing knows an IPoE host, such as its circuit ID, unless that is the session's username.
+fn account(s: &Session) -> Option<&str> {
+    let is_ppp = matches!(s.kind, SessionKind::Ppp(_));
+    if is_ppp || s.account() == s.username { None } else { Some(s.account()) }
 }
 
 fn summary(state: &State, member: &Member, s: &Session) -> SubscriberSummary {
@@ -155,6 +166,7 @@ fn summary(state: &State, member: &Member, s: &Session) -> SubscriberSummary {
         id: s.id,
         session_type: SessionType::from(&s.kind),
         username: s.username.clone(),
+        account: account(s).map(str::to_owned),
         ip_address: s.address,
         mac_address: s.attachment.mac,
         interface: s.line_name(),

@@ -181,6 +181,29 @@ pub async fn session_ids(
     .await
 }
 
+/// Returns what restricts a customer's sessions. For a customer who is offline, it is what will restrict the next one.
+///
+/// # Errors
+/// As [`session_ids`].
+pub async fn restrictions(state: &Arc<State>, name: &str) -> Result<Vec<String>, ApiError> {
+    let ids = session_ids(state, [name.to_owned()].into()).await?;
+    let mut causes =
+        Vec::from_iter(ids.iter().filter_map(|id| state.session(*id)?.policy.restriction));
+    if ids.is_empty()
+        && let Some(customer) = state.customer(name)
+    {
+        if state.named_plan(None, Some(customer)).is_some_and(|plan| plan.is_restricted) {
+            causes.push(model::Restriction::Plan);
+        }
+        let pool = customer.pool.as_ref().and_then(|pool| state.pool(pool));
+        if pool.is_some_and(|pool| pool.options.is_restricted) {
+            causes.push(model::Restriction::Pool);
+        }
+    }
+    let labels = BTreeSet::from_iter(causes.into_iter().map(model::Restriction::label));
+    Ok(labels.into_iter().map(str::to_owned).collect())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

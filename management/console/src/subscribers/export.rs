@@ -29,7 +29,7 @@ const TITLES: [&str; 15] = [
 
 fn row(session: &SubscriberSummary, clock: &Clock) -> String {
     download::row(&[
-        session.username.clone(),
+        session.name().to_owned(),
         session.ip_address.to_string(),
         session.mac_address.to_string(),
         session.interface.clone(),

@@ -298,7 +298,13 @@ pub async fn set_user_state(
     let actor = Actor::from(&caller);
     for attempt in 0..ATTEMPTS_MAX {
         if let Some((ended, at)) = try_set_state(&api, &username, state, &actor, attempt).await? {
-            return Ok(Enveloped(StateChanged { username, state, ended }, Meta::at(at)));
+            let mut restricted_by = Vec::new();
+            if state == UserState::Active {
+                let after = api.read(ReadLevel::Linearizable).await?;
+                restricted_by = customers::restrictions(&after, &username).await?;
+            }
+            let changed = StateChanged { username, state, ended, restricted_by };
+            return Ok(Enveloped(changed, Meta::at(at)));
         }
     }
     Err(ApiError::conflict("the customer's sessions keep changing; try again"))
