@@ -14,7 +14,7 @@ pub(crate) struct ImportArgs {
     /// Report the result without changing the candidate.
     #[arg(long)]
     dry_run: bool,
-    /// Import the file although settings that open or shut access are not taken.
+    /// Import the file although settings that open or shut access, or limit rates, are not taken.
     #[arg(long)]
     acknowledge_access: bool,
     /// The group that gets the pools. Required if there are several.
@@ -81,7 +81,7 @@ pub(crate) async fn run(json: bool, client: &Client, args: ImportArgs) -> Result
         let answer = client.config_convert(file.clone(), &preview).await?;
         if !answer.data.skipped_access().is_empty() {
             output::answer(json, &answer, summary)?;
-            let why = "settings that open or shut access are not taken: see the top of the report";
+            let why = "settings that open or shut access, or limit rates, are not taken: see the top of the report";
             return Err(CliError::Refused(why.to_owned()));
         }
     }

@@ -97,8 +97,9 @@ async fn a_routeros_export_becomes_the_candidate_and_then_gives_its_customers() 
         preview.contains("  lines 45-46: /queue simple: queues are not converted"),
         "{preview}"
     );
+    assert_eq!(site.run(&["config", "import", &file]).0, 6, "the queues need an acknowledgement");
     assert!(site.ok(&["config", "compare"]).starts_with("no difference"));
-    let done = site.ok(&["config", "import", &file]);
+    let done = site.ok(&["config", "import", &file, "--acknowledge-access"]);
     assert!(
         done.contains("  + plans.gold.rate_down \"100mbit\"")
             && done.contains("Customers in the file: 1."),
@@ -114,7 +115,7 @@ async fn a_routeros_export_becomes_the_candidate_and_then_gives_its_customers() 
     let without_secret =
         site.file("hidden.rsc", &text.replace("192.0.2.10 secret=s3cret-one", "192.0.2.10"));
     site.ok(&["config", "delete", "radius"]);
-    let (code, out, _) = site.run(&["config", "import", &without_secret]);
+    let (code, out, _) = site.run(&["config", "import", &without_secret, "--acknowledge-access"]);
     assert!(code != 0 && out.contains("! radius.login: needs a server"), "{out}");
 }
 

@@ -39,7 +39,8 @@ fn check_access(report: &ConvertReport) -> Result<(), ApiError> {
     if skipped.is_empty() {
         return Ok(());
     }
-    let why = "is needed, since these settings open or shut access and are not taken";
+    let why =
+        "is needed, since these settings open or shut access or limit rates, and are not taken";
     let mut errors = vec![FieldError::new("acknowledge_access", why)];
     for one in skipped {
         let place = format!("line {}, {}", one.lines_text(), one.setting);

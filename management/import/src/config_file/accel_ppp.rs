@@ -471,6 +471,22 @@ impl Reader<'_> {
     }
 
     fn shaper(&mut self, key: &str, value: &str) -> Result<(), Reason> {
+        match key {
+            "attr" | "attr-down" | "attr-up" | "vendor" | "rate-multiplier"
+                if !self.daemon.has_radius =>
+            {
+                Err(Other("applies only to RADIUS, whose module is not loaded"))
+            }
+            "rate-limit" | "attr" | "attr-down" | "attr-up" | "vendor" | "rate-multiplier" => {
+                self.rate_setting(key, value).map_err(Reason::about_access)
+            }
+            "time-range" => Err(Access("use a plan's `schedules`")),
+            _ => Err(Other("the shaper is chosen in bngd.toml, and bursts belong to plans")),
+        }
+    }
+
+    /// Reads a setting of the shaper that decides the subscribers' rates.
+    fn rate_setting(&mut self, key: &str, value: &str) -> Result<(), Reason> {
         let origin = self.origin.clone();
         let shaper = &mut self.daemon.shaper;
         match key {
@@ -478,22 +494,13 @@ impl Reader<'_> {
                 let (down, up) = value.split_once('/').unwrap_or((value, value));
                 self.daemon.rate = Some(Rate { down_bps: kilobits(down)?, up_bps: kilobits(up)? });
             }
-            "attr" | "attr-down" | "attr-up" | "vendor" | "rate-multiplier"
-                if !self.daemon.has_radius =>
-            {
-                return Err(Other("applies only to RADIUS, whose module is not loaded"));
-            }
             "attr" => shaper.attributes.push((origin, AttributeMeaning::RateDownUp, parse(value)?)),
             "attr-down" => {
                 shaper.attributes.push((origin, AttributeMeaning::RateDown, parse(value)?))
             }
             "attr-up" => shaper.attributes.push((origin, AttributeMeaning::RateUp, parse(value)?)),
             "vendor" => shaper.vendor = parse(value)?,
-            "rate-multiplier" => shaper.multiplier = Some((origin, parse(value)?)),
-            "time-range" => return Err(Other("use a plan's `schedules`")),
-            _ => {
-                return Err(Other("the shaper is chosen in bngd.toml, and bursts belong to plans"));
-            }
+            _ => shaper.multiplier = Some((origin, parse(value)?)),
         }
         Ok(())
     }

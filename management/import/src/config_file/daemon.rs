@@ -141,7 +141,8 @@ impl Shaper {
             if name.eq_ignore_ascii_case("Mikrotik-Rate-Limit") {
                 site.note("In Mikrotik-Rate-Limit, a number without a unit now means bit/s, as in RouterOS.");
             }
-            if let Some(Some(mapping)) = site.or_skip(origin, self.mapping(*meaning, name)) {
+            let mapping = self.mapping(*meaning, name).map_err(Reason::about_access);
+            if let Some(Some(mapping)) = site.or_skip(origin, mapping) {
                 let name =
                     format!("import-{}", serde_json::json!(meaning).as_str().unwrap_or_default());
                 site.set(origin, &["radius", "attributes", &name], mapping);

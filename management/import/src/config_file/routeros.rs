@@ -12,7 +12,7 @@ mod radius;
 use super::pools::{POOLS_MAX, Pool, Prefixes, range};
 use super::site::Reason::{Access, Other};
 use super::site::{
-    DISABLED, FIREWALL, INVALID, OTHER_SUBJECT, Origin, PORT, ROUTING, Reason, SCRIPT, Site,
+    DISABLED, FIREWALL, INVALID, OTHER_SUBJECT, Origin, PORT, QUEUE, ROUTING, Reason, SCRIPT, Site,
     TUNNEL, UNSEEN_SCRIPT, UNSUPPORTED, keyword, parse,
 };
 use crate::syntax::routeros::{
@@ -50,6 +50,7 @@ const COMMUNITIES: &str = "snmp community";
 const USER_AAA: &str = "user aaa";
 const WIREGUARD: &str = "interface wireguard";
 const PEERS: &str = "interface wireguard peers";
+const QUEUES: [&str; 2] = ["queue simple", "queue tree"];
 const SCRIPTS: [&str; 2] = ["system script", "system scheduler"];
 /// The menus whose commands are `set` in an export.
 const SETTINGS: [&str; 8] =
@@ -146,6 +147,8 @@ impl Entry {
         {
             let reason = if property.ends_with("script") || property.starts_with("on-") {
                 if changes_access(value) { UNSEEN_SCRIPT } else { SCRIPT }
+            } else if property == "rate-limit" {
+                QUEUE
             } else if property.ends_with("-filter") {
                 Access(
                     "its chain is not converted, so whoever it blocks now has access: set the plan's `restricted`",
@@ -402,9 +405,9 @@ fn reason(menu: &str) -> Reason {
         [_, "firewall", ..] => FIREWALL,
         ["routing" | "mpls", ..] | [_, "route" | "vrf", ..] => ROUTING,
         ["interface", ..] => PORT,
-        ["queue", ..] => {
-            Other("queues are not converted, so they limit nobody: use plans and shared limits")
-        }
+        // These define kinds of queue, and limit nobody by themselves.
+        ["queue", "type" | "interface", ..] => UNSUPPORTED,
+        ["queue", ..] => QUEUE,
         // Every export has a hotspot profile. Only a server of `/ip hotspot` makes anybody log in.
         [_, "hotspot", ..] => UNSUPPORTED,
         ["user-manager", ..] | ["tool", "user-manager", ..] => {
@@ -460,6 +463,12 @@ pub(super) fn read(
             && script.values.values().any(|text| changes_access(text))
         {
             site.skip(&origin, UNSEEN_SCRIPT);
+            continue;
+        }
+        if let Some(Ok(queue)) = command.item(&QUEUES, Some(encoding_rs::WINDOWS_1252))
+            && queue.values.get("disabled").is_some_and(|disabled| disabled == "yes")
+        {
+            site.skip(&origin, DISABLED);
             continue;
         }
         if arp.read(&command, &origin, site)? {

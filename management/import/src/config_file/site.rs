@@ -31,10 +31,10 @@ const KEYWORD_BYTES_MAX: usize = 40;
 /// Why a setting is not taken, and whether that concerns access.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reason<Text = &'static str> {
-    /// Without the setting, somebody whom the old gateway blocks gets online, or somebody whom it admits does not. The
-    /// import needs an acknowledgement.
+    /// Without the setting, somebody whom the old gateway blocks gets online, somebody whom it admits does not, or
+    /// somebody loses a rate limit. The import needs an acknowledgement.
     Access(Text),
-    /// The same subscribers are online without the setting, though perhaps at other rates.
+    /// The same subscribers are online without the setting, with the same rate limits.
     Other(Text),
 }
 
@@ -58,6 +58,8 @@ pub(super) const TUNNEL: Reason = Other("VPN servers are not converted");
 pub(super) const NOT_OPEN: &str = "A DHCP server without a login of its own, beside a server that checks its clients, would give free access on \
     all ports. It now admits only known customers. To admit every client, set its pool's `vlans` and remove `on_request`.";
 pub(super) const SCRIPT: Reason = Other("scripts are not run: use webhooks");
+pub(super) const QUEUE: Reason =
+    Access("queues are not converted, so they limit nobody: use plans and shared limits");
 
 pub(super) const UNSEEN_SCRIPT: Reason =
     Access("scripts are not run, so whoever this one blocks now has access: see `walled_garden`");
@@ -340,7 +342,7 @@ impl Site {
     }
 }
 
-/// Whether the value at `keys` admits or restricts subscribers.
+/// Whether the value at `keys` admits, restricts or limits subscribers.
 fn decides_access(keys: &[String]) -> bool {
     let keys = Vec::from_iter(keys.iter().map(String::as_str));
     matches!(
@@ -351,7 +353,7 @@ fn decides_access(keys: &[String]) -> bool {
             | ["pppoe", "services" | "auth"]
             | ["l2tp", "lacs", _]
             | ["radius", "authentication", "servers", _]
-            | ["radius", "coa", ..]
+            | ["radius", "coa" | "attributes", ..]
             | ["radius", "formats", "dhcp_password"]
     )
 }

@@ -474,7 +474,7 @@ fn other_and_oversized_files_are_refused_with_the_cause() {
     let (_, report) =
         valid(&format!("/interface pppoe-server server\nadd interface=a\n/queue simple\n{queues}"));
     assert_eq!(
-        report.skipped.last().unwrap().lines_text(),
+        report.skipped_access()[0].lines_text(),
         "4, 6, 8, 10, 12, 14, 16, 18 and 2992 more"
     );
 }

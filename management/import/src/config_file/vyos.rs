@@ -6,7 +6,9 @@ mod nat;
 mod server;
 
 use super::site::Reason::Other;
-use super::site::{FIREWALL, OTHER_SUBJECT, Origin, PORT, ROUTING, Reason, Site, TUNNEL, keyword};
+use super::site::{
+    FIREWALL, OTHER_SUBJECT, Origin, PORT, QUEUE, ROUTING, Reason, Site, TUNNEL, keyword,
+};
 use crate::syntax::vyos::{LNS, Statement, statements, user};
 use api::ApiError;
 use api::types::config::ServiceName;
@@ -31,6 +33,7 @@ fn other(path: &[&str]) -> (usize, Reason) {
         [] => (0, Other("sets nothing")),
         ["interfaces", ..] => (1, PORT),
         ["protocols" | "policy" | "vrf", ..] => (1, ROUTING),
+        ["qos" | "traffic-policy", ..] => (1, QUEUE),
         ["firewall" | "zone-policy", ..] => (1, FIREWALL),
         ["nat" | "nat66", ..] => (2, Other("only source NAT is converted: see `firewall.nat`")),
         ["vpn", "l2tp", ..] => (2, Other("L2TP over IPsec is not supported")),

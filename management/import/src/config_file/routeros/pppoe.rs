@@ -201,7 +201,7 @@ fn read_profile(
         site.skip(&profile.origin_of("rate-limit"), Other("its priority has no equivalent"));
     }
     let plan = if profile.get("rate-limit").is_some() {
-        profile.convert(site, "rate-limit", rates)
+        profile.convert(site, "rate-limit", |text| rates(text).map_err(Reason::about_access))
     } else {
         Some(PlanConfig::default())
     };
@@ -242,7 +242,7 @@ fn read_profile(
         }
     }
     if let Some((origin, _)) = profile.take("parent-queue").filter(|(_, value)| value != "none") {
-        site.skip(&origin, Other("is not converted: add a shared limit with `bngctl limit set`"));
+        site.skip(&origin, Access("is not converted: add a shared limit with `bngctl limit set`"));
     }
     // The MSS is always clamped, and IPv6 follows the pool.
     profile.values.retain(|key, _| key != "change-tcp-mss" && key != "use-ipv6");

@@ -274,3 +274,33 @@ fn vyos_ipoe_with_radius_logs_in_by_interface_and_needs_an_acknowledgement() {
         assert_eq!(by_name.count(), count, "{mode}");
     }
 }
+
+#[test]
+fn a_rate_that_is_not_taken_needs_an_acknowledgement() {
+    let routeros = |lines: &str| format!("{TWO_POOLS}{lines}\n");
+    let accel_ppp = |lines: &str| format!("{ACCEL_PPP}\n[shaper]\n{lines}\n");
+    let rows = [
+        (routeros("/queue simple\nadd max-limit=1M/1M target=10.1.0.9"), Some("/queue simple")),
+        (routeros("/queue tree\nadd max-limit=1M parent=global"), Some("/queue tree")),
+        (routeros("/queue simple\nadd disabled=yes max-limit=1M/1M target=10.1.0.9"), None),
+        (routeros("/queue type\nadd kind=pcq name=fair"), None),
+        (routeros("/ppp profile\nadd name=x rate-limit=fast"), Some("/ppp profile rate-limit")),
+        (
+            routeros("/ppp profile\nadd name=x parent-queue=tower"),
+            Some("/ppp profile parent-queue"),
+        ),
+        (accel_ppp("rate-limit=fast"), Some("[shaper] rate-limit")),
+        (accel_ppp("time-range=1,7:00-20:00"), Some("[shaper] time-range")),
+        (accel_ppp("down-limiter=htb"), None),
+        (format!("{VYOS}set qos policy shaper all bandwidth '1mbit'\n"), Some("qos")),
+    ];
+    for (text, want) in rows {
+        let (_, report) = valid(&text);
+        let is_about_rates = |setting: &&str| {
+            ["/queue", "/ppp profile", "[shaper]", "qos"]
+                .iter()
+                .any(|start| setting.starts_with(start))
+        };
+        assert_eq!(lost(&report).into_iter().find(is_about_rates), want, "{text}");
+    }
+}

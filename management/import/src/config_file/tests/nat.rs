@@ -111,7 +111,6 @@ fn a_restricted_pool_or_a_gateway_without_nat_needs_no_acknowledgement() {
 
 #[test]
 fn the_nat_of_the_samples_needs_no_acknowledgement() {
-    for sample in [ROUTEROS, VYOS] {
-        assert_eq!(lost(&valid(sample).1), [""; 0]);
-    }
+    assert_eq!(lost(&valid(ROUTEROS).1), ["/queue simple"]);
+    assert_eq!(lost(&valid(VYOS).1), [""; 0]);
 }

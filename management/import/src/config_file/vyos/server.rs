@@ -110,8 +110,9 @@ impl Reader<'_> {
             }
             ["rate-limit", "vendor", name] => shaper.vendor = name.to_owned(),
             ["rate-limit", "multiplier", factor] => {
-                shaper.multiplier = Some((origin, parse(factor)?))
+                shaper.multiplier = Some((origin, parse(factor).map_err(Reason::about_access)?))
             }
+            ["rate-limit", ..] => return Err(UNSUPPORTED.about_access()),
             ["called-sid-format", _] => return Err(Other("use a template in `radius.formats`")),
             _ => return Err(UNSUPPORTED),
         }
