@@ -47,6 +47,7 @@ use model::{Rate, Subscriber, UnixMs};
 use options::Options;
 use questions::View;
 use sheet::Sheet;
+use std::collections::BTreeSet;
 use titles::Title;
 
 /// Maximum number of customers in one file.
@@ -55,7 +56,8 @@ pub const CUSTOMERS_MAX: usize = 100_000;
 const ERRORS_MAX: usize = 100;
 const NO_HEADER: &str = "has no header: start it with a row such as username,password,rate_down,rate_up,address,plan,state, \
      or name the usernames' column with --column TITLE=username, or the file's encoding with --encoding";
-const NO_STATES: &str = "the file has no states: rows that are struck through, coloured or hidden are imported like all others";
+const NO_STATES: &str =
+    "the file has no states: rows that are coloured or hidden are imported like all others";
 
 /// One customer in a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -79,7 +81,7 @@ pub struct CustomerRow {
 /// A parsed customer file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CustomerFile {
-    /// The valid rows, in file order.
+    /// The valid rows, in file order. Those that are struck through come last.
     pub rows: Vec<CustomerRow>,
     /// What options must settle. The rows are read as the first answers would have them.
     pub questions: Vec<ImportQuestion>,
@@ -316,9 +318,28 @@ impl CustomerFile {
         self.warnings.push(|| format!("line {line} is left out: {reason}"));
     }
 
+    /// Adds the suspended customers of the rows that are struck through.
+    fn add_struck(&mut self, struck: Vec<CustomerRow>) {
+        if struck.is_empty() {
+            return;
+        }
+        let mut listed = BTreeSet::from_iter(self.rows.iter().map(|row| row.username.clone()));
+        // An office strikes a row through when it writes a newer one, so the last row counts.
+        for customer in struck.into_iter().rev() {
+            let line = customer.line;
+            if listed.insert(customer.username.clone()) {
+                self.warnings.push(|| format!("line {line} is suspended: it is struck through"));
+                self.rows.push(customer);
+            } else {
+                self.leave_out(line, "it is struck through, and another row has its customer");
+            }
+        }
+    }
+
     fn read_rows(&mut self, sheet: &Sheet, columns: &Columns, options: &Options) {
         let decides_routes = columns.decides(sheet, Field::Routes);
         let mut unnamed = Vec::new();
+        let mut struck = Vec::new();
         for row in &sheet.rows {
             let mut customer = match cells::customer(row, &sheet.rows, columns, options) {
                 Ok(Some(customer)) => customer,
@@ -333,6 +354,10 @@ impl CustomerFile {
                     continue;
                 }
             };
+            let is_struck = columns.is_struck(row);
+            if is_struck {
+                customer.request.state = Some(UserState::Suspended);
+            }
             // A device of LibreQoS, which alone has minimum rates, may still be matched by its address.
             if customer.username.is_empty() && customer.guarantee.is_none() {
                 // A former customer's login has often been removed.
@@ -347,8 +372,13 @@ impl CustomerFile {
             if decides_routes {
                 customer.request.routes.get_or_insert_default();
             }
-            self.rows.push(customer);
+            if is_struck {
+                struck.push(customer);
+            } else {
+                self.rows.push(customer);
+            }
         }
+        self.add_struck(struck);
 
         if let Some(&first) = unnamed.first() {
             let message = format!(

@@ -26,6 +26,8 @@ pub struct Row {
     ends: Box<[u32]>,
     /// A space follows only some of its separators, as in an unquoted `Silva, J`.
     pub(crate) has_split_text: bool,
+    /// The columns whose text is struck through, in a workbook.
+    pub(crate) struck: Box<[usize]>,
 }
 
 impl Row {
@@ -35,7 +37,13 @@ impl Row {
             text += cell.as_ref();
             u32::try_from(text.len()).unwrap_or(u32::MAX)
         }));
-        Self { line, text: text.into(), ends, has_split_text: false }
+        Self { line, text: text.into(), ends, has_split_text: false, struck: Box::default() }
+    }
+
+    /// Returns the same row with other cells in the same places.
+    pub(crate) fn with_cells(&self, cells: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
+        let struck = self.struck.clone();
+        Self { has_split_text: self.has_split_text, struck, ..Self::new(self.line, cells) }
     }
 
     /// Returns the trimmed cells, left to right.

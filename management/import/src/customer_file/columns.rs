@@ -10,6 +10,7 @@ use super::values::{
 };
 use super::words::{self, is_among};
 use super::{PresentColumns, cells};
+use crate::table::Row;
 use api::text::title_key;
 use api::types::local_user::UserState;
 use std::cmp::Reverse;
@@ -466,6 +467,18 @@ impl Columns {
 
     pub(super) fn has(&self, field: Field) -> bool {
         self.find(field).is_some()
+    }
+
+    /// Returns whether a row is struck through: its customer's login or name, or most of its cells. Any other single
+    /// cell, such as a former phone number, says nothing about the customer.
+    pub(super) fn is_struck(&self, row: &Row) -> bool {
+        // Without a login, the MAC address is the customer's name.
+        let login = self.find(Field::Username).filter(|column| !row.cell(column.at).is_empty());
+        let names = [login.or_else(|| self.find(Field::Mac)), self.find(Field::FullName)];
+        let is_name_struck =
+            names.into_iter().flatten().any(|column| row.struck.contains(&column.at));
+        let filled = row.cells().filter(|cell| !cell.is_empty()).count();
+        is_name_struck || 2 * row.struck.len() > filled
     }
 
     pub(super) fn has_states(&self) -> bool {

@@ -70,6 +70,13 @@ pub(super) fn by_user(mut table: Sheet) -> Result<Sheet, ApiError> {
             values.extend(groups(&rows, group, find(&["priority"])));
         }
         sheet.push(rows[0].line, values)?;
+        // A user counts as struck through if the name is, in any of the user's rows.
+        if rows.iter().any(|row| row.struck.contains(&username))
+            && let Some(user) = sheet.rows.last_mut()
+        {
+            let width = user.cells().len();
+            user.struck = (0..width).collect();
+        }
     }
     Ok(sheet)
 }

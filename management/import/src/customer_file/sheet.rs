@@ -67,9 +67,7 @@ impl Sheet {
         let width = self.titles.len();
         for (row, cell) in self.rows.iter_mut().zip(cells) {
             let cells = (0..width).map(|at| row.verbatim(at)).chain([cell.as_ref()]);
-            let mut longer = Row::new(row.line, cells);
-            longer.has_split_text = row.has_split_text;
-            *row = longer;
+            *row = row.with_cells(cells);
         }
         self.titles.push(title.to_owned());
     }

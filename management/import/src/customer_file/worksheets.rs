@@ -122,7 +122,7 @@ fn join(lists: Vec<List>, debtors: &[Worksheet], options: &Options) -> Sheet {
         joined.titles = sheet.titles;
         let width = joined.titles.len();
         for row in sheet.rows {
-            joined.rows.push(Row::new(row.line, (0..width).map(|at| row.verbatim(at))));
+            joined.rows.push(row.with_cells((0..width).map(|at| row.verbatim(at))));
         }
         names.resize(joined.rows.len(), if has_states { name } else { String::new() });
     }

@@ -174,6 +174,7 @@ impl Workbook<'_> {
         let mut rows = Vec::new();
         let mut line = 0;
         let mut cells = Vec::new();
+        let mut struck = Vec::new();
         // A sheet omits empty cells. Each row is filled to the width of those above it, as in a CSV export.
         let mut width = 0;
         while let Some((cell, style)) = reader.next_cell_with_style_id().map_err(damaged)? {
@@ -194,7 +195,10 @@ impl Workbook<'_> {
                 return Err(TableError::TooWide);
             }
             if u64::from(row) + 1 != line && !cells.is_empty() {
-                rows.push(Row::new(line, cells.drain(..)));
+                rows.push(Row {
+                    struck: struck.drain(..).collect(),
+                    ..Row::new(line, cells.drain(..))
+                });
             }
             if rows.len() >= ROWS_MAX {
                 return Err(TableError::TooLong);
@@ -202,6 +206,11 @@ impl Workbook<'_> {
 
             line = u64::from(row) + 1;
             width = width.max(column + 1);
+            let font = reader.styles().get(style).and_then(|style| style.font.as_ref());
+            if font.is_some_and(|font| font.strikethrough) {
+                struck.push(column);
+                self.bytes_left = self.bytes_left.saturating_sub(size_of::<usize>() as u64);
+            }
             let mut filled = if cells.is_empty() { merged.reaching(row) } else { Vec::new() };
             merged.note(cell.get_position(), &text);
             filled.push((column, text));
@@ -213,7 +222,7 @@ impl Workbook<'_> {
             }
         }
         if !cells.is_empty() {
-            rows.push(Row::new(line, cells));
+            rows.push(Row { struck: struck.into(), ..Row::new(line, cells) });
         }
         Ok(rows)
     }

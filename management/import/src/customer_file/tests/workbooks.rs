@@ -8,13 +8,14 @@ use zip::write::{SimpleFileOptions, ZipWriter};
 const RELATIONSHIPS: &str = "http://schemas.openxmlformats.org/officeDocument/2006/relationships";
 
 /// Converts CSV to a sheet's rows. A cell that begins with `#` is a number, one with `@` a date's serial number,
-/// and one with `%` or `&` a number in a format with zeros.
+/// and one with `%` or `&` a number in a format with zeros. One with `~` is struck through.
 fn rows(text: &str) -> String {
     let cell = |cell: &str| match cell.split_at_checked(1) {
         Some(("#", number)) => format!("<c><v>{number}</v></c>"),
         Some(("@", day)) => format!("<c s=\"1\"><v>{day}</v></c>"),
         Some(("%", number)) => format!("<c s=\"2\"><v>{number}</v></c>"),
         Some(("&", number)) => format!("<c s=\"3\"><v>{number}</v></c>"),
+        Some(("~", text)) => format!("<c s=\"4\" t=\"inlineStr\"><is><t>{text}</t></is></c>"),
         _ => format!("<c t=\"inlineStr\"><is><t>{cell}</t></is></c>"),
     };
     text.lines()
@@ -54,7 +55,9 @@ fn workbook(sheets: &[(&str, String)], shared: &str) -> Vec<u8> {
     add("xl/sharedStrings.xml", format!("<sst><si><t>{shared}</t></si></sst>"));
     let formats = r#"<numFmts><numFmt numFmtId="164" formatCode="0000"/>
         <numFmt numFmtId="165" formatCode="&quot;C&quot;00\-00"/></numFmts>
-        <cellXfs><xf numFmtId="0"/><xf numFmtId="14"/><xf numFmtId="164"/><xf numFmtId="165"/></cellXfs>"#;
+        <fonts><font><sz val="11"/></font><font><strike/></font></fonts>
+        <cellXfs><xf numFmtId="0"/><xf numFmtId="14"/><xf numFmtId="164"/><xf numFmtId="165"/>
+        <xf numFmtId="0" fontId="1"/></cellXfs>"#;
     add("xl/styles.xml", format!("<styleSheet>{formats}</styleSheet>"));
     zip.finish().unwrap().into_inner()
 }
@@ -197,4 +200,20 @@ fn a_workbook_without_states_gets_a_warning() {
         let file = CustomerFile::read(&book, &ImportQuery::default(), NOW).unwrap();
         assert_eq!(file.warnings.first, want);
     }
+}
+
+#[test]
+fn a_row_that_is_struck_through_is_no_active_customer() {
+    let list = "Login,Password,Status,Phone\n~a,~x,~active,~1\n~b,x,active,2\nc,x,active,~3\n\
+                ~d,~old,~active,~4\nd,new,active,4";
+    let book = workbook(&[("List", rows(list))], "");
+    let file = CustomerFile::read(&book, &ImportQuery::default(), NOW).unwrap();
+    let states = Vec::from_iter(file.rows.iter().map(|row| (row.line, row.request.state.unwrap())));
+    let [active, suspended] = [UserState::Active, UserState::Suspended];
+    assert_eq!(states, [(4, active), (6, active), (3, suspended), (2, suspended)]);
+    assert_eq!(file.skipped, 1);
+
+    // Without states, the other customers keep theirs.
+    let book = workbook(&[("List", rows("Login,Password\na,x\n~b,~y"))], "");
+    assert_eq!(read_book(&book), ["a password=x", "b password=y state=suspended"]);
 }
