@@ -15,6 +15,7 @@ mod operator_login;
 mod ports;
 mod radius;
 mod snmp;
+mod source_nat;
 mod stored;
 pub(crate) mod unknown_names;
 

@@ -1,5 +1,6 @@
-//! Source NAT: a rule with public addresses becomes the CGNAT of its pools, and a masquerade rule stays one, unless the
-//! group has CGNAT on its core address. One public address with too few port blocks becomes an `snat` rule.
+//! Source NAT becomes the CGNAT of its pools, on the rule's public addresses or, for masquerading, on the group's core
+//! address. Only CGNAT records who had a port. A `masquerade` or `snat` rule stays where one address has too few port
+//! blocks for the subscribers.
 //!
 //! A private address without NAT does not reach the Internet. So NAT that serves more or fewer subscribers than it did
 //! concerns access.
@@ -9,12 +10,15 @@ use super::pools::{Pool, is_within, merged, range, whole};
 use super::site::Reason::{Access, Other};
 use super::site::{Origin, Reason, Site, parse};
 use super::subscribers::Subscribers;
-use api::types::config::{AddressRange, NatConfig, PoolConfig};
+use api::types::Configuration;
+use api::types::config::firewall::NatType;
+use api::types::config::{AddressRange, GroupConfig, NatConfig};
 use ipnet::Ipv4Subnets;
 use model::Ipv4Range;
 use model::private_block;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
 
 /// The lowest port that CGNAT assigns. A block starts at a multiple of its size.
 const FIRST_PORT: u64 = 1024;
@@ -173,14 +177,15 @@ fn add_firewall_rules(site: &mut Site, pool: &Pool, rule: &SourceNat, exempt: &[
     }
     if let Some(public) = rule.public() {
         site.note(format!(
-            "CGNAT on {} alone cannot serve every subscriber, so it becomes an `snat` rule, which costs more CPU. Route \
+            "CGNAT on {} alone cannot serve every subscriber, so it becomes an `snat` rule, which cannot be traced to a subscriber. Route \
              that address to the group's core address. With more public addresses, prefer a pool's `nat`.",
             public.first
         ));
         return;
     }
     site.note(
-        "Masqueraded connections cost more CPU, break at a failover and cannot be traced to a subscriber. \
+        "CGNAT on the core address cannot serve these subscribers, so they are masqueraded. \
+         Masqueraded connections cost more CPU, break at a failover and cannot be traced to a subscriber. \
          With public addresses of its own, a pool's `nat` has none of these limits.",
     );
 }
@@ -277,6 +282,34 @@ fn join_cgnat(site: &mut Site, masqueraded: &[(&Pool, &SourceNat)], nat: &NatCon
     }
 }
 
+/// Returns CGNAT on the core address, if that can serve all the masqueraded pools.
+fn cgnat_in_place_of(
+    site: &Site,
+    masqueraded: &[(&Pool, &SourceNat)],
+    core: Ipv4Addr,
+) -> Option<NatConfig> {
+    let mut nat = NatConfig::new(core.to_string(), SMALLEST_BLOCK);
+    nat.last_port = Some(NatConfig::SHARED_LAST_PORT);
+    let subscribers: u64 = masqueraded.iter().map(|(pool, _)| pool.size()).sum();
+    let has_further_addresses =
+        masqueraded.iter().any(|(pool, rule)| is_too_small(site, pool, rule));
+    if has_further_addresses || blocks_on_one_address(&nat) < subscribers {
+        return None;
+    }
+    Some(nat)
+}
+
+/// Returns the group's core address, if CGNAT can be added on it.
+fn free_core_address(group: &GroupConfig, candidate: &Configuration) -> Option<Ipv4Addr> {
+    let core = group.core_address.ipv4()?;
+    // On a routed core, the router need not translate or announce that address as it does those of the links.
+    let is_routed = core.prefix_len() >= 31;
+    // Such a rule would take the ports of CGNAT.
+    let mut rules = candidate.firewall.nat.values();
+    let has_masquerade = rules.any(|rule| rule.enabled && rule.nat_type == NatType::Masquerade);
+    if is_routed || has_masquerade { None } else { Some(core.addr()) }
+}
+
 /// Returns why a rule is taken for no pool.
 fn unused(site: &Site, rule: &SourceNat, subscribers: &Subscribers) -> Reason {
     let has_private_sources =
@@ -297,14 +330,18 @@ fn unused(site: &Site, rule: &SourceNat, subscribers: &Subscribers) -> Reason {
 
 /// Adds the file's source NAT for these pools. Returns the names of those that firewall rules translate.
 ///
-/// `shared` is the group's CGNAT on its core address. Masquerading would take its ports, so such pools get it too. The
-/// `existing` pools that the file does not replace stay untranslated.
+/// The candidate's pools that the file does not replace stay untranslated.
 pub(super) fn add(
     site: &mut Site,
     pools: &[Pool],
-    shared: Option<&NatConfig>,
-    existing: &BTreeMap<String, PoolConfig>,
+    group: &GroupConfig,
+    candidate: &Configuration,
 ) -> Vec<String> {
+    let existing = &candidate.pools;
+    let core = group.core_address.ipv4().map(|core| core.addr().into());
+    let mut translated = existing.values().filter_map(|pool| pool.nat.as_ref());
+    let mut shared = translated.find(|nat| core.is_some() && nat.public_range() == core).cloned();
+
     let mut rules = std::mem::take(&mut site.nat);
     for rule in &mut rules {
         rule.sources = merged(std::mem::take(&mut rule.sources));
@@ -337,16 +374,24 @@ pub(super) fn add(
         used.extend(own);
     }
 
-    if let Some(nat) = shared {
+    if shared.is_none()
+        && !by_firewall.is_empty()
+        && !cgnat.iter().any(|other| Some(other.public) == core)
+        && let Some(address) = free_core_address(group, candidate)
+    {
+        shared = cgnat_in_place_of(site, &by_firewall, address);
+    }
+    // Masquerading would take the ports of CGNAT on the core address, so those pools get that CGNAT whatever its size.
+    if let Some(nat) = &shared {
         join_cgnat(site, &by_firewall, nat);
         by_firewall.clear();
     }
 
     // Like masquerading, an `snat` rule would take the ports of the CGNAT on its address.
-    let core = shared.and_then(NatConfig::public_range);
+    let with_cgnat = shared.as_ref().and_then(NatConfig::public_range);
     let mut with_blocks = Vec::new();
     for one in &cgnat {
-        if core != Some(one.public) && one.needs_snat(site, &cgnat) {
+        if with_cgnat != Some(one.public) && one.needs_snat(site, &cgnat) {
             by_firewall.push((one.pool, one.rule));
         } else {
             with_blocks.push(*one);
@@ -387,6 +432,6 @@ pub(super) fn addresses(text: &str) -> Result<Ipv4Range, Reason> {
 /// Returns how many sessions CGNAT on one address can serve.
 fn blocks_on_one_address(nat: &NatConfig) -> u64 {
     let NatConfig { ports_per_block, extra_blocks, last_port, .. } = *nat;
-    let public = std::net::Ipv4Addr::UNSPECIFIED.into();
+    let public = Ipv4Addr::UNSPECIFIED.into();
     model::NatPool { public, ports_per_block, extra_blocks, last_port }.blocks_per_address()
 }

@@ -301,10 +301,7 @@ impl Site {
         }
 
         let pools = super::pools::add(&mut self, name);
-        let core = group.core_address.ipv4().map(|core| core.addr().into());
-        let mut translated = candidate.pools.values().filter_map(|pool| pool.nat.as_ref());
-        let shared = translated.find(|nat| core.is_some() && nat.public_range() == core);
-        let by_firewall = super::nat::add(&mut self, &pools, shared, &candidate.pools);
+        let by_firewall = super::nat::add(&mut self, &pools, group, candidate);
         let nas_address = super::radius::add(&mut self, group, candidate);
         let has_lns = self.lns.is_some();
         if let Some(lns) = self.lns.take() {

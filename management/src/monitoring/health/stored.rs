@@ -29,6 +29,7 @@ pub(super) fn problems(state: &State, now: UnixMs) -> Vec<Problem> {
         let cause = "A source NAT rule shares its address with CGNAT";
         HealthCheck::Pools.warning(cause, format!("{} {}.", warning.path, warning.message))
     }));
+    all.extend(super::source_nat::problem(&running(state).config, &Vec::from_iter(state.pools())));
     let missing = missing_pool_warnings(state);
     if !missing.is_empty() {
         let sentences =

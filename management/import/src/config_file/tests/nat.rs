@@ -29,6 +29,19 @@ fn one_address_with_too_few_blocks_becomes_an_snat_rule() {
 }
 
 #[test]
+fn masquerading_becomes_cgnat_if_the_core_address_has_enough_blocks() {
+    let file = format!("{TWO_POOLS}{}", source_nat(&["action=masquerade"]));
+    let (tree, report) = valid(&file.replace(".254", ".60"));
+    for pool in ["a", "b"] {
+        assert_eq!(tree["pools"][pool]["nat"]["public"], "10.254.0.1");
+    }
+    assert_eq!((&tree["firewall"], lost(&report)), (&Value::Null, vec![]));
+
+    let (tree, _) = valid(&file);
+    assert_eq!(tree["firewall"]["nat"]["import-10-0-0-0-8"]["nat_type"], "masquerade");
+}
+
+#[test]
 fn a_wider_rule_leaves_a_pool_its_own_public_address() {
     let (tree, report) = with_rules(&source_nat(&[
         "action=src-nat src-address=10.1.0.0/24 to-addresses=203.0.113.2",
