@@ -144,3 +144,14 @@ async fn a_misspelt_key_or_customer_does_not_pass_unnoticed() {
     assert!(code == 0 && notice.contains("there was no customer nobdy"), "{notice}");
     assert_eq!(site.run(&["subscriber", "restrict", "nobdy"]).2, "");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sessions_in_the_old_gateways_networks_are_a_problem() {
+    let site = Site::start().await;
+    let is_reported = || site.run(&["status"]).1.contains("networks that are not announced");
+    for (network, want) in [("198.51.100.0/24", false), ("203.0.113.0/28", true)] {
+        site.ok(&["config", "set", "migration.old_networks", network]);
+        site.ok(&["config", "commit"]);
+        assert_eq!(is_reported(), want, "{network}");
+    }
+}

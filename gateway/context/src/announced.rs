@@ -109,6 +109,7 @@ impl Announced {
                 all.extend(group.private.iter().map(|network| (*network, group)));
             }
         }
+        all.retain(|network, _| !config.migration.withholds(*network));
         all
     }
 
@@ -157,11 +158,11 @@ impl Announced {
             all.extend(self.groups.iter().map(|group| (host(group.core_address), group)));
         }
 
-        all.extend(
-            self.groups
-                .iter()
-                .flat_map(|group| group.public.iter().map(move |network| (*network, group))),
-        );
+        for group in &self.groups {
+            // The old gateway's networks must stay routed to it until the cut-over.
+            let own = group.public.iter().filter(|network| !config.migration.withholds(**network));
+            all.extend(own.map(|network| (*network, group)));
+        }
         all
     }
 }

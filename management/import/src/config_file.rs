@@ -11,6 +11,7 @@ mod l2tp;
 mod libreqos;
 mod nat;
 mod notes;
+mod old_networks;
 mod operators;
 mod pools;
 mod ports;

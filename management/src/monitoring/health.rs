@@ -10,6 +10,7 @@ pub mod doctor;
 mod forwarding;
 mod host;
 mod l2tp;
+mod migration;
 mod node;
 mod operator_login;
 mod ports;

@@ -28,6 +28,7 @@ mod lenient;
 mod limits;
 mod line_probes;
 mod mail;
+mod migration;
 mod names;
 mod new_pool;
 mod node;
@@ -97,6 +98,7 @@ pub use l2tp::{L2tpConfig, LacConfig};
 pub use limits::{LimitConfig, LimitMatch, LimitNode, LimitTree, RateExemptConfig, username_key};
 pub use line_probes::LineProbesConfig;
 pub use mail::{MailConfig, MailEvent, MailTls};
+pub use migration::MigrationConfig;
 pub use names::{check_node_name, customer_name, no_such_name};
 pub use new_pool::{NewPool, PoolQuestion, PoolServices, PoolSetting, Typed};
 pub use node::{InterfaceConfig, InterfaceLabel, NodeConfig, VlanConfig};
@@ -191,6 +193,7 @@ const SECTIONS: &[&[Section]] = &[
     s3_backup::SECTIONS,
     bgp::SECTIONS,
     routing::SECTIONS,
+    migration::SECTIONS,
     uplinks::SECTIONS,
     system::SECTIONS,
     dashboard::SECTIONS,
@@ -294,6 +297,9 @@ pub struct Configuration {
     /// Fast detection of dead routing neighbours.
     #[serde(skip_serializing_if = "is_default")]
     pub bfd: BfdConfig,
+    /// The networks that another gateway keeps until the cut-over.
+    #[serde(skip_serializing_if = "is_default")]
+    pub migration: MigrationConfig,
     /// Multi-WAN: uplink gateways, failover, load balancing and policy routing.
     #[serde(skip_serializing_if = "is_default")]
     pub uplinks: UplinksConfig,

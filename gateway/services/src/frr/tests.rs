@@ -49,6 +49,16 @@ fn planned(daemon: &Daemon, site: &Site) -> Plan {
     (daemon.plan)(&config(), site, &Dirs::of(daemon, "n1")).unwrap()
 }
 
+#[test]
+fn a_network_of_the_old_gateway_is_not_announced() {
+    let site = site(false, 7);
+    let mut config = config();
+    config.migration.old_networks = vec!["203.0.113.0/24".into()];
+    let text = &(BGP.plan)(&config, &site, &Dirs::of(&BGP, "n1")).unwrap().files[MAIN];
+    assert!(planned(&BGP, &site).files[MAIN].contains("203.0.113.0/26"));
+    assert!(!text.contains("203.0.113.0/26") && text.contains("2001:db8:7000::/40"), "{text}");
+}
+
 #[tokio::test]
 async fn frr_accepts_every_generated_file() {
     for daemon in [&ZEBRA, &BGP, &OSPF, &OSPF6, &BFD] {

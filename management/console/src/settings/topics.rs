@@ -34,6 +34,7 @@ pub(super) const TOPICS: &[Topic] = &[
         ("bgp", "Announce the subscribers' networks to the core by BGP."),
         ("ospf", "Announce the subscribers' networks to the core by OSPF."),
         ("bfd", "Notice a dead routing neighbour quickly."),
+        ("migration", "The networks that your old gateway keeps until the cut-over."),
         ("routes", "Static routes on every data node."),
         ("uplinks", "Fail over or balance between several upstream providers."),
         ("vpn", "WireGuard and IPsec tunnels that end on the gateway."),

@@ -254,13 +254,18 @@ impl Site {
         if origin.is_some() { Some(keys.clone()) } else { None }
     }
 
+    /// Returns `base` with all values set.
+    fn tree(&self, mut base: Value) -> Value {
+        for (keys, (_, value)) in &self.values {
+            *keys.iter().fold(&mut base, |at, key| &mut at[key]) = value.clone();
+        }
+        base
+    }
+
     /// Leaves out the values that a commit would refuse. Conflicts with other settings remain for the operator.
     fn drop_invalid(&mut self, base: &Value) {
         for _ in 0..VALIDATIONS_MAX {
-            let mut tree = base.clone();
-            for (keys, (_, value)) in &self.values {
-                *keys.iter().fold(&mut tree, |at, key| &mut at[key]) = value.clone();
-            }
+            let tree = self.tree(base.clone());
             let errors = Configuration::check(&tree).err().unwrap_or_default();
             let culprits = errors.iter().filter_map(|error| Some((self.culprit(error)?, error)));
             let culprits = Vec::from_iter(culprits);
@@ -314,6 +319,8 @@ impl Site {
         self.drop_invalid(
             &json!({ "groups": { name: group }, "radius": { "nas_address": nas_address } }),
         );
+        let taken = self.tree(json!({}));
+        super::old_networks::add(&mut self, &taken, group, candidate);
         super::radius::remove_earlier(&mut self, candidate);
         if has_lns {
             super::l2tp::remove_earlier(&mut self, candidate);

@@ -376,6 +376,23 @@ const TWO_POOLS: &str = "/ip pool\nadd name=a ranges=10.1.0.2-10.1.0.254\nadd na
     /interface pppoe-server server\nadd disabled=no interface=ether2\n";
 
 #[test]
+fn imported_networks_are_withheld_until_the_cut_over_and_not_again() {
+    let (mut tree, _) = valid(ROUTEROS);
+    let migration = Configuration::check(&tree).unwrap().migration;
+    for (network, want) in [
+        ("198.51.100.0/24", true),
+        ("203.0.113.16/28", true),
+        ("2001:db8:7000::/36", true),
+        ("10.254.0.1/32", false),
+    ] {
+        assert_eq!(migration.withholds(network.parse().unwrap()), want, "{network}");
+    }
+    tree.as_object_mut().unwrap().remove("migration");
+    let (tree, _) = import(tree, ROUTEROS.as_bytes(), &ConvertQuery::default()).unwrap();
+    assert_eq!(tree["migration"], Value::Null);
+}
+
+#[test]
 fn the_note_about_the_cut_over_names_every_dhcp_pool() {
     let (_, report) = valid(&format!(
         "{TWO_POOLS}/ip pool\nadd name=d ranges=10.5.0.9-10.5.0.99\n/ip dhcp-server\nadd address-pool=d interface=lan name=lan\n\

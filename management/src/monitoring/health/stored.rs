@@ -30,6 +30,7 @@ pub(super) fn problems(state: &State, now: UnixMs) -> Vec<Problem> {
         HealthCheck::Pools.warning(cause, format!("{} {}.", warning.path, warning.message))
     }));
     all.extend(super::source_nat::problem(&running(state).config, &Vec::from_iter(state.pools())));
+    all.extend(super::migration::problem(state, &running(state).config.migration));
     let missing = missing_pool_warnings(state);
     if !missing.is_empty() {
         let sentences =
