@@ -47,7 +47,8 @@ const NEW: &str = "A new gateway";
 ///
 /// Lists the interfaces, asks up to six questions, starts the service, logs in and runs
 /// `doctor`. The result is one server with PPPoE and DHCP for known customers, and CGNAT on
-/// its own address. Nothing changes until all answers are valid. On a node that is set up, it
+/// its own address. If another gateway answers on an access interface, it serves nobody yet.
+/// Nothing changes until all answers are valid. On a node that is set up, it
 /// starts the service, logs in, adds missing customers, and applies a new --access, --uplink,
 /// --address or --profile, which restarts the service.
 ///
@@ -129,6 +130,9 @@ struct Gateway {
     /// Time zone of billing days and schedules (`system.timezone`), such as Europe/Berlin. Default: this machine's.
     #[arg(long, value_name = "ZONE", help_heading = NEW)]
     timezone: Option<String>,
+    /// Serve every host at once, without looking for another gateway on the access interfaces.
+    #[arg(long, help_heading = NEW)]
+    serve_all: bool,
     /// The group's VRID. Default: one that follows from the uplink's MAC address.
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..), help_heading = NEW)]
     vrid: Option<u8>,
@@ -174,9 +178,28 @@ pub(crate) async fn run(global: &Global, args: SetupArgs) -> Result<(), CliError
         let (file, client) = start(global, &host, &node, &former).await?;
         return join(global, &file, &client, token).await;
     }
+    if !args.gateway.serve_all {
+        host.other_gateway = find_other_gateway(node.access())?;
+    }
     let plan = GatewayPlan::ask(&args, &host, &node, prompt)?;
     let (file, client) = start(global, &host, &node, &former).await?;
     create(global, &file, &client, &plan).await
+}
+
+/// Describes the first other gateway that answers on one of the access ports.
+fn find_other_gateway(access: &[String]) -> Result<Option<String>, CliError> {
+    for name in access {
+        output::notice(format!("Looking for another gateway on {name} ..."));
+        let found = host::find_other_gateway(name).map_err(|error| {
+            CliError::Host(format!(
+                "{error}\nIf no other gateway is on {name}, add --serve-all. Nothing was changed."
+            ))
+        })?;
+        if found.is_some() {
+            return Ok(found);
+        }
+    }
+    Ok(None)
 }
 
 /// Takes the access ports from the host's network configuration.

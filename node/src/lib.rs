@@ -5,6 +5,7 @@
 
 pub mod daemon;
 pub mod dev;
+pub mod other_gateway;
 pub mod precheck;
 pub mod selftest;
 pub mod tls;

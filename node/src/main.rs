@@ -68,6 +68,12 @@ enum Task {
     /// It also restores the sysctls and the ports' flags, MTU and offloads. The node's data stays, and the next start sets
     /// everything up again. It needs root, and the daemon must be stopped. Removing the package runs this.
     Release,
+    /// Print another gateway that answers on an interface, or nothing. `bngctl setup` runs this.
+    #[command(hide = true)]
+    FindGateway {
+        /// The interface, which must be up.
+        interface: String,
+    },
     /// Write the man pages (roff) to a directory.
     #[command(hide = true)]
     Man {
@@ -207,6 +213,12 @@ fn run(args: Args) -> anyhow::Result<()> {
             let config = Config::load(&args.config)?;
             on_runtime(&telemetry, release(&config))
         }
+        Task::FindGateway { interface } => on_runtime(&telemetry, async {
+            if let Some(gateway) = node::other_gateway::find(&interface).await? {
+                println!("{gateway}");
+            }
+            Ok(())
+        }),
         Task::Man { dir } => man(&dir),
         Task::Dev(dev) => on_runtime(&telemetry, node::dev::run(dev)),
     }

@@ -102,6 +102,8 @@ pub(crate) struct Host {
     pub(super) links: Vec<Link>,
     pub(super) routes: Vec<Route>,
     pub(super) resolvers: Vec<Ipv4Addr>,
+    /// A description of another gateway on an access port, once they are known.
+    pub(super) other_gateway: Option<String>,
     /// `None` for UTC.
     pub(super) timezone: Option<String>,
     /// The operator's SSH connection.
@@ -190,6 +192,45 @@ pub(super) fn resolvers(text: &str) -> Vec<Ipv4Addr> {
     servers.filter(|server: &Ipv4Addr| !server.is_loopback() && !server.is_link_local()).collect()
 }
 
+/// Waits until these interfaces have a carrier, but no longer than a link takes to negotiate. Returns their last state.
+fn await_carriers(names: &[String]) -> Vec<Link> {
+    let mut sensed: Vec<Link> = Vec::new();
+    for _ in 0..CARRIER_POLLS {
+        sensed = ip(&["-json", "link"]).unwrap_or_default();
+        sensed.retain(|link| names.contains(&link.name));
+        if sensed.iter().all(|link| link.state() == LinkState::Up) {
+            break;
+        }
+        #[expect(clippy::disallowed_methods, reason = "polls the links")]
+        std::thread::sleep(CARRIER_POLL_INTERVAL);
+    }
+    sensed
+}
+
+fn lower(names: &[String]) {
+    for name in names {
+        if let Err(error) = tool("ip", &["link", "set", "dev", name, "down"]) {
+            output::notice(format!("{name} stays up: {error}"));
+        }
+    }
+}
+
+/// Describes another gateway that answers on an interface. An interface that was down is down again afterwards.
+pub(super) fn find_other_gateway(name: &str) -> Result<Option<String>, CliError> {
+    // `Host` may have the state that a port had while its cable was sensed.
+    let links: Vec<Link> = ip(&["-json", "link", "show", "dev", name])?;
+    let mut raised = Vec::new();
+    if links.iter().any(|link| link.state() == LinkState::Down) {
+        tool("ip", &["link", "set", "dev", name, "up"])?;
+        raised.push(name.to_owned());
+    }
+    let has_carrier =
+        await_carriers(&[name.to_owned()]).iter().any(|link| link.state() == LinkState::Up);
+    let found = if has_carrier { tool("bngd", &["find-gateway", name]) } else { Ok(String::new()) };
+    lower(&raised);
+    Ok(found?.lines().next().map(|gateway| format!("{gateway} on {name}")))
+}
+
 impl Host {
     pub(crate) fn read() -> Result<Self, CliError> {
         let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
@@ -204,6 +245,7 @@ impl Host {
                 .map(|file| resolvers(&read(file)))
                 .find(|all| !all.is_empty())
                 .unwrap_or_default(),
+            other_gateway: None,
             timezone: super::first_settings::host_timezone(),
             ssh: operator::ssh_connection(),
             connections: operator::established(),
@@ -226,21 +268,8 @@ impl Host {
                 raised.push(link.name.clone());
             }
         }
-        let mut sensed: Vec<Link> = Vec::new();
-        for _ in 0..CARRIER_POLLS {
-            sensed = ip(&["-json", "link"]).unwrap_or_default();
-            sensed.retain(|link| raised.contains(&link.name));
-            if sensed.iter().all(|link| link.state() == LinkState::Up) {
-                break;
-            }
-            #[expect(clippy::disallowed_methods, reason = "polls the links")]
-            std::thread::sleep(CARRIER_POLL_INTERVAL);
-        }
-        for name in &raised {
-            if let Err(error) = tool("ip", &["link", "set", "dev", name, "down"]) {
-                output::notice(format!("{name} stays up: {error}"));
-            }
-        }
+        let sensed = await_carriers(&raised);
+        lower(&raised);
         for link in &mut self.links {
             if let Some(found) = sensed.iter().find(|found| found.name == link.name) {
                 link.flags.clone_from(&found.flags);

@@ -11,7 +11,8 @@ use crate::{login, output};
 use api::model::{Ipv4Range, Secret};
 use api::types::config::{
     Address, CoaSenderConfig, DhcpLogin, GroupConfig, Ipv6Config, LoginOrder, NatConfig,
-    PoolConfig, RadiusConfig, RadiusServerConfig, RadiusSource, ServiceName, SubscriberPrefix,
+    PoolConfig, RadiusConfig, RadiusServerConfig, RadiusSource, ServeConfig, ServiceName,
+    SubscriberPrefix,
 };
 use api::types::local_user::host_mac;
 use api::types::{AdminInit, InitRequest};
@@ -497,12 +498,17 @@ impl GatewayPlan {
         let link = host.link(uplink).map_err(refused("--uplink"))?;
         let vrid = args.gateway.vrid.unwrap_or_else(|| vrid_of(&link.mac));
         let core_address = format!("{core}/{}", own.prefix_len().clamp(8, 31));
-        let group = GroupConfig::new(
+        let mut group = GroupConfig::new(
             vrid,
             core_address.into(),
             "tandem".to_owned(),
             services.map(|(_, service)| service).into(),
         );
+        if host.other_gateway.is_some() {
+            group.serve = Some(ServeConfig::default());
+            // The group would answer ARP for this pool's gateway address, which may be the other gateway's too.
+            pools.remove("dhcp");
+        }
         let config = json!({
             "groups": { &node.group: group }, "pools": pools, "radius": radius,
             "firewall": { "isolate_nat": true },
@@ -520,7 +526,11 @@ impl GatewayPlan {
         let mut cluster =
             NewCluster::complete(request, &Suggested { allowed, timezone, ssh: host.ssh });
         let notes = &mut cluster.notes;
-        notes.insert(0, summary(&cluster.request, networks)?);
+        let summary = summary(&cluster.request, networks)?;
+        match &host.other_gateway {
+            Some(other) => notes.insert(0, waiting_note(other, &node.group, networks)),
+            None => notes.insert(0, summary),
+        }
         if core == own.addr() && link.is_leased(core) {
             notes.push(format!(
                 "{core} comes from a DHCP server. Reserve it there, since subscribers depend on it."
@@ -533,6 +543,17 @@ impl GatewayPlan {
         }
         Ok(Self { cluster, customers })
     }
+}
+
+/// Says why a new gateway serves nobody, and how to go on.
+fn waiting_note(other_gateway: &str, group: &str, [_, dhcp]: [Ipv4Net; 2]) -> String {
+    format!(
+        "Found {other_gateway}, so this gateway serves nobody yet.\n\
+         To move its subscribers here, follow /usr/share/doc/tandem/start/migration.md. To serve every host now, run:\n  \
+         bngctl config delete groups.{group}.serve\n  \
+         bngctl config commit\n  \
+         bngctl pool add dhcp {dhcp} --service dhcp"
+    )
 }
 
 /// Validates the request, and describes its pools.

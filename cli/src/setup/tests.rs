@@ -116,6 +116,19 @@ fn the_defaults_are_one_server_with_cgnat_on_its_own_address() {
 }
 
 #[test]
+fn beside_another_gateway_nobody_is_served() {
+    assert_eq!(config("-y")["groups"]["main"]["serve"], Value::Null);
+    let host =
+        Host { other_gateway: Some("the DHCP server 192.0.2.1 on eth5".to_owned()), ..host() };
+    let cluster = planned_on(&host, "-y").unwrap().1.cluster;
+    let plan = cluster.request.plan().unwrap();
+    assert_eq!(plan.groups[0].served_hosts, Some(Default::default()));
+    // No pool's network is announced, and no gateway address is answered for.
+    assert!(plan.pools.iter().all(|pool| pool.name == "pppoe" && !pool.options.is_beside));
+    assert!(cluster.notes[0].contains("192.0.2.1 on eth5, so this gateway serves nobody"));
+}
+
+#[test]
 fn an_lns_needs_no_access_port() {
     let (node, _) = planned("--yes --access none").unwrap();
     let file = node.file().parse::<toml::Table>().unwrap();

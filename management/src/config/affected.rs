@@ -150,6 +150,10 @@ fn on_link_warnings(state: &State) -> Vec<FieldError> {
 pub(crate) fn missing_pool_warnings(state: &State) -> Vec<FieldError> {
     let mut warnings = Vec::new();
     for group in state.groups() {
+        // A group that serves nobody yet needs no pool.
+        if group.served_hosts.as_deref() == Some(&model::ServedHosts::default()) {
+            continue;
+        }
         for &service in &group.services {
             if state.pools_of(group.id, service).next().is_some() {
                 continue;
