@@ -291,10 +291,13 @@ struct {
 	__type(value, __u32);
 } protected SEC(".maps");
 
-#define EXEMPT_NETWORKS_MAX 4160
+#define EXEMPT_NETWORKS_MAX 16384
 
-/* The lists of remote networks: exempt from CGNAT, and exempt from rates for each IP version. */
-enum { NAT_4 = 1, RATES_4 = 4, RATES_6 = 6 };
+/* The lists of remote networks: exempt from CGNAT, and for each IP version those exempt from rates and the inside ones. */
+enum { NAT_4 = 1, INSIDE_4 = 2, INSIDE_6 = 3, RATES_4 = 4, RATES_6 = 6 };
+
+/* What subscribers reach of a network in the lists of inside networks. The longest prefix decides. */
+enum { REACH_ALL, REACH_DNS, REACH_NOTHING };
 
 struct exempt_key {
 	__u32 prefix_len; /* includes the list */
@@ -302,7 +305,7 @@ struct exempt_key {
 	struct in6_addr address; /* IPv4 uses the first word */
 };
 
-/* The lists share one map, because a program may use only 64. The value is unused. */
+/* The lists share one map, because a program may use only 64. Only the inside networks use the value. */
 struct {
 	__uint(type, BPF_MAP_TYPE_LPM_TRIE);
 	__uint(max_entries, EXEMPT_NETWORKS_MAX);

@@ -174,6 +174,8 @@ static __noinline int resolve_up4(struct xdp_md *ctx, struct cached_up *cached, 
 	found = flow_lookup(p);
 	if (found == FLOW_BLOCKED)
 		return drop_xdp(DROP_DISALLOWED);
+	if (!is_translated(found) && is_inside(p))
+		return XDP_PASS;
 	cached->rewrite = (struct rewrite){};
 	if (!add_translation(&cached->rewrite, p, found))
 		return drop_xdp(DROP_BANNED);
@@ -231,7 +233,7 @@ static __noinline int resolve_up6(struct xdp_md *ctx, struct cached_up *cached, 
 	p->session = block->session;
 
 	route_up6(ctx, cached);
-	if (!cached->hop.mtu)
+	if (!cached->hop.mtu || is_inside(p))
 		return XDP_PASS;
 	found = flow_lookup(p);
 	if (found == FLOW_UNKNOWN)

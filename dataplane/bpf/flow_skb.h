@@ -284,6 +284,8 @@ static __noinline int flow_ingress(struct __sk_buff *skb, __u32 is_up)
 		return TC_ACT_OK;
 	if (found == FLOW_BLOCKED)
 		return drop_tc(DROP_DISALLOWED);
+	if (!is_translated(found) && is_inside(p))
+		return leave_to_rules(skb, p);
 
 	/*
 	 * The mark takes the packet past conntrack and the rules. A new source is noted for the egress hook, and a new

@@ -179,6 +179,37 @@ static __always_inline struct flow_packet *new_flow_packet(void)
 	return p;
 }
 
+/*
+ * Whether the packet's remote end is on an inside network (src/netfilter/inside.rs). nftables judges every packet of
+ * such a flow, and conntrack must see both directions to know which end has begun it.
+ */
+__noinline int is_inside(const struct flow_packet *p)
+{
+	struct exempt_key key = { .prefix_len = 32 + 128, .list = INSIDE_6 };
+	__be16 port;
+	__u32 *reach;
+
+	if (!p)
+		return true;
+	key.address = p->is_up ? p->tuple.destination : p->tuple.source;
+	port = p->is_up ? p->tuple.destination_port : p->tuple.source_port;
+	if (!p->tuple.is_ipv6) {
+		key.prefix_len = 32 + 32;
+		key.list = INSIDE_4;
+		key.address.in6_u.u6_addr32[0] = unmapped(&key.address);
+	}
+	reach = bpf_map_lookup_elem(&exempt_networks, &key);
+	if (!reach || *reach == REACH_ALL)
+		return false;
+	return *reach != REACH_DNS || port != bpf_htons(PORT_DNS);
+}
+
+/* Whether a result of flow_find() has a NAT rule's translation. That rule has opened the flow's destination. */
+static __always_inline bool is_translated(int found)
+{
+	return found == FLOW_NEW_DESTINATION || found == FLOW_NEW_SOURCE;
+}
+
 /* Sets the key for packets with these endpoints that arrive from the access ports, or from the core. */
 static __always_inline void set_key(struct tuple *key, const struct tuple *packet, bool is_up,
 				    const struct in6_addr *source, __be16 source_port,

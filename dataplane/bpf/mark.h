@@ -4,7 +4,7 @@
 #define TANDEM_MARK_H
 
 /*
- * skb->mark of a packet from a subscriber: 01 unused:5 flags:8 index:17. The two top bits distinguish our marks from
+ * skb->mark of a packet from a subscriber: 01 unused:2 flags:11 index:17. The two top bits distinguish our marks from
  * those of other software. Index 0 stands for the VPN endpoint.
  */
 #define MARK_SIGN 0x40000000u
@@ -18,6 +18,7 @@
 #define MARK_RESTRICTED 0x00040000u /* from a session in the walled garden */
 #define MARK_GARDEN 0x00020000u     /* set by nftables: from a host that such sessions may reach */
 #define MARK_OTHER_GROUP 0x04000000u /* for another group, so the rules treat it as leaving by the core */
+#define MARK_OPENED 0x08000000u     /* set by nftables: a `pass` rule names its destination */
 #define MARK_INDEX_MASK 0x0001ffffu
 
 /*

@@ -12,7 +12,7 @@ use model::{
     PortId, Rate, Session, SessionId, SessionKind, VlanSet,
 };
 use std::collections::BTreeSet;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddrV4};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4};
 use std::path::PathBuf;
 
 /// A management interface. Subscribers cannot reach its network.
@@ -453,6 +453,8 @@ pub struct Services {
     pub tunnels: Option<VpnEndpoint>,
     /// The destinations that restricted sessions can reach.
     pub walled_garden: WalledGarden,
+    /// What decides which networks are closed to subscribers.
+    pub inside: InsideSettings,
     /// The cluster's address for RADIUS, if it has one.
     pub nas: Option<NasAddress>,
     /// The reverse proxy's address and ports, while it runs.
@@ -512,10 +514,26 @@ pub struct ProxyEndpoint {
 pub struct WalledGarden {
     /// Networks that they reach with any protocol.
     pub allowed: BTreeSet<ipnet::IpNet>,
-    /// The DNS servers that they reach; all if empty.
+    /// The only DNS servers that they reach.
     pub dns_servers: BTreeSet<ipnet::IpNet>,
     /// The local TCP port to which their other HTTP connections are redirected.
     pub redirect_port: Option<u16>,
+}
+
+/// The operator's part in the *inside* networks, which subscribers cannot reach. The node adds the private ranges, the
+/// networks of its own interfaces, and the members.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct InsideSettings {
+    /// The servers that the cluster itself uses.
+    pub servers: BTreeSet<IpAddr>,
+    /// The sockets of the RADIUS servers. They stay closed even if their host is open.
+    pub radius: BTreeSet<SocketAddr>,
+    /// The networks that are exempt from CGNAT, and therefore open.
+    pub nat_exempt: BTreeSet<IpNet>,
+    /// The subscribers' DNS servers, whose port 53 is open.
+    pub resolvers: BTreeSet<IpNet>,
+    /// The interfaces besides the core ports that lead to the Internet.
+    pub uplinks: BTreeSet<String>,
 }
 
 /// An address that no interface has, and that reaches whichever node is active for the group that it is routed to.

@@ -59,6 +59,7 @@ use crate::interfaces::settings::Interfaces;
 use crate::interfaces::setup::Links;
 use crate::nat::Nat;
 use crate::netfilter::conntrack::FlowCleaner;
+use crate::netfilter::inside::Inside;
 use crate::netfilter::nft::{Nft, RuleContext};
 use crate::qos::{self, Htb, PortTrees, Ports};
 use crate::routing::pools::{Routes, Via};
@@ -595,12 +596,16 @@ impl Kernel {
 
 /// Installs the built-in rules of a node without groups.
 async fn open_empty_rules(nft: &Nft, cfg: &Config) -> Result<(), DataplaneError> {
+    let remote = &RemoteSubscribers::default();
+    let services = &Services::default();
+    let connected = crate::host::addresses();
     let empty = RuleContext {
-        remote: &RemoteSubscribers::default(),
-        services: &Services::default(),
+        remote,
+        services,
         has_vpn_group: false,
         endpoints: &BTreeSet::new(),
         isolation: None,
+        inside: &Inside::of(cfg, [].iter(), remote, services, &BTreeSet::new(), &connected),
     };
     nft.open(cfg, &BTreeMap::new(), empty, None).await
 }

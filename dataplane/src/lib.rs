@@ -28,9 +28,9 @@ pub use config::core::{Core, Relay, RoutedGroups};
 pub use config::limit::Limit;
 pub use config::overhead::{Encoding, Overhead};
 pub use config::{
-    AccessPort, Config, Counters, Drift, Encapsulation, GroupConfig, Ipv6Route, LnsEndpoint,
-    Management, NasAddress, Networks6, PoolRoute, ProxyEndpoint, RemoteSubscribers, Services,
-    SessionChange, SessionEntry, Shaper, VpnEndpoint, WalledGarden, XdpMode,
+    AccessPort, Config, Counters, Drift, Encapsulation, GroupConfig, InsideSettings, Ipv6Route,
+    LnsEndpoint, Management, NasAddress, Networks6, PoolRoute, ProxyEndpoint, RemoteSubscribers,
+    Services, SessionChange, SessionEntry, Shaper, VpnEndpoint, WalledGarden, XdpMode,
 };
 pub use ebpf::capture::{CaptureHost, CapturedFrame};
 pub use ebpf::fence_view::FenceView;

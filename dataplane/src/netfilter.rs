@@ -4,6 +4,7 @@ pub(crate) mod cluster;
 pub(crate) mod conntrack;
 pub(crate) mod conntrack_limits;
 pub(crate) mod firewall;
+pub(crate) mod inside;
 mod lns;
 mod nas_address;
 pub(crate) mod nft;

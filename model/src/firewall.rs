@@ -40,7 +40,7 @@ impl Firewall {
     pub fn countries(&self) -> BTreeSet<Country> {
         let all = self.rules.iter().map(|r| &r.traffic).chain(self.nat.iter().map(|r| &r.traffic));
         let country = |endpoint: &Endpoint| match &endpoint.addresses {
-            Addresses::Set(name) => Country::read(name.strip_prefix(Country::SET)?),
+            Addresses::Set(name) => Country::of_set(name),
             Addresses::Any | Addresses::Network(_) | Addresses::Node => None,
         };
         all.flat_map(|traffic| [&traffic.source, &traffic.destination])
@@ -65,6 +65,12 @@ impl Country {
             return None;
         }
         Some(Self(letters.map(|letter| char::from(letter.to_ascii_uppercase()))))
+    }
+
+    /// Returns the country whose GeoIP set has this name, or `None` for an alias.
+    #[must_use]
+    pub fn of_set(name: &str) -> Option<Self> {
+        Self::read(name.strip_prefix(Self::SET)?)
     }
 
     /// Returns the name of the country's GeoIP set.

@@ -68,6 +68,8 @@ pub(crate) const MARK_ACCEPTED: u32 = 0x0040_0000;
 pub(crate) const MARK_CONNTRACK: u32 = 0x0010_0000;
 /// The packet is for a subscriber of another group.
 pub(crate) const MARK_OTHER_GROUP: u32 = 0x0400_0000;
+/// A `pass` rule names the packet's destination, which may therefore be on an inside network.
+pub(crate) const MARK_OPENED: u32 = 0x0800_0000;
 /// The packet returns from the core port's egress, and conntrack has seen it before.
 pub(crate) const MARK_HAIRPIN: u32 = 0x0008_0000;
 /// The packet comes from a session in the walled garden.

@@ -10,11 +10,12 @@ use crate::ebpf::loader::Maps;
 use crate::error::DataplaneError;
 use crate::flows::Classifier;
 use crate::kernel::Kernel;
-use crate::kernel::exempt::Exemption;
+use crate::kernel::exempt::List;
 use crate::nat::Forwards;
 use crate::netfilter::cluster::ClusterEndpoints;
 use crate::netfilter::conntrack_limits;
 use crate::netfilter::firewall::{FirewallText, Site, Table, TableChange, table, text};
+use crate::netfilter::inside::Inside;
 use crate::netfilter::nft::{Listed, RuleContext, Script};
 use crate::netfilter::ruleset::Ruleset;
 use crate::sys::mutex::lock;
@@ -34,6 +35,8 @@ pub(crate) struct FirewallState {
     own: Option<String>,
     /// The members' addresses, between which both tables accept cluster traffic.
     pub(super) endpoints: ClusterEndpoints,
+    /// The inside networks with which the built-in table was last written.
+    inside: Inside,
     /// The classifier in the kernel.
     classifier: Classifier,
 }
@@ -95,7 +98,7 @@ impl Kernel {
         self.with_classifier(|own, maps| own.install(&classifier, maps))?;
         // The rules come first, because the same commit may restrict what it exempts.
         let exempt: Vec<IpNet> = firewall.nat_exempt.iter().copied().map(IpNet::V4).collect();
-        self.set_exempt(Exemption::Nat, &exempt)?;
+        self.set_exempt(List::NatExempt, &exempt)?;
         self.end_exemption(no_longer_exempt.into_iter().map(IpNet::V4).collect()).await;
         self.follow_rules(Ruleset::of(firewall, &self.cfg, at), has_nat).await
     }
@@ -205,6 +208,7 @@ impl Kernel {
         let endpoints = self.endpoints();
         let mut all = text(firewall, &self.site(cluster, endpoints.clone()), at);
         let (services, slot) = self.services_now();
+        let inside = self.inside();
         let rules = self.nft.rules(
             &self.cfg,
             &lock(&self.groups),
@@ -214,6 +218,7 @@ impl Kernel {
                 has_vpn_group: slot.is_some(),
                 endpoints: &endpoints,
                 isolation: isolation_of(firewall).as_deref(),
+                inside: &inside,
             },
             // With any firewall rule, the built-in table leaves conntrack on for subscribers.
             !firewall.is_empty(),
@@ -244,6 +249,16 @@ impl Kernel {
 
     fn endpoints(&self) -> ClusterEndpoints {
         lock(&self.firewall).endpoints.clone()
+    }
+
+    /// Returns the inside networks, with the addresses that the host has now.
+    fn inside(&self) -> Inside {
+        let members = self.endpoints().iter().map(|endpoint| endpoint.address).collect();
+        let groups = lock(&self.groups).clone();
+        let remote = lock(&self.remote_subscribers).clone();
+        let services = lock(&self.services).clone();
+        let connected = crate::host::addresses();
+        Inside::of(&self.cfg, groups.values(), &remote, &services, &members, &connected)
     }
 
     fn site(&self, cluster: &ClusterAccess, endpoints: ClusterEndpoints) -> Site {
@@ -345,14 +360,21 @@ impl Kernel {
         lock(&self.firewall).own = None;
         let isolation =
             lock(&self.firewall).wanted.as_ref().and_then(|wanted| isolation_of(&wanted.firewall));
+        let inside = self.inside();
         let context = RuleContext {
             remote: &remote_subscribers,
             services: &services,
             has_vpn_group: slot.is_some(),
             endpoints: &endpoints,
             isolation: isolation.as_deref(),
+            inside: &inside,
         };
         self.nft.open(&self.cfg, &groups, context, script.as_ref()).await?;
+        // After a restart, the fast path keeps the previous process's list until the settings are known.
+        if table.is_some() {
+            self.set_inside(&inside)?;
+        }
+        lock(&self.firewall).inside = inside;
         self.routes
             .set_service_address("proxy", services.proxy.as_ref().map(|proxy| proxy.address))
             .await?;
@@ -373,11 +395,18 @@ impl Kernel {
         self.update_fast_path().await
     }
 
-    /// Rewrites the rules if another program changed the built-in table.
+    /// Rewrites the rules if another program changed the built-in table, or the networks of the core ports.
     pub(crate) async fn repair_own_rules(&self, drift: &mut Drift) -> Result<(), DataplaneError> {
         let own = lock(&self.firewall).own.clone();
+        let inside = self.inside();
+        let has_same_networks = lock(&self.firewall).inside == inside;
         match self.nft.own_rules().await {
-            Ok(actual) if own.as_ref() == Some(&actual) => return Ok(()),
+            Ok(actual) if own.as_ref() == Some(&actual) => {
+                // A new address on a core port is no drift.
+                if has_same_networks {
+                    return Ok(());
+                }
+            }
             // An earlier failed write does not count as drift.
             Ok(_) => drift.changed += u64::from(own.is_some()),
             Err(_) => drift.missing += 1,

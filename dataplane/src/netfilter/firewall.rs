@@ -14,7 +14,8 @@ pub(crate) use table::{Table, TableChange};
 
 use crate::config::{Config, GroupConfig};
 use crate::ebpf::abi::{
-    MARK_FRAGMENT, MARK_OTHER_GROUP, MARK_REPLICATED, MARK_SIGN, MARK_SIGN_FLOW, MARK_SIGN_MASK,
+    MARK_FRAGMENT, MARK_OPENED, MARK_OTHER_GROUP, MARK_REPLICATED, MARK_SIGN, MARK_SIGN_FLOW,
+    MARK_SIGN_MASK,
 };
 use crate::ebpf::nat_networks;
 use crate::netfilter::cluster::{ClusterEndpoints, accept_lines};
@@ -22,8 +23,8 @@ use crate::netfilter::conntrack::log::{GROUP, PREFIX};
 use crate::netfilter::nft::in_flow_table;
 use ipnet::IpNet;
 use model::firewall::{
-    Addresses, ClusterAccess, Direction, Endpoint, Family, FilterRule, Firewall, Interface,
-    NamedSet, NatRule, PortRange, Ports, Protocol, Traffic, Translation, Verdict,
+    Addresses, ClusterAccess, Country, Direction, Endpoint, Family, FilterRule, Firewall,
+    Interface, NamedSet, NatRule, PortRange, Ports, Protocol, Traffic, Translation, Verdict,
 };
 use model::{GroupId, PortId, UnixMs};
 use std::collections::BTreeMap;
@@ -32,6 +33,8 @@ use table::{Hook, Rule};
 
 /// Per-rule limit on log lines, since any sender can trigger them.
 const LOG_LIMIT: &str = "limit rate 10/second burst 20 packets";
+/// The chain that marks the packets for which a `pass` rule opens an inside network.
+const OPENINGS: &str = "openings";
 
 /// Node-specific inputs for rendering the rules.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -75,7 +78,13 @@ pub(crate) fn text(firewall: &Firewall, site: &Site, at: UnixMs) -> FirewallText
     let mut text = FirewallText::default();
     for hook in hooks(firewall, site, Some(at)) {
         text.fixed.extend(hook.fixed.iter().map(|line| format!("{} {line}", hook.name)));
-        let rules = if hook.spec.starts_with("nat") { &mut text.nat } else { &mut text.filter };
+        let rules = if hook.name == OPENINGS {
+            &mut text.fixed
+        } else if hook.spec.starts_with("nat") {
+            &mut text.nat
+        } else {
+            &mut text.filter
+        };
         let lines = hook.rules.iter().flat_map(|rule| &rule.lines);
         rules.extend(lines.map(|line| format!("{} {line}", hook.name)));
     }
@@ -144,6 +153,7 @@ fn port_range(range: &PortRange) -> String {
 fn hooks(firewall: &Firewall, site: &Site, at: Option<UnixMs>) -> Vec<Hook> {
     let mut input = Vec::new();
     let mut forward = Vec::new();
+    let mut openings = Vec::new();
     for rule in &firewall.rules {
         if let (Some(schedule), Some(at)) = (&rule.schedule, at)
             && !schedule.contains(at)
@@ -156,6 +166,7 @@ fn hooks(firewall: &Firewall, site: &Site, at: Option<UnixMs>) -> Vec<Hook> {
             input.push(rendered);
         } else {
             forward.push(rendered);
+            openings.push(Rule { id: rule.id.clone(), lines: site.opening(firewall, rule) });
         }
     }
     let mut prerouting = Vec::new();
@@ -179,6 +190,16 @@ fn hooks(firewall: &Firewall, site: &Site, at: Option<UnixMs>) -> Vec<Hook> {
             spec: "filter hook forward priority filter",
             fixed: site.forward_exemptions(),
             rules: forward,
+        },
+        // Runs before the built-in table, which drops the unmarked packets for inside networks.
+        Hook {
+            name: OPENINGS,
+            spec: "filter hook forward priority mangle - 5",
+            fixed: vec![
+                format!("meta mark and {MARK_SIGN_MASK:#x} != {MARK_SIGN:#x} accept"),
+                format!("{} accept", in_flow_table()),
+            ],
+            rules: openings,
         },
         Hook {
             name: "prerouting",
@@ -337,8 +358,8 @@ impl Site {
         }
     }
 
-    /// Renders a filter rule: one line for each combination that nftables cannot match in a single rule.
-    fn filter(&self, firewall: &Firewall, rule: &FilterRule) -> Vec<String> {
+    /// Returns the matches of a filter rule: one for each combination that nftables cannot match in a single rule.
+    fn selectors(&self, firewall: &Firewall, rule: &FilterRule) -> Vec<String> {
         let places = match &rule.interface {
             None => vec![String::new()],
             Some(interface) => match rule.direction {
@@ -347,25 +368,52 @@ impl Site {
                 Direction::Any => [self.entering(interface), self.leaving(interface)].concat(),
             },
         };
-        let mut lines = Vec::new();
+        let mut selectors = Vec::new();
         for traffic in matches(firewall, &rule.traffic) {
-            for place in &places {
-                let selector = format!("{place}{traffic}");
-                let blocks = rule.verdict != Verdict::Pass;
-                if rule.log || (blocks && firewall.log_blocked) {
-                    // Log to both the kernel log and the daemon's NFLOG group.
-                    let log = format!("log prefix \"{}{}{}\"", PREFIX.0, rule.id, PREFIX.1);
-                    lines.push(format!("{selector}{LOG_LIMIT} {log} {log} group {GROUP}"));
-                }
-                for (condition, verdict) in verdicts(rule) {
-                    lines.push(format!(
-                        "{selector}{condition}counter {verdict} comment \"{}\"",
-                        rule.id
-                    ));
-                }
+            selectors.extend(places.iter().map(|place| format!("{place}{traffic}")));
+        }
+        selectors
+    }
+
+    /// Renders a filter rule.
+    fn filter(&self, firewall: &Firewall, rule: &FilterRule) -> Vec<String> {
+        let mut lines = Vec::new();
+        for selector in self.selectors(firewall, rule) {
+            let blocks = rule.verdict != Verdict::Pass;
+            if rule.log || (blocks && firewall.log_blocked) {
+                // Log to both the kernel log and the daemon's NFLOG group.
+                let log = format!("log prefix \"{}{}{}\"", PREFIX.0, rule.id, PREFIX.1);
+                lines.push(format!("{selector}{LOG_LIMIT} {log} {log} group {GROUP}"));
+            }
+            for (condition, verdict) in verdicts(rule) {
+                lines.push(format!(
+                    "{selector}{condition}counter {verdict} comment \"{}\"",
+                    rule.id
+                ));
             }
         }
         lines
+    }
+
+    /// Renders the lines by which a `pass` rule opens inside networks. Only a rule that names its destination, or a
+    /// further interface, has any: "pass everything from this customer" is written with the Internet in mind.
+    fn opening(&self, firewall: &Firewall, rule: &FilterRule) -> Vec<String> {
+        let names_destination = match &rule.traffic.destination.addresses {
+            Addresses::Network(_) => true,
+            Addresses::Set(name) => Country::of_set(name).is_none(),
+            Addresses::Any | Addresses::Node => false,
+        };
+        let names_further_interface = match &rule.interface {
+            Some(Interface::Named(name)) => {
+                !self.core.contains(name) && self.access.values().all(|own| own != name)
+            }
+            Some(Interface::Access | Interface::Port(_) | Interface::Core) | None => false,
+        };
+        if rule.verdict != Verdict::Pass || !(names_destination || names_further_interface) {
+            return Vec::new();
+        }
+        let mark = format!("meta mark set meta mark or {MARK_OPENED:#x} accept");
+        self.selectors(firewall, rule).iter().map(|selector| format!("{selector}{mark}")).collect()
     }
 
     /// Renders a NAT rule for the prerouting hook, which translates destinations, or for the postrouting hook, which

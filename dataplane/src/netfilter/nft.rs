@@ -16,6 +16,7 @@ use crate::ebpf::abi::{
 use crate::error::DataplaneError;
 use crate::interfaces::wireguard::{GROUP as LINK_GROUP, MARK};
 use crate::netfilter::cluster::{self, ClusterEndpoints};
+use crate::netfilter::inside::Inside;
 use crate::sys::tool::NFT;
 use model::{GroupId, NatPool};
 use std::collections::{BTreeMap, BTreeSet};
@@ -89,10 +90,11 @@ pub(crate) struct RuleContext<'a> {
     pub(crate) endpoints: &'a ClusterEndpoints,
     /// If subscribers are kept from private CGNAT addresses, the sources that are exempt from that.
     pub(crate) isolation: Option<&'a [ipnet::Ipv4Net]>,
+    pub(crate) inside: &'a Inside,
 }
 
-/// The daemon's built-in nftables table: protects the node from subscribers and private addresses from the core, clamps
-/// the MSS, and disables conntrack unless firewall rules need it. NAT happens in eBPF (`bpf/nat.h`), so rules see
+/// The daemon's built-in nftables table: protects the node and the inside networks from subscribers, and private
+/// addresses from the core, clamps the MSS, and disables conntrack unless firewall rules need it. NAT happens in eBPF (`bpf/nat.h`), so rules see
 /// inside addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Nft {
@@ -177,7 +179,7 @@ impl Nft {
         context: RuleContext<'_>,
         tracked: bool,
     ) -> String {
-        let RuleContext { remote, services, has_vpn_group, endpoints, isolation } = context;
+        let RuleContext { remote, services, has_vpn_group, endpoints, isolation, inside } = context;
         let t = &self.table;
         let core = interface_set(cfg.core.interfaces());
         let core = core.as_deref();
@@ -214,7 +216,7 @@ impl Nft {
             from_tunnels(&mut s, t, endpoint, &services.ports);
         }
         protect_node(&mut s, t, core, groups, remote);
-        // The operator has chosen to keep the core from opening connections into the management network.
+        // The core opens no connections into the management network, unless the operator has allowed that.
         if let Some((core, Management { interface, is_isolated: true })) =
             core.zip(cfg.management.as_ref())
         {
@@ -230,8 +232,11 @@ impl Nft {
         }
         // Subscribers are known by their routes, because not all of their addresses are in the pools.
         if let Some(access) = access_set(cfg) {
+            for line in inside.commands(t, &access) {
+                let _ = writeln!(s, "{line}");
+            }
             if !tracked {
-                untrack_subscribers(&mut s, t, &access);
+                untrack_subscribers(&mut s, t, &access, inside);
             } else if let Some(core) = core {
                 second_pass(&mut s, t, core, &access);
             }
@@ -598,8 +603,11 @@ fn second_pass(s: &mut String, t: &str, core: &str, access: &str) {
     );
 }
 
-/// Keeps subscribers' packets out of conntrack, which only firewall rules need.
-fn untrack_subscribers(s: &mut String, t: &str, access: &str) {
+/// Keeps subscribers' packets out of conntrack, which only firewall rules and the inside networks need.
+fn untrack_subscribers(s: &mut String, t: &str, access: &str, inside: &Inside) {
+    for line in inside.tracking_commands(t, access) {
+        let _ = writeln!(s, "{line}");
+    }
     let _ = writeln!(
         s,
         "add rule inet {t} plain iifname {access} notrack\n\

@@ -15,7 +15,7 @@ use ipnet::IpNet;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-const DNS: &str = "meta l4proto { tcp, udp } th";
+pub(super) const DNS: &str = "meta l4proto { tcp, udp } th";
 /// How many restricted subscribers' queries are redirected at a time, for each IP version.
 const DNS_CLIENTS_MAX: u32 = 262_144;
 
@@ -47,11 +47,7 @@ pub(super) fn matches(networks: &BTreeSet<IpNet>, field: &str) -> Vec<String> {
 
 /// Returns the matches for packets to or from the garden's hosts. `end` is `d` or `s`.
 fn garden_matches(garden: &WalledGarden, end: char) -> Vec<String> {
-    let mut servers = matches(&garden.dns_servers, &format!("{end}addr"));
-    if servers.is_empty() {
-        // Without a list of DNS servers, any server is allowed.
-        servers.push(String::new());
-    }
+    let servers = matches(&garden.dns_servers, &format!("{end}addr"));
     let dns = servers.into_iter().map(|servers| format!("{servers} {DNS} {end}port 53"));
     matches(&garden.allowed, &format!("{end}addr")).into_iter().chain(dns).collect()
 }

@@ -8,7 +8,9 @@ use crate::lab::{
     run_both_paths, run_nft_optional_both_paths, session,
 };
 use crate::nat;
-use dataplane::{ClusterAddressKind, ClusterEndpoint, ClusterPorts, SessionEntry};
+use dataplane::{
+    ClusterAddressKind, ClusterEndpoint, ClusterPorts, Services, SessionEntry, WalledGarden,
+};
 use model::firewall::{Addresses, ClusterAccess, Endpoint, Ports, Traffic, Verdict};
 use model::{Ban, BanScope, MacAddr, UnixMs};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
@@ -34,6 +36,13 @@ async fn set_addresses(lab: &Lab, kind: ClusterAddressKind, members: &[IpAddr]) 
     lab.dp().set_cluster_endpoints(&endpoints).await.unwrap();
 }
 
+/// Opens the other member's host to subscribers, as an operator may. Its cluster ports must stay closed even then.
+async fn open_member(lab: &Lab) {
+    let walled_garden =
+        WalledGarden { allowed: [IpAddr::V4(MEMBER).into()].into(), ..WalledGarden::default() };
+    lab.dp().set_services(&Services { walled_garden, ..Services::default() }).await.unwrap();
+}
+
 fn members() -> [IpAddr; 4] {
     [NODE_ADDRESS.into(), MEMBER.into(), NODE6.into(), MEMBER6.into()]
 }
@@ -57,6 +66,7 @@ fn subscribers_cannot_send_to_the_cluster_ports_of_any_member() {
     run_nft_optional_both_paths("cluster-up", Setup::default(), async |lab: &mut Lab| {
         prepare(lab).await;
         set_members(lab, &members()).await;
+        open_member(lab).await;
         let own6: Ipv6Addr = OWN[0].parse().unwrap();
         let mut packets = Vec::new();
         for (to, to6) in [(NODE_ADDRESS, NODE6), (MEMBER, MEMBER6)] {
@@ -181,6 +191,7 @@ fn subscribers_cannot_use_a_members_address_to_reach_the_ports_at_a_primary_addr
         lab.put(SessionEntry { nat: nat::subscriber().nat, ..session(ENCAP) }).await;
         let members = [NODE_ADDRESS.into(), nat::PUBLIC.into(), MEMBER.into()];
         set_addresses(lab, ClusterAddressKind::Primary, &members).await;
+        open_member(lab).await;
         let from = (ADDRESS, 2050);
 
         // The first round creates the mappings, with which the second could take the fast path.

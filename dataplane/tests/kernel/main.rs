@@ -16,6 +16,7 @@ mod flow_table;
 mod forwarding;
 mod frame;
 mod household;
+mod inside;
 mod interface_recreated;
 mod interfaces;
 mod ipsec;

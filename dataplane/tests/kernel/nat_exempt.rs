@@ -5,7 +5,9 @@ use crate::frame::{ACK, SYN, checksum, ipv4};
 use crate::household::converse;
 use crate::lab::{Lab, Setup, run_both_paths};
 use crate::nat::PUBLIC;
-use crate::site::{self, Host, PRIVATE, PUBLIC_HOST, Tuple, exchange, forward, no_inbound};
+use crate::site::{
+    self, Host, PRIVATE, PUBLIC_HOST, Tuple, assert_dropped, exchange, forward, no_inbound,
+};
 use model::firewall::{Firewall, Traffic, Verdict};
 use std::net::{Ipv4Addr, SocketAddr};
 
@@ -16,13 +18,6 @@ const ICMP: u8 = 1;
 
 fn exempt(firewall: Firewall) -> Firewall {
     Firewall { nat_exempt: vec![ACS.into()], ..firewall }
-}
-
-/// Checks that a packet is dropped. If it passed, it would arrive in place of the next one.
-async fn assert_dropped(lab: &Lab, from: Host, ip: &[u8]) {
-    from.send(lab, ip);
-    let marker = Tuple::udp(PRIVATE.at(9), (STRANGER, 9).into());
-    assert_eq!(forward(lab, marker, 0).await.to, marker.to);
 }
 
 #[test]

@@ -264,6 +264,13 @@ pub(crate) async fn forward(lab: &Lab, sent: Tuple, flags: u8) -> Tuple {
     got
 }
 
+/// Checks that a packet is dropped. If it passed, it would arrive in place of the next one.
+pub(crate) async fn assert_dropped(lab: &Lab, from: Host, ip: &[u8]) {
+    from.send(lab, ip);
+    let marker = Tuple::udp(PRIVATE.at(9), ([198, 51, 100, 8], 9).into());
+    assert_eq!(forward(lab, marker, 0).await.to, marker.to);
+}
+
 /// Sets up the site, with the fence open.
 pub(crate) async fn open(lab: &Lab) {
     prepare(lab).await;

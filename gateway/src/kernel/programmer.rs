@@ -11,24 +11,26 @@
 mod alias_members;
 mod limit_groups;
 mod plane;
+mod resolvers;
 mod shared_limits;
 
 use crate::kernel::geoip;
 use crate::kernel::redirect::RedirectServer;
 use alias_members::AliasMembers;
-use config::{SnmpConfig, zone};
+use config::{Configuration, SnmpConfig, UplinkGatewayConfig, zone};
 use context::clock;
 use context::eligibility::{Eligibility, Fault};
 use context::resync::Resync;
 use context::settings::{RUNNING, cluster_access, running, wanted_firewall};
 use dataplane::{
-    Dataplane, DataplaneError, Drift, GroupConfig, Ipv6Route, NasAddress, PoolRoute,
-    RemoteSubscribers, Services, SessionChange, SessionEntry, WalledGarden,
+    Dataplane, DataplaneError, Drift, GroupConfig, InsideSettings, Ipv6Route, NasAddress,
+    PoolRoute, RemoteSubscribers, Services, SessionChange, SessionEntry, WalledGarden,
 };
 use futures::FutureExt as _;
 use model::{Ban, Collection, GroupId, GroupService, Pool, PortId, Revision, Tick};
 pub use plane::Plane;
 use raft_store::{Change, ChangeBatch, State, Store, span_under};
+use resolvers::Resolvers;
 use services::vpn::wireguard;
 use shared_limits::InstalledLimits;
 use std::collections::{BTreeMap, BTreeSet};
@@ -68,6 +70,8 @@ struct InstalledFirewall {
     until: Option<Tick>,
     /// Subscribers that are alias members, if any aliases exist.
     members: Option<AliasMembers>,
+    /// The DNS servers that the rules keep reachable.
+    resolvers: Resolvers,
 }
 
 /// The group configuration last installed. Reinstalling rewrites all rules and resets their counters, and most pool
@@ -257,6 +261,7 @@ impl<P: Plane> Programmer<P> {
             let is_member = members.is_some_and(|m| m.changed_by(change));
             let is_down = matches!(change, Change::SessionDown { .. });
             before |= affects_firewall(change) || (is_member && !is_down);
+            before |= firewall.resolvers.grow_by(change);
             after |= is_member && is_down;
         }
         if before {
@@ -310,7 +315,11 @@ impl<P: Plane> Programmer<P> {
     /// are no error, because a retry would not help. They raise a fault instead.
     async fn set_firewall(&self, state: &State) -> Result<InstalledFirewall, DataplaneError> {
         let config = &running(state).config;
-        let [allowed, dns_servers] = config.walled_garden.networks();
+        let resolvers = Resolvers::of(state);
+        let [allowed, mut dns_servers] = config.walled_garden.networks();
+        if dns_servers.is_empty() {
+            dns_servers = resolvers.networks();
+        }
         // The NAS address, which RADIUS requests can be sent from, is IPv4, so only IPv4 servers matter.
         let (tunnel_servers, servers) = config
             .radius
@@ -332,6 +341,7 @@ impl<P: Plane> Programmer<P> {
                 servers,
                 tunnel_servers,
             }),
+            inside: inside_settings(config, &resolvers),
             tunnels: wireguard::endpoint(&config.vpn, state),
             proxy: config.proxy.served_address().map(|address| dataplane::ProxyEndpoint {
                 address,
@@ -357,7 +367,7 @@ impl<P: Plane> Programmer<P> {
                         "cannot parse the firewall rules; this node forwards for no group until it is upgraded"
                     );
                 }
-                return Ok(InstalledFirewall::default());
+                return Ok(InstalledFirewall { resolvers, ..InstalledFirewall::default() });
             }
         };
         // Subscribers can be members only of aliases, so without any the sessions need not be tracked.
@@ -373,7 +383,9 @@ impl<P: Plane> Programmer<P> {
 
         let schedules = firewall.rules.iter().filter_map(|rule| rule.schedule.as_ref());
         let next = schedules.filter_map(|schedule| schedule.next_change(local_time)).min();
-        let Some(next) = next else { return Ok(InstalledFirewall { until: None, members }) };
+        let Some(next) = next else {
+            return Ok(InstalledFirewall { until: None, members, resolvers });
+        };
         let mut wait_ms = next.0.saturating_sub(local_time.0);
         // Local time jumps when daylight saving time begins or ends, which would make the wait wrong. That happens on a
         // quarter hour, so the wait ends at the next one. An empty time zone is UTC, which never jumps.
@@ -381,7 +393,7 @@ impl<P: Plane> Programmer<P> {
             wait_ms = wait_ms.min(QUARTER_MS - now.0 % QUARTER_MS);
         }
         let until = Some(clock::now() + Duration::from_millis(wait_ms));
-        Ok(InstalledFirewall { until, members })
+        Ok(InstalledFirewall { until, members, resolvers })
     }
 
     /// Programs the sessions, groups, shared limits and bans that the batches change.
@@ -491,6 +503,23 @@ fn is_interface_error(error: &DataplaneError) -> bool {
         error,
         DataplaneError::InterfaceMissing { .. } | DataplaneError::InterfaceRecreated { .. }
     )
+}
+
+/// Returns the settings that close inside networks to subscribers, or open them.
+fn inside_settings(config: &Configuration, resolvers: &Resolvers) -> InsideSettings {
+    let mut uplinks = BTreeSet::new();
+    for gateway in config.uplinks.gateways.values() {
+        if gateway.interface != UplinkGatewayConfig::CORE {
+            uplinks.insert(gateway.interface.clone());
+        }
+    }
+    InsideSettings {
+        servers: config.server_addresses(),
+        radius: config.radius_sockets(),
+        nat_exempt: config.firewall.nat_exempt_networks().into_iter().map(Into::into).collect(),
+        resolvers: resolvers.networks(),
+        uplinks,
+    }
 }
 
 /// Returns the hosts that may reach the SNMP agents, or `None` if those are disabled.

@@ -38,6 +38,7 @@ pub(crate) use attributes::identity;
 pub use attributes::{from_log as accounting_record, usage};
 use client::Client;
 pub use client::Purpose;
+use config::radius::{ACCOUNTING_PORT, AUTHENTICATION_PORT};
 use config::{RadiusConfig, RadiusServerConfig};
 use context::settings::{RUNNING, settings};
 use context::{NodeContext, supervisor};
@@ -50,10 +51,6 @@ use std::time::Duration;
 pub use table::table_errors;
 pub use test_login::unknown_user;
 use tokio::sync::watch;
-
-/// Default ports, from RFC 2865 and RFC 2866.
-const AUTHENTICATION_PORT: u16 = 1812;
-const ACCOUNTING_PORT: u16 = 1813;
 
 /// The RADIUS clients and CoA server of one node.
 pub struct Radius {

@@ -377,7 +377,11 @@ fn pool_warnings(state: &State, old: &Pool, new: &Pool) -> Vec<FieldError> {
         warnings.push(pool_warning(old, "gateway", text));
     }
     if old.dns != new.dns {
-        let text = format!("{} use the old DNS servers {until}", sessions_will(all));
+        let mut text = format!("{} use the old DNS servers {until}", sessions_will(all));
+        let mut removed = old.dns.iter().filter(|server| !new.dns.contains(server));
+        if removed.any(|server| model::private_block(*server).is_some()) {
+            text += "; a server on an inside network then needs a `pass` rule";
+        }
         warnings.push(pool_warning(old, "dns", text));
     }
     warnings

@@ -56,6 +56,7 @@ mod s3_backup;
 mod schema_error;
 mod section;
 mod serve;
+mod servers;
 mod snmp;
 mod system;
 mod typed;

@@ -21,6 +21,10 @@ pub(crate) const SECTIONS: &[Section] = &[
 
 /// Maximum number of authentication servers, of accounting servers and of CoA clients.
 pub const SERVERS_MAX: usize = 16;
+/// Default UDP port of an authentication server. RFC 2865 §3.
+pub const AUTHENTICATION_PORT: u16 = 1812;
+/// Default UDP port of an accounting server. RFC 2866 §3.
+pub const ACCOUNTING_PORT: u16 = 1813;
 /// Shorter secrets are accepted with a warning.
 const SECRET_LEN_ADVISED: usize = 8;
 

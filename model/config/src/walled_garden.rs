@@ -26,11 +26,11 @@ pub struct WalledGardenConfig {
     #[serde(skip_serializing_if = "is_default")]
     #[schema(max_length = 255)]
     pub api_url: String,
-    /// Addresses and networks that stay reachable.
+    /// Addresses and networks that stay reachable. Those on inside networks are thereby open to all subscribers.
     #[serde(skip_serializing_if = "is_default")]
     #[schema(value_type = Vec<String>, format = "network", max_items = 4096)]
     pub allowed: Vec<Network>,
-    /// The DNS servers that stay reachable, and answer the queries for all others. If empty, port 53 of every host is reachable.
+    /// The DNS servers that stay reachable, and answer the queries for all others. Default: those that the pools and RADIUS give to subscribers.
     #[serde(skip_serializing_if = "is_default")]
     #[schema(value_type = Vec<String>, format = "network", max_items = 64)]
     pub dns_servers: Vec<Network>,

@@ -2,10 +2,19 @@ use super::*;
 use crate::config::Ipv6Route;
 use crate::config::{AccessPort, PoolRoute, Shaper, XdpMode};
 use model::{MacAddr, PortId};
+use std::sync::LazyLock;
 
 fn context<'a>(remote: &'a RemoteSubscribers, services: &'a Services) -> RuleContext<'a> {
     static NONE: ClusterEndpoints = ClusterEndpoints::new();
-    RuleContext { remote, services, has_vpn_group: false, endpoints: &NONE, isolation: None }
+    static INSIDE: LazyLock<Inside> = LazyLock::new(Inside::default);
+    RuleContext {
+        remote,
+        services,
+        has_vpn_group: false,
+        endpoints: &NONE,
+        isolation: None,
+        inside: &INSIDE,
+    }
 }
 
 fn nft() -> Nft {
@@ -86,7 +95,7 @@ fn conntrack_is_on_only_with_firewall_rules_and_the_mss_is_clamped() {
         assert!(rules.contains(rule), "{rule}");
     }
     let place = |part: &str| rules.find(part).unwrap_or(usize::MAX);
-    assert!(place("th dport") < place("\"acc0\" } counter drop"), "{rules}");
+    assert!(place("th dport") < place("input iifname { \"acc0\" } counter drop"), "{rules}");
     let rules = nft().rules(&config, &groups, context(&remote_subscribers, &services), true);
     assert!(
         !rules.contains("plain iifname { \"acc0\" } notrack"),

@@ -9,6 +9,7 @@ use raft_store::{
 };
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
+mod resolvers;
 mod shared_limits;
 
 /// A mock data plane whose reconciliation fails while `refuses` is set.
@@ -24,6 +25,7 @@ struct MockPlane {
     /// Issues the IDs of the limits.
     simulated: std::sync::OnceLock<Dataplane>,
     exempt: watch::Sender<Vec<model::IpNet>>,
+    services: watch::Sender<Services>,
     /// Every entry that was applied or reconciled, in order.
     entries: watch::Sender<Vec<SessionEntry>>,
 }
@@ -79,7 +81,8 @@ impl Plane for MockPlane {
         None
     }
 
-    async fn set_services(&self, _: &Services) -> Result<(), DataplaneError> {
+    async fn set_services(&self, services: &Services) -> Result<(), DataplaneError> {
+        self.services.send_replace(services.clone());
         Ok(())
     }
 

@@ -61,7 +61,4 @@ pub(super) fn add(site: &mut Site, candidate: &Configuration) {
     } else {
         site.require(&["walled_garden", "allowed"], allowed);
     }
-    if old.dns_servers.is_empty() {
-        site.note("Set `walled_garden.dns_servers`, or restricted subscribers reach port 53 of every host.");
-    }
 }

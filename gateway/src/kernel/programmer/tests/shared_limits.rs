@@ -7,13 +7,13 @@ use model::{Attachment, Epoch, Group, MacAddr, Placement, Rate, Vlans};
 use raft_store::{DocumentBatch, PppUp, SessionBatch, SessionOp};
 use serde_json::{Value, json};
 
-const GROUP: GroupId = GroupId(1);
+pub(super) const GROUP: GroupId = GroupId(1);
 
-async fn propose(store: &Store, command: Command) -> Revision {
+pub(super) async fn propose(store: &Store, command: Command) -> Revision {
     store.propose(command).await.unwrap().accepted().unwrap().revision
 }
 
-async fn commit(store: &Store, config: Value) -> Revision {
+pub(super) async fn commit(store: &Store, config: Value) -> Revision {
     let plans = Configuration::check(&config).unwrap().plans_at(UnixMs(0));
     let put = document::put(Collection::Config, RUNNING, &json!({ "config": config }), Expect::Any);
     let batch = DocumentBatch { ops: vec![put], also: vec![Command::PutPlans(plans)] };
@@ -29,7 +29,7 @@ async fn connect(store: &Store, n: u8) -> Revision {
 }
 
 /// Returns a store with a group, and a pool that has the plan `gold`.
-async fn site(dir: &std::path::Path) -> Store {
+pub(super) async fn site(dir: &std::path::Path) -> Store {
     let store = store(dir, UnixMs(1_000)).await;
     store.initialize(BTreeMap::from([(NodeId(1), "127.0.0.1:1".parse().unwrap())])).await.unwrap();
     store.status().wait_for(|s| s.role == Role::Leader).await.unwrap();
@@ -53,7 +53,7 @@ async fn site(dir: &std::path::Path) -> Store {
         "plans": { "gold": {} },
         "pools": { "p": {
             "group": "g", "service": "pppoe", "range": "100.64.0.2-100.64.0.9", "prefix_len": 24,
-            "gateway": "100.64.0.1", "plan": "gold",
+            "gateway": "100.64.0.1", "plan": "gold", "dns": ["10.0.0.53"],
         } },
     });
     let pool = Configuration::check(&config).unwrap().plan().unwrap().1.remove(0);

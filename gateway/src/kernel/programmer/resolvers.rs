@@ -1,0 +1,50 @@
+//! The DNS servers that subscribers are given. They stay reachable on inside networks and from the walled garden.
+
+use ipnet::IpNet;
+use model::Session;
+use raft_store::{Change, State};
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+/// Servers from RADIUS are added until there are this many. Each new one reloads the built-in rules.
+const RESOLVERS_MAX: usize = 256;
+
+/// The DNS servers of all pools and sessions.
+#[derive(Default)]
+pub(super) struct Resolvers(BTreeSet<IpAddr>);
+
+/// Returns the servers that RADIUS has given to a session.
+fn from_radius(session: &Session) -> impl Iterator<Item = IpAddr> {
+    session.authorisation.iter().flat_map(|given| {
+        let ipv4 = given.dns.iter().copied().map(IpAddr::V4);
+        ipv4.chain(given.dns_v6.iter().copied().map(IpAddr::V6))
+    })
+}
+
+impl Resolvers {
+    pub(super) fn of(state: &State) -> Self {
+        let mut all = BTreeSet::new();
+        for pool in state.pools() {
+            all.extend(pool.dns.iter().copied().map(IpAddr::V4));
+            all.extend(pool.ipv6.iter().flat_map(|ipv6| &ipv6.dns).copied().map(IpAddr::V6));
+        }
+        for server in state.sessions().flat_map(|session| from_radius(session)) {
+            if all.len() < RESOLVERS_MAX {
+                all.insert(server);
+            }
+        }
+        Self(all)
+    }
+
+    /// Returns whether a change gives a session a server that must be added. Pools change only with a commit.
+    pub(super) fn grow_by(&self, change: &Change) -> bool {
+        let (Change::SessionUp(session) | Change::SessionChanged(session)) = change else {
+            return false;
+        };
+        self.0.len() < RESOLVERS_MAX && from_radius(session).any(|server| !self.0.contains(&server))
+    }
+
+    pub(super) fn networks(&self) -> BTreeSet<IpNet> {
+        self.0.iter().copied().map(IpNet::from).collect()
+    }
+}
