@@ -154,7 +154,7 @@ pub fn config(args: &DevArgs, data_dir: PathBuf) -> Config {
         dataplane: Some(DataplaneConfig {
             simulated: true,
             test_routes: false,
-            isolate_management: false,
+            isolate_management: true,
             access: vec![context::node_config::AccessConfig {
                 interface: "sim0".into(),
                 group: GROUP.into(),

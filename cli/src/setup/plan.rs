@@ -157,10 +157,7 @@ impl NodePlan {
             quoted(&self.profile),
         );
         if let Some(ports) = &self.ports {
-            text += &format!(
-                "\n[dataplane]\ncore = {}\nisolate_management = true\n",
-                quoted(&ports.uplink)
-            );
+            text += &format!("\n[dataplane]\ncore = {}\n", quoted(&ports.uplink));
             if ports.access.is_empty() {
                 text += &l2tp_entry(&self.group);
             }
@@ -511,7 +508,6 @@ impl GatewayPlan {
         }
         let config = json!({
             "groups": { &node.group: group }, "pools": pools, "radius": radius,
-            "firewall": { "isolate_nat": true },
         });
         let admin = AdminInit { username: ADMIN.to_owned(), password };
         let request = InitRequest {

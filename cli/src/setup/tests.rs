@@ -93,7 +93,7 @@ fn the_defaults_are_one_server_with_cgnat_on_its_own_address() {
     let want = toml::toml! {
         node = { name = "bng-1", role = "data" }
         cluster = { address = "10.255.0.1", profile = "default" }
-        dataplane = { core = "eth1", isolate_management = true, access = [{ interface = "eth5", group = "main", port = 1 }] }
+        dataplane = { core = "eth1", access = [{ interface = "eth5", group = "main", port = 1 }] }
     };
     assert_eq!(node.file().parse::<toml::Table>().unwrap(), want);
     let config = gateway.cluster.request.config.unwrap();
@@ -134,7 +134,6 @@ fn an_lns_needs_no_access_port() {
     let file = node.file().parse::<toml::Table>().unwrap();
     let want = toml::toml! {
         core = "eth1"
-        isolate_management = true
         l2tp_group = "main"
     };
     assert_eq!(file["dataplane"].as_table(), Some(&want));

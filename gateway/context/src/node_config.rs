@@ -267,8 +267,7 @@ struct RawDataplane {
     xdp: RawXdp,
     fast_path: Option<bool>,
     test_routes: Option<bool>,
-    #[serde(default)]
-    isolate_management: bool,
+    isolate_management: Option<bool>,
     #[serde(default)]
     shaper: RawShaper,
     overhead: Option<Spanned<String>>,
@@ -444,7 +443,7 @@ fn check_dataplane(section: Spanned<RawDataplane>) -> Result<DataplaneConfig, In
         core,
         fast: raw.fast_path.unwrap_or(true),
         test_routes: raw.test_routes.unwrap_or(true),
-        isolate_management: raw.isolate_management,
+        isolate_management: raw.isolate_management.unwrap_or(true),
         xdp: match raw.xdp {
             RawXdp::Auto => dataplane::XdpMode::Auto,
             RawXdp::Native => dataplane::XdpMode::Native,

@@ -38,8 +38,8 @@ const DEFAULT_GEOIP_FILE: &str = "/var/lib/GeoIP/GeoLite2-Country.mmdb";
 /// The error for a country that is not known.
 pub const INVALID_COUNTRY: &str = "is not a two-letter ISO 3166 country code such as NZ";
 
-/// The firewall of every data node. Traffic that matches no rule is accepted.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+/// The firewall of every data node. Traffic that matches no rule is accepted, except from subscribers to inside networks.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct FirewallConfig {
     /// Log all blocked packets, not only those of rules with `log`.
@@ -47,7 +47,7 @@ pub struct FirewallConfig {
     pub block_logging: bool,
     /// Keep subscribers from the private addresses of CGNAT subscribers. These are then seen and reached only by their
     /// public addresses, as from the Internet.
-    #[serde(skip_serializing_if = "crate::is_default")]
+    #[serde(skip_serializing_if = "is_true")]
     pub isolate_nat: bool,
     /// The provider's own IPv4 addresses and networks, such as that of its ACS, which CGNAT does not translate. They see
     /// and reach subscribers by their private addresses. Filter rules still apply.
@@ -78,6 +78,22 @@ pub struct FirewallConfig {
     #[serde(skip_serializing_if = "ById::is_empty")]
     #[schema(value_type = BTreeMap<String, ScheduleConfig>)]
     pub schedules: ById<ScheduleConfig>,
+}
+
+impl Default for FirewallConfig {
+    fn default() -> Self {
+        Self {
+            block_logging: false,
+            isolate_nat: true,
+            nat_exempt: Vec::new(),
+            max_states: None,
+            countries_file: None,
+            rules: ById::new(),
+            nat: ById::new(),
+            aliases: ById::new(),
+            schedules: ById::new(),
+        }
+    }
 }
 
 impl FirewallConfig {

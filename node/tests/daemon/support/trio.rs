@@ -37,7 +37,7 @@ pub(crate) fn config(name: &str, role: NodeRole, dir: &std::path::Path) -> Confi
     let dataplane = DataplaneConfig {
         simulated: true,
         test_routes: false,
-        isolate_management: false,
+        isolate_management: true,
         access: vec![AccessConfig {
             interface: "sim0".into(),
             group: GROUP.into(),
