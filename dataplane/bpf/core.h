@@ -28,6 +28,20 @@ static __noinline int is_return_probe(struct __sk_buff *skb)
 	return magic == bpf_htonl(RETURN_PROBE_MAGIC);
 }
 
+#define ICMPV6_NEIGHBOR_SOLICITATION 135
+
+/* Whether an IPv6 packet is a neighbour solicitation. A router sends those to the group's global next hop too. */
+static __noinline int is_solicitation(struct __sk_buff *skb)
+{
+	__u8 protocol = 0, type = 0;
+
+	bpf_skb_load_bytes(skb, AT_IP + IN(ipv6hdr, nexthdr), &protocol, 1);
+	if (protocol != IPPROTO_ICMPV6)
+		return false;
+	bpf_skb_load_bytes(skb, AT_IP + sizeof(struct ipv6hdr), &type, 1);
+	return type == ICMPV6_NEIGHBOR_SOLICITATION;
+}
+
 /*
  * Sends a packet from the core port's egress to its ingress. Generic XDP sees it there, so its source MAC is cleared to
  * keep it out of the port's counters.

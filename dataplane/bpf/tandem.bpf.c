@@ -515,7 +515,7 @@ int core_ingress(struct __sk_buff *skb)
 		return TC_ACT_SHOT;
 	if (bpf_skb_load_bytes(skb, AT_IP + IN(ipv6hdr, daddr), &to, sizeof(to)))
 		return drop_tc(DROP_MALFORMED);
-	return stays_on_link(&to) ? TC_ACT_SHOT : flow_ingress(skb, false);
+	return stays_on_link(&to) || is_solicitation(skb) ? TC_ACT_SHOT : flow_ingress(skb, false);
 }
 
 /*

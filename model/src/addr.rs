@@ -51,6 +51,13 @@ impl MacAddr {
         link_local(self.interface_id())
     }
 
+    /// Returns the address with this MAC's interface identifier in the /64 of `neighbour`.
+    #[must_use]
+    pub fn address_in(self, neighbour: Ipv6Addr) -> Ipv6Addr {
+        let prefix = neighbour.to_bits() & !u128::from(u64::MAX);
+        Ipv6Addr::from_bits(prefix | u128::from(self.interface_id()))
+    }
+
     /// Whether the group bit is set: multicast or broadcast, never a source.
     #[must_use]
     pub const fn is_multicast(self) -> bool {

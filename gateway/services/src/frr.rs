@@ -185,7 +185,9 @@ pub fn routing_errors(config: &Configuration, context: &NodeContext) -> Vec<Fiel
     }
 
     let configured = config.links_of(name).into_iter().flat_map(|link| link.addresses);
-    let local = host::addresses().into_iter().map(|(_, network)| network);
+    let local = host::addresses();
+    let core6 = crate::site::core6(&context.config, &local);
+    let local = local.into_iter().map(|(_, network)| network);
     let own: Vec<_> = configured.chain(local).map(|network| network.addr()).collect();
     for (id, neighbor) in config.bgp.neighbors.iter().filter(|(_, neighbor)| neighbor.is_for(name))
     {
@@ -194,6 +196,15 @@ pub fn routing_errors(config: &Configuration, context: &NodeContext) -> Vec<Fiel
         {
             let why = format!("is an address of node {name} itself");
             errors.push(FieldError::new(path(&["bgp", "neighbors", id, "address"]), why));
+        }
+        if neighbor.carries(IpFamily::Ipv6)
+            && !core6.is_empty()
+            && bgp::next_hop_network(neighbor, &core6).is_none()
+        {
+            let why = format!(
+                "needs a /64 on the core port of node {name} for the groups' IPv6 next hops, or IPv6 would not fail over"
+            );
+            errors.push(FieldError::new(path(&["bgp", "neighbors", id]), why));
         }
     }
     errors

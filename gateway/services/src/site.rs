@@ -11,7 +11,7 @@ use context::announced::{Announced, STANDBY_METRIC};
 use context::node_config::{AdditionalAddressConfig, Config};
 use context::settings::certificate::Issued;
 use context::settings::cluster_access;
-use ipnet::IpNet;
+use ipnet::{IpNet, Ipv6Net};
 use model::Collection;
 use raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -53,6 +53,8 @@ pub(super) struct Site {
     pub(super) own: Vec<IpAddr>,
     /// The networks in which it reaches members outside the core. Only [`Site::for_routing`] sets them.
     pub(super) management: BTreeSet<IpNet>,
+    /// This node's global IPv6 networks on a shared core segment. Only [`Site::for_routing`] sets them.
+    pub(super) core6: BTreeSet<Ipv6Net>,
     /// This node's SNMP agent. Only the manager of snmpd sets it.
     pub(super) snmp: Option<super::snmpd::Agent>,
 }
@@ -77,6 +79,20 @@ fn management(
         // The network of a member behind a router is unknown, so its size is assumed.
         let len = if member.is_ipv4() { REMOTE_PREFIX_LENS.0 } else { REMOTE_PREFIX_LENS.1 };
         if let Some(network) = connected.or(IpNet::new(*member, len).ok()) {
+            networks.insert(network.trunc());
+        }
+    }
+    networks
+}
+
+/// Returns the global IPv6 networks of a shared core segment, given this host's addresses.
+pub(super) fn core6(config: &Config, local: &[(String, IpNet)]) -> BTreeSet<Ipv6Net> {
+    let mut networks = BTreeSet::new();
+    for (name, network) in local {
+        if let IpNet::V6(network) = network
+            && config.core().shared() == Some(name)
+            && !network.addr().is_unicast_link_local()
+        {
             networks.insert(network.trunc());
         }
     }
@@ -157,11 +173,13 @@ impl Site {
         site
     }
 
-    /// Like [`Self::of`], but includes the current metrics and the management networks.
+    /// Like [`Self::of`], but includes the current metrics and the networks of this host.
     pub(super) fn for_routing(state: &State, context: &NodeContext) -> Self {
         let site = Self::of(state, context);
-        let management = management(&context.config, &site.members, &dataplane::host::addresses());
-        Self { announced: Announced::of(state, context), management, ..site }
+        let local = dataplane::host::addresses();
+        let management = management(&context.config, &site.members, &local);
+        let core6 = core6(&context.config, &local);
+        Self { announced: Announced::of(state, context), management, core6, ..site }
     }
 
     /// Collects the sessions' networks outside the pools. The networks in `known` stay, so that a subscriber who

@@ -11,6 +11,10 @@ use super::policy::{self, Ipv6Match, OWN_TAG, announce, entry, words};
 use super::{BFD_PROFILE, router_id};
 use crate::site::Site;
 use config::{BgpNeighborConfig, Configuration, IpFamily};
+use ipnet::Ipv6Net;
+use model::MacAddr;
+use std::collections::BTreeSet;
+use std::net::IpAddr;
 
 const HOLD_S: u16 = 30;
 const MAX_PREFIXES: u32 = 2_000_000;
@@ -18,6 +22,21 @@ const MAX_PREFIXES: u32 = 2_000_000;
 /// Returns the name of a neighbour's route map; `direction` is `FROM` or `TO`.
 fn map(direction: &str, family: IpFamily, neighbor: &BgpNeighborConfig) -> String {
     format!("{direction}{}-{}", words(family).1, neighbor.peer())
+}
+
+/// Returns the network of the core segment in which the groups have their global IPv6 next hops for a neighbour: the
+/// neighbour's own if possible. It must have room for an interface identifier.
+pub(super) fn next_hop_network(
+    neighbor: &BgpNeighborConfig,
+    core6: &BTreeSet<Ipv6Net>,
+) -> Option<Ipv6Net> {
+    let mut roomy = core6.iter().copied().filter(|network| network.prefix_len() <= 64);
+    if let Some(IpAddr::V6(address)) = neighbor.address
+        && core6.iter().any(|network| network.contains(&address))
+    {
+        return roomy.find(|network| network.contains(&address));
+    }
+    roomy.next()
 }
 
 /// Returns a neighbour's route maps. Only tagged routes are sent, so a node is never a transit.
@@ -56,6 +75,14 @@ fn route_maps(neighbor: &BgpNeighborConfig, site: &Site, family: IpFamily) -> Ve
                 IpFamily::Ipv4 => format!("set ip next-hop {}", group.core_address),
                 IpFamily::Ipv6 => format!("set ipv6 next-hop local {}", group.link_local),
             });
+            // An IPv6 route has a global next hop too (RFC 2545 §3), by default the node's own address. FRR uses the
+            // link-local one, but BIRD and others use the global one.
+            if family == IpFamily::Ipv6
+                && let Some(network) = next_hop_network(neighbor, &site.core6)
+            {
+                let address = MacAddr::virtual_router(group.vrid).address_in(network.addr());
+                clauses.push(format!("set ipv6 next-hop global {address}"));
+            }
         }
         clauses.extend_from_slice(&communities);
         lines.push(entry(&outbound, "permit", tag, &clauses));

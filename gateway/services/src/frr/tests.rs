@@ -24,6 +24,7 @@ fn site(is_routed: bool, metric: u32) -> Site {
         node: Some(("n1".into(), Ipv4Addr::new(10, 255, 0, 1))),
         routed_core: vec!["eth2".into()],
         management: ["10.255.0.0/24".parse().unwrap()].into(),
+        core6: ["2001:db8::/64".parse().unwrap()].into(),
         ..Site::default()
     }
 }
@@ -122,6 +123,31 @@ fn a_node_has_only_its_own_neighbours_and_protects_the_management_network() {
     assert!(text.contains("neighbor 192.0.2.1 ") && !text.contains("192.0.2.3"), "{text}");
     assert!(text.contains("ip prefix-list OURS permit 10.255.0.0/24 le 32"), "{text}");
     assert!(!text.contains("network 100.64."), "a private network is announced: {text}");
+}
+
+#[test]
+fn on_a_shared_segment_both_ipv6_next_hops_are_the_groups() {
+    let shared = planned(&BGP, &site(false, 7)).checked;
+    let clauses = " set ipv6 next-hop local fe80::200:5eff:fe00:133\n \
+                   set ipv6 next-hop global 2001:db8::200:5eff:fe00:133\n";
+    assert_eq!(shared.matches(clauses).count(), 3, "one for each IPv6 neighbour: {shared}");
+    assert!(!planned(&BGP, &site(true, 7)).checked.contains("set ipv6 next-hop"));
+}
+
+#[test]
+fn the_global_next_hop_is_in_the_neighbours_network_if_that_has_room() {
+    let neighbor = &config().bgp.neighbors["e"];
+    let rows: [(&[&str], Option<&str>); 4] = [
+        (&["2001:db7::/64", "2001:db8::/64"], Some("2001:db8::/64")),
+        (&["2001:db7::/64"], Some("2001:db7::/64")),
+        (&["2001:db7::/64", "2001:db8::/112"], None),
+        (&[], None),
+    ];
+    for (networks, want) in rows {
+        let core6 = networks.iter().map(|network| network.parse().unwrap()).collect();
+        let want = want.map(|network| network.parse().unwrap());
+        assert_eq!(bgp::next_hop_network(neighbor, &core6), want, "{networks:?}");
+    }
 }
 
 #[test]

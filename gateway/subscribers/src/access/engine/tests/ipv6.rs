@@ -302,15 +302,18 @@ fn the_core_finds_the_next_hop_of_ipv6_at_the_virtual_mac() {
         let frame = Frame { dst, src: router, vlans, s_tag: false, ethertype, payload: &payload };
         core_reply(&group(), &frame.emit(), Tick::ZERO)
     };
-    let answer = solicit_core(vmac.link_local()).expect("a reply");
-    let frame = Frame::parse(&answer).unwrap();
-    assert_eq!((frame.src, frame.dst), (vmac, router));
-    let Message::NeighborAdvertisement { target, mac, .. } =
-        Packet::decode(frame.payload).unwrap().unwrap().message
-    else {
-        panic!("no advertisement");
-    };
-    assert_eq!((target, mac), (vmac.link_local(), Some(vmac)));
+    for next_hop in [vmac.link_local(), "2001:db8:fe::200:5eff:fe00:133".parse().unwrap()] {
+        let answer = solicit_core(next_hop).expect("a reply");
+        let frame = Frame::parse(&answer).unwrap();
+        assert_eq!((frame.src, frame.dst), (vmac, router));
+        let Message::NeighborAdvertisement { target, mac, .. } =
+            Packet::decode(frame.payload).unwrap().unwrap().message
+        else {
+            panic!("no advertisement");
+        };
+        assert_eq!((target, mac), (next_hop, Some(vmac)));
+    }
+    assert_eq!(solicit_core("2001:db8:fe::133".parse().unwrap()), None);
     assert_eq!(solicit_core("fe80::1".parse().unwrap()), None);
 }
 
