@@ -50,6 +50,7 @@ pub use kernel::losses::LOSS_REASONS;
 pub use kernel::policy::UnknownSource;
 pub use kernel::port_counters::PortCounters;
 pub use kernel::repair::Repaired;
+pub use nat::RESERVED_PER_RULE_MAX;
 pub use nat::{EmptyBlock, Mapping};
 pub use netfilter::cluster::{ClusterAddressKind, ClusterEndpoint, ClusterEndpoints, ClusterPorts};
 pub use netfilter::conntrack::Flow;

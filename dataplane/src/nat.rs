@@ -12,6 +12,7 @@ mod sweep;
 
 pub use empty_blocks::EmptyBlock;
 pub(crate) use forwards::Forwards;
+pub use forwards::RESERVED_PER_RULE_MAX;
 
 use crate::ebpf::abi::{EndpointKey, M_MOVED, M_REPLICATED, M_SHARED, MappingEvent, MappingValue};
 use crate::ebpf::batch;

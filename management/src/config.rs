@@ -20,6 +20,7 @@ mod interfaces;
 mod l2tp;
 mod levels;
 pub(crate) mod limits;
+pub(crate) mod mistakes;
 mod pending;
 mod permissions;
 mod pool_order;

@@ -5,7 +5,7 @@ use super::{Site, TIMEOUT};
 use crate::access::checks::until;
 use crate::lab::Topology;
 use crate::lab::vpn::{
-    IpsecSite, SITE_GATEWAY, SITE_HOST, TUNNEL_GATEWAY, VPN_ADDRESS, WireGuardPeer,
+    IpsecSite, SITE_GATEWAY, SITE_NETWORK, TUNNEL_GATEWAY, VPN_ADDRESS, WireGuardPeer,
 };
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
@@ -45,7 +45,7 @@ async fn ipsec(admin: &Admin<'_>, topology: &Topology) -> Result<()> {
     let tunnel = json!({
         "remote_addr": SITE_GATEWAY,
         "local_networks": [format!("{POOL_GATEWAY}/32")],
-        "remote_networks": [format!("{SITE_HOST}/24")],
+        "remote_networks": [SITE_NETWORK],
     });
     let id = text(&admin.request_ok("POST", "vpn/ipsec", &tunnel)?, "id")?;
     until("strongSwan runs on both data nodes", TIMEOUT, || admin.all_run(&["ipsec"])).await?;

@@ -15,7 +15,9 @@ pub(crate) const VPN_ADDRESS: &str = "203.0.113.250";
 pub(crate) const TUNNEL_GATEWAY: &str = "10.10.0.1";
 /// The remote site's gateway.
 pub(crate) const SITE_GATEWAY: Ipv4Addr = Ipv4Addr::new(10, 254, 0, 250);
-/// A host in the remote site's /24.
+/// The remote site's network.
+pub(crate) const SITE_NETWORK: &str = "192.168.7.0/24";
+/// A host in that network.
 pub(crate) const SITE_HOST: Ipv4Addr = Ipv4Addr::new(192, 168, 7, 1);
 /// The option of `nsenter` for the namespace of the WireGuard peer.
 pub(crate) const CORE: &str = "--net=/run/netns/tdm-core";

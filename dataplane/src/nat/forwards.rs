@@ -13,9 +13,9 @@ use model::firewall::{
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
-/// Limit per rule. With more ports nothing is reserved and the first user of a port wins; more addresses are treated as
-/// any address.
-const PER_RULE_MAX: usize = 256;
+/// The ports or addresses that one NAT rule can reserve. With more ports nothing is reserved; more addresses are treated
+/// as any address.
+pub const RESERVED_PER_RULE_MAX: usize = 256;
 /// The size of the map.
 const ALL_MAX: usize = 65_536;
 /// As in `bpf/nat_maps.h`.
@@ -91,9 +91,9 @@ fn endpoints(firewall: &Firewall, rule: &NatRule) -> Vec<EndpointKey> {
         | Translation::Destination(..) => return Vec::new(),
     };
     let ports: Vec<u16> = ports.iter().flat_map(|range| range.first..=range.last).collect();
-    // Each address, port and protocol takes an entry of the map. The manual tells operators to put a larger rule on an
-    // address outside the CGNAT pools.
-    if ports.len() > PER_RULE_MAX {
+    // Each address, port and protocol takes an entry of the map. A commit refuses a new, larger rule on a CGNAT
+    // address.
+    if ports.len() > RESERVED_PER_RULE_MAX {
         return Vec::new();
     }
     let protocols: &[u8] = match rule.traffic.protocol {
@@ -133,9 +133,9 @@ fn addresses_of(firewall: &Firewall, addresses: &Addresses) -> Vec<Ipv4Addr> {
         let IpNet::V4(net) = net else { continue };
         let range = u32::from(net.network())..=u32::from(net.broadcast());
         // One address over the limit is enough to tell that a network is too large.
-        all.extend(range.take(PER_RULE_MAX + 1).map(Ipv4Addr::from));
+        all.extend(range.take(RESERVED_PER_RULE_MAX + 1).map(Ipv4Addr::from));
     }
-    if all.len() > PER_RULE_MAX { vec![Ipv4Addr::UNSPECIFIED] } else { all }
+    if all.len() > RESERVED_PER_RULE_MAX { vec![Ipv4Addr::UNSPECIFIED] } else { all }
 }
 
 fn ports_of(firewall: &Firewall, ports: &Ports) -> Vec<PortRange> {

@@ -4,14 +4,12 @@ use super::commit::{Compiled, compiled};
 use super::simulation::pool_of;
 use super::tree::Tree;
 use crate::subscribers::assignments::deletion_warning;
-use api::types::config::{BitRate, RadiusSource, host_bit_warnings, path};
-use api::types::firewall::{NatRuleConfig, NatType};
+use api::types::config::{BitRate, RadiusSource, path};
 use api::types::{Configuration, FieldError};
 use dataplane::Limit;
 use model::{Group, GroupService, Ipv4Range, Pool, Session};
 use raft_store::{Command, State};
-use serde_json::Value;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Number of names that a warning lists.
@@ -41,8 +39,7 @@ pub(super) fn new_warnings(state: &State, compiled: &Compiled) -> Vec<FieldError
     let deletion = deletion_warning(&running.assignment_log, &config.assignment_log);
     let tunnels = super::l2tp::tunnel_warnings(state, after, &config.l2tp);
     let guarantees = super::limits::shortfalls(config, state, after, |_| true);
-    new.chain(compiled.widened.iter().cloned())
-        .chain(deletion)
+    new.chain(deletion)
         .chain(core_warnings(state, after))
         .chain(tunnels)
         .chain(guarantees)
@@ -57,7 +54,6 @@ fn setting_warnings(state: &State, config: &Configuration) -> Vec<FieldError> {
         crate::auth::radius::config_warnings(state, &config.operator_login),
         burst_warnings(config),
         plan_name_warnings(config),
-        source_nat_warnings(state, config),
         nas_warnings(state, config),
         on_link_warnings(state),
         missing_pool_warnings(state),
@@ -65,18 +61,6 @@ fn setting_warnings(state: &State, config: &Configuration) -> Vec<FieldError> {
         super::l2tp::warnings(state, config),
     ]
     .concat()
-}
-
-/// Returns the warnings about host bits in `tree`, without those that an earlier commit has given.
-pub(super) fn newly_widened(tree: &Value, running: &Tree) -> Vec<FieldError> {
-    let mut warnings = host_bit_warnings(tree);
-    // Converting a large running tree takes time, and most configurations have no such network.
-    if !warnings.is_empty() {
-        let known = host_bit_warnings(&Value::from(running));
-        let known: BTreeSet<_> = known.iter().map(|old| (&old.path, &old.message)).collect();
-        warnings.retain(|new| !known.contains(&(&new.path, &new.message)));
-    }
-    warnings
 }
 
 fn core_of(group: &Group) -> Option<ipnet::Ipv4Net> {
@@ -178,29 +162,6 @@ fn shared_range_warnings(state: &State) -> Vec<FieldError> {
         }
     }
     warnings
-}
-
-/// Names the source NAT rules that share an address with CGNAT, whose port blocks they do not respect.
-pub(crate) fn source_nat_warnings(state: &State, config: &Configuration) -> Vec<FieldError> {
-    let mut warnings = Vec::new();
-    for (id, rule) in &config.firewall.nat {
-        let Some(Pool { name, .. }) = pool_sharing_address(state, rule) else { continue };
-        let why = format!(
-            "is a CGNAT address of pool {name}: replies can reach the wrong subscriber, and the assignment log names the wrong one; use an address outside the pools"
-        );
-        warnings.push(FieldError::new(path(&["firewall", "nat", id, "redirect_addr"]), why));
-    }
-    warnings
-}
-
-/// Returns the pool that uses the outside address of an enabled source NAT rule for CGNAT.
-fn pool_sharing_address<'a>(state: &'a State, rule: &NatRuleConfig) -> Option<&'a Pool> {
-    let is_source_nat = matches!(rule.nat_type, NatType::Snat | NatType::Binat);
-    if !rule.enabled || !is_source_nat {
-        return None;
-    }
-    let outside = rule.redirect_addr.as_deref()?.parse().ok()?;
-    state.pools().find(|pool| pool.nat.as_ref().is_some_and(|nat| nat.public.contains(outside)))
 }
 
 /// Names the plans that only letter case tells apart. A customer record or RADIUS can easily name the wrong one.

@@ -1,11 +1,11 @@
 //! Commit: validates a tree, dry-runs it on every data node, then writes it in one Raft log entry.
 
-use super::affected::newly_widened;
 use super::archive::{self, Archived};
 use super::delta::Delta;
-use super::firewall::firewall_errors;
+use super::firewall::{firewall_errors, is_missing_interface, missing_interfaces};
 use super::interfaces::{address_conflicts, address_errors, interface_errors, unknown_nodes};
 use super::levels::level_errors;
+use super::mistakes::new_mistakes;
 use super::services::{missing_daemons, service_errors};
 use super::simulation::{check_commands, check_member_reachability, simulate};
 use super::store::{self, ConfigStore};
@@ -100,6 +100,7 @@ pub async fn dry_run_changes(
 /// Returns the errors that this host's kernel and services find in a configuration.
 async fn host_errors(context: &NodeContext, state: &State, compiled: &Compiled) -> Vec<FieldError> {
     let mut errors = firewall_errors(context, state, compiled).await;
+    errors.extend(missing_interfaces(context, state, &compiled.config).await);
     errors.extend(interface_errors(context, state, &compiled.config).await);
     errors.extend(address_errors(context, state, compiled));
     errors.extend(super::l2tp::core_address_error(context, state, &compiled.config.l2tp));
@@ -120,8 +121,6 @@ pub(super) struct Compiled {
     pub(super) commands: Vec<Command>,
     /// The state after those commands. Checks read the new groups and pools here.
     pub(super) after: State,
-    /// Warnings about the networks with host bits that the running configuration does not have.
-    pub(super) widened: Vec<FieldError>,
 }
 
 /// Validates a tree against the running configuration and compiles it.
@@ -131,7 +130,6 @@ pub(super) fn compiled(tree: &Tree, state: &State) -> Result<Compiled, Vec<Field
     let delta = Delta::new(tree, &running, state);
     let json = Value::from(&delta.tree);
     let mut config = Configuration::check(&json)?;
-    let widened = newly_widened(&json, &running);
     let mut errors = level_errors(&delta.tree, state);
     errors.extend(unknown_nodes(&config, state));
     errors.extend(address_conflicts(&config, state));
@@ -151,14 +149,15 @@ pub(super) fn compiled(tree: &Tree, state: &State) -> Result<Compiled, Vec<Field
     check_commands(state, &commands)?;
     config.groups.clear();
     config.pools.clear();
-    let running = settings::running(state);
+    let before = settings::running(state);
     let new_firewall = config.firewall.clone();
     let rules = std::mem::take(&mut config.firewall.rules);
-    config.firewall.rules = delta.rules(&running.config.firewall.rules, rules);
+    config.firewall.rules = delta.rules(&before.config.firewall.rules, rules);
     let after = simulate(state, &commands);
-    let errors = super::limits::guarantee_errors(tree, &config, state, &after);
+    let mut errors = super::limits::guarantee_errors(tree, &config, state, &after);
+    errors.extend(new_mistakes(&json, &config, &running, state, &after));
     if errors.is_empty() {
-        Ok(Compiled { config, new_firewall, commands, after, widened })
+        Ok(Compiled { config, new_firewall, commands, after })
     } else {
         Err(errors)
     }
@@ -377,12 +376,25 @@ impl ConfigStore {
         let here = host_errors(&self.context, state, compiled);
         let (responses, mut errors) = tokio::join!(others, here);
         let mut unresponsive = Vec::new();
+        let mut data_nodes = usize::from(self.context.config.role == NodeRole::Data);
         for (node, response) in nodes.iter().zip(responses) {
-            match response {
-                Some(found) => errors.extend(found.into_iter().map(|e| {
-                    FieldError::new(e.path, format!("node {}: {}", node.name, e.message))
-                })),
-                None => unresponsive.push(node.name.clone()),
+            let Some(found) = response else {
+                unresponsive.push(node.name.clone());
+                continue;
+            };
+            data_nodes += usize::from(node.role == NodeRole::Data);
+            errors.extend(
+                found
+                    .into_iter()
+                    .map(|e| FieldError::new(e.path, format!("node {}: {}", node.name, e.message))),
+            );
+        }
+        // A rule may be meant for an interface that only some data nodes have.
+        let missing = Vec::from_iter(errors.extract_if(.., |error| is_missing_interface(error)));
+        for error in &missing {
+            let lacking = missing.iter().filter(|other| other.path == error.path).count();
+            if lacking == data_nodes && !is_rollback {
+                errors.push(error.clone());
             }
         }
         if is_rollback {

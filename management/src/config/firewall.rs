@@ -7,17 +7,25 @@ use crate::audit::Actor;
 use crate::auth::caller::Meta;
 use crate::errors::unreadable;
 use api::ApiError;
-use api::types::FieldError;
+use api::types::config::path;
 use api::types::firewall::{ById, FirewallConfig};
+use api::types::{Configuration, FieldError};
 use context::settings::{RUNNING, cluster_access};
 use context::{NodeContext, settings};
 use futures::future::BoxFuture;
 use gateway::kernel::geoip;
 use imbl::ordmap::DiffItem;
+use model::NodeRole;
 use model::firewall::Firewall;
 use raft_store::State;
 use serde::Serialize;
+use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
+
+/// Number of interface names that an error suggests.
+const NAMES_SHOWN: usize = 12;
+/// The device that strongSwan creates for ESP in user space.
+const IPSEC_DEVICE: &str = "ipsec0";
 
 /// Returns the errors that this node's kernel finds in the firewall; none on a witness.
 pub(super) async fn firewall_errors(
@@ -49,6 +57,69 @@ pub(super) async fn firewall_errors(
         Ok(()) => Vec::new(),
         Err(error) => vec![FieldError::new("firewall", error.to_string())],
     }
+}
+
+/// Returns an error for each rule that newly names an interface which this data node lacks. Such a rule matches nothing.
+pub(super) async fn missing_interfaces(
+    context: &NodeContext,
+    state: &State,
+    config: &Configuration,
+) -> Vec<FieldError> {
+    let before = &settings::running(state).config.firewall;
+    let mut named = Vec::new();
+    for (id, rule) in &config.firewall.rules {
+        if let Some(name) = &rule.interface
+            && before.rules.get(id).is_none_or(|old| old.interface != rule.interface)
+        {
+            named.push(("rules", id, name));
+        }
+    }
+    for (id, rule) in &config.firewall.nat {
+        if before.nat.get(id).is_none_or(|old| old.interface != rule.interface) {
+            named.push(("nat", id, &rule.interface));
+        }
+    }
+    named.retain(|(_, _, name)| *name != "access" && *name != "core");
+    if named.is_empty() || context.config.role != NodeRole::Data {
+        return Vec::new();
+    }
+
+    let known = interface_names(context, config).await;
+    let mut errors = Vec::new();
+    for (kind, id, name) in named {
+        if !known.contains(name) {
+            let choices = Vec::from_iter(known.iter().map(String::as_str).take(NAMES_SHOWN));
+            let why = format!(
+                "there is no interface {name:?}; use access, core, or a name such as {}",
+                choices.join(", ")
+            );
+            errors.push(FieldError::new(path(&["firewall", kind, id, "interface"]), why));
+        }
+    }
+    errors
+}
+
+/// Returns whether an error of a dry run comes from [`missing_interfaces`].
+pub(super) fn is_missing_interface(error: &FieldError) -> bool {
+    error.path.starts_with("firewall.") && error.path.ends_with(".interface")
+}
+
+/// Returns the names by which a rule can refer to this node's interfaces, including those that `config` creates.
+async fn interface_names(context: &NodeContext, config: &Configuration) -> BTreeSet<String> {
+    let links = dataplane::host::links().await.unwrap_or_default();
+    let mut names: BTreeSet<String> = links.into_iter().map(|link| link.name).collect();
+    names.extend(config.links_of(&context.config.name).into_iter().map(|link| link.name));
+    names.extend(context.config.core().interfaces().map(str::to_owned));
+    for access in context.access_ports() {
+        names.insert(format!("port{}", access.port));
+        names.insert(access.interface.clone());
+    }
+    // Only the active node has the devices of the tunnels.
+    names.extend(config.vpn.wireguard.keys().cloned());
+    if config.vpn.ipsec.userspace {
+        names.insert(IPSEC_DEVICE.to_owned());
+    }
+    names
 }
 
 /// Rejects rules for a country that has no address in this node's GeoIP database.

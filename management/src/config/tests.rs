@@ -20,6 +20,7 @@ mod archive;
 mod delta;
 mod levels;
 mod limits;
+mod mistakes;
 mod references;
 mod rehearsal;
 mod session_warnings;

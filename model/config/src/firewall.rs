@@ -178,8 +178,7 @@ pub struct RuleConfig {
     /// Whether the rule is enabled.
     #[serde(default = "default_true", skip_serializing_if = "is_true")]
     pub enabled: bool,
-    /// ID of the schedule during which the rule applies. The rule always applies if this is absent or the schedule does
-    /// not exist.
+    /// ID of the schedule during which the rule applies. The rule always applies if this is absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(max_length = 63)]
     pub schedule: Option<String>,
@@ -427,7 +426,7 @@ pub struct ScheduleConfig {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     #[schema(example = "mon,tue,wed,thu,fri", max_length = 27)]
     pub days_of_week: String,
-    /// Whether the schedule is enabled. Rules with a disabled schedule always apply.
+    /// Whether the schedule is enabled. If not, its blocking rules always apply, and its `pass` rules never.
     #[serde(default = "default_true", skip_serializing_if = "is_true")]
     pub enabled: bool,
 }

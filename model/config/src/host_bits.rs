@@ -4,20 +4,20 @@ use crate::typed::{child, resolve};
 use crate::{Configuration, FieldError, Network, path};
 use serde_json::Value;
 
-/// Returns a warning for each network in `tree` that has host bits, such as `198.51.100.7/24`. A network is any value
+/// Returns an error for each network in `tree` that has host bits, such as `198.51.100.7/24`. A network is any value
 /// whose schema has the format `network`.
 #[must_use]
-pub fn host_bit_warnings(tree: &Value) -> Vec<FieldError> {
-    let mut warnings = Vec::new();
-    visit(tree, Configuration::schema(), &mut Vec::new(), &mut warnings);
-    warnings
+pub fn host_bit_errors(tree: &Value) -> Vec<FieldError> {
+    let mut errors = Vec::new();
+    visit(tree, Configuration::schema(), &mut Vec::new(), &mut errors);
+    errors
 }
 
 fn visit<'a>(
     value: &'a Value,
     schema: &'static Value,
     keys: &mut Vec<&'a str>,
-    warnings: &mut Vec<FieldError>,
+    errors: &mut Vec<FieldError>,
 ) {
     let schema = resolve(schema);
     match value {
@@ -25,25 +25,25 @@ fn visit<'a>(
             for (key, member) in members {
                 let Some(schema) = child(schema, key) else { continue };
                 keys.push(key);
-                visit(member, schema, keys, warnings);
+                visit(member, schema, keys, errors);
                 keys.pop();
             }
         }
         Value::Array(items) => {
             for item in items {
-                visit(item, &schema["items"], keys, warnings);
+                visit(item, &schema["items"], keys, errors);
             }
         }
         Value::String(text) if schema["format"] == "network" => {
-            if let Some(message) = warning(text) {
-                warnings.push(FieldError::new(path(keys), message));
+            if let Some(message) = objection(text) {
+                errors.push(FieldError::new(path(keys), message));
             }
         }
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
     }
 }
 
-fn warning(text: &str) -> Option<String> {
+fn objection(text: &str) -> Option<String> {
     let written = Network::from(text);
     if !written.has_host_bits() {
         return None;
@@ -82,10 +82,10 @@ mod tests {
         ];
         for (keys, value) in rows {
             let tree = keys.iter().rfold(value, |inner, key| json!({ *key: inner }));
-            let warnings = host_bit_warnings(&tree);
-            assert_eq!(warnings.len(), 1, "{tree}: {warnings:?}");
-            assert_eq!(warnings[0].path, path(keys));
-            assert!(warnings[0].message.contains("network 198.51.100.0/24"), "{warnings:?}");
+            let errors = host_bit_errors(&tree);
+            assert_eq!(errors.len(), 1, "{tree}: {errors:?}");
+            assert_eq!(errors[0].path, path(keys));
+            assert!(errors[0].message.contains("network 198.51.100.0/24"), "{errors:?}");
         }
     }
 
@@ -95,6 +95,6 @@ mod tests {
             "groups": { "south": { "core_address": "10.0.0.1/24" } },
             "vpn": { "wireguard": { "wg0": { "address": "10.10.0.1/24" } } },
         });
-        assert_eq!(host_bit_warnings(&tree), []);
+        assert_eq!(host_bit_errors(&tree), []);
     }
 }

@@ -86,7 +86,7 @@ pub use dns::{
 };
 pub use field_error::FieldError;
 pub use flow_export::{FlowCollectorConfig, FlowExportConfig, FlowProtocol, ObservationPoint};
-pub use host_bits::host_bit_warnings;
+pub use host_bits::host_bit_errors;
 pub use ids::{
     IdsAction, IdsConfig, IdsOverrideConfig, IdsRulesetConfig, IdsSuppressionConfig,
     IdsSuppressionEnd,

@@ -145,7 +145,7 @@ pub struct Schedule {
     /// Comma-separated weekdays; every day if empty.
     #[schema(example = "mon,tue,wed,thu,fri")]
     pub days_of_week: String,
-    /// Whether the schedule is enabled. Rules with a disabled schedule always apply.
+    /// Whether the schedule is enabled. If not, its blocking rules always apply, and its `pass` rules never.
     pub enabled: bool,
     /// Creation time (Unix seconds); absent if an operator chose the ID.
     pub created_at: Option<u64>,
@@ -169,7 +169,7 @@ pub struct ScheduleRequest {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(example = "mon,tue,wed,thu,fri")]
     pub days_of_week: Option<String>,
-    /// Whether the schedule is enabled. Rules with a disabled schedule always apply.
+    /// Whether the schedule is enabled. If not, its blocking rules always apply, and its `pass` rules never.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub enabled: Option<bool>,
 }

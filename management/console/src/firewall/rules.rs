@@ -333,7 +333,7 @@ async fn page(
     // Keep a deleted schedule selectable while the rule still refers to it.
     let named = form.text("schedule_id");
     if !choices.iter().any(|(id, _)| id == named) {
-        choices.push((named.to_owned(), format!("{named} (not defined: always applies)")));
+        choices.push((named.to_owned(), format!("{named} (not defined)")));
     }
     let denied = user.missing_permission(kind.write_permission());
     Ok(Page { layout, kind, id, form, schedules: choices, denied })

@@ -102,7 +102,7 @@ impl Lns {
                 }
                 site.note_access("Every host that has the secret may open L2TP tunnels. Narrow the address under `l2tp.lacs`.");
             }
-            let mut lac = json!({ "address": network.to_string() });
+            let mut lac = json!({ "address": network.trunc().to_string() });
             if let Some(secret) = secret {
                 lac["secret"] = json!(secret);
             }

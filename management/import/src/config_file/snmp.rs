@@ -41,7 +41,7 @@ pub(super) fn add_agent(site: &mut Site, mut communities: Vec<Community>) {
     if clients.is_empty() {
         site.note("The SNMP community was open to every host. List yours in `snmp.allowed`, and set `snmp.enabled`.");
     } else {
-        let clients = Vec::from_iter(clients.iter().map(IpNet::to_string));
+        let clients = Vec::from_iter(clients.iter().map(|network| network.trunc().to_string()));
         site.set(&origin, &["snmp", "allowed"], clients);
         // An enabled agent without snmpd would make the commit fail, and subscribers must not wait for that.
         site.note("For SNMP, install snmpd on the data nodes, set `snmp.enabled`, and poll each node's own address.");

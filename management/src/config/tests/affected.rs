@@ -130,22 +130,6 @@ fn a_service_without_a_pool_gets_a_warning() {
 }
 
 #[test]
-fn source_nat_to_a_cgnat_address_gets_a_warning() {
-    let rows = [
-        ("snat", "src_addr", "10.9.0.1", "203.0.113.5", 1),
-        ("binat", "src_addr", "10.9.0.1", "203.0.113.6", 1),
-        ("snat", "src_addr", "10.9.0.1", "203.0.113.8", 0),
-        ("dnat", "dst_addr", "198.51.100.1", "203.0.113.5", 0),
-    ];
-    for (nat_type, side, matched, outside, want) in rows {
-        let rule = json!({ "nat_type": nat_type, side: matched, "redirect_addr": outside });
-        let nat = json!({ "nat": { "x": rule } });
-        let got = count_warnings("firewall", nat, "firewall.nat.x.redirect_addr");
-        assert_eq!(got, want, "{nat_type} to {outside}");
-    }
-}
-
-#[test]
 fn a_nas_address_that_nobody_answers_for_gets_a_warning() {
     let rows =
         [("10.0.0.77", "node", 1), ("10.0.0.77", "nas-address", 0), ("192.0.2.1", "node", 0)];

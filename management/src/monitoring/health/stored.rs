@@ -1,6 +1,7 @@
 //! The checks of the replicated state: background work that fails or is overdue.
 
-use crate::config::affected::{missing_pool_warnings, source_nat_warnings};
+use crate::config::affected::missing_pool_warnings;
+use crate::config::mistakes::{cgnat_errors, schedule_errors};
 use api::types::problem::{HealthCheck, Problem};
 use context::settings::running;
 use model::UnixMs;
@@ -25,10 +26,16 @@ pub(super) fn problems(state: &State, now: UnixMs) -> Vec<Problem> {
             format!("Cause: {error}. See `bngctl s3 status`."),
         ));
     }
-    all.extend(source_nat_warnings(state, &running(state).config).into_iter().map(|warning| {
-        let cause = "A source NAT rule shares its address with CGNAT";
-        HealthCheck::Pools.warning(cause, format!("{} {}.", warning.path, warning.message))
-    }));
+    // A commit refuses these, but an earlier release has accepted them.
+    let firewall = &running(state).config.firewall;
+    for error in cgnat_errors(firewall, state) {
+        let cause = "A NAT rule shares its ports with CGNAT";
+        all.push(HealthCheck::Pools.warning(cause, format!("{} {}.", error.path, error.message)));
+    }
+    if let Some(error) = schedule_errors(firewall).first() {
+        let cause = "A firewall rule has no schedule, so it always blocks or never passes";
+        all.push(HealthCheck::Services.warning(cause, format!("The {}.", error.message)));
+    }
     all.extend(super::source_nat::problem(&running(state).config, &Vec::from_iter(state.pools())));
     all.extend(super::migration::problem(state, &running(state).config.migration));
     let missing = missing_pool_warnings(state);

@@ -125,8 +125,14 @@ impl Planner<'_> {
             if !rule.enabled {
                 continue;
             }
-            // A rule whose schedule is unknown or disabled always applies.
-            parsed.schedule = rule.schedule.as_deref().and_then(|id| schedules.get(id)).cloned();
+            if let Some(id) = rule.schedule.as_deref() {
+                parsed.schedule = schedules.get(id).cloned();
+                // A schedule that is disabled, or missing from a stored configuration, must not give more access. So
+                // its `pass` rules never apply, and its blocking rules always do.
+                if parsed.schedule.is_none() && parsed.verdict == Verdict::Pass {
+                    continue;
+                }
+            }
             if rule.quick {
                 rules.push(parsed);
             } else {

@@ -4,7 +4,7 @@
 use crate::access::checks::{Checks, until};
 use crate::access::services::{Site, TIMEOUT};
 use crate::lab::cluster::eventually;
-use crate::lab::vpn::{IpsecSite, SITE_GATEWAY, SITE_HOST, VPN_ADDRESS};
+use crate::lab::vpn::{IpsecSite, SITE_GATEWAY, SITE_HOST, SITE_NETWORK, VPN_ADDRESS};
 use anyhow::{Result, ensure};
 use api::types::config::IpsecTunnelConfig;
 use dataplane::boottime_now;
@@ -16,7 +16,7 @@ impl Site {
         let tunnel = IpsecTunnelConfig {
             remote_addr: SITE_GATEWAY,
             local_networks: vec!["100.65.0.0/16".into()],
-            remote_networks: vec![format!("{SITE_HOST}/24").into()],
+            remote_networks: vec![SITE_NETWORK.into()],
             ..IpsecTunnelConfig::default()
         };
         let id = self.cluster.request(async |c| c.create_ipsec_tunnel(&tunnel).await).await?.id;

@@ -28,7 +28,7 @@ fn rules_are_planned_in_first_match_order() {
 }
 
 #[test]
-fn a_missing_or_disabled_schedule_is_ignored() {
+fn with_a_missing_or_disabled_schedule_a_rule_always_blocks_and_never_passes() {
     let firewall = check(json!({
         "schedules": {
             "night": { "time_ranges": "22:00-06:00", "days_of_week": "fri, Sat" },
@@ -38,13 +38,16 @@ fn a_missing_or_disabled_schedule_is_ignored() {
             "a": { "action": "block", "schedule": "night" },
             "b": { "action": "block", "schedule": "off" },
             "c": { "action": "block", "schedule": "gone" },
+            "d": { "action": "pass", "schedule": "night" },
+            "e": { "action": "pass", "schedule": "off" },
+            "f": { "action": "pass", "schedule": "gone" },
         },
     }))
     .unwrap();
     let schedules: Vec<_> = firewall.rules.iter().map(|rule| rule.schedule.clone()).collect();
     let days = [false, false, false, false, true, true, false];
     let night = Schedule { days, ranges: vec![(22 * 60, 6 * 60)] };
-    assert_eq!(schedules, [Some(night), None, None]);
+    assert_eq!(schedules, [Some(night.clone()), None, None, Some(night)]);
 }
 
 #[test]

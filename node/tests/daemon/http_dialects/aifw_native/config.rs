@@ -6,8 +6,9 @@ use serde_json::{Value, json};
 const PREVIEW: &str =
     "interfaces_found interfaces_missing interfaces_present suggestions drop_summary_if_unmapped";
 
-/// Adds a rule as the web interface does, on a network interface that does not exist.
+/// Adds a rule as the web interface does, on a network interface that is configured but does not exist.
 async fn add_rule(firewall: &Firewall) {
+    firewall.site.set(&[("nodes.dev.interfaces.em7.mtu", json!(1500))]).await;
     let rule = json!({
         "action": "block", "direction": "in", "protocol": "tcp", "interface": "em7",
         "src_addr": "any", "dst_addr": "any", "dst_port_start": 25, "dst_port_end": 25,

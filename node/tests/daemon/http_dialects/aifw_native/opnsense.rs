@@ -10,7 +10,7 @@ async fn an_import_commits_what_the_preview_lists_and_can_be_repeated() {
         include_str!("../../../../../management/src/addons/opnsense/sample.xml"),
     );
     let request =
-        json!({ "xml": xml, "interface_map": { "opt1": "port2" }, "import_system_settings": true });
+        json!({ "xml": xml, "interface_map": { "opt1": "port1" }, "import_system_settings": true });
     let preview = firewall.expect_ok("POST", "config/preview-opnsense", &request).await;
     assert_eq!(
         (&preview["counts"]["rules"], &preview["plan"]["routes"][0]["network"]),

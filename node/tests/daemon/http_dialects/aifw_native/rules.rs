@@ -20,7 +20,7 @@ fn with(mut form: Value, changes: &Value) -> Value {
 fn rule(changes: &Value) -> Value {
     let form = json!({
         "action": "block_drop", "direction": "in", "protocol": "tcp", "ip_version": "inet46",
-        "interface": "eth0", "src_addr": "any", "src_port_start": null, "src_invert": false,
+        "interface": "lo", "src_addr": "any", "src_port_start": null, "src_invert": false,
         "dst_addr": "any", "dst_port_start": 22, "dst_invert": false, "log": false, "quick": true,
         "description": "no shells", "gateway": null, "schedule_id": null,
         "state_tracking": "keep_state", "status": "active"
@@ -74,7 +74,13 @@ async fn a_rule_is_created_widened_disabled_moved_and_removed() {
     assert!(firewall.get("rules/system").await["data"][0].is_string());
     assert_fields(&firewall.expect_ok("DELETE", &path, &Value::Null).await, "message");
     assert_eq!(firewall.call("DELETE", &path, &Value::Null).await.status, 404);
-    for changes in [json!({ "src_invert": true }), json!({ "src_addr": "<nobody>" })] {
+    for changes in [
+        json!({ "src_invert": true }),
+        json!({ "src_addr": "<nobody>" }),
+        json!({ "interface": "acess" }),
+        json!({ "interface": "port9" }),
+        json!({ "schedule_id": "never-defined" }),
+    ] {
         let refused = firewall.call("POST", "rules", &rule(&changes)).await;
         assert_eq!(refused.status, 400, "{refused:?}");
         assert!(refused.body.is_string(), "{refused:?}");

@@ -96,7 +96,9 @@ async fn an_ipsec_key_appears_only_in_the_configuration_file() {
             && first.contains("remote_ts = 198.51.100.250/32\n"),
         "{first}"
     );
-    firewall.expect_ok("PUT", &path, &json!({ "remote_networks": ["192.168.7.1/24"] })).await;
+    let with_host_bits = json!({ "remote_networks": ["192.168.7.1/24"] });
+    assert!(firewall.refusal("PUT", &path, &with_host_bits).await.contains("192.168.7.0/24"));
+    firewall.expect_ok("PUT", &path, &json!({ "remote_networks": ["192.168.7.0/24"] })).await;
     assert_eq!(file().await, first.replace("192.0.2.7/32", "192.168.7.0/24"), "the key stays");
     assert!(
         firewall.get("config/export").await.to_string().contains(r#""preshared_key":"********""#)

@@ -1,0 +1,90 @@
+//! Tests of the settings that a commit refuses only if they are new.
+
+use super::{cluster, commit, dry_run, tree, write};
+use raft_store::State;
+use serde_json::{Value, json};
+
+/// Returns a cluster with the sample's pools, whose CGNAT has 203.0.113.0/29, and with these stored settings.
+fn stored(settings: &Value) -> State {
+    let mut state = cluster();
+    commit(&mut state, &tree());
+    write(&mut state, settings);
+    state
+}
+
+/// Returns the paths of the errors of a commit of the sample with these settings.
+fn refused(state: &State, settings: &Value) -> Vec<String> {
+    let mut tree = tree();
+    tree.as_object_mut().unwrap().extend(settings.as_object().unwrap().clone());
+    dry_run(&tree, state).err().unwrap_or_default().into_iter().map(|error| error.path).collect()
+}
+
+fn nat(rule: &Value) -> Value {
+    json!({ "firewall": { "nat": { "x": rule } } })
+}
+
+fn source_nat(nat_type: &str, outside: &str) -> Value {
+    nat(&json!({ "nat_type": nat_type, "src_addr": "10.9.0.1", "redirect_addr": outside }))
+}
+
+fn forward(address: &str, ports: Option<&str>) -> Value {
+    let mut rule = json!({
+        "nat_type": "dnat", "protocol": "udp", "dst_addr": address, "redirect_addr": "100.64.0.9",
+    });
+    if let Some(ports) = ports {
+        rule["dst_port"] = json!(ports);
+    }
+    nat(&rule)
+}
+
+#[test]
+fn a_new_mistake_is_refused_and_a_stored_one_blocks_no_commit() {
+    let rule = json!({ "action": "pass", "schedule": "nihgt" });
+    let rows = [
+        (json!({ "firewall": { "rules": { "r": rule } } }), "firewall.rules.r.schedule"),
+        (source_nat("snat", "203.0.113.5"), "firewall.nat.x.redirect_addr"),
+        (source_nat("binat", "203.0.113.6"), "firewall.nat.x.redirect_addr"),
+        (forward("203.0.113.5", Some("10000-11000")), "firewall.nat.x.dst_port"),
+        (forward("any", Some("10000-10256")), "firewall.nat.x.dst_port"),
+        (forward("203.0.113.0/24", None), "firewall.nat.x.dst_port"),
+        (json!({ "api": { "allowed": ["198.51.100.10/24"] } }), "api.allowed"),
+        (json!({ "firewall": { "nat_exempt": ["198.51.100.10/24"] } }), "firewall.nat_exempt"),
+    ];
+    for (mut settings, path) in rows {
+        assert_eq!(refused(&stored(&json!({})), &settings), [path], "{settings}");
+        let state = stored(&settings);
+        settings["system"] = json!({ "name": "south" });
+        assert_eq!(refused(&state, &settings), [""; 0], "{settings}");
+    }
+}
+
+#[test]
+fn nat_rules_that_leave_the_port_blocks_alone_are_accepted() {
+    for settings in [
+        source_nat("snat", "203.0.113.8"),
+        forward("203.0.113.5", Some("10000-10255")),
+        forward("203.0.113.5", Some("1-1023")),
+        forward("203.0.113.8", None),
+    ] {
+        assert_eq!(refused(&stored(&json!({})), &settings), [""; 0], "{settings}");
+    }
+}
+
+#[test]
+fn a_schedule_in_use_cannot_be_deleted() {
+    let rules = json!({ "r": { "action": "pass", "schedule": "night" } });
+    let schedules = json!({ "night": { "time_ranges": "22:00-06:00" } });
+    let state = stored(&json!({ "firewall": { "rules": rules, "schedules": schedules } }));
+    let without = json!({ "firewall": { "rules": rules } });
+    assert_eq!(refused(&state, &without), ["firewall.rules.r.schedule"]);
+    assert_eq!(refused(&state, &json!({})), [""; 0], "together with its rule");
+}
+
+#[test]
+fn cgnat_cannot_grow_over_the_address_of_a_source_nat_rule() {
+    let mut settings = source_nat("snat", "203.0.113.8");
+    let state = stored(&settings);
+    settings["pools"] = tree()["pools"].take();
+    settings["pools"]["home"]["nat"]["public"] = json!("203.0.113.0-203.0.113.15");
+    assert_eq!(refused(&state, &settings), ["firewall.nat.x.redirect_addr"]);
+}
