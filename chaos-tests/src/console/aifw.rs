@@ -10,8 +10,10 @@ use serde_json::{Value, json};
 
 /// Logs in at a node's AiFw listener and sends one request below `cluster/`.
 async fn call(node: NodeName, method: Method, path: &str) -> Result<Value> {
-    let http = reqwest::Client::builder().no_proxy().timeout(TIMEOUT).build()?;
-    let base = format!("http://{}:8080/api/v1", mgmt(node.0));
+    let http = reqwest::Client::builder().no_proxy().timeout(TIMEOUT);
+    // Each node's certificate is self-signed.
+    let http = http.tls_danger_accept_invalid_certs(true).build()?;
+    let base = format!("https://{}:8080/api/v1", mgmt(node.0));
     let login = json!({"username": ADMIN.0, "password": ADMIN.1});
     let login: Value =
         http.post(format!("{base}/auth/login")).json(&login).send().await?.json().await?;

@@ -104,9 +104,10 @@ pub struct AifwConfig {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(example = "0.0.0.0:8080", max_length = 64)]
     pub address: Option<String>,
-    /// Serve TLS with the API's certificate. Without TLS, passwords cross the network in clear text.
-    #[serde(skip_serializing_if = "is_default")]
-    pub tls: bool,
+    /// Serve TLS with the API's certificate. Without TLS, passwords cross the network in clear text. Default: true,
+    /// except on a loopback address.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tls: Option<bool>,
 }
 
 impl AifwConfig {
@@ -114,6 +115,13 @@ impl AifwConfig {
     #[must_use]
     pub fn listen(&self) -> Option<SocketAddr> {
         self.address.as_ref()?.parse().ok()
+    }
+
+    /// Returns whether the listener serves TLS.
+    #[must_use]
+    pub fn uses_tls(&self) -> bool {
+        let is_loopback = self.listen().is_some_and(|address| address.ip().is_loopback());
+        self.tls.unwrap_or(!is_loopback)
     }
 }
 
@@ -166,5 +174,25 @@ impl ApiConfig {
             errors.push(FieldError::new("api.aifw.address", why));
         }
         errors
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_aifw_listener_uses_tls_except_on_loopback_or_by_choice() {
+        for (address, tls, want) in [
+            ("0.0.0.0:8080", None, true),
+            ("[2001:db8::1]:8080", None, true),
+            ("127.0.0.1:8080", None, false),
+            ("[::1]:8080", None, false),
+            ("127.0.0.1:8080", Some(true), true),
+            ("0.0.0.0:8080", Some(false), false),
+        ] {
+            let config = AifwConfig { address: Some(address.to_owned()), tls };
+            assert_eq!(config.uses_tls(), want, "{config:?}");
+        }
     }
 }

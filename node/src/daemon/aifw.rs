@@ -53,7 +53,7 @@ pub(super) async fn follow(process: Arc<Process>, tls: ApiTls, router: Router) {
         let opened = async {
             // `None` means that binding failed; the server future then ends with the error.
             if handle.listening().await.is_some() {
-                info!(event = "TANDEM-AIFW-OPEN", %address, tls = config.tls, "AiFw API listening");
+                info!(event = "TANDEM-AIFW-OPEN", %address, tls = config.uses_tls(), "AiFw API listening");
                 process.aifw_fault.send_replace(None);
             }
             // This future only reports the opening, and must not end the `select!` below.
@@ -93,7 +93,7 @@ async fn serve(
 ) -> io::Result<()> {
     let connections = process.connections.clone();
     let handle = handle.clone();
-    if config.tls {
+    if config.uses_tls() {
         connections::server(address, tls.config(), connections).handle(handle).serve(service).await
     } else {
         connections::plain_server(address, connections).handle(handle).serve(service).await

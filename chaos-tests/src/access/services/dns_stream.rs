@@ -10,7 +10,7 @@ use tokio::io::AsyncReadExt as _;
 
 impl Site {
     pub(super) async fn sees_block(&self) -> Result<String> {
-        self.set("api.aifw.address", json!("0.0.0.0:8080")).await?;
+        self.set("api.aifw", json!({ "address": "0.0.0.0:8080", "tls": false })).await?;
         let url = format!("http://{}:8080/api/v1", mgmt(self.cluster.owner().await?.0));
         let http = reqwest::Client::builder().no_proxy().build()?;
         let login = json!({ "username": ADMIN.0, "password": ADMIN.1 });
