@@ -553,6 +553,9 @@ static __noinline struct up_value *identify(struct xdp_md *ctx, const struct par
 		return set_verdict(packet, drop_xdp(DROP_OTHER_MAC));
 	if (packet->type == ETH_P_IP && banned(ip->saddr, ip->daddr, ip->protocol))
 		return set_verdict(packet, drop_xdp(DROP_BANNED));
+	/* The source of an IPv6 packet is its session's IPv4 address here, whose ban blocks the whole session. */
+	if (packet->type == ETH_P_IPV6 && packet->source && is_banned(packet->source, IPPROTO_IPV6))
+		return set_verdict(packet, drop_xdp(DROP_BANNED));
 
 	key.port = port.port;
 	key.outer = p->outer;

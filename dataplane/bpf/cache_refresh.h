@@ -118,10 +118,13 @@ __noinline int cache_check_bans(union cached *copy, __u32 is_up, __u32 bans)
 	addresses = copy->head.key.addresses[0];
 	to = is_up ? &copy->up.rewrite : &copy->down.rewrite;
 
-	/* Only IPv4 can be banned, and the cache has no ICMP. */
-	if (!(copy->head.key.macs & KEY_IPV6) &&
-	    (banned(addresses, addresses >> 32, IPPROTO_UDP) || (to->source && is_banned(to->source, IPPROTO_UDP)) ||
-	     (to->destination && is_banned(to->destination, IPPROTO_UDP))))
+	/* An IPv6 flow is banned with its session's IPv4 address, which the entry of a download lacks. */
+	if (copy->head.key.macs & KEY_IPV6)
+		return CACHE_MISS;
+
+	/* The cache has no ICMP. */
+	if (banned(addresses, addresses >> 32, IPPROTO_UDP) || (to->source && is_banned(to->source, IPPROTO_UDP)) ||
+	    (to->destination && is_banned(to->destination, IPPROTO_UDP)))
 		return CACHE_MISS;
 	copy->up.bans = bans;
 	cache_update(copy, is_up);

@@ -315,6 +315,12 @@ static __always_inline int admit_down(struct xdp_md *ctx, struct cached_down *ca
 		return drop_xdp(DROP_DISALLOWED);
 	if (session->path.flags & F_NO_FAST_PATH)
 		return XDP_PASS;
+	if (!is_translated(found) && is_inside(p))
+		return XDP_PASS;
+
+	/* A download finds its session without a route, but the stack must apply one that discards it. */
+	if (is_discarded(ctx, found == FLOW_NEW_DESTINATION ? &p->address : &p->tuple.destination, p->tuple.is_ipv6))
+		return XDP_PASS;
 
 	/* The hosts of a PPP subscriber may not know the session's MTU, so the MSS of a SYN is lowered. */
 	if ((p->tcp & TCP_SYN) && is_ppp(&session->path) &&
@@ -435,6 +441,8 @@ static __noinline int resolve_down6(struct xdp_md *ctx, struct cached_down *cach
 	session = session_at(session_key6(&p->tuple.destination));
 	if (!session)
 		return XDP_PASS;
+	if (is_banned6(&p->tuple.destination))
+		return drop_xdp(DROP_BANNED);
 	p->session = session->block.session;
 	found = flow_lookup(p);
 	return found == FLOW_KNOWN || found == FLOW_UNKNOWN ? admit_down(ctx, cached, session, p, found) : XDP_PASS;

@@ -82,6 +82,14 @@ static __always_inline bool banned(__be32 source, __be32 destination, __u8 proto
 	return is_banned(source, protocol) || is_banned(destination, protocol);
 }
 
+/* Whether an IPv6 address belongs to a session whose IPv4 address is banned. The ban blocks the whole session. */
+static __always_inline bool is_banned6(const struct in6_addr *address)
+{
+	__be32 *holder = has_bans & ANY_BAN ? session_key6(address) : NULL;
+
+	return holder && is_banned(*holder, IPPROTO_IPV6);
+}
+
 /* Whether a frame whose IPv4 header starts after a plain Ethernet header is banned. */
 static __always_inline bool banned_skb(struct __sk_buff *skb, struct ethhdr *eth)
 {

@@ -363,4 +363,20 @@ static __noinline bool is_routed_to(struct xdp_md *ctx, __be32 address, __u32 po
 	return (result == BPF_FIB_LKUP_RET_SUCCESS || result == BPF_FIB_LKUP_RET_NO_NEIGH) && fib.ifindex == device;
 }
 
+/* Whether the kernel has a blackhole, unreachable or prohibit route for a download's destination. */
+static __noinline bool is_discarded(struct xdp_md *ctx, const struct in6_addr *to, bool is_ipv6)
+{
+	struct bpf_fib_lookup fib = { .family = is_ipv6 ? FAMILY_IPV6 : FAMILY_IPV4 };
+	long result;
+
+	fib.ifindex = settings.devices[0];
+	if (is_ipv6)
+		__builtin_memcpy(fib.ipv6_dst, to, sizeof(*to));
+	else
+		fib.ipv4_dst = unmapped(to);
+	result = bpf_fib_lookup(ctx, &fib, sizeof(fib), 0);
+	return result == BPF_FIB_LKUP_RET_BLACKHOLE || result == BPF_FIB_LKUP_RET_UNREACHABLE ||
+	       result == BPF_FIB_LKUP_RET_PROHIBIT;
+}
+
 #endif

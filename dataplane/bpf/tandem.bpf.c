@@ -260,6 +260,8 @@ static __always_inline struct down_value *receiver_of(struct __sk_buff *skb, __b
 		reason = DROP_MALFORMED;
 	} else if (stays_on_link(&ip6.daddr)) {
 		reason = DROP_FOREIGN_FRAME; /* the kernel's own MLD reports */
+	} else if (is_banned6(&ip6.daddr)) {
+		reason = DROP_BANNED;
 	} else {
 		session = session_at(session_key6(&ip6.daddr));
 	}

@@ -159,6 +159,7 @@ impl Kernel {
         // The maps are pinned, so after a restart they still hold the groups and sessions of the previous process.
         let loaded = loader::load(&cfg.pin_dir, FlowTable::capacity())?;
         let loader::Loaded { mut programs, mut maps, counts, nat, flows, .. } = loaded;
+        let flow_cache = Arc::clone(&maps.flow_cache);
         let slots = restore_slots(&maps)?;
         let table = restore_table(&maps, &slots)?;
         // The policer of control frames must find the adopted sessions by their link-local IPv6 packets.
@@ -219,7 +220,10 @@ impl Kernel {
             route_cache: Arc::clone(&route_cache),
             remote_groups: Mutex::default(),
             // The XDP programs cache route lookups, which a change of the kernel's routes makes stale.
-            _route_watcher: RouteWatcher::follow(move |stale| drop(route_cache.invalidate(stale)))?,
+            _route_watcher: RouteWatcher::follow(
+                move |stale| drop(route_cache.invalidate(stale)),
+                move || flow_cache.invalidate_all(),
+            )?,
             _neighbour_verifier: NeighbourVerifier::spawn(&cfg.core)?,
             conntrack_cleanup: FlowCleaner::open(),
             nat,

@@ -112,7 +112,7 @@ pub(crate) struct Maps {
     /// Remote networks that are exempt from rates or from CGNAT. The value is unused.
     pub(crate) exempt: LpmTrie<MapData, FieldKey, u32>,
     pub(crate) port_counters: PerCpuHashMap<MapData, u32, PortCountersValue>,
-    pub(crate) flow_cache: FlowCache,
+    pub(crate) flow_cache: Arc<FlowCache>,
     /// Sources without a session, with the time they were first seen.
     pub(crate) unknown: HashMap<MapData, UpKey, u64>,
     pub(crate) policer: ControlPolicer,
@@ -315,7 +315,7 @@ pub(crate) fn load(pin_dir: &Path, flows: u32) -> Result<Loaded, DataplaneError>
         has_bans: take(&mut ebpf, HAS_BANS)?,
         exempt: take(&mut ebpf, "exempt_networks")?,
         port_counters: take(&mut ebpf, "port_counters")?,
-        flow_cache: FlowCache::new(take_shared(&mut ebpf, "changes")?),
+        flow_cache: Arc::new(FlowCache::new(take_shared(&mut ebpf, "changes")?)),
         unknown: take(&mut ebpf, "unknown_sources")?,
         capture: Arc::new(Mutex::new(capture_maps(&mut ebpf)?)),
         sampling: Arc::new(Mutex::new(sampling_maps(&mut ebpf)?)),

@@ -1,4 +1,6 @@
 //! Invalidates the fast path's route cache (`bpf/routes.h`) when routes, rules, links or neighbours change.
+//!
+//! The flow cache has no route for a download, so a new route that discards packets invalidates all of it.
 
 use crate::error::DataplaneError;
 use crate::fast_path::regions::Stale;
@@ -30,6 +32,8 @@ const NEWNEIGH: u16 = 28;
 const DELNEIGH: u16 = 29;
 /// Bytes of `rtmsg` and of `ndmsg`, after which the attributes follow.
 const HEADER_BYTES: usize = 12;
+/// The offset of `rtm_type` in `rtmsg`.
+const ROUTE_TYPE_AT: usize = 7;
 
 /// Background task that watches rtnetlink until dropped.
 #[derive(Debug)]
@@ -44,6 +48,7 @@ impl Drop for RouteWatcher {
 impl RouteWatcher {
     pub(crate) fn follow(
         invalidate: impl Fn(&Stale) + Send + 'static,
+        invalidate_flows: impl Fn() + Send + 'static,
     ) -> Result<Self, DataplaneError> {
         // Otherwise each login with its own MTU would make flows look up their routes.
         let filter = |socket: &_| syscall::attach_filter(socket, WITHOUT_HOST_ROUTES);
@@ -51,7 +56,8 @@ impl RouteWatcher {
             .and_then(syscall::register)
             .map_err(|e| failed("subscribe to route changes".to_owned(), &e))?;
         Ok(Self(tokio::spawn(async move {
-            let mut changes = Changes { stale: Stale::NONE, macs: BTreeMap::new() };
+            let mut changes =
+                Changes { stale: Stale::NONE, has_new_discard: false, macs: BTreeMap::new() };
             while let Ok(mut ready) = socket.readable().await {
                 if changes.read(socket.get_ref()) {
                     ready.clear_ready();
@@ -61,6 +67,9 @@ impl RouteWatcher {
                 tokio::time::sleep(BURST).await;
                 // Invalidate again: the kernel announces a deletion before it takes effect.
                 invalidate(&stale);
+                if std::mem::take(&mut changes.has_new_discard) {
+                    invalidate_flows();
+                }
             }
         })))
     }
@@ -69,6 +78,8 @@ impl RouteWatcher {
 /// What the messages have told.
 struct Changes {
     stale: Stale,
+    /// Whether a blackhole, unreachable or prohibit route may have been added.
+    has_new_discard: bool,
     /// The last MAC address of each neighbour, by ifindex and address; `None` while it is not resolved.
     macs: BTreeMap<([u8; 4], IpAddr), Option<Vec<u8>>>,
 }
@@ -88,6 +99,7 @@ impl Changes {
                 // Messages were cut off or lost.
                 Ok(_) | Err(_) => {
                     self.stale = Stale::All;
+                    self.has_new_discard = true;
                     self.macs.clear();
                 }
             }
@@ -96,6 +108,7 @@ impl Changes {
     }
 
     fn note(&mut self, kind: u16, body: &[u8]) {
+        self.has_new_discard |= kind == NEWROUTE && discards(body);
         match kind {
             NEWROUTE | DELROUTE if let Some(network) = destination(body) => self.stale.add(network),
             // Most of these only report that a neighbour has become stale or reachable again.
@@ -126,6 +139,14 @@ impl Changes {
 fn destination(body: &[u8]) -> Option<IpNet> {
     let ([_family, prefix_len, ..], attributes) = body.split_first_chunk::<HEADER_BYTES>()?;
     IpNet::new(address(find(attributes, libc::RTA_DST)?)?, *prefix_len).ok()
+}
+
+/// Returns whether a route discards its packets.
+fn discards(body: &[u8]) -> bool {
+    matches!(
+        body.get(ROUTE_TYPE_AT),
+        Some(&(libc::RTN_BLACKHOLE | libc::RTN_UNREACHABLE | libc::RTN_PROHIBIT))
+    )
 }
 
 fn address(bytes: &[u8]) -> Option<IpAddr> {

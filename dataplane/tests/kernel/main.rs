@@ -8,6 +8,7 @@ mod cluster;
 mod cluster_ports;
 mod conntrack_cleanup;
 mod differential;
+mod discards;
 mod drift_repair;
 mod fencing;
 mod firewall;

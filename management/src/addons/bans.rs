@@ -44,6 +44,17 @@ fn stored(state: &State) -> Bans {
     state.document(Collection::Config, KEY).and_then(document::read).unwrap_or_default()
 }
 
+/// Gives an alert from a subscriber's IPv6 address the session's IPv4 address, whose ban blocks both protocols.
+fn with_bannable_source(mut alert: IdsAlert, state: &State) -> IdsAlert {
+    if let IpAddr::V6(source) = alert.src_ip
+        && !is_never_banned(&running(state).config.ids, alert.src_ip)
+        && let Some(session) = state.session_by_ipv6(source)
+    {
+        alert.src_ip = IpAddr::V4(session.address);
+    }
+    alert
+}
+
 /// Returns the address that an alert bans.
 fn offender(alert: &IdsAlert) -> Option<Ipv4Net> {
     let IpAddr::V4(source) = alert.src_ip else { return None };
@@ -52,9 +63,12 @@ fn offender(alert: &IdsAlert) -> Option<Ipv4Net> {
     if alert.is_source_verified && is_blocking { Some(Ipv4Net::host(source)) } else { None }
 }
 
+fn is_never_banned(config: &IdsConfig, source: IpAddr) -> bool {
+    config.never_ban.iter().filter_map(Network::get).any(|net| net.contains(&source))
+}
+
 fn may_ban(config: &IdsConfig, source: Ipv4Net) -> bool {
-    let mut exempt = config.never_ban.iter().filter_map(Network::get);
-    config.enabled && config.block && !exempt.any(|net| net.contains(&IpAddr::V4(source.address())))
+    config.enabled && config.block && !is_never_banned(config, IpAddr::V4(source.address()))
 }
 
 /// Whether a ban of `net` would cut off a cluster member.
@@ -133,8 +147,8 @@ pub(crate) async fn run(context: NodeContext) {
         let before = stored(&state);
         let alerts =
             state.documents_from(Collection::IdsAlert, before.last_alert.as_deref(), ALERTS_MAX);
-        let alerts: Vec<_> =
-            alerts.into_iter().filter_map(|(id, stored)| alert_of(id, stored)).collect();
+        let alerts = alerts.into_iter().filter_map(|(id, stored)| alert_of(id, stored));
+        let alerts: Vec<_> = alerts.map(|alert| with_bannable_source(alert, &state)).collect();
         let banned =
             state.bans().filter(|ban| ban.scope == BanScope::All).map(|ban| ban.network).collect();
         let members: Vec<_> = state
