@@ -206,6 +206,10 @@ static __noinline int resolve_up4(struct xdp_md *ctx, struct cached_up *cached, 
 	e.port = p->tuple.source_port;
 	e.protocol = p->tuple.protocol;
 	e.remote_port = found == FLOW_NEW_DESTINATION ? p->port : p->tuple.destination_port;
+
+	/* core_egress reads the call IDs of PPTP. */
+	if (e.protocol == IPPROTO_TCP && e.remote_port == bpf_htons(PORT_PPTP))
+		return XDP_PASS;
 	e.effect = packet_effect(e.protocol, p->tcp, e.remote_port);
 	e.tick = p->tick;
 	return map_source(cached, block, &e);

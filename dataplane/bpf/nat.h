@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: (GPL-2.0-only OR MIT) */
 /*
  * CGNAT mapping table: endpoint-independent mapping and filtering (RFC 4787, 5382, 5508) within each subscriber's
- * port block. ESP and GRE are mapped by their remote address.
+ * port block. ESP and GRE are mapped by their remote address, and a PPTP call also by its call ID (pptp.h).
  *
  * Mappings are keyed by their outside endpoint. The inside port determines a preferred port in the block, so most
  * outbound lookups need no search. If that port was taken, the `moved` map has the actual one. nat_skb.h translates
@@ -53,6 +53,15 @@ static __always_inline bool is_dns(const struct endpoint *e)
 static __always_inline __be16 tunnel_port(__be32 remote)
 {
 	__be16 port = remote ^ remote >> 16;
+
+	return port ? port : 1;
+}
+
+/* Like tunnel_port(), for the call ID that a subscriber has chosen for a PPTP call. */
+static __always_inline __be16 call_port(__be32 remote, __be16 call_id)
+{
+	/* Clients count their calls from 0, and those must not get the port of the server's other tunnels. */
+	__be16 port = tunnel_port(remote) ^ ~call_id;
 
 	return port ? port : 1;
 }
@@ -243,20 +252,18 @@ static __always_inline bool update_state(struct mapping *m, const struct endpoin
 static __always_inline void touch_mapping(const struct outside *at, struct mapping *m, const struct endpoint *e,
 					  bool out)
 {
-	bool is_tunnel = is_esp_or_gre(e->protocol);
 	bool needs_sync = update_state(m, e, out);
 
-	/* A server's packets may be for a neighbour who waits for the tunnel, so they do not keep it. */
-	if (is_tunnel && !out)
+	/* Without a call ID, a server's packets may be for a neighbour who waits for the tunnel, so they do not keep it. */
+	if (is_esp_or_gre(e->protocol) && !out && !(m->flags & M_MOVED))
 		return;
 
 	/* While closing, `seen` stays at the last FIN or RST. */
 	if (m->seen != e->tick && (m->state != FLOW_CLOSING || e->effect)) {
 		__u16 since = (__u16)e->tick - m->synced;
-		__s32 timeout = is_tunnel ? IDLE_TUNNEL_WANTED : idle_max(m, e->protocol);
 
 		m->seen = e->tick;
-		needs_sync |= m->state == FLOW_OPEN && since > timeout / SYNCS_PER_TIMEOUT;
+		needs_sync |= m->state == FLOW_OPEN && since > idle_max(m, e->protocol) / SYNCS_PER_TIMEOUT;
 	}
 	if (needs_sync)
 		replicate(at, m, e->tick);
@@ -268,8 +275,6 @@ enum { PORT_BUSY, PORT_TRANSIENT, PORT_FREE };
 static __always_inline __u32 port_rank(const struct outside *at, const struct mapping *m, __u32 tick)
 {
 	if (is_expired(m, at->protocol, tick) || !has_session(at, m))
-		return PORT_FREE;
-	if (is_esp_or_gre(at->protocol) && (__s32)(tick - m->seen) > IDLE_TUNNEL_WANTED)
 		return PORT_FREE;
 	return m->state != FLOW_OPEN && (__s32)(tick - m->seen) > IDLE_PRESSURE ? PORT_TRANSIENT : PORT_BUSY;
 }
@@ -525,7 +530,7 @@ static __always_inline __be16 nat_out(struct block *block, struct counters *coun
 
 	/* The preferred port may have been taken when the mapping was made. */
 	to = bpf_map_lookup_elem(&moved, &from);
-	if (to && has_port(block, *to)) {
+	if (to && (has_port(block, *to) || is_esp_or_gre(e->protocol))) {
 		port = nat_at(block, e, *to);
 		if (port)
 			return port;

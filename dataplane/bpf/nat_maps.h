@@ -18,8 +18,6 @@
 #define IDLE_ICMP 56	     /* RFC 5508 REQ-2 */
 /* In a full block, mappings that are half-open, closed or only used for DNS or NTP may be reused after this. */
 #define IDLE_PRESSURE 10
-/* After this, a neighbour may take an idle ESP or GRE mapping, of which an address has only one for each server. */
-#define IDLE_TUNNEL_WANTED 28
 /* Number of times that an active mapping is replicated per idle timeout. */
 #define SYNCS_PER_TIMEOUT 4
 #define LONG_AGO 0x8000 /* half the range of `synced`; makes replication due */
@@ -29,6 +27,9 @@
 #define SEARCH_CHUNK 256
 /* Ports that a DNS query tries to share in a full block. */
 #define DNS_PROBES 4
+
+/* The TCP port of PPTP's control connection, RFC 2637 section 1.4. */
+#define PORT_PPTP 1723
 
 /* Flow state of a mapping. TCP uses all three; UDP stays in the first while it has seen only DNS or NTP. */
 enum { FLOW_TRANSIENT, FLOW_OPEN, FLOW_CLOSING };
@@ -51,7 +52,7 @@ enum { FLOW_TRANSIENT, FLOW_OPEN, FLOW_CLOSING };
 
 struct outside {
 	__be32 address;
-	__be16 port; /* or the ICMP echo identifier, or tunnel_port() */
+	__be16 port; /* or the ICMP echo identifier, tunnel_port() or call_port() */
 	__u8 protocol;
 	__u8 is_shared; /* the second user of the port; see claim_shared() */
 };

@@ -210,6 +210,25 @@ static __always_inline int translate_out(struct __sk_buff *skb, struct nat_packe
 	return put_endpoint(skb, v, true, session->block.public, port);
 }
 
+#define GRE_VERSION_MASK 0x0007
+#define GRE_VERSION_PPTP 1
+
+/* Returns the mapping of the PPTP call that an inbound packet names, or NULL. RFC 2637 section 4.1. */
+static __always_inline struct mapping *call_of(struct __sk_buff *skb, struct nat_packet *v, struct outside *at)
+{
+	__be16 header[4]; /* flags and version, protocol, length, call ID */
+	struct mapping *m;
+
+	if (v->ip.protocol != IPPROTO_GRE || bpf_skb_load_bytes(skb, v->l4, header, sizeof(header)) ||
+	    (bpf_ntohs(header[0]) & GRE_VERSION_MASK) != GRE_VERSION_PPTP)
+		return NULL;
+	at->port = call_port(v->endpoint.remote, header[3]);
+	m = nat_in(at, &v->endpoint);
+	if (!m)
+		at->port = v->endpoint.port;
+	return m;
+}
+
 /*
  * Translates the outside endpoint of an inbound packet and marks it with its session. `flags` are added to the
  * mapping.
@@ -247,7 +266,9 @@ static __always_inline int translate_in(struct __sk_buff *skb, struct nat_packet
 	at.address = v->endpoint.address;
 	at.port = v->endpoint.port;
 	at.protocol = v->endpoint.protocol;
-	m = nat_in(&at, &v->endpoint);
+	m = call_of(skb, v, &at);
+	if (!m)
+		m = nat_in(&at, &v->endpoint);
 	if (!m)
 		return NAT_NOT_OURS;
 	to = m->address;

@@ -53,6 +53,7 @@
 #include "flow_skb.h"
 #include "l2tp_skb.h"
 #include "policing.h"
+#include "pptp.h"
 #include "queues.h"
 #include "routed_core.h"
 #include "shared_address.h"
@@ -558,6 +559,8 @@ static __always_inline int subscriber_to_core(struct __sk_buff *skb, struct ethh
 	if (flow_egress(skb, false) != TC_ACT_OK)
 		return TC_ACT_SHOT;
 	if (eth->h_proto == bpf_htons(ETH_P_IP)) {
+		if (!map_call(skb))
+			return reject(skb, TUNNEL_TAKEN);
 		verdict = nat_egress(skb, true);
 		if (verdict != TC_ACT_OK)
 			return verdict;

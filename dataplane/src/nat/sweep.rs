@@ -18,6 +18,8 @@ const PRESSURE_THRESHOLD: u64 = (1 << 21) / 4 * 3;
 /// Grace period in ticks for a replicated mapping that arrives before its session.
 const ORPHAN_GRACE: u32 = 60;
 
+const GRE: u8 = 47;
+
 /// Returns the effective idle timeout in ticks.
 fn idle_timeout(protocol: u8, state: u8, under_pressure: bool) -> u32 {
     let usual = idle_max(protocol, state);
@@ -45,7 +47,7 @@ impl Nat {
                 }
                 count += 1;
                 // Any other mapping is in a first block, or is for ESP or GRE, whose port means nothing.
-                if value.flags & M_MOVED != 0 {
+                if value.flags & M_MOVED != 0 && outside.protocol != GRE {
                     unused.note_mapping(outside);
                 }
             }

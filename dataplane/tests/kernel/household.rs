@@ -236,6 +236,42 @@ fn one_subscriber_of_an_address_has_a_tunnel_to_a_server() {
     });
 }
 
+#[test]
+fn pptp_calls_to_one_server_are_told_apart_by_their_call_ids() {
+    run_both_paths("pptp", Setup::default(), async |lab: &mut Lab| {
+        site::open(lab).await;
+        let server = v4(Host::Core);
+        let request = |host: Host, call_id: u8| {
+            let message = [0, 168, 0, 1, 0x1a, 0x2b, 0x3c, 0x4d, 0, 7, 0, 0, 0, call_id, 0, 1];
+            Tuple::tcp(host.at(4000), Host::Core.at(1723)).segment_with(&message)
+        };
+        let gre = |from, to, call_id: u8| {
+            ipv4(GRE, from, to, &[0x30, 1, 0x88, 0x0b, 0, 0, 0, call_id, 0, 0, 0, 1])
+        };
+        assert_eq!(exchange(lab, PRIVATE, &request(PRIVATE, 0)).await.0, Host::Core);
+        let (refused, _) = exchange(lab, NEIGHBOUR, &request(NEIGHBOUR, 0)).await;
+        assert_eq!(refused, NEIGHBOUR, "a call ID that is in use gets an ICMP error");
+        assert_eq!(exchange(lab, NEIGHBOUR, &request(NEIGHBOUR, 1)).await.0, Host::Core);
+
+        for has_failed_over in [false, true] {
+            if has_failed_over {
+                site::take_over(lab).await;
+                set(lab, &Firewall::default()).await;
+            }
+            for (host, call_id) in [(PRIVATE, 0), (NEIGHBOUR, 1)] {
+                let (to, ip) = exchange(lab, host, &gre(v4(host), server, 100 + call_id)).await;
+                assert_eq!(
+                    (to, &ip[12..]),
+                    (Host::Core, &gre(PUBLIC, server, 100 + call_id)[12..])
+                );
+                let (to, ip) = exchange(lab, Host::Core, &gre(server, PUBLIC, call_id)).await;
+                assert_eq!((to, &ip[12..]), (host, &gre(server, v4(host), call_id)[12..]));
+            }
+            site::assert_dropped(lab, Host::Core, &gre(server, PUBLIC, 2)).await;
+        }
+    });
+}
+
 /// Ages the new mappings by way of their replicated form, which has the idle time.
 fn age_mappings(lab: &mut Lab, idle_ticks: u16) {
     for entry in crate::nat::replicated(lab) {
@@ -247,35 +283,19 @@ fn age_mappings(lab: &mut Lab, idle_ticks: u16) {
     }
 }
 
-/// Otherwise the standby would take a tunnel in use for an idle one.
+/// Otherwise the server's packets for a quiet subscriber would reach its neighbour.
 #[test]
-fn long_run_a_tunnel_in_use_is_replicated_well_within_half_a_minute() {
-    run_both_paths("busy-tunnel", Setup::default(), async |lab: &mut Lab| {
-        site::open(lab).await;
-        let packet = ipv4(GRE, v4(PRIVATE), v4(Host::Core), &[0; 12]);
-        let mut pace = tokio::time::interval(std::time::Duration::from_secs(1));
-        let mut updates = 0;
-        for _ in 0..12 {
-            pace.tick().await;
-            exchange(lab, PRIVATE, &packet).await;
-            updates += crate::nat::replicated(lab).len();
-        }
-        assert!(updates >= 2, "the mapping's start, and an update");
-    });
-}
-
-#[test]
-fn a_neighbour_takes_over_a_tunnel_that_has_been_idle_for_half_a_minute() {
-    for (idle_ticks, is_taken) in [(10_u16, false), (30, true)] {
+fn a_tunnel_keeps_its_owner_until_its_mapping_has_timed_out() {
+    for (idle_ticks, owner) in [(35_u16, PRIVATE), (300, PRIVATE), (340, NEIGHBOUR)] {
         run_both_paths("idle-tunnel", Setup::default(), async move |lab: &mut Lab| {
             site::open(lab).await;
             let packet = |host| ipv4(GRE, v4(host), v4(Host::Core), &[0; 12]);
             exchange(lab, PRIVATE, &packet(PRIVATE)).await;
             age_mappings(lab, idle_ticks);
-            // The server calls the neighbour, which says nothing about the first user.
-            exchange(lab, Host::Core, &ipv4(GRE, v4(Host::Core), PUBLIC, &[0; 12])).await;
             let (to, _) = exchange(lab, NEIGHBOUR, &packet(NEIGHBOUR)).await;
-            assert_eq!(to, if is_taken { Host::Core } else { NEIGHBOUR });
+            assert_eq!(to, if owner == NEIGHBOUR { Host::Core } else { NEIGHBOUR });
+            let from_server = ipv4(GRE, v4(Host::Core), PUBLIC, &[0; 12]);
+            assert_eq!(exchange(lab, Host::Core, &from_server).await.0, owner);
         });
     }
 }

@@ -1,6 +1,6 @@
 //! A small dual-stack site on the lab: two subscribers behind CGNAT and one with a public address, all on PPPoE.
 
-use crate::frame::{ESP, Encap, GRE, SYN, TCP, UDP, checksum, checksum6, ipv4, ipv6};
+use crate::frame::{ACK, ESP, Encap, GRE, SYN, TCP, UDP, checksum, checksum6, ipv4, ipv6};
 use crate::ipv6::{group6, prepare};
 use crate::lab::{CLIENT_MAC, Lab, ROUTER_MAC, VMAC, drain, session};
 use crate::nat::{PUBLIC, private, replicated};
@@ -142,6 +142,14 @@ impl Tuple {
         let offset = u8::try_from((20 + options.len()) / 4).unwrap() << 4;
         t.extend([0, 0, 0, 1, 0, 0, 0, 0, offset, SYN, 0xff, 0xff, 0, 0, 0, 0]);
         t.extend(options);
+        self.around(t)
+    }
+
+    /// Builds a segment of an open TCP connection.
+    pub(crate) fn segment_with(self, payload: &[u8]) -> Vec<u8> {
+        let mut t = [self.from.port().to_be_bytes(), self.to.port().to_be_bytes()].concat();
+        t.extend([0, 0, 0, 1, 0, 0, 0, 1, 0x50, ACK, 0xff, 0xff, 0, 0, 0, 0]);
+        t.extend(payload);
         self.around(t)
     }
 
