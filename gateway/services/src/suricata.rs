@@ -26,6 +26,17 @@ const THRESHOLDS: &str = "threshold.config";
 const EVENT_SOCKET: &str = "events.socket";
 const COMMAND_SOCKET: &str = "command.socket";
 const SURICATA: Tool = Tool { program: "suricata", package: "suricata" };
+/// The flow bit of a TCP connection whose handshake Suricata has seen, with the right sequence numbers.
+const HANDSHAKE_BIT: &str = "tandem.handshake";
+/// The rules that set [`HANDSHAKE_BIT`]. `flow:established` alone proves nothing, because Suricata also picks up
+/// connections in midstream, where forged packets are enough.
+const HANDSHAKE_RULES: [&str; 3] = [
+    "flow:to_server,not_established; flags:S,CE; flowbits:set,tandem.syn;",
+    "flow:to_client,not_established; flags:SA,CE; flowbits:isset,tandem.syn; flowbits:set,tandem.synack;",
+    "flow:established; flowbits:isset,tandem.synack; flowbits:isnotset,tandem.handshake; flowbits:set,tandem.handshake;",
+];
+/// The signature ID of the first of those rules, far above the ranges of the public rule sets.
+const HANDSHAKE_SID: u32 = 4_294_967_001;
 const CHECK_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The intrusion detection.
@@ -88,13 +99,13 @@ fn plan(config: &Configuration, site: &Site, dirs: &Dirs) -> Option<Plan> {
     let sets = ids.rulesets.iter().filter(|(_, set)| set.enabled && !set.source_url.is_empty());
     let rule_files = sets.map(|(name, _)| downloaded(dirs, name));
     let mut settings = settings(ids, &dirs.current(), &dirs.state, rule_files.collect());
-    // The module `events` reads this socket. It needs the flow's packet counts to judge the source address, the raw
+    // The module `events` reads this socket. It needs the flow bits to judge the source address, the raw
     // rule for its action, and the statistics for the engine's status.
     settings["outputs"] = json!([{ "eve-log": {
-        "enabled": "yes", "filetype": "unix_dgram", "filename": dirs.files.join(EVENT_SOCKET),
+        "enabled": "yes", "metadata": "yes", "filetype": "unix_dgram", "filename": dirs.files.join(EVENT_SOCKET),
         "types": [
             { "alert": { "payload-printable": "yes", "payload-buffer-size": "1kb", "tagged-packets": "no",
-                "metadata": { "app-layer": "no", "flow": "yes", "rule": { "metadata": "no", "raw": "yes" } } } },
+                "metadata": { "app-layer": "no", "flow": "no", "rule": { "metadata": "no", "raw": "yes" } } } },
             { "stats": { "totals": "yes", "threads": "no" } },
         ],
     } }]);
@@ -105,7 +116,7 @@ fn plan(config: &Configuration, site: &Site, dirs: &Dirs) -> Option<Plan> {
     let main = as_yaml(&settings);
     // `site.rulesets` has the time of each download. The downloaded files are not part of the plan, so this comment
     // line is what changes with a download and makes the manager reload the rules.
-    let own = format!("# {:?}\n{}", site.rulesets, own_rules(ids));
+    let own = format!("# {:?}\n{}{}", site.rulesets, handshake_rules(), own_rules(ids));
     Some(Plan {
         files: BTreeMap::from([
             (MAIN, main.clone()),
@@ -171,6 +182,14 @@ fn settings(ids: &IdsConfig, files: &Path, state: &Path, mut rule_files: Vec<Pat
         "security": { "lua": { "allow-rules": "false" } },
         "datasets": { "rules": { "allow-absolute-filenames": "false", "allow-write": "false" } },
     })
+}
+
+fn handshake_rules() -> String {
+    let mut text = String::new();
+    for (sid, options) in (HANDSHAKE_SID..).zip(HANDSHAKE_RULES) {
+        text += &format!("alert tcp any any -> any any ({options} flowbits:noalert; sid:{sid};)\n");
+    }
+    text
 }
 
 fn own_rules(ids: &IdsConfig) -> String {

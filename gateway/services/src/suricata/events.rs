@@ -1,6 +1,6 @@
 //! Receives Suricata's events (EVE JSON), and replicates its alerts with the subscriber that each concerns.
 
-use super::{Dirs, EVENT_SOCKET, IDS};
+use super::{Dirs, EVENT_SOCKET, HANDSHAKE_BIT, HANDSHAKE_RULES, IDS};
 use crate::files;
 use config::RuleHeader;
 use context::settings::{document, replaced, running, version};
@@ -37,7 +37,7 @@ struct AlertEvent {
     proto: String,
     alert: Signature,
     #[serde(default)]
-    flow: Flow,
+    metadata: Metadata,
     #[serde(default)]
     payload_printable: String,
 }
@@ -52,9 +52,8 @@ struct Signature {
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Flow {
-    pkts_toserver: u64,
-    pkts_toclient: u64,
+struct Metadata {
+    flowbits: Vec<String>,
 }
 
 /// Truncates a text to [`TEXT_CHARS_MAX`] characters.
@@ -73,10 +72,9 @@ impl AlertEvent {
         let Signature { signature_id, signature, severity, rule } = self.alert;
         let own_action = RuleHeader::parse(&rule).map(|header| header.action).unwrap_or_default();
         // An alert with a verified source can get that address banned, so a forged source must not count as verified.
-        // The data plane checks a subscriber's source address. For any other source, the packet counts stand for a
-        // completed TCP handshake: SYN, ACK and one more packet to the server, and a reply.
-        let is_established =
-            self.proto == "TCP" && self.flow.pkts_toserver > 2 && self.flow.pkts_toclient > 0;
+        // The data plane checks a subscriber's source address. Any other source must have acknowledged a
+        // sequence number that was sent to it.
+        let is_established = self.metadata.flowbits.iter().any(|bit| bit == HANDSHAKE_BIT);
 
         IdsAlert {
             // The ID is the key that the store generates. Readers fill it in.
@@ -138,10 +136,11 @@ impl Batch {
 
 fn engine(stats: &Value, alerts_skipped: u64) -> IdsEngine {
     let number = |pointer| stats.pointer(pointer).and_then(Value::as_u64).unwrap_or_default();
+    let built_in_rules = HANDSHAKE_RULES.len() as u64;
     IdsEngine {
         running: true,
         uptime_s: number("/uptime"),
-        loaded_rules: number("/detect/engines/0/rules_loaded"),
+        loaded_rules: number("/detect/engines/0/rules_loaded").saturating_sub(built_in_rules),
         failed_rules: number("/detect/engines/0/rules_failed"),
         packets: number("/decoder/pkts"),
         flows: number("/flow/active"),
@@ -224,24 +223,27 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    fn alert(sid: usize, proto: &str) -> IdsAlert {
+    fn alert(sid: usize, flowbits: &[&str]) -> IdsAlert {
         let event = json!({
-            "src_ip": "192.0.2.1", "dest_ip": "100.64.0.9", "proto": proto, "flow": { "pkts_toserver": 3, "pkts_toclient": 1 },
+            "src_ip": "192.0.2.1", "dest_ip": "100.64.0.9", "proto": "TCP", "metadata": { "flowbits": flowbits },
+            "flow": { "pkts_toserver": 5, "pkts_toclient": 2 },
             "alert": { "signature_id": sid, "signature": "x", "severity": 3, "rule": "drop ip any any -> any any (sid:1;)" },
         });
         serde_json::from_value::<AlertEvent>(event).unwrap().into_alert(&State::new(), "n1", 0)
     }
 
     #[test]
-    fn a_source_outside_is_verified_only_by_a_tcp_connection() {
-        assert_eq!(["TCP", "UDP"].map(|proto| alert(1, proto).is_source_verified), [true, false]);
+    fn a_source_outside_is_verified_only_by_a_completed_handshake() {
+        assert!(alert(1, &["tandem.syn", "tandem.synack", "tandem.handshake"]).is_source_verified);
+        assert!(!alert(1, &["tandem.syn", "tandem.synack"]).is_source_verified);
+        assert!(!alert(1, &[]).is_source_verified);
     }
 
     #[test]
     fn repetitions_and_floods_are_counted_instead_of_stored() {
         let mut batch = Batch::default();
         let mut round = |sids: &[usize], at_ms| {
-            sids.iter().for_each(|sid| batch.add(alert(*sid, "TCP"), Tick::from_ms(at_ms)));
+            sids.iter().for_each(|sid| batch.add(alert(*sid, &[]), Tick::from_ms(at_ms)));
             (batch.take(Tick::from_ms(at_ms)).len(), batch.skipped)
         };
         assert_eq!(round(&[1, 1, 2], 0), (2, 1));
