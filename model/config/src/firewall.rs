@@ -47,7 +47,7 @@ pub struct FirewallConfig {
     pub block_logging: bool,
     /// Keep subscribers from the private addresses of CGNAT subscribers. These are then seen and reached only by their
     /// public addresses, as from the Internet.
-    #[serde(skip_serializing_if = "is_true")]
+    #[serde(skip_serializing_if = "crate::is_true")]
     pub isolate_nat: bool,
     /// The provider's own IPv4 addresses and networks, such as that of its ACS, which CGNAT does not translate. They see
     /// and reach subscribers by their private addresses. Filter rules still apply.
@@ -120,10 +120,6 @@ fn is_any(text: &str) -> bool {
     text == "any"
 }
 
-fn is_true(value: &bool) -> bool {
-    *value
-}
-
 /// A filter rule.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -169,14 +165,14 @@ pub struct RuleConfig {
     #[serde(default, skip_serializing_if = "crate::is_default")]
     pub log: bool,
     /// Stop evaluation on a match. If no quick rule matches, the last matching rule without `quick` applies.
-    #[serde(default = "default_true", skip_serializing_if = "is_true")]
+    #[serde(default = "default_true", skip_serializing_if = "crate::is_true")]
     pub quick: bool,
     /// Free-text description.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     #[schema(max_length = 255)]
     pub label: String,
     /// Whether the rule is enabled.
-    #[serde(default = "default_true", skip_serializing_if = "is_true")]
+    #[serde(default = "default_true", skip_serializing_if = "crate::is_true")]
     pub enabled: bool,
     /// ID of the schedule during which the rule applies. The rule always applies if this is absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -322,7 +318,7 @@ pub struct NatRuleConfig {
     #[schema(max_length = 255)]
     pub label: String,
     /// Whether the rule is enabled.
-    #[serde(default = "default_true", skip_serializing_if = "is_true")]
+    #[serde(default = "default_true", skip_serializing_if = "crate::is_true")]
     pub enabled: bool,
 }
 
@@ -388,7 +384,7 @@ pub struct AliasConfig {
     #[schema(max_length = 255)]
     pub description: String,
     /// Whether the alias is enabled. A disabled alias is empty, so rules that use it match nothing.
-    #[serde(default = "default_true", skip_serializing_if = "is_true")]
+    #[serde(default = "default_true", skip_serializing_if = "crate::is_true")]
     pub enabled: bool,
 }
 
@@ -427,6 +423,6 @@ pub struct ScheduleConfig {
     #[schema(example = "mon,tue,wed,thu,fri", max_length = 27)]
     pub days_of_week: String,
     /// Whether the schedule is enabled. If not, its blocking rules always apply, and its `pass` rules never.
-    #[serde(default = "default_true", skip_serializing_if = "is_true")]
+    #[serde(default = "default_true", skip_serializing_if = "crate::is_true")]
     pub enabled: bool,
 }

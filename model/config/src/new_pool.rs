@@ -245,7 +245,6 @@ impl NewPool {
     /// Returns the CGNAT settings for these public addresses.
     fn nat_to(&self, public: &str, config: &Configuration) -> NatConfig {
         let mut nat = NatConfig::new(public.to_owned(), NatConfig::USUAL_PORTS_PER_BLOCK);
-        nat.extra_blocks = 1;
         // Pools can share public addresses only if they divide them into the same blocks.
         let mut existing =
             self.siblings(config).into_iter().filter_map(|(_, pool)| pool.nat.as_ref());

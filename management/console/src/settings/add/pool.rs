@@ -171,7 +171,7 @@ mod tests {
 
     #[test]
     fn empty_fields_are_inherited_and_open_ones_are_asked_for() {
-        let nat = json!({ "public": "203.0.113.0/28", "ports_per_block": 512, "extra_blocks": 1 });
+        let nat = json!({ "public": "203.0.113.0/28", "ports_per_block": 512 });
         let tree = json!({ "pools": { "old": {
             "group": "south", "service": "pppoe", "range": "100.64.0.2-100.64.0.9", "prefix_len": 24,
             "gateway": "100.64.0.1", "nat": nat, "rate_down": "100mbit", "rate_up": "20mbit",
