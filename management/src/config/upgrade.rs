@@ -4,6 +4,8 @@
 //! session depends on it, and so do the values from RADIUS that sessions have although Tandem cannot honour them. Only
 //! then does the state machine begin to check the sessions, so no subscriber loses service in between.
 
+mod shared_accounts;
+
 use super::Amendment;
 use super::store::ConfigStore;
 use super::stored::{running_tree, unchanged_since};
@@ -27,10 +29,11 @@ use tracing::info;
 /// Key of the [`Kept`] document in [`Collection::Config`].
 const KEPT: &str = "kept_defaults";
 const COMMENT: &str = "upgrade: safe defaults";
+const PER_CIRCUIT: [&str; 3] = ["dhcp", "leases", "per_circuit"];
 const ON_UNUSABLE: [&str; 2] = ["radius", "on_unusable"];
 /// How long the kept values are reported. An operator who leaves them that long means to have them.
 const REPORTED_S: u64 = 30 * 86_400;
-/// Number of ignored values that the problem names.
+/// Number of ignored values, and of customers, that the problem names.
 const NAMED_MAX: usize = 20;
 
 /// What the migration has kept for running sessions.
@@ -40,6 +43,8 @@ pub(super) struct Kept {
     pub(super) settings: Vec<(Vec<String>, Tree)>,
     /// The values in `radius.ignored`.
     pub(super) ignored: Vec<String>,
+    /// Some of the customers who keep several sessions.
+    pub(super) customers: Vec<String>,
 }
 
 /// The changes of the migration.
@@ -79,7 +84,7 @@ fn is_needed(setting: &ChangedDefault, config: &Configuration, state: &State) ->
             config.radius.dhcp == DhcpLogin::Open
                 && sessions(state).any(|session| is_stranger(session, state))
         }
-        ChangedDefault::LineProbes => false,
+        ChangedDefault::IsolateNat | ChangedDefault::LineProbes => false,
         ChangedDefault::ExtraBlocks(pool) => lacks_spare_blocks(pool, state),
     }
 }
@@ -129,6 +134,18 @@ impl Migration {
             }
         }
 
+        if let Some(most) = shared_accounts::leases_per_circuit(config, state) {
+            let configured = config.dhcp.leases.per_circuit;
+            if configured.is_none() {
+                migration.amendments.push(Amendment::put(&PER_CIRCUIT, &most)?);
+            }
+            if configured.is_none_or(|limit| limit == most) {
+                migration.keep(&PER_CIRCUIT, Tree::from(serde_json::json!(most)));
+            }
+        }
+        let customers = shared_accounts::customers(config, state).into_iter();
+        migration.kept.customers = customers.take(NAMED_MAX).map(|own| own.username).collect();
+
         let mut ignored = unusable_values(config, state);
         ignored.extend(config.radius.ignored.iter().cloned());
         let ignored = Vec::from_iter(ignored);
@@ -160,8 +177,13 @@ pub(super) fn finish(state: &State, kept: &Kept) -> Command {
         expect: unchanged_since(state, RUNNING),
     };
     let ops = vec![unchanged, document::put(Collection::Config, KEPT, kept, Expect::Any)];
-    let plans = running(state).config.plans_at(state.time());
-    Command::Documents(DocumentBatch { ops, also: vec![Command::PutPlans(plans)] })
+    let config = &running(state).config;
+    let mut also = vec![Command::PutPlans(config.plans_at(state.time()))];
+    let customers = shared_accounts::customers(config, state);
+    if !customers.is_empty() {
+        also.push(Command::PutSubscribers(customers));
+    }
+    Command::Documents(DocumentBatch { ops, also })
 }
 
 async fn migrate(context: &NodeContext) -> Result<(), ApiError> {
@@ -174,7 +196,7 @@ async fn migrate(context: &NodeContext) -> Result<(), ApiError> {
     let command = finish(&*store.fresh().await?, &kept);
     let committed = context.store.propose(command).await.map_err(|error| propose_error(&error))?;
     committed.accepted().map_err(|refusal| refused(&refusal))?;
-    let count = kept.settings.len() + kept.ignored.len();
+    let count = kept.settings.len() + kept.ignored.len() + kept.customers.len();
     info!(event = "TANDEM-DEFAULTS-MIGRATED", kept = count, "the safe defaults are in effect");
     Ok(())
 }
@@ -214,6 +236,13 @@ pub(crate) fn problem(state: &State, now: UnixMs) -> Option<Problem> {
         sentences.push(format!(
             "radius.ignored has {count} values that RADIUS sends and Tandem cannot honour, among them {:?}. Define the plans, and run `bngctl radius map VALUE walled-garden` for a value that should block.",
             &kept.ignored[..count.min(NAMED_MAX)]
+        ));
+    }
+    kept.customers.retain(|name| state.subscriber(name).is_some_and(|own| own.max_sessions.is_some()));
+    if !kept.customers.is_empty() {
+        sentences.push(format!(
+            "Customers who had several sessions have that number as max_sessions, among them {:?}. `bngctl subscriber set NAME --without max-sessions` allows only one.",
+            kept.customers
         ));
     }
     if sentences.is_empty() {

@@ -12,6 +12,8 @@ use serde_json::{Map, Value, json};
 pub enum ChangedDefault {
     /// `dhcp.customers_only`.
     CustomersOnly,
+    /// `firewall.isolate_nat`.
+    IsolateNat,
     /// `line_probes.interval_s`.
     LineProbes,
     /// `nat.extra_blocks` of the pool with this name.
@@ -21,7 +23,7 @@ pub enum ChangedDefault {
 impl ChangedDefault {
     /// Returns all such settings of a tree in which these pools have CGNAT.
     pub fn all(pools_with_nat: impl Iterator<Item = String>) -> Vec<Self> {
-        let mut all = vec![Self::CustomersOnly, Self::LineProbes];
+        let mut all = vec![Self::CustomersOnly, Self::IsolateNat, Self::LineProbes];
         all.extend(pools_with_nat.map(Self::ExtraBlocks));
         all
     }
@@ -31,6 +33,7 @@ impl ChangedDefault {
     pub fn keys(&self) -> Vec<&str> {
         match self {
             Self::CustomersOnly => vec!["dhcp", "customers_only"],
+            Self::IsolateNat => vec!["firewall", "isolate_nat"],
             Self::LineProbes => vec!["line_probes", "interval_s"],
             Self::ExtraBlocks(pool) => vec!["pools", pool, "nat", "extra_blocks"],
         }
@@ -40,7 +43,7 @@ impl ChangedDefault {
     #[must_use]
     pub fn former(&self) -> Value {
         match self {
-            Self::CustomersOnly => json!(false),
+            Self::CustomersOnly | Self::IsolateNat => json!(false),
             Self::LineProbes | Self::ExtraBlocks(_) => json!(0),
         }
     }
@@ -51,6 +54,7 @@ impl ChangedDefault {
         let defaults = Configuration::default();
         match self {
             Self::CustomersOnly => json!(defaults.dhcp.customers_only),
+            Self::IsolateNat => json!(defaults.firewall.isolate_nat),
             Self::LineProbes => json!(defaults.line_probes.interval_s),
             Self::ExtraBlocks(_) => json!(NatConfig::default_extra_blocks()),
         }
@@ -96,6 +100,7 @@ mod tests {
         let mut former = json!({"pools": {"a": {"nat": {"public": "x"}}, "b": {"nat": null}}});
         read_stored(&mut former);
         assert_eq!(former["dhcp"], json!({"customers_only": false}));
+        assert_eq!(former["firewall"], json!({"isolate_nat": false}));
         assert_eq!(former["line_probes"], json!({"interval_s": 0}));
         let pools = json!({"a": {"nat": {"public": "x", "extra_blocks": 0}}, "b": {"nat": null}});
         assert_eq!(former["pools"], pools);

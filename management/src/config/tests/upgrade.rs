@@ -86,6 +86,34 @@ fn what_running_sessions_need_is_kept_and_listed_until_the_operator_changes_it()
 }
 
 #[test]
+fn accounts_and_lines_with_several_sessions_keep_their_number() {
+    let mut state = former_site(&json!({"radius": {
+        "dhcp": "circuit-id", "login": "local-then-radius",
+        "authentication": {"servers": {"a": {"address": "192.0.2.10", "secret": "shared with it"}}},
+    }}));
+    for name in ["ann", "bob"] {
+        let (username, password) = (name.to_owned(), model::Secret::new("secret"));
+        let customer = model::Subscriber { username, password, ..Default::default() };
+        run(&mut state, Command::PutSubscriber(customer));
+    }
+    for (n, name) in [(1, "ann"), (2, "ann"), (3, "bob"), (4, "remote"), (5, "remote")] {
+        let up = raft_store::PppUp::new(host(n), n.into(), name.to_owned());
+        start_session(&mut state, SessionOp::PppUp(up));
+    }
+    for (n, circuit) in [(6, b'a'), (7, b'a'), (8, b'a'), (9, b'b')] {
+        let grant = LeaseGrant { relay_info: vec![1, 1, circuit], ..LeaseGrant::new(host(n), 600) };
+        start_session(&mut state, SessionOp::LeaseGrant(grant));
+    }
+    migrate(&mut state);
+
+    let limit = |name| state.subscriber(name).map(|own| own.max_sessions);
+    assert_eq!(["ann", "bob", "remote"].map(limit), [Some(Some(2)), Some(None), None]);
+    assert_eq!(running(&state).config.dhcp.leases.per_circuit, Some(3));
+    let text = problem(&state, state.time()).unwrap().next_step;
+    assert!(text.contains("per_circuit is 3") && text.contains(r#"["ann"]"#), "{text}");
+}
+
+#[test]
 fn a_commit_during_the_upgrade_stores_what_the_former_release_reads_alike() {
     let mut state = former_site(&json!({"dhcp": {"customers_only": true}}));
     let tree = running_tree(&state).unwrap();
