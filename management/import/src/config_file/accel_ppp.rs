@@ -313,6 +313,7 @@ impl Reader<'_> {
                 let mapping = json!({ "attribute": value, "meaning": AttributeMeaning::Filter });
                 self.site.require(&["radius", "attributes", "import-l4-redirect"], mapping);
                 self.site.garden.filters.insert("1".to_owned());
+                self.site.garden.labels.insert("0".to_owned());
                 self.site.note_access(
                     "L4-Redirect = 1 is now the filter 1. If RADIUS blocks with other values too, add them to `walled_garden.filters`.",
                 );

@@ -3,6 +3,7 @@
 use super::pools::merged;
 use super::site::Site;
 use api::types::Configuration;
+use api::types::config::RadiusConfig;
 use ipnet::Ipv4Subnets;
 use model::Ipv4Range;
 use std::collections::BTreeSet;
@@ -12,6 +13,8 @@ use std::net::SocketAddrV4;
 pub(super) struct Garden {
     /// The names by which RADIUS blocks a subscriber.
     pub(super) filters: BTreeSet<String>,
+    /// The names that RADIUS may send without blocking. As unknown names, they would restrict.
+    pub(super) labels: BTreeSet<String>,
     pub(super) allowed: Vec<Ipv4Range>,
     /// The web server to which debtors are redirected.
     pub(super) portal: Option<SocketAddrV4>,
@@ -28,9 +31,16 @@ fn joined(mut old: Vec<String>, new: impl IntoIterator<Item = String>) -> Vec<St
 
 /// Adds the file's filters and destinations to those of the candidate, which may come from another gateway.
 pub(super) fn add(site: &mut Site, candidate: &Configuration) {
-    let Garden { filters, mut allowed, portal, has_other_members } =
+    let Garden { filters, mut labels, mut allowed, portal, has_other_members } =
         std::mem::take(&mut site.garden);
     let old = &candidate.walled_garden;
+    // A name that blocks on another gateway must go on blocking.
+    labels.retain(|label| !old.filters.contains(label));
+    if !labels.is_empty() && labels.len() <= RadiusConfig::IGNORED_MAX {
+        let names = Vec::from_iter(labels.iter().map(String::as_str)).join(", ");
+        site.note(format!("These filters block nobody in the file, so RADIUS may send them without effect: {names}."));
+        site.require(&["radius", "ignored"], joined(candidate.radius.ignored.clone(), labels));
+    }
     if filters.is_empty() && !has_other_members {
         return;
     }

@@ -174,6 +174,21 @@ impl Firewall {
         *effect >= Effect::Redirects
     }
 
+    /// Returns the lists that RADIUS may name, and in which no rule takes anything from a subscriber.
+    fn harmless_lists(&self, outcomes: &[Outcome]) -> BTreeSet<String> {
+        let mut named = BTreeSet::new();
+        let mut doubtful = BTreeSet::new();
+        for (rule, outcome) in self.rules.iter().zip(outcomes) {
+            let Some(list) = rule.list() else { continue };
+            if !matches!(outcome, Outcome::Unrelated) || self.effects.contains_key(list) {
+                doubtful.insert(list);
+            } else if matches!(rule.source, Selector::Only(Hosts::List(_))) && self.is_filled_elsewhere(list) {
+                named.insert(list);
+            }
+        }
+        named.difference(&doubtful).map(|list| (*list).to_owned()).collect()
+    }
+
     /// Converts or lists each rule, once the pools are known.
     pub(super) fn finish(&self, site: &mut Site) {
         let chains = Chains::of(&self.rules);
@@ -213,6 +228,9 @@ impl Firewall {
         site.blocked = all;
         if filters.iter().any(|list| !self.assigned.contains(list)) {
             site.note_access("A billing system that fills address lists through RouterOS's API must send Mikrotik-Address-List instead.");
+        }
+        if site.uses_radius() {
+            site.garden.labels.extend(self.harmless_lists(&outcomes));
         }
         site.garden.filters.extend(filters);
         if has_blocked_customers {

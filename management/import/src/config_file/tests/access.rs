@@ -39,6 +39,18 @@ fn a_list_that_the_firewall_drops_or_redirects_becomes_a_filter() {
 }
 
 #[test]
+fn a_list_that_no_rule_blocks_is_ignored_when_radius_names_it() {
+    let (tree, report) = with_rules(
+        "add action=accept chain=forward dst-port=25 protocol=tcp src-address-list=business\n\
+         add action=accept chain=forward dst-address=192.0.2.53 src-address-list=late\n\
+         add action=drop chain=forward src-address-list=late",
+    );
+    assert_eq!(tree["radius"]["ignored"], json!(["business"]));
+    assert_eq!(tree["walled_garden"]["filters"], json!(["late"]));
+    assert!(report.notes.iter().any(|note| note.ends_with("without effect: business.")));
+}
+
+#[test]
 fn the_exceptions_and_the_payment_page_join_the_existing_garden() {
     let file = format!(
         "{TWO_POOLS}{RADIUS}/ip firewall address-list\nadd address=198.51.100.0/28 list=banks\n/ip firewall filter\n\
@@ -229,6 +241,7 @@ fn l4_redirect_becomes_a_filter_or_needs_an_acknowledgement() {
         (&mapping, &json!("restrict"))
     );
     assert_eq!((&tree["walled_garden"], lost(&report)), (&json!({ "filters": ["1"] }), vec![]));
+    assert_eq!(tree["radius"]["ignored"], json!(["0"]));
     for (lines, setting) in [
         ("attr-l4-redirect=Our-Redirect", "[ipoe] attr-l4-redirect"),
         ("attr-l4-redirect=4\nvendor=Ours", "[ipoe] attr-l4-redirect"),
