@@ -15,7 +15,7 @@ use crate::errors::{propose_error, refused};
 use api::ApiError;
 use api::types::Configuration;
 use api::types::config::former_defaults::ChangedDefault;
-use api::types::config::{DhcpLogin, OnUnusable, RadiusConfig, path};
+use api::types::config::{ApiConfig, DhcpLogin, OnUnusable, RadiusConfig, path};
 use api::types::problem::{HealthCheck, Problem};
 use context::NodeContext;
 use context::settings::{RUNNING, document, running};
@@ -29,6 +29,7 @@ use tracing::info;
 /// Key of the [`Kept`] document in [`Collection::Config`].
 const KEPT: &str = "kept_defaults";
 const COMMENT: &str = "upgrade: safe defaults";
+const API_ALLOWED: [&str; 2] = ["api", "allowed"];
 const PER_CIRCUIT: [&str; 3] = ["dhcp", "leases", "per_circuit"];
 const ON_UNUSABLE: [&str; 2] = ["radius", "on_unusable"];
 /// How long the kept values are reported. An operator who leaves them that long means to have them.
@@ -131,6 +132,17 @@ impl Migration {
                 migration.keep(&keys, former);
             } else {
                 migration.amendments.push(Amendment::remove(&keys));
+            }
+        }
+
+        // Subscribers log in through these dialects, and nothing says where their servers are.
+        if config.api.freeradius.token.is_some() || config.api.purenas.key.is_some() {
+            let all = Tree::from(serde_json::json!(ApiConfig::ALL_NETWORKS.map(|network| network.to_string())));
+            if config.api.allowed.is_empty() {
+                migration.amendments.push(Amendment::put(&API_ALLOWED, &all)?);
+            }
+            if tree.at(&API_ALLOWED).is_none_or(|allowed| *allowed == all) {
+                migration.keep(&API_ALLOWED, all);
             }
         }
 

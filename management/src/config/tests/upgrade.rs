@@ -114,6 +114,15 @@ fn accounts_and_lines_with_several_sessions_keep_their_number() {
 }
 
 #[test]
+fn the_api_stays_open_if_subscribers_log_in_through_it() {
+    let mut state = former_site(&json!({"api": {"freeradius": {"token": "shared-with-freeradius"}}}));
+    migrate(&mut state);
+    let allowed = running_tree(&state).unwrap().at(&["api", "allowed"]).cloned();
+    assert_eq!(allowed, Some(json!(["0.0.0.0/0", "::/0"]).into()));
+    assert!(problem(&state, state.time()).unwrap().next_step.contains("api.allowed"));
+}
+
+#[test]
 fn a_commit_during_the_upgrade_stores_what_the_former_release_reads_alike() {
     let mut state = former_site(&json!({"dhcp": {"customers_only": true}}));
     let tree = running_tree(&state).unwrap();
