@@ -89,7 +89,8 @@ async fn compare(site: &Site, manual: &Manual) -> Result<Vec<Fact>> {
 
 async fn look_up(site: &Site, (i, from, second): Fact) -> Result<()> {
     let query = NatQuery { port: Some(from.port()), at: Some(second.to_string()), zone: None };
-    let found = site.cluster.request(async |c| c.nat_holders(from.ip(), query).await).await?;
+    let found =
+        site.cluster.request(async |c| c.nat_holders(from.ip(), query.clone()).await).await?;
     let is_named = found.holders.iter().any(|holder| holder.mac_address == mac_of(i));
     ensure!(
         found.complete && is_named,

@@ -159,7 +159,7 @@ impl Billing {
         let found = self
             .site
             .cluster
-            .request(async |c| c.nat_holders(probe.from.ip(), query).await)
+            .request(async |c| c.nat_holders(probe.from.ip(), query.clone()).await)
             .await?;
         let holder = found.holders.first().context("nobody")?;
         ensure!(
