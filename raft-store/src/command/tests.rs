@@ -254,6 +254,7 @@ fn commands() -> Vec<Command> {
     commands.push(batch(SessionOp::ReturnPortBlock { session: SessionId(9), first_port: 2048 }));
     let identity = Box::new(model::Authorisation { username: "u".into(), ..Default::default() });
     commands.push(batch(SessionOp::StartAccounting { session: SessionId(9), identity }));
+    commands.push(Command::DismissCustomers(vec!["ann".to_owned()]));
     commands.extend([Command::AddPortBlock(SessionId(8193)), change_api_user()]);
     commands
 }
@@ -387,6 +388,7 @@ fn variant_index(command: &Command) -> usize {
         Command::EndTunnel(_) => 58,
         Command::RevokeJoinToken { .. } => 59,
         Command::ResetRate(_) => 63,
+        Command::DismissCustomers(_) => 65,
     }
 }
 
@@ -568,7 +570,7 @@ fn a_share_and_its_pools_survive_the_log() {
 fn the_bytes_of_every_command_are_frozen() {
     let mut indexes: Vec<_> = commands().iter().map(variant_index).collect();
     indexes.sort_unstable();
-    assert_eq!(indexes, (0..65).collect::<Vec<_>>(), "every variant has a sample");
+    assert_eq!(indexes, (0..66).collect::<Vec<_>>(), "every variant has a sample");
     let name = |command: &Command| {
         let op = if let Command::Sessions(batch) = command {
             batch.ops[0].label()

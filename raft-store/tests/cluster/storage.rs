@@ -1,7 +1,7 @@
 //! Encryption at rest, documents, size limits and cluster level upgrades.
 
 use crate::support::{Cluster, TIMEOUT, has, put, until};
-use model::{Collection, NodeId, NodeRole, Revision, Secret, Subscriber, UnixMs};
+use model::{Collection, NodeId, Revision, Secret, Subscriber};
 use raft_store::{
     Bootstrap, Change, Command, DocKey, DocumentBatch, DocumentOp, Expect, LEVEL_OLDEST,
     LEVEL_SUPPORTED, OpenError, Refusal, Reply,

@@ -224,12 +224,12 @@ fn the_checks_of_unusable_values_are_frozen_and_wait_for_their_level() {
         ("parameters", Command::PutPlans(PlanSet { plans: vec![plan], ..PlanSet::default() })),
         ("filters", Command::ChangeTerms(ChangeTerms::new(SessionId(9), filters))),
         ("unusable", Command::Sessions(batch)),
-        ("dismissal", Command::DismissCustomers(names("ann"))),
     ];
     let mut samples = Vec::new();
     for (name, command) in commands {
         assert!(command.fits_level(LEVEL_SUPPORTED) && !command.fits_level(LEVEL_OLDEST), "{name}");
         samples.push((format!("with_checks.{name}"), command));
     }
+    assert!(!Command::DismissCustomers(names("ann")).fits_level(LEVEL_OLDEST));
     assert_frozen(samples, Command::encode, Command::decode);
 }
