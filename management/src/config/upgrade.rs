@@ -137,7 +137,9 @@ impl Migration {
 
         // Subscribers log in through these dialects, and nothing says where their servers are.
         if config.api.freeradius.token.is_some() || config.api.purenas.key.is_some() {
-            let all = Tree::from(serde_json::json!(ApiConfig::ALL_NETWORKS.map(|network| network.to_string())));
+            let all = Tree::from(serde_json::json!(
+                ApiConfig::ALL_NETWORKS.map(|network| network.to_string())
+            ));
             if config.api.allowed.is_empty() {
                 migration.amendments.push(Amendment::put(&API_ALLOWED, &all)?);
             }
@@ -250,7 +252,8 @@ pub(crate) fn problem(state: &State, now: UnixMs) -> Option<Problem> {
             &kept.ignored[..count.min(NAMED_MAX)]
         ));
     }
-    kept.customers.retain(|name| state.subscriber(name).is_some_and(|own| own.max_sessions.is_some()));
+    kept.customers
+        .retain(|name| state.subscriber(name).is_some_and(|own| own.max_sessions.is_some()));
     if !kept.customers.is_empty() {
         sentences.push(format!(
             "Customers who had several sessions have that number as max_sessions, among them {:?}. `bngctl subscriber set NAME --without max-sessions` allows only one.",

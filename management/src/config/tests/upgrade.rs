@@ -115,7 +115,8 @@ fn accounts_and_lines_with_several_sessions_keep_their_number() {
 
 #[test]
 fn the_api_stays_open_if_subscribers_log_in_through_it() {
-    let mut state = former_site(&json!({"api": {"freeradius": {"token": "shared-with-freeradius"}}}));
+    let mut state =
+        former_site(&json!({"api": {"freeradius": {"token": "shared-with-freeradius"}}}));
     migrate(&mut state);
     let allowed = running_tree(&state).unwrap().at(&["api", "allowed"]).cloned();
     assert_eq!(allowed, Some(json!(["0.0.0.0/0", "::/0"]).into()));

@@ -14,7 +14,8 @@ fn limited_customer<'a>(
     config: &Configuration,
     state: &'a State,
 ) -> Option<&'a str> {
-    let name: &str = state.customer(&session.username).map_or(&session.username, |own| &own.username);
+    let name: &str =
+        state.customer(&session.username).map_or(&session.username, |own| &own.username);
     let is_limited = match session.kind {
         SessionKind::Ppp(_) => {
             let has_password = users::find(state, name).is_some()
@@ -40,7 +41,8 @@ pub(super) fn customers(config: &Configuration, state: &State) -> Vec<Subscriber
     for (name, count) in counts {
         if count > 1 {
             let record = state.subscriber(name).cloned().unwrap_or_else(|| empty_record(name));
-            records.push(Subscriber { max_sessions: record.max_sessions.or(Some(count)), ..record });
+            records
+                .push(Subscriber { max_sessions: record.max_sessions.or(Some(count)), ..record });
         }
     }
     records
@@ -48,14 +50,17 @@ pub(super) fn customers(config: &Configuration, state: &State) -> Vec<Subscriber
 
 /// Returns the highest number of leases on one line, if lines log in by circuit ID and one of them has several.
 pub(super) fn leases_per_circuit(config: &Configuration, state: &State) -> Option<u16> {
-    if config.radius.dhcp != DhcpLogin::CircuitId || config.radius.formats.dhcp_username.contains("{mac") {
+    if config.radius.dhcp != DhcpLogin::CircuitId
+        || config.radius.formats.dhcp_username.contains("{mac")
+    {
         return None;
     }
     let mut counts = BTreeMap::<_, u16>::new();
     for lease in state.sessions().filter(|session| matches!(session.kind, SessionKind::Dhcp(_))) {
         let circuit_id = lease.agent_ids().circuit_id;
         if !circuit_id.is_empty() {
-            let count = counts.entry((lease.group, lease.attachment.line(), circuit_id)).or_default();
+            let count =
+                counts.entry((lease.group, lease.attachment.line(), circuit_id)).or_default();
             *count = (*count + 1).min(10_000);
         }
     }

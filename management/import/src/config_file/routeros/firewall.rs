@@ -182,7 +182,9 @@ impl Firewall {
             let Some(list) = rule.list() else { continue };
             if !matches!(outcome, Outcome::Unrelated) || self.effects.contains_key(list) {
                 doubtful.insert(list);
-            } else if matches!(rule.source, Selector::Only(Hosts::List(_))) && self.is_filled_elsewhere(list) {
+            } else if matches!(rule.source, Selector::Only(Hosts::List(_)))
+                && self.is_filled_elsewhere(list)
+            {
                 named.insert(list);
             }
         }
