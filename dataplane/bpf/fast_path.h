@@ -305,31 +305,42 @@ static __always_inline int drop_unsolicited(struct flow_packet *p)
 	return drop_xdp(fence_open(*slot) ? DROP_NO_MAPPING : DROP_FENCE_SHUT);
 }
 
+/*
+ * Prepares a downstream packet for its session. Returns false if it is left to the stack. This is not inlined, because
+ * the frame of resolve_down4() has no room for it.
+ */
+static __noinline bool prepare_down(struct xdp_md *ctx, struct down_value *session, struct flow_packet *p, int found)
+{
+	__u16 ip_bytes = p->tuple.is_ipv6 ? sizeof(struct ipv6hdr) : sizeof(struct iphdr);
+	struct transport u = {};
+	void *end;
+
+	if (!is_translated(found) && is_inside(p))
+		return false;
+
+	/* A download finds its session without a route, but the stack must apply one that discards it. */
+	if (is_discarded(ctx, found == FLOW_NEW_DESTINATION ? &p->address : &p->tuple.destination, p->tuple.is_ipv6))
+		return false;
+
+	/* The hosts of a PPP subscriber may not know the session's MTU, so the MSS of a SYN is lowered. */
+	if (!(p->tcp & TCP_SYN) || !is_ppp(&session->path))
+		return true;
+	end = (void *)(long)ctx->data_end;
+	return parse_transport(ip_header(ctx) + ip_bytes, end, IPPROTO_TCP, &u) &&
+	       clamp_mss(&u, end, session->path.mtu, ip_bytes);
+}
+
 /* Completes the entry of a downstream packet with its session, and accepts its flow if that is new. */
 static __always_inline int admit_down(struct xdp_md *ctx, struct cached_down *cached, struct down_value *session,
 				      struct flow_packet *p, int found)
 {
-	void *end = (void *)(long)ctx->data_end;
-	__u16 ip_bytes = p->tuple.is_ipv6 ? sizeof(struct ipv6hdr) : sizeof(struct iphdr);
-	struct transport u = {};
-
 	if (!fence_open(session->path.slot))
 		return drop_xdp(DROP_FENCE_SHUT);
 	if (session->path.flags & F_BLOCK)
 		return drop_xdp(DROP_DISALLOWED);
 	if (session->path.flags & F_NO_FAST_PATH)
 		return XDP_PASS;
-	if (!is_translated(found) && is_inside(p))
-		return XDP_PASS;
-
-	/* A download finds its session without a route, but the stack must apply one that discards it. */
-	if (is_discarded(ctx, found == FLOW_NEW_DESTINATION ? &p->address : &p->tuple.destination, p->tuple.is_ipv6))
-		return XDP_PASS;
-
-	/* The hosts of a PPP subscriber may not know the session's MTU, so the MSS of a SYN is lowered. */
-	if ((p->tcp & TCP_SYN) && is_ppp(&session->path) &&
-	    (!parse_transport(ip_header(ctx) + ip_bytes, end, IPPROTO_TCP, &u) ||
-	     !clamp_mss(&u, end, session->path.mtu, ip_bytes)))
+	if (!prepare_down(ctx, session, p, found))
 		return XDP_PASS;
 
 	cached->session = session->path;
