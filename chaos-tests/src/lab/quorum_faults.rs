@@ -200,7 +200,7 @@ async fn fill_disks(cluster: &Cluster, active: NodeName) -> Result<bool> {
     let failed = eventually("the followers' stores fail", FAILURE_MAX, || async {
         let text = format!("{:0>1000}", boottime_now().as_ns());
         let rows: String = (0..IMPORTED).map(|i| format!("bulk{i},pw,{text},{text}\n")).collect();
-        let file = format!("username,password,plan,note\n{rows}").into_bytes();
+        let file = format!("username,password,street_address,note\n{rows}").into_bytes();
         let client = cluster.client(leader);
         let query = Default::default();
         // Once the followers have failed, the import waits for a quorum.

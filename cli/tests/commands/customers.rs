@@ -95,7 +95,7 @@ wifi  prefix  1  2099-12-31  *  yes",
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn removing_a_customer_ends_the_sessions_only_on_request() {
+async fn removing_a_customer_ends_its_sessions() {
     let site = Site::start().await;
     for name in ["user0@dev", "user2@dev"] {
         site.with_stdin(&["subscriber", "set", name], "a password\n");
@@ -103,7 +103,7 @@ async fn removing_a_customer_ends_the_sessions_only_on_request() {
     site.ok(&["subscriber", "remove", "user0@dev"]);
     site.ok(&["subscriber", "remove", "user2@dev", "--disconnect"]);
     let sessions = site.ok(&["session", "list"]);
-    assert!(sessions.contains("user0@dev") && !sessions.contains("user2@dev"), "{sessions}");
+    assert!(!sessions.contains("@dev") && sessions.contains("DHCP"), "{sessions}");
 
     site.fails(5, &["subscriber", "remove", "misspelt", "--disconnect"]);
     let customers = site.ok(&["subscriber", "list"]);

@@ -154,6 +154,7 @@ const COMMANDS: &[(&str, &str)] = &[
     ("policy unban", "198.51.100.7"),
     ("policy waiting", ""),
     ("radius status", ""),
+    ("radius map", "paid ignore"),
     ("radius users", ""),
     ("radius disable", "wifi1"),
     ("radius enable", "wifi1"),

@@ -129,7 +129,7 @@ async fn sessions_are_listed_changed_and_ended() {
 fn history_is_recorded(site: &Site) {
     let past = "
 ENDED  REASON  USER  SINCE  ADDRESS  INTERFACE
-*  expired  02:00:00:00:00:01  *  10.64.0.2  port1.100
+*  lease_ended  02:00:00:00:00:01  *  10.64.0.2  port1.100
 *  admin_reset  user0@dev  *  100.64.0.2  port1.100";
     let columns = ["--columns", "ended,why,user,since,address,interface"];
     assert_table(&site.ok(&[&["session", "past"], &columns[..]].concat()), &[], past);
@@ -161,8 +161,11 @@ fn addresses_are_shown_and_their_holders_found(site: &Site) -> [String; 2] {
 
     let port = block["first_port"].to_string();
     let lookup = ["nat", "lookup", public, &port];
+    // The line's verdict appears only after the first probes.
+    let shown = site.ok(&["session", "show", "user0@dev"]);
+    let settled = Vec::from_iter(shown.lines().filter(|row| !row.starts_with("line ")));
+    assert_table(&settled.join("\n"), &dynamic, SESSION);
     let rows: &[(&[&str], &str)] = &[
-        (&["session", "show", "user0@dev"], SESSION),
         (&["lease", "list"], LEASES),
         (&["pool", "list"], POOLS),
         (&["pool", "show", "res"], POOL),

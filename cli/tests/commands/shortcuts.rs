@@ -104,15 +104,19 @@ async fn a_plan_whose_name_differs_only_in_case_gets_a_warning() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_plan_that_customers_have_is_deleted_only_by_force() {
+async fn a_plan_is_deleted_only_when_no_customer_has_it() {
     let site = Site::start().await;
     site.ok(&words("plan set gold --down 100M"));
     site.ok(&words("subscriber set u1 --plan gold"));
     assert_refused(
         &site,
-        &[(6, "plan delete gold", "such as u1"), (5, "plan delete tin", "there is no plan tin")],
+        &[
+            (6, "plan delete gold", "for example by u1"),
+            (5, "plan delete tin", "there is no plan tin"),
+        ],
     );
-    site.ok(&words("plan delete gold --force"));
+    site.ok(&words("subscriber set u1 --without plan"));
+    site.ok(&words("plan delete gold"));
     assert!(!site.ok(&words("plan list")).contains("gold"));
 }
 

@@ -281,7 +281,7 @@ mod tests {
         };
         let of = |class| change_size(&Change::SessionUp(Arc::new(session(class))));
         assert_eq!(of(10_000) - of(0), 10_000);
-        assert!((300..1300).contains(&of(0)), "{}", of(0));
+        assert!((300..1400).contains(&of(0)), "{}", of(0));
     }
 
     #[tokio::test]

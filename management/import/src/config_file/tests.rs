@@ -424,7 +424,7 @@ fn dhcp_without_a_login_is_open_only_where_there_is_no_other_login() {
     ];
     for (open, login) in rows {
         for (text, on_request, note) in [
-            (open.to_owned(), Value::Null, "admit every DHCP client"),
+            (open.to_owned(), Value::Null, "set `dhcp.customers_only` to false"),
             (format!("{open}{login}"), json!(true), "only known customers"),
         ] {
             let (tree, report) = valid(&text);

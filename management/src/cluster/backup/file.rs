@@ -216,7 +216,7 @@ mod tests {
         assert_eq!(running.unknown_paths, [""; 0]);
         let config = serde_json::to_value(&running.config).unwrap();
         assert_eq!(config["api"]["allowed"][0], "127.0.0.0/8");
-        assert_eq!(config["line_probes"]["interval_s"], 10);
+        assert_eq!(running.config.line_probes.interval_s, 10);
         let served = state.group_by_name("dev").unwrap().served_hosts.as_ref().unwrap();
         assert_eq!(served.vlans, "100-199,300".parse().unwrap());
     }

@@ -55,9 +55,16 @@ fn versions_of_all_builds_stay_readable_and_are_stored_as_deltas() {
         };
         run(&mut state, Command::Documents(vec![op].into()));
     }
-    let mut want = vec![(0, json!({"system": {"name": "v0"}}))];
+    // An old version keeps the defaults of its release.
+    let old_version = |name| {
+        json!({
+            "system": {"name": name}, "dhcp": {"customers_only": false},
+            "firewall": {"isolate_nat": false}, "line_probes": {"interval_s": 0},
+        })
+    };
+    let mut want = vec![(0, old_version("v0"))];
     // Its empty `routes` is the default, which a tree leaves out.
-    want.push((1, json!({"system": {"name": "v1"}})));
+    want.push((1, old_version("v1")));
     let keep = 8;
     for n in 2..20 {
         let tree = tree_of(n);

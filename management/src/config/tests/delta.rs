@@ -39,6 +39,8 @@ fn large() -> State {
         "aliases": { "bad": { "alias_type": "host", "entries": ["192.0.2.66"] } },
     }, "system": { "name": "south" } }),
     );
+    let plans = context::settings::running(&state).config.plans_at(state.time());
+    run(&mut state, Command::PutPlans(plans));
     state
 }
 

@@ -58,6 +58,7 @@ fn connect(state: &mut State, (group, node): (&str, u8), name: &str, terms: Term
 #[test]
 fn guarantees_above_the_rate_of_a_parent_are_refused_there() {
     let mut state = cluster();
+    install(&mut state, &site("20M", "1M"));
     add_customers(&mut state);
     assert_eq!(dry_run(&site("20M", "10M"), &state), Ok(()));
     let why = "its members are guaranteed 22mbit of download, but it has 20mbit";

@@ -29,6 +29,7 @@ async fn import_errors(client: &client::Client, file: &[u8]) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_customer_import_is_all_or_nothing() {
     let site = Site::start(&[]).await;
+    site.add_plans(&["Gold"]).await;
     let client = site.client().await;
     let state = || site.daemon.member.get().unwrap().context.store.state();
     let before = state().subscribers().count();
@@ -137,9 +138,11 @@ async fn an_import_names_who_is_let_in_and_suspended() {
     let site = Site::start(&[]).await;
     let client = site.client().await;
     let first = "user,password,state,plan\nann,x,suspended,\nbob,x,suspended,\ncid,x,,gold\n02 00 00 00 ab 04,,,\n020000-00ab02,,,\n";
+    assert_eq!(import_errors(&client, first.as_bytes()).await, ["line 4, plan"]);
+    site.add_plans(&["gold"]).await;
     let report = import(&client, first.as_bytes(), false).await.unwrap();
     assert_eq!(report.let_in.first, ["cid", "02:00:00:00:ab:04", "02:00:00:00:ab:02"]);
-    assert_eq!((report.suspended.count, report.unknown_plans.first), (2, vec!["gold".to_owned()]));
+    assert_eq!(report.suspended.count, 2);
     assert_eq!(
         client.local_user("020000-00ab02").await.unwrap().data.username,
         "02:00:00:00:ab:02"
@@ -168,6 +171,7 @@ async fn an_import_names_who_is_let_in_and_suspended() {
 async fn customers_are_sorted_searched_and_changed_in_bulk() {
     let site = Site::start(&[]).await;
     let client = site.client().await;
+    site.add_plans(&["a", "b", "c"]).await;
     let file = "user,password,plan,full name,phone\nx-ann,pw,b,Ann Hart,+1 555 0100\nx-bob,pw,a,,\nx-cid,pw,c,,\n";
     import(&client, file.as_bytes(), false).await.unwrap();
     let list = async |query: LocalUserQuery| {
@@ -189,6 +193,8 @@ async fn customers_are_sorted_searched_and_changed_in_bulk() {
         usernames: names.iter().map(|name| (*name).to_owned()).collect(),
         ..Default::default()
     };
+    let mistyped = BulkRequest { plan: Some("A".to_owned()), ..of(&["x-ann", "x-bob"]) };
+    assert_eq!(client.change_users(&mistyped).await.unwrap_err().code(), Some("invalid"));
     let suspend = |names| BulkRequest { state: Some(UserState::Suspended), ..of(names) };
     let refused = client.change_users(&suspend(&["x-cid", "nobody"])).await.unwrap_err();
     assert_eq!(refused.code(), Some("not_found"));

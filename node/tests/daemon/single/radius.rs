@@ -148,6 +148,7 @@ async fn a_batch_user_changes_like_any_other_customer() {
     enable(false).await;
     let put = client.put_local_user("wifi1", &Default::default()).await.unwrap();
     assert_eq!(put.data.state, UserState::Suspended);
+    site.add_plans(&["gold"]).await;
     let (usernames, plan) = (vec!["wifi1".to_owned()], Some("gold".to_owned()));
     client.change_users(&BulkRequest { usernames, plan, ..Default::default() }).await.unwrap();
     assert_eq!(import("user,note,state\nwifi1,edited,suspended".to_owned()).await, 1);

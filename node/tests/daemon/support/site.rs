@@ -102,6 +102,17 @@ impl Site {
         commit_config(admin_caller(), self.api(), commit).await.unwrap();
     }
 
+    /// Commits plans with these names, which grant nothing.
+    pub(crate) async fn add_plans(&self, names: &[&str]) {
+        let mut changes = Vec::new();
+        for name in names {
+            let (path, value) = (format!("plans.{name}"), serde_json::json!({}));
+            changes.push(api::types::config::SetRequest { path, value });
+        }
+        let request = api::types::config::ApplyRequest { changes, comment: String::new() };
+        self.client().await.config_apply(&request).await.unwrap();
+    }
+
     /// Returns a typed client logged in as administrator.
     pub(crate) async fn client(&self) -> Client {
         let config = ClientConfig {

@@ -112,13 +112,15 @@ fn a_removal_ends_the_sessions_that_radius_has_not_authorised() {
     let grant =
         LeaseGrant { authorisation: authorised(by_radius()), ..LeaseGrant::new(at(6), 600) };
     let remote_host = c.up(SessionOp::LeaseGrant(grant)).id;
+
+    let left = |c: &Cluster| Vec::from_iter(c.state.sessions().map(|session| session.id));
+    c.done(c.state.dismissal(names.map(str::to_owned).into()).unwrap());
+    assert_eq!(left(&c), [remote, namesake, remote_host]);
+
     // A user of a batch has no record.
     c.up(pppoe(7, 7, "guest"));
-
-    let names = names.into_iter().chain(["guest"]).map(str::to_owned).collect();
-    c.done(c.state.dismissal(names).unwrap());
-    let left = c.state.sessions().map(|session| session.id);
-    assert_eq!(Vec::from_iter(left), [remote, namesake, remote_host]);
+    c.done(c.state.dismissal(vec!["guest".to_owned()]).unwrap());
+    assert_eq!(left(&c), [remote, namesake, remote_host]);
 }
 
 #[test]

@@ -60,7 +60,7 @@ async fn dhcp_stops_starts_and_logs_lease_events() {
     firewall.expect_ok("DELETE", &format!("dhcp/v4/leases/{address}"), &Value::Null).await;
     let lines = firewall.get(&format!("dhcp/logs?lines=1&search={address}")).await["data"].take();
     assert!(
-        lines[0].as_str().unwrap().ends_with(&format!("has lost {address}: expired")),
+        lines[0].as_str().unwrap().ends_with(&format!("has lost {address}: lease_ended")),
         "{lines}"
     );
 }

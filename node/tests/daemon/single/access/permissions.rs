@@ -220,6 +220,8 @@ async fn a_rollback_undoes_only_sections_that_its_author_may_change() {
 async fn support_disconnects_and_changes_rates_and_nothing_else() {
     let (node, admin, eve) = start("support").await;
     let billing = node.key(&admin, &["subscribers:write"]).await;
+    node.set(&admin, "plans", json!({ "home": {}, "business": {} })).await.is(200);
+    node.commit(&admin, None).await.is(200);
     let ann = "subscribers/users/ann";
     node.call("PUT", ann, &billing, json!({ "password": "first", "plan": "home" })).await.is(200);
     let rates = json!({ "rate_down": 5_000_000, "rate_up": 1_000_000 });

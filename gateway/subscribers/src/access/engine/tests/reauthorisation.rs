@@ -457,18 +457,17 @@ fn what_cannot_be_honoured_is_named_and_leaves_the_ipv4_pool_alone() {
         fixture.set_radius(&json!({
             "login": "radius", "authentication": {"servers": {"a": server}}, "on_unusable": "restrict",
         }));
-        PppoeClient::new("any").connect(&mut fixture);
+        let mut client = PppoeClient::new("any");
+        client.connect(&mut fixture);
         let answer = Accept { pool: Some("pppoe".into()), ..answer };
-        let (_, login) = fixture.take_login();
-        let (LoginOutcome::Accepted(grant), _) = accept::outcome(answer, &login, &fixture.state)
-        else {
-            panic!("{attribute} causes a refusal");
-        };
-        let terms = &grant.authorisation.terms;
-        assert_eq!(
-            (terms.result, grant.pool.as_deref()),
-            (model::LoginResult::Unusable, Some("pppoe"))
-        );
+        let (id, login) = fixture.take_login();
+        let (outcome, _) = accept::outcome(answer, &login, &fixture.state);
+        client.answered(&mut fixture, id, outcome);
+        let session = fixture.only_session();
+        let restricted = Some(model::Restriction::Unusable);
+        assert_eq!((session.policy.restriction, &*session.pool), (restricted, "pppoe"));
+        let terms = &session.authorisation.as_ref().unwrap().terms;
+        assert_eq!(terms.pool.as_deref(), Some("pppoe"));
         assert!(terms.unusable[0].starts_with(attribute), "{:?}", terms.unusable);
     }
 }
