@@ -84,7 +84,7 @@ pub async fn run(args: ServicesArgs) -> Result<()> {
 fn settings() -> [(&'static str, Value); 5] {
     let server = json!({ "address": SERVER, "secret": SECRET });
     let plans = json!({
-        "gold": { "rate_down": "100M", "rate_up": "20M" },
+        "gold": { "rate_down": "100M", "rate_up": "20M", "parameters": ["ignore"] },
         "basic": { "rate_down": "10M", "rate_up": "2M" },
         "capped": { "rate_down": "50M", "rate_up": "10M", "quota": { "volume": "1MB", "rate_down": "1M", "rate_up": "1M" } },
     });
